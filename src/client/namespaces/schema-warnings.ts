@@ -1,4 +1,5 @@
 /** Warns about a schema that silently changes data: it drops stored fields, or generates a new value on each read. */
+import { types } from 'node:util';
 import { type KeyvalError, usage } from '../../errors.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -97,8 +98,8 @@ function compare(
       if (source[name] !== output[name])
         compare(source[name], output[name], found, `${path}.${isArray ? '*' : name}`, outer);
     outer.pop();
-  } else if (!found.produced.has(path) && (output instanceof Date || Object(output) !== output))
-    found.produced.set(path, output instanceof Date ? output.getTime() : output);
+  } else if (!found.produced.has(path) && (types.isDate(output) || Object(output) !== output))
+    found.produced.set(path, types.isDate(output) ? output.getTime() : output);
   return found;
 }
 

@@ -53,7 +53,7 @@ export class Scope<V> {
   #warnings: SchemaWarnings | null = null;
 
   /** @throws KeyvalError KV_BAD_KEY if the prefix is too long or is not valid Unicode; KV_USAGE if it is not a key. */
-  constructor(prefix: Key, codec: Codec<unknown>, schema: Schema<unknown, V> | null, warn: Warn = () => undefined) {
+  constructor(prefix: Key, codec: Codec<unknown>, schema: Schema<unknown, V> | null, warn: Warn) {
     this.#warn = warn;
     this.#prefixBytes = bytesOfPrefix(prefix);
     this.prefix = typeof prefix === 'string' ? prefix : this.#prefixBytes.slice();

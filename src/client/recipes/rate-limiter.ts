@@ -1,6 +1,6 @@
 /** Implements `rateLimiter`. Each ID has one key with a TTL, which holds a counter or a token bucket (C27). */
 import { readBigU64 } from '../../base/bytes.ts';
-import { describeValue, number, OptionTable, text } from '../../base/option-table.ts';
+import { describeValue, flag, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import {
@@ -29,6 +29,8 @@ export interface RateLimiterOptions {
   readonly algorithm?: 'fixed-window' | 'token-bucket';
   /** The number of tokens in a full bucket, which is the largest burst. The default is `limit`. */
   readonly capacity?: number;
+  /** Whether calls fail immediately during an outage. A call can override it. The default is the client's option. */
+  readonly failFast?: boolean;
 }
 
 /** The options of `RateLimiter.consume` and `RateLimiter.peek`. */
@@ -55,6 +57,7 @@ const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
   windowMs: number,
   algorithm: text,
   capacity: number,
+  failFast: flag,
 });
 const consumeTable = new OptionTable<ConsumeOptions>('rateLimiter.consume', { ...requestKinds, cost: number });
 const peekTable = new OptionTable<ConsumeOptions>('rateLimiter.peek', { ...requestKinds, cost: number });
@@ -82,6 +85,7 @@ export class RateLimiter {
   /** The most that an ID can consume at one instant. For a fixed window, it equals `limit`. */
   readonly capacity: number;
   readonly #view: TextView;
+  readonly #failFast: boolean | undefined;
   /** Null for a fixed window. */
   readonly #bucket: BucketShape | null;
 
@@ -92,6 +96,7 @@ export class RateLimiter {
     requireInteger('rateLimiter', 'limit', options?.limit, Number.MAX_SAFE_INTEGER);
     requireInteger('rateLimiter', 'windowMs', options.windowMs, DURATION_MS_MAX);
     this.#view = view;
+    this.#failFast = options.failFast;
     this.#bucket = bucketShapeOf(options);
     this.name = name;
     this.limit = options.limit;
@@ -112,7 +117,7 @@ export class RateLimiter {
    */
   async consume(id: string, options: ConsumeOptions = {}): Promise<RateLimitResult> {
     validateOptions(consumeTable, options);
-    const { cost = 1, ...request } = options;
+    const { cost = 1, ...request } = this.#withDefaults(options);
     const { limit, windowMs } = this;
     requireInteger('rateLimiter.consume', 'cost', cost, this.capacity);
     const key = this.#keyOf(id);
@@ -140,7 +145,7 @@ export class RateLimiter {
    */
   async peek(id: string, options: ConsumeOptions = {}): Promise<RateLimitResult> {
     validateOptions(peekTable, options);
-    const { cost = 1, ...request } = options;
+    const { cost = 1, ...request } = this.#withDefaults(options);
     requireInteger('rateLimiter.peek', 'cost', cost, this.capacity);
     const key = this.#keyOf(id);
     const entry = await this.#view.getEntry(key, request);
@@ -170,7 +175,7 @@ export class RateLimiter {
       this.#bucket === null
         ? ratePayload(RateAction.blockWindow, { capacity: limit, refill: limit, periodMs: 1 }, 1)
         : ratePayload(RateAction.blockBucket, this.#bucket, 1);
-    await this.#send(this.#keyOf(id), payload, durationMs, options);
+    await this.#send(this.#keyOf(id), payload, durationMs, this.#withDefaults(options));
   }
 
   /**
@@ -183,7 +188,11 @@ export class RateLimiter {
    */
   async reset(id: string, options: RequestOptions = {}): Promise<void> {
     validateOptions(resetTable, options);
-    await this.#view.delete(this.#keyOf(id), options);
+    await this.#view.delete(this.#keyOf(id), this.#withDefaults(options));
+  }
+
+  #withDefaults(options: ConsumeOptions): ConsumeOptions {
+    return { ...options, failFast: options.failFast ?? this.#failFast };
   }
 
   #keyOf(id: string): string {

@@ -28,6 +28,7 @@ import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
 import { ambiguous, mayFailFast, survivesNewConnection } from './error-classification.ts';
 import { Operation } from './operation.ts';
+import { OwnWrites } from './own-writes.ts';
 import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
 import { Sender } from './sender.ts';
@@ -219,6 +220,7 @@ export class Dispatcher implements LinkOwner {
     operation.failsFast = (operation.failsFast ?? this.failsFast) && mayFailFast(operation);
     if (operation.failsFast) this.availability.monitor();
     this.#deadlines.watch();
+    if (OwnWrites.running > 0) OwnWrites.observe(operation, this.order);
     if (this.order.sweeps.isActive) this.order.sweepKeysOf(operation);
     this.#sender.attempt(operation, true);
   }

@@ -7,6 +7,7 @@ import { delay, nextDelayMs } from '../../waiting.ts';
 import { type Codec, decodeValue } from '../input/codecs.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
+import { OwnWrites } from '../requests/own-writes.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
 import { commitWrites } from './buffered-writes.ts';
 import { Contention, type ContentionParts } from './contention.ts';
@@ -20,7 +21,6 @@ import {
   type Step,
   stepsOf,
 } from './operations.ts';
-import { OwnWrites } from './own-writes.ts';
 import { RunState, Transaction } from './transaction.ts';
 
 /** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
@@ -121,7 +121,8 @@ export async function runTransaction<V, T>(
   let ownWrites: OwnWrites;
   let ownConflicts = 0;
   const onConflict = (attempt: Attempt): void => {
-    const write = ownWrites.findCause(attempt);
+    const { changedKey } = attempt.failure;
+    const write = ownWrites.findCause(changedKey, attempt.conflict?.revision === attempt.revisionOf(changedKey));
     ownConflicts = write === undefined ? 0 : ownConflicts + 1;
     if (write === undefined) return;
     const problem = `the transaction's callback seems to change ${nameOf(write)} outside the transaction after reading it`;

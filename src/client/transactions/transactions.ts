@@ -23,6 +23,8 @@ const END_OF_TURN: RequestTurn = { field: TurnFlag.named | TurnFlag.ends, overta
 export class Transactions<V> {
   readonly #requester: Requester<V>;
   readonly #queues: KeyQueues<string, LocalTurn> = new KeyQueues();
+  /** A transaction that fails fast must not queue behind one that waits out an outage. */
+  readonly #failFastQueues: KeyQueues<string, LocalTurn> = new KeyQueues();
   readonly #reserved: { succeededAtMs: number } = { succeededAtMs: Number.NEGATIVE_INFINITY };
   readonly #warnedKeys: Set<string> = new Set();
   readonly #warnOnce = (key: string, text: string): void => {
@@ -62,7 +64,7 @@ export class Transactions<V> {
     return {
       codec: settings.codec,
       ports,
-      queues: this.#queues,
+      queues: (options?.failFast ?? settings.failFast) ? this.#failFastQueues : this.#queues,
       order,
       reserved: this.#reserved,
       warnOnce: this.#warnOnce,

@@ -8,9 +8,10 @@ import { KeyvalError, usage } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { type RequestOptions, rejectCloseOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { type RequestOptions, rejectCloseOptions, validateOptions } from '../input/request-options.ts';
 import { emitSafely, notifyAll } from '../locks/listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
+import { startKinds } from './feed-stream.ts';
 import type { WatchEvent, WatchUpdate } from './updates.ts';
 import type { Watch } from './watch.ts';
 
@@ -42,7 +43,7 @@ export interface MirrorHost {
 /** The iterator type of a `Map`. Its name, `MapIterator`, does not exist before TypeScript 5.6. */
 type IteratorOfMap<T> = ReturnType<ReadonlyMap<unknown, T>['values']>;
 
-const syncTable = new OptionTable<RequestOptions>('mirror.sync', requestKinds);
+const syncTable = new OptionTable<Omit<RequestOptions, 'failFast'>>('mirror.sync', startKinds);
 
 /**
  * A read-only `Map` of the keys with one prefix, which follows their changes. It never shows a part of a transaction.
@@ -167,7 +168,7 @@ export class Mirror<V = string>
    * console.log(config.get('cfg/log-level')); // debug
    * ```
    */
-  async sync(options?: RequestOptions): Promise<void> {
+  async sync(options?: Omit<RequestOptions, 'failFast'>): Promise<void> {
     validateOptions(syncTable, options);
     const { timeoutMs: ms = this.#host.timeoutMs, signal } = options ?? {};
     if (!(ms > 0)) throw usage(`timeoutMs must be greater than 0, got ${ms}`);

@@ -8,9 +8,8 @@ import { LISTING_FLAG } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { GETK } from '../../protocol/opcode.ts';
 import { type Entry, Shape } from '../connection/reply-decoders.ts';
-import { bufferCodec, type Codec, decodeError, stringCodec } from '../input/codecs.ts';
+import { bufferCodec, type Codec } from '../input/codecs.ts';
 import { emptyKeyError, type Key, keyText } from '../input/key-buffer.ts';
-import { withKeyInMessage } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { listen } from '../requests/aborts.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
@@ -63,8 +62,6 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
  * ```
  */
 export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
-  /** @internal What makes a value invalid, or null if nothing does. A namespace replaces it. */
-  validate: Validate | null = validationOf(this.parts.codec);
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
   readonly #warn: (error: KeyvalError) => void;
@@ -283,21 +280,6 @@ function rangeOf({ key, prefix }: WatchOptions): WatchRange {
     throw usage("watch requires exactly one of key and prefix, as in watch({ prefix: 'cfg/' })");
   if (key?.length === 0) throw emptyKeyError();
   return { isPrefix: key === undefined, bytes: bytesOfPrefix(given) };
-}
-
-/** Throws or rejects with a KeyvalError if the value of the full key `key` is invalid. */
-type Validate = (key: Uint8Array, value: Uint8Array) => unknown;
-
-/** Returns the validation that a codec performs, or null if it accepts every value. */
-export function validationOf(codec: Codec<unknown> | null): Validate | null {
-  if (codec === null || codec === stringCodec || codec === bufferCodec) return null;
-  return (key, value) => {
-    try {
-      codec.decode(value, 0, value.length);
-    } catch (error) {
-      throw withKeyInMessage(decodeError(error), key);
-    }
-  };
 }
 
 function hasLargeValue({ size }: WatchEvent<unknown>): boolean {

@@ -1,11 +1,12 @@
 /** Validates the requests that have the common write layout, before they are routed to a partition. */
 
 import { hashSlot } from '../../base/hash-slot.ts';
-import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, PUTS } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
+import { setStoresRate } from '../../protocol/token-bucket.ts';
 import {
   fenceLength,
   hasFlag,
@@ -64,6 +65,8 @@ export function checkWrite(
     return REJECTED;
   if (lockFlags === LOCK_TAKES_PERMITS)
     setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6);
+  if (payload === Payload.rate)
+    setStoresRate(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_7);
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
   if (row.opcode === ATOM && rejectIfTtlsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end))
     return REJECTED;

@@ -1,5 +1,5 @@
 /** C27: rate limiters on a simulated cluster, with failovers, a store, a full node, users and old members. */
-import { VERSION_5, VERSION_6 } from '../../../src/base/versions.ts';
+import { VERSION_5, VERSION_6, VERSION_7 } from '../../../src/base/versions.ts';
 import { bucketKey } from '../../../src/client/recipes/names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
@@ -279,5 +279,46 @@ scenario(
     t.like(await hourly(client).consume('a'), { allowed: true, remaining: 2 });
     t.like(await hourly(client, 'fixed-window').peek('a'), { remaining: 1 });
     t.like(await client.semaphore('gpu', 2).acquire(), { slots: [{ index: 1 }] });
+  },
+);
+
+function perSecond(client: Client, capacity: number): RateLimiter {
+  return client.rateLimiter('own/rate', { algorithm: 'token-bucket', limit: 1, windowMs: 1000, capacity });
+}
+
+scenario(
+  'a raised rate retains the tokens, and applies from its first call even if that is denied',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    for (const id of ['a', 'b']) await hourly(c.client).consume(id, { cost: 3 });
+    await c.killAndStart();
+    t.like(await perSecond(c.client, 10).peek('a'), { remaining: 7 });
+    t.like(await perSecond(c.client, 10).consume('a'), { allowed: true, remaining: 6 });
+    const { allowed, retryAfterMs } = await perSecond(c.client, 3).consume('b');
+    t.true(!allowed && retryAfterMs <= 1000);
+    await c.sleep(retryAfterMs / SLOWEST);
+    t.true((await perSecond(c.client, 3).consume('b')).allowed);
+  },
+);
+
+const upgrading = { ...defaultSettings.own, protocolVersion: VERSION_6 };
+
+scenario(
+  'a bucket stores its rate only when all nodes support version 7',
+  { clusterMap: { ...defaultSettings, own: upgrading } },
+  async (t, c) => {
+    upgrading.protocolVersion = VERSION_7;
+    const [old, upgraded] = c.backups;
+    await c.roll(null, [c.primary, upgraded]);
+    await handOver(c, upgraded);
+    for (const id of ['a', 'b']) await hourly(c.client).consume(id);
+    t.is(await c.client.get(bucketKey('own/rate', 'a')), '0 0 1200000');
+    await c.roll(null, [old]);
+    await c.until(() => c.map.settings.clusterVersion === VERSION_7);
+    await c.sleep(1000);
+    t.like(await hourly(c.client).consume('a'), { remaining: 1 });
+    t.like(await perSecond(c.client, 10).consume('a'), { remaining: 7 });
+    t.like(await perSecond(c.client, 10).consume('b'), { retryAfterMs: 1000 }, 'an unknown rate leaves no debt');
+    t.deepEqual(await replicaVerdicts(c), ['same']);
   },
 );

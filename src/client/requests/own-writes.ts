@@ -10,8 +10,11 @@ import { WriteFlag } from '../../protocol/write.ts';
 import type { SwapResult } from '../connection/reply-decoders.ts';
 import { keyText } from '../input/key-buffer.ts';
 import type { CallOrder } from '../order/call-order.ts';
-import type { Operation } from '../requests/operation.ts';
-import type { Attempt } from './attempt.ts';
+import type { Operation } from './operation.ts';
+
+interface Attempt {
+  hasRequested(key: string): boolean;
+}
 
 interface KeyWrite {
   readonly key: string;
@@ -72,10 +75,8 @@ export class OwnWrites {
     }
   }
 
-  /** Returns the write that explains the conflict of `attempt`, if there is one. */
-  findCause(attempt: Attempt): OwnWrite | undefined {
-    const { changedKey } = attempt.failure;
-    const hasSameValue = attempt.conflict?.revision === attempt.revisionOf(changedKey);
+  /** Returns a write that explains a conflict on `changedKey`. With `hasSameValue`, only the key's TTL has changed. */
+  findCause(changedKey: string, hasSameValue: boolean): OwnWrite | undefined {
     return this.#writes.find(({ key, isTtlOnly }) => key === changedKey && (hasSameValue || !isTtlOnly));
   }
 }

@@ -1,0 +1,71 @@
+/** C45: transactions whose callback, or a request in its async context, changes a key that the callback has read. */
+import { OwnWrites } from '../../../src/client/requests/own-writes.ts';
+import type { Client } from '../../../src/index.ts';
+import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+
+/** Runs a transaction that reads the key `a` and then calls `during`. Returns the outcome, the runs and the warnings. */
+async function transact(c: StoredCluster, during: (kv: Client, run: number) => unknown): Promise<unknown[]> {
+  const kv = c.sim.addClient({ timeoutMs: 20_000 }).client;
+  let [runs, warnings] = [0, 0];
+  kv.on('warning', ({ message }) => {
+    if (message.includes("change 'a' outside the transaction")) warnings += 1;
+  });
+  await kv.put('a', '0');
+  const outcome = kv.transaction(async (tx) => {
+    await tx.get('a');
+    await during(kv, ++runs);
+    tx.put('result', '1');
+    return 'committed';
+  });
+  return [await outcome.catch(({ code }) => code), runs, warnings];
+}
+
+scenario(
+  'a callback that keeps changing a key that it has read warns once and fails after three runs',
+  {},
+  async (t, c) => {
+    const writes: ((kv: Client) => unknown)[] = [
+      (kv) => kv.incr('a'),
+      (kv) => kv.namespace('').put(Buffer.from('a'), '1'),
+      (kv) => kv.transaction(async (tx) => tx.put('a', `${await tx.get('a')}1`)),
+      (kv) => kv.transaction(() => kv.incr('a')),
+      async (kv) => (await kv.lock('a')).release({ value: '1' }),
+    ];
+    for (const write of writes) t.deepEqual(await transact(c, write), ['KV_USAGE', 3, 1], String(write));
+    t.deepEqual([await c.client.get('result'), OwnWrites.running], [null, 0]);
+  },
+);
+
+scenario("a conflict with another client restarts the count of a callback's own conflicts", {}, async (t, c) => {
+  const outcome = await transact(c, (kv, run) => run < 6 && (run === 3 ? c.client : kv).incr('a'));
+  t.deepEqual(outcome, ['committed', 6, 1]);
+});
+
+scenario('nested calls that do not change a value that was read are not blamed for conflicts', {}, async (t, c) => {
+  const outcome = await transact(c, async (kv, run) => {
+    await kv.transaction(async (tx) => tx.put('b', `${await tx.get('a')}`));
+    await kv.expire('a', 60_000);
+    await kv.atomic([{ expire: 'a', ttlMs: 60_000 }]);
+    await kv.cas('a', 1n, '1');
+    await t.throwsAsync(kv.atomic([{ incr: 'a', max: -1 }]), { code: 'KV_CONFLICT' });
+    await t.throwsAsync(kv.put('\ud800', ''), { code: 'KV_BAD_KEY' });
+    if (run < 5) await c.client.incr('a');
+  });
+  t.deepEqual(outcome, ['committed', 5, 0]);
+});
+
+scenario('unrelated writes that inherit the context of every run do not fail the transaction', {}, async (t, c) => {
+  const writes: Promise<unknown>[] = [];
+  const fast = await transact(c, (kv) => {
+    writes.push(kv.incr('a'));
+    return c.sleep(50);
+  });
+  t.deepEqual(fast, ['committed', 3, 1]);
+  // A queue starts its next task when the task of the callback ends.
+  const slow = await transact(c, async (kv, run) => {
+    await c.sleep(400);
+    if (run < 5) writes.push(kv.incr('a'));
+  });
+  t.is(slow[0], 'committed');
+  await Promise.all(writes);
+});
