@@ -53,7 +53,7 @@ export async function fenced<T>(db: Connection, { key, token }: Fence, work: () 
 
 /** Marks all open invoices as paid and returns their count. The read and the writes share one fenced transaction. */
 export async function payOpenInvoices(kv: Client, db: Connection): Promise<number> {
-  return kv.withLock('invoices', (lock) =>
+  return kv.lock('invoices', (lock) =>
     fenced(db, lock, async () => {
       const { rows } = await db.query("SELECT id FROM invoice WHERE state = 'open'");
       for (const { id } of rows) {

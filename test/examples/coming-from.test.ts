@@ -22,24 +22,25 @@ function refused(code: string): { instanceOf: typeof KeyvalError; code: string }
   return { instanceOf: KeyvalError, code };
 }
 
-test('if a lock is held, tryLock() returns null, and lock() and withLock() fail with KV_LOCK_BUSY after waitMs', async (t) => {
+test('if a lock is held, tryLock() returns null, and both forms of lock() fail with KV_LOCK_BUSY after waitMs', async (t) => {
   await using lock = await kv.lock('taken');
   t.is(await other.tryLock('taken'), null);
   await t.throwsAsync(other.lock('taken', { waitMs: 20 }), refused('KV_LOCK_BUSY'));
   await t.throwsAsync(
-    other.withLock('taken', { waitMs: 0 }, () => t.fail()),
+    other.lock('taken', { waitMs: 0 }, () => t.fail()),
     refused('KV_LOCK_BUSY'),
   );
   t.true(lock.held);
 });
 
-test('two lock calls of one client exclude each other, but nested withLock calls are reentrant', async (t) => {
+test('two lock calls of one client exclude each other, unless the nested one passes the lock as within', async (t) => {
   const first = await kv.lock('twice');
   t.is(await kv.tryLock('twice'), null);
   await t.throwsAsync(kv.lock('twice', { waitMs: 20 }), refused('KV_LOCK_BUSY'));
   await first.release();
-  await kv.withLock('twice', async ({ token }) => {
-    await kv.withLock('twice', (again) => t.is(again.token, token));
+  await kv.lock('twice', async (lock) => {
+    t.is(await kv.tryLock('twice'), null);
+    await kv.lock('twice', { within: lock }, (again) => t.is(again.token, lock.token));
   });
 });
 

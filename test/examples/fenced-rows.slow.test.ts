@@ -59,7 +59,7 @@ for (const write of ['row', 'guard'] as const) {
 
 test.serial('each lock holder can write a PostgreSQL row several times with the same fencing token', async (t) => {
   for (const state of ['sent', 'paid'])
-    await kv.withLock('invoices', async (lock) => {
+    await kv.lock('invoices', async (lock) => {
       await setState(db, lock, '7', 'checked');
       await setState(db, lock, '7', state);
     });
@@ -124,7 +124,7 @@ test.serial(
       async query(text, values) {
         if (text === 'BEGIN') {
           await rival.admin().breakLock('invoices');
-          await rival.withLock('invoices', (lock) => fenced(db, lock, async () => undefined));
+          await rival.lock('invoices', (lock) => fenced(db, lock, async () => undefined));
         }
         return db.query(text, values);
       },

@@ -82,7 +82,7 @@ needs('openssl').serial(
 
     await using shop = await connect(`keyval://shop:password-of-shop@127.0.0.1:${USERS_PORT}`);
     await shop.put('shop/cart', 'full');
-    await shop.withLock('shop/cart', () => undefined);
+    await shop.lock('shop/cart', () => undefined);
     await t.notThrowsAsync(shop.get('prices/tea'));
     await t.throwsAsync(shop.put('prices/tea', '0'), { code: 'KV_FORBIDDEN' });
 
