@@ -96,6 +96,7 @@ export class Transactions<V> {
       const key = /^[ -~]*$/.test(first.key) ? first.key : keyBytesOf(first);
       const operation = new Operation(opcode, key, payload, this.#requester.deadline(options), resolve, reject);
       operation.shape = opcode === ATOM ? Shape.body : Shape.raw;
+      operation.failsFast = options?.failFast;
       const waitsUntilMs = (): number => this.#reserved.succeededAtMs + this.#patienceOf(options);
       operation.ordering = { overtakes: turn?.overtakes ?? null, waitsUntilMs };
       if (turn?.readsAhead) operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
