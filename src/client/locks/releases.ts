@@ -21,6 +21,9 @@ export class Releases {
   readonly #requests: LockRequests;
   /** The partitions that have acknowledged the end of the session, which released all of its locks there. */
   readonly #closedPartitions: Set<number> = new Set();
+  /** The promise that the unconfirmed releases of this event-loop turn share. */
+  #flushed: Promise<void> | null = null;
+  #onFlushed: () => void = nothing;
 
   constructor(dispatcher: Dispatcher, requests: LockRequests) {
     this.#dispatcher = dispatcher;
@@ -36,20 +39,38 @@ export class Releases {
   }
 
   /**
-   * Releases a lock without waiting for the reply, and reports a failure as a lock loss. Returns a promise only if a
-   * pending upgrade must be cancelled before the release can be queued.
+   * Releases a lock without waiting for the reply, and reports a failure as a lock loss. Resolves when the release
+   * has reached the socket, unless it has to wait, so that the caller may then block the thread or be frozen.
    */
-  releaseUnconfirmed(held: HeldLock): Promise<void> | undefined {
+  releaseUnconfirmed(held: HeldLock): Promise<void> {
     if (held.endConversion !== null) return this.#afterConversion(held);
     const { unsettled } = held;
     const again = (error: KeyvalError): void =>
       this.#reportIfFails(held, this.#releaseWithRetries(held, 0, unsettled, error));
     this.#requests.release(held, null, 0, 0, nothing, again);
-    return undefined;
+    this.#flushed ??= new Promise(this.#awaitFlush);
+    return this.#flushed;
+  }
+
+  readonly #awaitFlush = (resolve: () => void): void => {
+    this.#onFlushed = resolve;
+    this.#dispatcher.ports.turn.mark(this);
+  };
+
+  /** Resumes the callers of this event-loop turn's releases. They run after the turn has flushed all connections. */
+  flush(): void {
+    const { router, ports } = this.#dispatcher;
+    this.#flushed = null;
+    // With TLS, a connection accepts its next write only in the following iteration of the event loop.
+    for (const link of router.links)
+      if (link.up && link.frames.sending && link.frames.length > 0) return ports.timers.atTurnEnd(this.#onFlushed);
+    this.#onFlushed();
   }
 
   async #afterConversion(held: HeldLock): Promise<void> {
     this.#reportIfFails(held, (await this.send(held)).done);
+    this.#flushed ??= new Promise(this.#awaitFlush);
+    return this.#flushed;
   }
 
   #reportIfFails(held: HeldLock, done: Promise<void>): void {
