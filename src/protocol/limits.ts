@@ -78,5 +78,7 @@ export const LOCK_DELAY_MS_MAX = 3_600_000;
  * outcomes for retries, and rejects a write whose sequence number is beyond the window.
  */
 export const UNANSWERED_WRITES_MAX = 4096;
+/** The largest value that a read with a log entry can return, because replicas retain it for retries (R30). */
+export const LOGGED_VALUE_BYTES_MAX: number = 16 * 1024;
 
 export { KEEP_SUFFIX } from '../base/protected-keys.ts';

@@ -6,7 +6,7 @@
  * docs/internals/adding-an-operation.md.
  */
 
-import { EXPIRE_VERSION, GOSSIP_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
+import { EXPIRE_VERSION, GOSSIP_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
 import { FAILED_BYTES, FAILED_REASON, multiGetKeys, transactionKeys } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
@@ -34,6 +34,7 @@ export const WriteKind = {
   putRows: 13,
   atomic: 14,
   rate: 17,
+  read: 18,
 } as const;
 
 export type RequestName = keyof typeof requestOpcodes;
@@ -51,6 +52,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: codec.READ_KEY, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read',
+  },
+  // The client sends a GETK in this form if it is pipelined with writes of its key (R30).
+  GETL: {
+    feature: 'a read with a log entry', entryKind: WriteKind.read, payload: Payload.none, flags: follows | onlyAttempt,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read', minVersion: VERSION_7, minVersionWithSpan: VERSION_7,
+    reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read',
   },
   PUTK: {

@@ -1,6 +1,6 @@
 /**
- * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, RATE, ATOM, LCKK, ULKK, CNCL and WANT share
- * one layout, so that routing, deduplication and replication can treat them alike:
+ * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, RATE, ATOM, LCKK, ULKK, CNCL, WANT and GETL
+ * share one layout, so that routing, deduplication and replication can treat them alike:
  *
  *   timeLeftMs u32
  *   attachment u64         the revision at which the session attached to the partition (R22)
@@ -160,7 +160,7 @@ export function takePredecessor(bytes: Uint8Array, start: number): number {
 
 /** The kinds of payload that can follow the key in a write request. */
 export const Payload = {
-  /** No payload (DELK, TTLK). */
+  /** No payload (DELK, TTLK, GETL). */
   none: 0,
   /** The value, or with the `uploaded` flag the upload's number (u32) and length (u32). Used by PUTK and CASK. */
   value: 1,

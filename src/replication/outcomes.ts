@@ -11,6 +11,7 @@
  */
 import { Arena, BLOCK_BYTES_MAX, blockBytes } from '../base/arena.ts';
 import { assert } from '../base/assert.ts';
+import type { ByteWriter } from '../base/byte-writer.ts';
 import { copyBytes, readI32, readU32, writeU32 } from '../base/bytes.ts';
 
 export const RecordStatus = {
@@ -35,13 +36,17 @@ export const RecordStatus = {
   isEphemeral: 16,
   /** Below cluster version 6, the semaphore is in use with another limit, which is the record's operation (C24). */
   otherLimit: 17,
+  /** A read has been applied, and the record has its reply (R30). */
+  read: 19,
+  /** The reply to a read could not be retained, so the client has to read the key without a log entry (R30). */
+  declined: 20,
 } as const;
 
 const ALL: ReadonlySet<number> = new Set(Object.values(RecordStatus));
 
-/** Returns true if `status` is a valid outcome of an applied request, as opposed to `none` or `pending`. */
+/** Returns true if `status` is an outcome of an applied request that `Outcomes.record` may store. */
 export function isStoredOutcome(status: number): boolean {
-  return status > RecordStatus.pending && ALL.has(status);
+  return status > RecordStatus.pending && status !== RecordStatus.read && ALL.has(status);
 }
 
 /** The size of a session's window: the maximum number of unanswered requests that it may have in one partition. */
@@ -56,7 +61,7 @@ const SHRUNK_MIN = 16;
 
 /**
  * The size of a record: status u8 | 3 bytes of padding | epoch u32 | operation u32 | payload 2 × u32. A pending record
- * holds its log position instead of the operation.
+ * holds its log position instead of the operation. The payload of a read is the length and the arena block of its reply.
  */
 const RECORD_BYTES = 20;
 const EPOCH = 4;
@@ -70,7 +75,9 @@ const END = 1;
 const RING = 2;
 /** The column that holds the ring's capacity minus 1, or -1 if the session has no ring. */
 const MASK = 3;
-const COLUMNS = 4;
+/** The column that holds the memory of the retained replies to reads. */
+const REPLY_BYTES = 4;
+const COLUMNS = 5;
 
 const NONE = -1;
 /** Marks a ring that is too large for an arena block and is stored in `#large` instead. */
@@ -88,6 +95,7 @@ export class Outcomes {
   /** The rings that are too large for an arena block, by attachment slot. */
   readonly #large: Map<number, Uint8Array> = new Map();
   #ringBytes = 0;
+  #replyBytes = 0;
   // The location of the record that was accessed last.
   #bytes: Uint8Array = NO_BYTES;
   #at = 0;
@@ -97,7 +105,7 @@ export class Outcomes {
   }
 
   get bytes(): number {
-    return this.#columns.byteLength + this.#ringBytes;
+    return this.#columns.byteLength + this.#ringBytes + this.#replyBytes;
   }
 
   /** Resizes the table to hold `slots` sessions. Rows beyond the new size are dropped. */
@@ -119,9 +127,24 @@ export class Outcomes {
   /** Frees the records of a session that has detached. */
   forget(slot: number): void {
     const row = slot * COLUMNS;
+    this.#freeReplies(slot, this.lowestUnanswered(slot), this.span(slot));
     this.#freeRing(slot);
     this.#columns[row + RING] = NONE;
     this.#columns[row + MASK] = NONE;
+  }
+
+  /** Frees the replies to the reads among `count` records, starting with sequence number `first`. */
+  #freeReplies(slot: number, first: number, count: number): void {
+    for (let index = 0; index < count && this.replyBytesOf(slot) > 0; index += 1) {
+      if (this.status(slot, (first + index) | 0) !== RecordStatus.read) continue;
+      this.#addReplyBytes(slot, -blockBytes(readI32(this.#bytes, this.#at + PAYLOAD_HIGH)));
+      this.#arena.free(readI32(this.#bytes, this.#at + PAYLOAD_LOW));
+    }
+  }
+
+  #addReplyBytes(slot: number, bytes: number): void {
+    this.#columns[slot * COLUMNS + REPLY_BYTES] = this.replyBytesOf(slot) + bytes;
+    this.#replyBytes += bytes;
   }
 
   #freeRing(slot: number): void {
@@ -193,7 +216,15 @@ export class Outcomes {
 
   payloadLow(slot: number, sequence: number): number {
     this.#seek(slot, sequence);
-    return readI32(this.#bytes, this.#at + PAYLOAD_LOW);
+    // The block of a reply differs between replicas, so it must not become part of their state.
+    return this.#bytes[this.#at] === RecordStatus.read ? 0 : readI32(this.#bytes, this.#at + PAYLOAD_LOW);
+  }
+
+  /** Appends the retained reply to a read, whose length is its `payloadHigh`, to `writer`. */
+  writeReply(slot: number, sequence: number, writer: Pick<ByteWriter, 'bytes'>): void {
+    const length = this.payloadHigh(slot, sequence);
+    const block = readI32(this.#bytes, this.#at + PAYLOAD_LOW);
+    writer.bytes(this.#arena.chunk(block), this.#arena.offset(block), this.#arena.offset(block) + length);
   }
 
   /**
@@ -218,7 +249,12 @@ export class Outcomes {
 
   /** Returns the memory of a session's records. */
   bytesOf(slot: number): number {
-    return ringBytes((this.#columns[slot * COLUMNS + MASK] as number) + 1);
+    return ringBytes((this.#columns[slot * COLUMNS + MASK] as number) + 1) + this.replyBytesOf(slot);
+  }
+
+  /** Returns the part of `bytesOf` that the retained replies to reads use. */
+  replyBytesOf(slot: number): number {
+    return this.#columns[slot * COLUMNS + REPLY_BYTES] as number;
   }
 
   // ---- updates
@@ -257,6 +293,7 @@ export class Outcomes {
   ): void {
     this.advance(slot, lowestUnanswered);
     if (this.#isOutside(slot, sequence)) return;
+    if (this.#replyBytes > 0) this.#freeReplies(slot, sequence, 1);
     this.#extendWindow(slot, sequence);
     const bytes = this.#bytes;
     const at = this.#at;
@@ -267,13 +304,33 @@ export class Outcomes {
     writeU32(bytes, at + PAYLOAD_LOW, payloadLow);
   }
 
+  /** Like `record`, for a read whose reply is `reply[start, end)`. Returns false if the read is outside the window. */
+  recordRead(
+    slot: number,
+    sequence: number,
+    lowestUnanswered: number,
+    reply: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
+    this.advance(slot, lowestUnanswered);
+    if (this.#isOutside(slot, sequence)) return false;
+    const block = this.#arena.allocate(end - start);
+    copyBytes(reply, start, end, this.#arena.chunk(block), this.#arena.offset(block));
+    this.record(slot, sequence, lowestUnanswered, RecordStatus.read, 0, 0, end - start, block);
+    this.#addReplyBytes(slot, blockBytes(end - start));
+    return true;
+  }
+
   /**
    * Advances the session's window and discards the records before `lowestUnanswered`. The window never moves backwards.
    */
   advance(slot: number, lowestUnanswered: number): void {
     const row = slot * COLUMNS;
     const columns = this.#columns;
-    if (((lowestUnanswered - (columns[row + LOWEST_UNANSWERED] as number)) | 0) <= 0) return;
+    const answered = (lowestUnanswered - (columns[row + LOWEST_UNANSWERED] as number)) | 0;
+    if (answered <= 0) return;
+    if (this.#replyBytes > 0) this.#freeReplies(slot, this.lowestUnanswered(slot), Math.min(answered, this.span(slot)));
     columns[row + LOWEST_UNANSWERED] = lowestUnanswered;
     const retained = ((columns[row + END] as number) - lowestUnanswered) | 0;
     if (retained < 0) columns[row + END] = lowestUnanswered;

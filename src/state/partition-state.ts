@@ -65,6 +65,8 @@ export const ApplyStatus = {
   otherLimit: 17,
   /** The internal entry has evicted its key. */
   evicted: 18,
+  read: 19,
+  declined: 20,
 } as const;
 
 const NONE = -1;
@@ -213,6 +215,7 @@ export class PartitionState {
       this.setOutcome(RecordStatus.fenced, 0, 0);
     } else if (this.keys.ephemeralCount > 0 && rejectIfEphemeral(this, kind)) this.#dropUpload(kind);
     else applyWrite(kind, this, attachment, sequence);
+    if (this.status === ApplyStatus.read) return; // A read records its own outcome, with the reply.
     const { lowestUnanswered } = this.entry;
     const { status, epoch, operation, payloadHigh, payloadLow } = this;
     attachments.outcomes.record(

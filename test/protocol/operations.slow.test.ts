@@ -91,6 +91,14 @@ const WRITES: readonly Write[] = [
     version: 6,
     send: (kv) => kv.rateLimiter('k', { algorithm: 'token-bucket', limit: 1, windowMs: 600_000 }).consume('a'),
   },
+  {
+    ...keyWrite,
+    opcode: 'GETL',
+    parts: {},
+    rights: ['read'],
+    version: 7,
+    send: (kv) => Promise.race([kv.put('k', '2'), kv.get('k')]),
+  },
   { ...lockOnly, opcode: 'LCKK', rights: ['lock'], send: (kv) => kv.lock('another') },
   { ...lockOnly, opcode: 'ULKK', rights: [], send: (_, lock) => lock.release({ confirm: true }) },
   {

@@ -218,6 +218,11 @@ export class DurablePartition {
     return this.notes.tracksEphemeral() || this.isKeyUnsettled(slot, key, start, end);
   }
 
+  /** True if `rejectIfStalled` would reject a request. */
+  get isRejecting(): boolean {
+    return this.stall !== null || this.held.bytes > HELD_BYTES_MAX;
+  }
+
   /**
    * Sends an error reply and returns true if the store is stalled or too many replies are already waiting for it (R7,
    * S12). Otherwise returns false.
@@ -233,8 +238,8 @@ export class DurablePartition {
    * Holds back a read's reply, which starts at offset `at` in the output buffer of `to`, until the current state is
    * durably stored.
    */
-  holdRead(to: ReplyTarget, at: number): void {
-    this.held.hold(to, at, this.notes.lastChange, READ);
+  holdRead(to: ReplyTarget, at: number, kind: number = READ): void {
+    this.held.hold(to, at, this.notes.lastChange, kind);
   }
 
   /** Calls `send` to reply to a read once the current state is durably stored. */

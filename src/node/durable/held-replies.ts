@@ -19,6 +19,8 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 
 /** The value that is recorded instead of a key hash when a held reply belongs to a read. */
 export const READ = -1;
+/** The same for a read with a log entry, whose redirect must say that the entry may exist (R30). */
+export const LOGGED_READ = -2;
 /** The estimated memory overhead of a held reply, in addition to its encoded bytes. */
 const REPLY_BYTES = 64;
 const BUFFER_BYTES = 4096;
@@ -141,7 +143,8 @@ export class HeldReplies {
     for (; this.size > 0; this.#dropOldest()) {
       const to = this.#targets.peek() as ReplyTarget;
       const messageId = this.#messageIds.peek() as number;
-      if (this.#keyHashes.peek() === READ) replyFail(to, messageId, 'KV_NO_QUORUM', why);
+      const keys = this.#keyHashes.peek();
+      if (keys === READ || keys === LOGGED_READ) replyFail(to, messageId, 'KV_NO_QUORUM', why);
       else replyFail(to, messageId, 'KV_AMBIGUOUS', `the write was applied in memory but is not in the store; ${why}`);
     }
   }

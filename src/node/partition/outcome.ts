@@ -47,6 +47,7 @@ export function replyOutcome(
         return replyDoneWith(to, messageId, DoneOutcome.applied, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.refused:
+    case ApplyStatus.declined:
       if (kind === WriteKind.atomic || kind === WriteKind.rate)
         return replyDoneWith(to, messageId, DoneOutcome.refused, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.refused, epoch, operation);
@@ -70,6 +71,7 @@ export function replyOutcome(
       return replyFail(to, messageId, 'KV_CONFLICT', IS_EPHEMERAL_TEXT);
     case ApplyStatus.notInteger:
       return replyFail(to, messageId, 'KV_NOT_INTEGER', NOT_INTEGER_TEXT);
+    case ApplyStatus.read: // A write has reused the sequence number of a read.
     case ApplyStatus.forgotten:
       return replyFail(to, messageId, 'KV_AMBIGUOUS', FORGOTTEN_TEXT);
     case ApplyStatus.noSession:

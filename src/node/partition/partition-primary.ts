@@ -52,6 +52,7 @@ import {
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
 import { KeyExpiry } from './key-expiry.ts';
+import { LoggedReads } from './logged-reads.ts';
 import { replyOutcome } from './outcome.ts';
 import { PartitionReads } from './partition-reads.ts';
 import type { PartitionReplica } from './partition-replica.ts';
@@ -108,6 +109,7 @@ export class PartitionPrimary {
   /** The log time up to which expired keys are being removed. Each tick advances it. */
   #clearedUntilMs = 0;
   readonly #retries: Retries;
+  readonly #loggedReads: LoggedReads;
 
   /** Starts a new epoch as primary. The caller then adds the followers. */
   constructor(replica: PartitionReplica, primaryEpoch: PrimaryEpoch, context: NodeContext, host: PrimaryHost) {
@@ -131,6 +133,7 @@ export class PartitionPrimary {
     this.expiry = new KeyExpiry(state.keys, this.primary, replica.log);
     this.locks = new PrimaryLocks(this, host.losses, this.#context.lockWaits);
     this.#retries = new Retries(this);
+    this.#loggedReads = new LoggedReads(this, host, this.#retries);
     state.attachments.forgetEpoch();
   }
 
@@ -283,6 +286,7 @@ export class PartitionPrimary {
     if (rejectIfForeignAttachment(attachments, attachment, to, messageId)) return false;
     if (attachment < 0 || attachments.renewals.isEnding(attachment))
       return reject(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
+    if (kind === WriteKind.read) return this.#loggedReads.handle(attachment, to, messageId, bytes, start, end);
     const sequence = readI32(bytes, start + WRITE_SEQUENCE);
     const gate = this.#gateFor(kind, bytes, start, end);
     const retryAt = to.frames.length;
@@ -297,7 +301,7 @@ export class PartitionPrimary {
     if (rejection === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
     if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection));
     if (isEarly) return replyEarly(to, messageId);
-    if (!this.#expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
+    if (!this.expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, to, messageId, bytes, start, end))
@@ -389,7 +393,7 @@ export class PartitionPrimary {
    * Appends the expiry of each key of a write whose TTL has ended, so that the write is ordered after it. Returns false
    * if that has used up the epoch's operation numbers.
    */
-  #expireDueKeys(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+  expireDueKeys(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (this.state.keys.earliestDeadlineMs() > this.logTimeMs()) return true;
     const keyEnd = keyEndOf(bytes, start);
     const { keys } = operationOfEntry(kind) as OperationRow;
@@ -434,7 +438,8 @@ export class PartitionPrimary {
       replica.applied += 1;
       const kind = log.kind(position);
       state.apply(log, position);
-      this.#reply(kind, position);
+      if (kind === WriteKind.read) this.#loggedReads.onApplied(position);
+      else this.#reply(kind, position);
       if (kind === EntryKind.evictKey) this.#host.evictor.onApplied(this, state.status === ApplyStatus.evicted);
       if (kind === EntryKind.expireKey || kind === EntryKind.evictKey) this.#expiryApplied(position);
       else if (kind === WriteKind.atomic) this.#context.transactions.record(state);

@@ -64,9 +64,9 @@ export class Retries {
     if (!hasFlag(bytes, start, WriteFlag.follows) || kind === WriteKind.acquire) return false;
     const { outcomes } = this.#partition.state.attachments;
     const predecessor = takePredecessor(bytes, start);
-    return (
-      !outcomes.isAnswered(attachment, predecessor) && outcomes.status(attachment, predecessor) === RecordStatus.none
-    );
+    if (outcomes.isAnswered(attachment, predecessor)) return false;
+    const status = outcomes.status(attachment, predecessor);
+    return status === RecordStatus.none || status === RecordStatus.declined;
   }
 
   /**

@@ -225,6 +225,7 @@ export class RequestHandler implements FrameHandler {
     if (this.#turns.isActive && this.#turns.delayWrite(partition, row, from, messageId, bytes, start, end)) return;
     if (entryKind === WriteKind.acquire && !this.#host.dataPlane.leaseBounds.admitsLock(primary, bytes, start, end))
       return this.#waitForBound(partition, opcode, from, messageId, bytes.slice(start, end));
+    if (entryKind === WriteKind.read) this.#host.dataPlane.hotKeys.counts.read(bytes, start + WRITE_KEY, keyEnd, false);
     if (entryKind !== null) primary.write(entryKind, from, messageId, bytes, start, end);
     else if (opcode === op.CNCL) primary.locks.cancel(from, messageId, bytes, start, end);
     else if (opcode === op.WANT) primary.locks.watch(from, messageId, bytes, start, end);

@@ -109,7 +109,7 @@ export class UserGate implements FrameHandler {
 /** Records a forbidden write, or lets an admitted one bypass a forbidden predecessor (R29). */
 function trackOrder(from: Connection, row: OperationRow, isAdmitted: boolean): void {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
-  if (row.writesKey === 'never' || (row.flags & WriteFlag.follows) === 0) return;
+  if (row.payload === Payload.lock || (row.flags & WriteFlag.follows) === 0) return;
   if (bodyEnd - bodyStart < WRITE_KEY || keyEndOf(buffer, bodyStart) > bodyEnd) return;
   from.forbiddenWrites ??= new ForbiddenWrites();
   if (isAdmitted) from.forbiddenWrites.bypass(buffer, bodyStart);

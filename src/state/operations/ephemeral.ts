@@ -85,7 +85,7 @@ export function rejectIfEphemeral(state: PartitionState, kind: number): boolean 
 
 function rejectionOfKey(state: PartitionState, kind: number): number | null {
   const { data, keyStart, keyEnd, span } = state.entry;
-  if (kind === WriteKind.acquire || kind === WriteKind.release) return null;
+  if (kind === WriteKind.acquire || kind === WriteKind.release || kind === WriteKind.read) return null;
   if (kind === WriteKind.timeToLive && span === TTL_UNCHANGED) return null;
   if (!isEphemeral(state, keyStart, keyEnd)) return null;
   if (!isFencedByOwnLock(state, data, keyStart, keyEnd)) return RecordStatus.notHolder;

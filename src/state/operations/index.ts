@@ -12,6 +12,7 @@ import { applyAtomic } from './atomic.ts';
 import { applyIncrement } from './increment.ts';
 import { applyPut, applyRemove, applyTimeToLive } from './key-writes.ts';
 import { applyAcquire, applyRelease } from './lock.ts';
+import { applyRead } from './logged-read.ts';
 import { applyPutRows } from './put-rows.ts';
 import { applyRate } from './rate.ts';
 
@@ -30,6 +31,7 @@ const byName: Readonly<Record<keyof typeof WriteKind, Apply>> = {
   release: applyRelease,
   timeToLive: applyTimeToLive,
   rate: applyRate,
+  read: applyRead,
 };
 
 const byKind: Apply[] = [];

@@ -4,11 +4,12 @@
  * 0, 1, 2, … without gaps.
  */
 import { ByteReader } from '../../base/byte-reader.ts';
-import { hexOf } from '../../base/bytes.ts';
+import { hexOf, readU16 } from '../../base/bytes.ts';
 import { isCompatible, isDownward, LOCK_MODES, LockMode } from '../../base/lock-mode.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { RequestInfo } from '../../lock/requests.ts';
-import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { GOT_VALUE } from '../../protocol/client-codec.ts';
+import { KEY_BYTES_MAX, LOGGED_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { PERMITS_MAX } from '../../protocol/write.ts';
 import { NAME_BYTES_MAX, SLOTS_MAX } from '../../replication/attachments.ts';
 import { isStoredOutcome, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
@@ -105,14 +106,28 @@ export class ControlLoader {
     const high = reader.u32() | 0;
     const low = reader.u32() | 0;
     expect(reader.isComplete, 'an outcome record has the wrong length');
-    const session = this.#session;
-    expect(session !== NONE && ahead < RECORDS_MAX, 'an outcome record has no session or its sequence is out of range');
+    const sequence = this.#sequenceOfRecord(ahead);
     expect(isStoredOutcome(status), `an outcome record has the invalid status ${status}`);
     const { outcomes } = this.#state.attachments;
-    const lowestUnanswered = outcomes.lowestUnanswered(session);
-    const sequence = (lowestUnanswered + ahead) | 0;
+    outcomes.record(this.#session, sequence, (sequence - ahead) | 0, status, epoch, operation, high, low);
+  }
+
+  reply(bytes: Uint8Array, start: number, end: number): void {
+    const valueBytes = end - start - 2 - GOT_VALUE;
+    expect(valueBytes >= 0 && valueBytes <= LOGGED_VALUE_BYTES_MAX, 'the reply to a read has the wrong length');
+    const ahead = readU16(bytes, start);
+    const sequence = this.#sequenceOfRecord(ahead);
+    this.#state.attachments.outcomes.recordRead(this.#session, sequence, (sequence - ahead) | 0, bytes, start + 2, end);
+  }
+
+  /** Validates the offset of a new record in the current session's window, and returns its sequence number. */
+  #sequenceOfRecord(ahead: number): number {
+    const session = this.#session;
+    expect(session !== NONE && ahead < RECORDS_MAX, 'an outcome record has no session or its sequence is out of range');
+    const { outcomes } = this.#state.attachments;
+    const sequence = (outcomes.lowestUnanswered(session) + ahead) | 0;
     expect(outcomes.status(session, sequence) === RecordStatus.none, 'duplicate outcome record');
-    outcomes.record(session, sequence, lowestUnanswered, status, epoch, operation, high, low);
+    return sequence;
   }
 
   /** Validates the session slots and restores their free list. Called after the last session part. */

@@ -74,6 +74,11 @@ function writeHex(writer: ByteWriter, digits: string): void {
 
 function writeRecord(writer: ByteWriter, outcomes: Outcomes, slot: number, ahead: number): void {
   const sequence = (outcomes.lowestUnanswered(slot) + ahead) | 0;
+  if (outcomes.status(slot, sequence) === RecordStatus.read) {
+    beginPart(writer, Part.reply, 2 + outcomes.payloadHigh(slot, sequence));
+    writer.u16(ahead);
+    return outcomes.writeReply(slot, sequence, writer);
+  }
   beginPart(writer, Part.record, layout.RECORD_BYTES);
   writer.u16(ahead);
   writer.u8(outcomes.status(slot, sequence));

@@ -21,6 +21,8 @@
  *      4 record        The outcome of a request of the preceding session, retained for retries:
  *                      offset from the lowest unanswered sequence u16 | status u8 | epoch u32 | operation u32 |
  *                      payload u32 u32
+ *     24 reply         From cluster version 7 on, replaces part 4 for a read (R30):
+ *                      offset from the lowest unanswered sequence u16 | the body of its GOTK
  *      5 lock          key
  *      6 request       A request for the preceding lock, in queue order with the holders first:
  *                      number u32 | state u8 (RequestState) | session slot u32 (2^32 − 1 if none) | sequence u32 |
@@ -87,6 +89,7 @@ export const Part = {
   changedKeys: 21,
   changedNames: 22,
   user: 23,
+  reply: 24,
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;

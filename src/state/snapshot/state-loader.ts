@@ -48,6 +48,7 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.session]: Section.sessions,
   [Part.user]: Section.sessions,
   [Part.record]: Section.sessions,
+  [Part.reply]: Section.sessions,
   [Part.lock]: Section.locks,
   [Part.request]: Section.locks,
   [Part.permits]: Section.locks,
@@ -179,6 +180,8 @@ export class StateLoader {
         return this.#control.user(bytes, start, end);
       case Part.record:
         return this.#control.record(bytes, start, end);
+      case Part.reply:
+        return this.#control.reply(bytes, start, end);
       case Part.lock:
         return this.#control.lock(bytes, start, end);
       case Part.request:

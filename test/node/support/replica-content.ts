@@ -78,6 +78,10 @@ function sessionsOf({ attachments }: PartitionState): Record<string, string[]> {
       const revision = `${outcomes.epoch(slot, sequence)}.${outcomes.operation(slot, sequence)}`;
       const payload = `${outcomes.payloadHigh(slot, sequence)}:${outcomes.payloadLow(slot, sequence)}`;
       lines.push(`${sequence} status ${status} ${revision} ${payload}`);
+      if (status === RecordStatus.read)
+        outcomes.writeReply(slot, sequence, {
+          bytes: (bytes, start, end) => void lines.push(bytes.subarray(start, end).join()),
+        });
     }
     found[session] = lines;
   }

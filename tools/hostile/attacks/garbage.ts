@@ -47,6 +47,7 @@ async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]>
     ['DELK', write()],
     ['INCR', write({ payload: bodies.i64(1n) })],
     ['TTLK', write({ span: 60_000 })],
+    ['GETL', write({ payload: Buffer.alloc(0) })],
     ['RATE', write({ span: 1, payload: bodies.rateOf(2) })],
     [
       'PUTS',
