@@ -257,7 +257,7 @@ export function isReplyTo(operation: Operation, frame: FrameDecoder): boolean {
     case op.GOTK:
       return operation.opcode === op.GETK && bytes >= codec.GOT_VALUE && isAsFreshAsRequested(operation, frame, bytes);
     case op.DONE:
-      return operation.row.reply === op.DONE && bytes >= doneBytes(operation, frame);
+      return (operation.row.reply === op.DONE || operation.isLogged) && bytes >= doneBytes(operation, frame);
     case op.COPY:
       return operation.isCached && isCopy(frame.buffer, frame.bodyStart, frame.bodyEnd);
     case op.WAIT:
@@ -283,8 +283,11 @@ function isAsFreshAsRequested(operation: Operation, frame: FrameDecoder, bytes: 
 }
 
 /** Returns true if a write reply (DONE) reports that the write has overtaken the predecessor that it named (R29). */
-export function isEarlyWrite({ flags }: Operation, { buffer, bodyStart }: FrameDecoder): boolean {
-  return (flags & WriteFlag.follows) !== 0 && buffer[bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.early;
+export function isEarlyWrite({ flags, isLogged }: Operation, { buffer, bodyStart }: FrameDecoder): boolean {
+  return (
+    (isLogged || (flags & WriteFlag.follows) !== 0) &&
+    buffer[bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.early
+  );
 }
 
 /** Returns the minimum length of a write reply (DONE). A successful increment has the new value after the revision. */

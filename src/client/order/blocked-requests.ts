@@ -3,6 +3,7 @@
  *
  * A lock request, a release or a message stays behind the blocked writes with its hash tag, as it stays behind writes that
  * have been sent. Otherwise a release could overtake a write that its lock fences, and a message the write that it announces.
+ * A write that was sent behind a logged read still counts, because it must be repeated if the primary declines that read.
  */
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Timers } from '../../base/ports.ts';
@@ -11,10 +12,12 @@ import type { Operation } from '../requests/operation.ts';
 import type { Waiting } from '../requests/waiting.ts';
 
 /**
- * A delay ends after this many deadline checks (250 ms) without progress, because locks must work while writes are stalled.
+ * A delay ends after this many deadline checks without progress, because locks must work while writes are stalled.
  * Unlike a time, this count does not advance while the process is paused.
  */
-const IDLE_CHECKS_MAX = 5;
+export const IDLE_CHECKS_MAX = 5;
+/** The time that those checks take. */
+export const IDLE_MS_MAX = 250;
 
 /** The blocked writes and lock requests of one hash slot, linked in the order in which they were blocked. */
 interface Slot {
@@ -36,6 +39,8 @@ interface Blocked {
   checksLeft: number;
   /** The slot's `progress` at the last deadline check. */
   progress: number;
+  /** The logged read behind which the write is in flight, or null while the request is parked. */
+  sentBehind: Operation | null;
   /** Called when the request is no longer blocked. */
   onUnblocked: (() => void) | null;
 }
@@ -53,12 +58,25 @@ export class BlockedRequests {
   }
 
   has(operation: Operation): boolean {
-    return this.#requests.has(operation);
+    return this.#requests.get(operation)?.sentBehind === null;
+  }
+
+  /** Records that a request may be sent behind `predecessor`, which is null if it follows none. */
+  onAdmitted(operation: Operation, predecessor: Operation | null, waiting: Waiting): void {
+    const read =
+      predecessor === null || predecessor.isLogged ? predecessor : this.#requests.get(predecessor)?.sentBehind;
+    if (!read || read.done || !operation.row.mutates) return this.delete(operation);
+    this.add(operation, waiting);
+    (this.#requests.get(operation) as Blocked).sentBehind = read;
   }
 
   /** Records that a request is blocked. The caller must park it in `waiting`. */
   add(operation: Operation, waiting: Waiting, checksLeft = 0): void {
-    if (this.#requests.has(operation)) return;
+    const known = this.#requests.get(operation);
+    if (known !== undefined) {
+      known.sentBehind = null;
+      return;
+    }
     operation.copyInput();
     const slot = operation.row.mutates ? this.#slotWith(slotIdOf(operation)) : null;
     const previous = slot?.last ?? null;
@@ -71,6 +89,7 @@ export class BlockedRequests {
       next: null,
       checksLeft,
       progress,
+      sentBehind: null,
       onUnblocked: null,
     };
     if (previous !== null) previous.next = blocked;
@@ -129,7 +148,7 @@ export class BlockedRequests {
 
   /** Attempts a blocked request again after the current event, when no list of requests is being traversed. */
   wake(operation: Operation | null): void {
-    if (operation === null || this.size === 0 || !this.#requests.has(operation)) return;
+    if (operation === null || this.size === 0 || !this.has(operation)) return;
     if (this.#woken.size === 0) this.#timers.soon(() => this.#resumeWoken());
     this.#woken.add(operation);
   }

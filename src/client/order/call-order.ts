@@ -1,15 +1,11 @@
 /**
  * Makes a client's operations on one key take effect in the order of the calls (R29). All sessions of a client share it.
  *
- * A read waits until the earlier writes of its key have ended, and a write until the earlier reads have. Requests of one
- * kind are pipelined on a connection. A pipelined write names its predecessor, and the primary appends it only after that
- * one. A pipelined read is repeated if an earlier read may have been served after it.
+ * It lists the unfinished requests of each key, blocks those that pipelining.ts does not allow to be sent yet, and resumes
+ * them when an earlier request is sent or ends.
  */
 
 import type { Timers } from '../../base/ports.ts';
-import { VERSION_6 } from '../../base/versions.ts';
-import { ReadsFlag } from '../../protocol/client-codec.ts';
-import { ATOM, GETK, LCKK, MGET, PUTS, ULKK } from '../../protocol/opcode.ts';
 import type { KeyCursor, KeyList } from '../../protocol/request-keys.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
 import { WriteFlag } from '../../protocol/write.ts';
@@ -19,7 +15,9 @@ import type { Operation } from '../requests/operation.ts';
 import type { Session } from '../requests/session.ts';
 import type { Waiting } from '../requests/waiting.ts';
 import { BlockedRequests } from './blocked-requests.ts';
-import { Access, hashOfBytes, hashOfKey, KeyLists, KeyUse } from './key-lists.ts';
+import { FencedWrites } from './fenced-writes.ts';
+import { Access, hashOfBytes, hashOfKey, KeyLists, KeyUse, Pipelining } from './key-lists.ts';
+import { canName, followsRead, isTurnRead, maySend, predecessorOf } from './pipelining.ts';
 import { PrefixSweeps } from './sweeps.ts';
 
 /** A position among the operations on some keys, reserved for a call that submits its requests later. */
@@ -36,6 +34,7 @@ export class CallOrder {
   readonly #lists: KeyLists = new KeyLists();
   readonly sweeps: PrefixSweeps = new PrefixSweeps(this.#lists);
   readonly #blocked: BlockedRequests;
+  readonly #fenced: FencedWrites;
   /** A promise for each call of `inOrder` that has not submitted its requests yet. */
   readonly #unsubmitted: Set<Promise<void>> = new Set();
   /** The uses of the reservation whose `run` is in progress, by the hash of their key. */
@@ -43,6 +42,7 @@ export class CallOrder {
 
   constructor({ timers }: { readonly timers: Timers }) {
     this.#blocked = new BlockedRequests(timers);
+    this.#fenced = new FencedWrites(this.#blocked);
   }
 
   // ---- the start and end of a request
@@ -71,6 +71,8 @@ export class CallOrder {
    */
   enter(operation: Operation, key: KeyBuffer | null, waiting: Waiting): void {
     if (!this.isEnabled || operation.isUnordered) return;
+    if (operation.fence !== null) this.#fenced.addWrite(operation, operation.fence);
+    else if (this.#fenced.byLock.size > 0 && isLockRequestInOrder(operation)) this.#fenced.addRelease(operation);
     if (operation.row.keys !== null) return this.#enterKeys(operation, waiting);
     if (this.#blocked.size > 0 && isLockRequestInOrder(operation)) this.#blocked.delay(operation, waiting);
     const access = accessOf(operation);
@@ -78,14 +80,30 @@ export class CallOrder {
     const hash = key === null ? hashOfKey(operation.key) : hashOfBytes(key.bytes, 0, key.length);
     const use = new KeyUse(hash, access, operation, null);
     operation.keyUse = use;
-    if (this.#reserved === null) this.#lists.append(use);
-    else this.#link(use);
+    if (this.#reserved !== null) return this.#link(use);
+    this.#lists.append(use);
+    if (use.previous !== null) this.#markAwaited(use);
   }
 
   #link(use: KeyUse): void {
     const reserved = this.#reserved?.get(use.hash);
-    if (reserved === undefined) this.#lists.append(use);
-    else this.#lists.insertBefore(use, reserved);
+    if (reserved !== undefined) return this.#lists.insertBefore(use, reserved);
+    this.#lists.append(use);
+    this.#markAwaited(use);
+  }
+
+  /** Marks the reads directly before a new write, which may now be logged, or the writes directly before a new read. */
+  #markAwaited({ access, operation, previous }: KeyUse): void {
+    const isWrite = access === Access.write;
+    if (!isWrite && operation?.row.mutates !== false) return;
+    for (
+      let use = previous;
+      use !== null && !use.isAwaited && (use.access === Access.write) !== isWrite;
+      use = use.previous
+    ) {
+      use.isAwaited = true;
+      if (isWrite && use.previous?.operation?.isLogged) this.#blocked.wake(use.operation);
+    }
   }
 
   #enterKeys(operation: Operation, waiting: Waiting): void {
@@ -109,7 +127,7 @@ export class CallOrder {
     if (accesses.size > 1 && readAccess === Access.read && [...accesses.keys()].some((hash) => this.#isWritten(hash)))
       for (const hash of accesses.keys()) accesses.set(hash, Access.check);
     // The blocked writes may be waiting for a commit that has a reserved position or a turn.
-    if (publishes && this.#reserved === null && operation.operation === 0) this.#blocked.delay(operation, waiting);
+    if (publishes && this.#reserved === null && operation.turnId === 0) this.#blocked.delay(operation, waiting);
     operation.keyUse = this.#linkAll(accesses, operation);
     for (let use = operation.keyUse; use !== null; use = use.sibling) use.overtakes = overtaken.has(use.hash);
   }
@@ -131,6 +149,8 @@ export class CallOrder {
   /** Removes a request that has ended, and resumes the requests that waited for it. */
   leave(operation: Operation, hasSucceeded = false): void {
     if (this.#blocked.size > 0) this.#leaveBlocked(operation, hasSucceeded);
+    if (operation.fence !== null) this.#fenced.removeWrite(operation);
+    else if (this.#fenced.waits.size > 0) this.#fenced.waits.delete(operation);
     const first = operation.keyUse;
     if (first === null) return;
     operation.keyUse = null;
@@ -152,6 +172,11 @@ export class CallOrder {
 
   #wakeSuccessors(removed: KeyUse, wasAhead: boolean): void {
     const { next } = removed;
+    if (removed.pipelining !== Pipelining.full && !removed.operation?.isLogged) {
+      let read = next;
+      while (read?.access === Access.write) read = read.next;
+      if (read?.pipelining === Pipelining.full) read.pipelining = Pipelining.trial;
+    }
     this.#blocked.wake((next as KeyUse).operation);
     if (removed.access === Access.read) this.#wake(removed.nextRead(), wasAhead);
     for (let use = next; use !== null && !use.isReadable && use.updateReadable(); use = use.next)
@@ -224,20 +249,46 @@ export class CallOrder {
    */
   admits(operation: Operation, link: NodeLink | null, session: Session, waiting: Waiting): boolean {
     const use = operation.keyUse;
-    if (this.#blocked.size === 0 && (use === null || use.isAlone)) return true;
+    if (this.#blocked.size === 0 && this.#fenced.waits.size === 0 && (use === null || use.isAlone)) return true;
     return this.#admitsAmongOthers(operation, link, session, waiting);
   }
 
   #admitsAmongOthers(operation: Operation, link: NodeLink | null, session: Session, waiting: Waiting): boolean {
     const blocked = this.#blocked;
-    const isAdmitted = !blocked.isDelayed(operation) && maySend(operation, link, session);
-    if (!isAdmitted) blocked.add(operation, waiting);
-    else if (blocked.has(operation)) {
-      blocked.delete(operation);
-      // This error belongs to an earlier request; see `review`.
-      if (operation.attempts === 0) operation.lastError = null;
+    if (
+      blocked.isDelayed(operation) ||
+      !maySend(operation, link, session) ||
+      !this.#mayRelease(operation, link, session)
+    ) {
+      blocked.add(operation, waiting);
+      return false;
     }
-    return isAdmitted;
+    // This error belongs to an earlier request; see `review`.
+    if (operation.attempts === 0 && blocked.has(operation)) operation.lastError = null;
+    blocked.onAdmitted(operation, this.predecessorOf(operation), waiting);
+    if (operation.fence !== null) this.#fenced.wakeReleaseOf(operation);
+    return true;
+  }
+
+  #mayRelease(release: Operation, link: NodeLink | null, session: Session): boolean {
+    const wait = this.#fenced.waits.get(release);
+    if (wait === undefined) return true;
+    // A conversion can name no predecessor, and a release that stores a value may already have one.
+    const mayName = (write: Operation): boolean =>
+      release.row.callOrder === 'release' && !release.isLarge && (predecessorOf(release) ?? write) === write;
+    return this.#fenced.admits(
+      wait,
+      link?.roundTripMs ?? 0,
+      (write) => mayName(write) && canName(release, write, link, session),
+    );
+  }
+
+  /** Returns the request that the primary must append before an admitted request, or null if there is none. */
+  predecessorOf(operation: Operation): Operation | null {
+    const use = operation.keyUse;
+    const ofKey = use === null || (use.previous === null && use.sibling === null) ? null : predecessorOf(operation);
+    const { waits } = this.#fenced;
+    return ofKey ?? (waits.size === 0 ? null : (waits.get(operation)?.predecessor ?? null));
   }
 
   /** Records an attempt of a request that has a `keyUse`, so that the next requests can be pipelined behind it. */
@@ -250,6 +301,7 @@ export class CallOrder {
   }
 
   #wakePipelined(first: KeyUse): void {
+    if (first.operation?.isLogged) return this.#wake(first.next, true);
     for (let use: KeyUse | null = first; use !== null; use = use.sibling) {
       if (use.next === null || use.access === Access.check) continue;
       this.#wake(use.access === Access.read ? use.nextRead() : use.next, true);
@@ -261,7 +313,8 @@ export class CallOrder {
    * now. Otherwise the caller must park it in `waiting`, until an earlier request ends or is sent again.
    */
   mayRepeatNow(operation: Operation, waiting: Waiting): boolean {
-    const follows = operation.row.mutates ? predecessorOf(operation) !== null : followsRead(operation);
+    const follows =
+      operation.row.mutates || operation.isLogged ? predecessorOf(operation) !== null : followsRead(operation);
     if (!follows || operation.keyUse?.isAhead) return true;
     this.#blocked.add(operation, waiting);
     return false;
@@ -276,6 +329,7 @@ export class CallOrder {
   /** Updates a parked request before its deadline is checked. Call it in the order in which requests were parked. */
   review(operation: Operation): void {
     if (!this.isBlocked(operation)) return;
+    this.#fenced.checkProgress(operation);
     this.#blocked.checkDelay(operation);
     if (operation.ordering !== null)
       operation.deadlineMs = Math.max(operation.deadlineMs, operation.ordering.waitsUntilMs());
@@ -296,16 +350,16 @@ export class CallOrder {
   flushWrites(): void {
     for (const { operation, waiting } of this.#blocked.all()) {
       if (!operation.row.mutates) continue;
-      if (operation.keyUse !== null) operation.flags &= ~WriteFlag.follows;
       this.leave(operation);
+      waiting.add(operation);
       waiting.wake([operation]);
     }
   }
 }
 
 /** Returns false for the multi-key requests that are not ordered: a batch of rows, and the read that ends a turn. */
-function hasOrderedKeys({ opcode, flags }: Operation): boolean {
-  return opcode !== PUTS && (opcode !== MGET || (flags & TurnFlag.ends) === 0);
+function hasOrderedKeys({ row, flags }: Operation): boolean {
+  return row.callOrder === 'per-key' && (row.mutates || (flags & TurnFlag.ends) === 0);
 }
 
 function keysOf({ row, payload }: Operation): KeyCursor {
@@ -314,91 +368,17 @@ function keysOf({ row, payload }: Operation): KeyCursor {
 
 /** Returns how a request with one key uses that key, or null if the request is not ordered. */
 function accessOf(operation: Operation): number | null {
-  const { opcode } = operation;
+  const { callOrder } = operation.row;
   if (operation.body !== null) return operation.key === '' ? null : Access.check;
-  if (opcode === GETK) return operation.isStale ? null : operation.cached === null ? Access.read : Access.check;
-  if (opcode === ULKK) return (operation.flags & WriteFlag.store) === 0 ? null : Access.write;
-  return operation.row.writesKey === 'always' ? Access.write : null;
+  if (callOrder === 'read') return operation.isStale ? null : operation.cached === null ? Access.read : Access.check;
+  if (callOrder === 'release') return (operation.flags & WriteFlag.store) === 0 ? null : Access.write;
+  return callOrder === 'write' ? Access.write : null;
 }
 
 /**
  * Returns true for a lock request or release that must wait for the client's blocked writes. The release of a lost lock
  * must overtake the writes that it fences.
  */
-function isLockRequestInOrder({ opcode, body, flags }: Operation): boolean {
-  return body === null && (opcode === LCKK || (opcode === ULKK && (flags & WriteFlag.givenBack) === 0));
-}
-
-/** Returns the unfinished write that a write must name as its predecessor, or null if there is none. */
-export function predecessorOf(write: Operation): Operation | null {
-  for (let use = write.keyUse; use !== null; use = use.sibling)
-    if (use.previous !== null && use.access === Access.write && !use.overtakes) return use.previous.operation;
-  return null;
-}
-
-/** Returns true if the reply to a read must be discarded, because an earlier read of its key may return a newer value. */
-export function isEarlyRead(operation: Operation): boolean {
-  const use = operation.keyUse;
-  return use !== null && use.access === Access.read && (use.isAhead || (!use.isAlone && followsRead(operation)));
-}
-
-function followsRead(operation: Operation): boolean {
-  for (let use = operation.keyUse; use !== null; use = use.sibling) if (use.previousRead() !== null) return true;
-  return false;
-}
-
-function maySend(operation: Operation, link: NodeLink | null, session: Session): boolean {
-  for (let use = operation.keyUse; use !== null; use = use.sibling) {
-    const { previous } = use;
-    if (previous === null) continue;
-    if (use.access !== Access.write) {
-      if (!mayRead(operation, use, link)) return false;
-    } else if (use.overtakes ? previous.isReadable : !mayFollow(operation, previous, link, session)) return false;
-  }
-  return true;
-}
-
-function mayRead(operation: Operation, use: KeyUse, link: NodeLink | null): boolean {
-  if (!use.isReadable) return isTurnRead(operation) && isOrderedByPrimary(operation, use.previous as KeyUse, link);
-  const earlier = use.access === Access.read ? (use.previousRead()?.operation ?? null) : null;
-  // The replies to reads with different consistency levels would overtake each other.
-  return earlier === null || (isInFlight(earlier, link) && ((earlier.flags ^ operation.flags) & ReadsFlag.mask) === 0);
-}
-
-/** Returns true if a write can be pipelined behind `previous`. A write can name only one predecessor. */
-function mayFollow(write: Operation, previous: KeyUse, link: NodeLink | null, session: Session): boolean {
-  const earlier = previous.operation;
-  if (earlier === null || previous.access !== Access.write || (previous.overtakes && previous.previous !== null))
-    return false;
-  if (link === null || link.version < VERSION_6 || !isInFlight(earlier, link) || write.isLarge || earlier.isLarge)
-    return false;
-  // The primary may reject it without a log entry. Then `write` would be repeated, behind a later release or close.
-  if ((earlier.flags & WriteFlag.onlyAttempt) !== 0) return false;
-  const attachment = session.at(write.partition);
-  const isInSession =
-    earlier.partition === write.partition && attachment.is(earlier.attachEpoch, earlier.attachOperation);
-  return isInSession && predecessorOf(write) === earlier;
-}
-
-function isInFlight(operation: Operation, link: NodeLink | null): boolean {
-  return link !== null && link.pending.get(operation.messageId) === operation;
-}
-
-function isTurnRead({ opcode, flags }: Operation): boolean {
-  return opcode === MGET && (flags & TurnFlag.named) !== 0;
-}
-
-/**
- * Returns true if the read of a turn need not wait for the request before it, because that request is in flight on the
- * same connection and the primary orders the two. The primary serves the read after:
- *
- * - the commit of the previous turn, if no other use of the key precedes that commit (C40);
- * - a write that is not large, if the read is a later read of a guarded turn. The exception is a write that the turn's
- *   own guard delays, and waiting for that write would outlast the guard (C42).
- */
-function isOrderedByPrimary(read: Operation, { operation, previous, access }: KeyUse, link: NodeLink | null): boolean {
-  if (operation === null || !isInFlight(operation, link)) return false;
-  const isTurnCommit = operation.opcode === ATOM && operation.operation !== 0;
-  const isGuarded = (read.ordering?.overtakes ?? null) !== null;
-  return (isTurnCommit && previous === null) || (isGuarded && access === Access.write && !operation.isLarge);
+function isLockRequestInOrder({ row: { callOrder }, body, flags }: Operation): boolean {
+  return body === null && (callOrder === 'lock' || (callOrder === 'release' && (flags & WriteFlag.givenBack) === 0));
 }

@@ -14,6 +14,14 @@ export const Access = {
   write: 2,
 } as const;
 
+/** How far a read may be pipelined with the writes of its key (R30). */
+export const Pipelining = {
+  full: 0,
+  /** The primary has declined the previous read, so nothing is sent behind this one. */
+  trial: 1,
+  declined: 2,
+} as const;
+
 /** One request's use of one key. */
 export class KeyUse {
   declare readonly hash: number;
@@ -32,6 +40,9 @@ export class KeyUse {
   overtakes = false;
   /** In a request's first use, true if a request that it follows was sent again after it. */
   isAhead = false;
+  /** True for a read that a write has followed, and for a write that a read has followed. */
+  isAwaited = false;
+  pipelining: number = Pipelining.full;
 
   constructor(hash: number, access: number, operation: Operation | null, sibling: KeyUse | null) {
     this.hash = hash;
@@ -100,6 +111,7 @@ export class KeyLists {
   insertBefore(use: KeyUse, next: KeyUse): void {
     use.previous = next.previous;
     use.next = next;
+    use.isAwaited = next.isAwaited && use.access === next.access;
     if (next.previous !== null) next.previous.next = use;
     next.previous = use;
     use.updateReadable();

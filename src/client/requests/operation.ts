@@ -105,6 +105,11 @@ export class Operation {
   // The remaining fields track the request across attempts.
   /** The request's position among the client's operations on its first key, or null if it is not ordered (R29). */
   keyUse: KeyUse | null = null;
+  /**
+   * True for a read that is sent with a sequence number and gets a log entry, so that writes can be pipelined behind it
+   * (R30). Its `attempts` count only those that may have been logged.
+   */
+  isLogged = false;
   /** The write's sequence number within the session and partition, or NO_SEQUENCE if none is assigned. */
   sequence: number = NO_SEQUENCE;
   attachEpoch = 0;
@@ -190,6 +195,15 @@ export class Operation {
     if ((this.opcode === ATOM || this.opcode === MGET) && payload && usesTtlOperations(payload, 0, payload.length))
       return VERSION_6;
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
+  }
+
+  /** The ID of the turn that a transaction's commit ends (C40), or 0. It is sent in place of a revision. */
+  get turnId(): number {
+    return this.opcode === ATOM ? this.operation : 0;
+  }
+
+  set turnId(id: number) {
+    this.operation = id;
   }
 
   /** True for a write whose value is uploaded in chunks before the request is sent. */

@@ -1,6 +1,6 @@
 /** Handles the replies from nodes. Depending on the reply, a request is resolved, rejected, retried or left waiting. */
 
-import type { KeyvalError } from '../../errors.ts';
+import { hasReason, type KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { decodeFail } from '../../protocol/login.ts';
@@ -13,14 +13,17 @@ import * as decoders from '../connection/reply-decoders.ts';
 import { isEarlyWrite } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
-import { isEarlyRead } from '../order/call-order.ts';
+import { type KeyUse, Pipelining } from '../order/key-lists.ts';
+import { delaysRead, isEarlyRead } from '../order/pipelining.ts';
 import type { RequestParts } from './dispatcher.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
+import { acknowledgeLater } from './retained-replies.ts';
 import type { Retries } from './retries.ts';
 import type { Session } from './session.ts';
 
 export class Replies {
+  readonly #parts: RequestParts;
   readonly #router: Router;
   readonly #session: Session;
   readonly #endings: Endings;
@@ -30,10 +33,9 @@ export class Replies {
   readonly #cache: CachedReads | null;
   readonly #retryOnOtherNode: (operation: Operation) => void;
 
-  constructor(
-    { router, session, endings, fragments, decode, cache, retryOnOtherNode }: RequestParts,
-    retries: Retries,
-  ) {
+  constructor(parts: RequestParts, retries: Retries) {
+    const { router, session, endings, fragments, decode, cache, retryOnOtherNode } = parts;
+    this.#parts = parts;
     this.#router = router;
     this.#session = session;
     this.#endings = endings;
@@ -76,6 +78,7 @@ export class Replies {
   }
 
   #onReadReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+    if (operation.isLogged) acknowledgeLater(this.#parts, operation, frame.bodyEnd - frame.bodyStart);
     try {
       if (operation.shape === decoders.Shape.outline) return this.#onOutline(link, operation, frame);
       if (decoders.isFragmented(frame)) return this.#fragments.begin(link, operation, decoders.bodyOf(frame));
@@ -141,8 +144,18 @@ export class Replies {
     this.#retries.cameEarly(operation);
   }
 
+  /** Repeats a logged read without a log entry. Its sequence number holds back the writes behind it until it ends. */
+  #onDeclined(link: NodeLink, read: Operation): void {
+    link.pending.remove(read);
+    read.isLogged = false;
+    read.attempts = 0;
+    (read.keyUse as KeyUse).pipelining = Pipelining.declined;
+    this.#retryOnOtherNode(read);
+  }
+
   #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     if (isEarlyWrite(operation, frame)) return this.#onEarly(link, operation);
+    if (operation.isLogged) return this.#onDeclined(link, operation);
     try {
       this.#resolve(link, operation, decoders.readDone(frame, operation.shape));
     } catch (error) {
@@ -165,6 +178,7 @@ export class Replies {
   #onMoved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     link.pending.remove(operation);
     if (operation.cached !== null && operation.chosenReplica === link) return this.#retryOnOtherNode(operation);
+    if (operation.isLogged && !decoders.movedUnknown(frame)) operation.attempts -= 1;
     operation.hasMissedReplica = true;
     this.#router.moved(operation.partition, link, decoders.readMoved(frame));
     this.#retries.moved(operation, link, decoders.movedUnknown(frame));
@@ -183,7 +197,12 @@ export class Replies {
   /** Handles an error reply (FAIL) from the node. */
   #onFail(link: NodeLink, operation: Operation, error: KeyvalError): void {
     link.pending.remove(operation);
-    if (operation.opcode === op.ATCH || operation.opcode === op.STGE) return this.#endings.reject(operation, error);
+    if (operation.row.callerRetries === 'if-rerouted') return this.#endings.reject(operation, error);
+    const isStall = hasReason(error, 'store-stall');
+    if (operation.isLogged && error.code === 'KV_VERSION') return this.#onDeclined(link, operation);
+    // Only the wait for the store can fail a read after it was logged.
+    if (operation.isLogged && !isStall) operation.attempts -= 1;
+    if (isStall && delaysRead(operation)) operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
     if (error.code === 'KV_NO_SESSION') return this.#retries.sessionLost(operation, error);
     this.#retries.failed(operation, error);
   }

@@ -6,7 +6,7 @@
 import { readU48, writeU32, writeU48 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { LCKK, LOAD } from '../../protocol/opcode.ts';
+import { GETL, LCKK, LOAD } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { beginWrite, fenceTail, setPredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
@@ -50,6 +50,27 @@ export class RequestEncoder {
     frames.end();
   }
 
+  /** Encodes a read as a GETL, which the primary must append after `predecessor` unless that is null. */
+  loggedRead(frames: FrameWriter, read: Operation, lowestUnacknowledged: number, predecessor: Operation | null): void {
+    const { bytes, length } = this.key;
+    const { messageId, attachEpoch, attachOperation, sequence } = read;
+    const flags = (predecessor === null ? 0 : WriteFlag.follows) | (read.attempts === 1 ? WriteFlag.onlyAttempt : 0);
+    const head = {
+      opcode: GETL,
+      messageId,
+      attachEpoch,
+      attachOperation,
+      sequence,
+      flags,
+      span: 0,
+      epoch: 0,
+      operation: 0,
+    };
+    beginWrite(frames, head, this.#timeLeft(read), lowestUnacknowledged, bytes, length);
+    if (predecessor !== null) setPredecessor(frames.buffer, frames.length - length - WRITE_KEY, predecessor.sequence);
+    frames.end();
+  }
+
   /** Encodes a write, which the primary must append after `predecessor` unless that is null. */
   write(
     frames: FrameWriter,
@@ -60,7 +81,7 @@ export class RequestEncoder {
   ): void {
     const { bytes, length } = this.key;
     if (predecessor !== null) operation.flags |= WriteFlag.follows;
-    else if (operation.keyUse !== null) operation.flags &= ~WriteFlag.follows;
+    else if (operation.opcode !== LCKK) operation.flags &= ~WriteFlag.follows;
     beginWrite(frames, operation, this.#timeLeft(operation), lowestUnacknowledged, bytes, length);
     if (predecessor !== null) setPredecessor(frames.buffer, frames.length - length - WRITE_KEY, predecessor.sequence);
     if (payload !== null) frames.bytes(payload, 0, payload.length);

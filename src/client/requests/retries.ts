@@ -141,6 +141,7 @@ export class Retries {
    * always restart, because any lock that was granted was lost with the attachment.
    */
   startOver(operation: Operation): boolean {
+    if (operation.isLogged) return true; // The sender decides whether it may be repeated.
     if (operation.unknown && operation.opcode !== op.LCKK) {
       this.#parts.endings.rejectUnknown(operation, 'the session was lost before the reply arrived');
       return false;

@@ -17,7 +17,7 @@ import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Fence, fenceByChanceWarning, fencePartitionError } from '../input/fence.ts';
-import { type CallOrder, predecessorOf } from '../order/call-order.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Availability } from './availability.ts';
 import type { RequestParts } from './dispatcher.ts';
@@ -117,8 +117,7 @@ export class Sender {
       return this.#retries.failed(operation, tooOld(link));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
-    // This field of an ATOM has the ID of its turn.
-    if (operation.opcode === op.ATOM && link.version < VERSION_6) operation.operation = 0;
+    if (operation.opcode === op.ATOM && link.version < VERSION_6) operation.turnId = 0;
     this.#sendWrite(operation, link);
   }
 
@@ -206,6 +205,7 @@ export class Sender {
   }
 
   #sendGet(operation: Operation, link: NodeLink): void {
+    if (operation.isLogged) return this.#sendLoggedRead(operation, link);
     if (operation.isStale) {
       operation.chosenReplica = link;
       operation.sentAtMs = this.#encoder.nowMs;
@@ -216,6 +216,31 @@ export class Sender {
     }
     this.#recordAttempt(operation, link);
     this.#encoder.get(link.frames, operation);
+  }
+
+  #sendLoggedRead(read: Operation, link: NodeLink): void {
+    const attachment = this.#session.at(read.partition);
+    const isCurrent =
+      read.sequence === NO_SEQUENCE ? attachment.attached : attachment.is(read.attachEpoch, read.attachOperation);
+    if (!isCurrent && read.attempts > 0 && read.keyUse?.isAwaited) {
+      const text =
+        'the session was lost before the reply arrived, and a repeated read could see later writes; read again';
+      return this.#endings.reject(read, new KeyvalError('KV_UNREACHABLE', text, { cause: read.lastError }));
+    }
+    // With an older primary, the cluster is too old to have logged an attempt.
+    if (!isCurrent || link.version < VERSION_7) {
+      Object.assign(read, { isLogged: false, attempts: 0 }, isCurrent ? {} : { sequence: NO_SEQUENCE });
+      return this.attempt(read);
+    }
+    if (read.sequence === NO_SEQUENCE) {
+      read.copyInput();
+      if (attachment.isFull) return this.#holdBack(read);
+      read.sequence = attachment.takeSequence();
+      read.attachEpoch = attachment.epoch;
+      read.attachOperation = attachment.operation;
+    }
+    this.#recordAttempt(read, link);
+    this.#encoder.loggedRead(link.frames, read, attachment.lowestUnacknowledged, this.#order.predecessorOf(read));
   }
 
   #sendMultiGet(operation: Operation, link: NodeLink): void {
@@ -311,7 +336,7 @@ export class Sender {
     this.#session.hasWritten = true;
     if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
     else operation.flags &= ~WriteFlag.onlyAttempt;
-    this.#encoder.write(link.frames, operation, lowestUnacknowledged, predecessorOf(operation), payload);
+    this.#encoder.write(link.frames, operation, lowestUnacknowledged, this.#order.predecessorOf(operation), payload);
   }
 
   /** Uploads a large value in chunks, and then sends a small write request that refers to the upload. */
@@ -428,9 +453,9 @@ function withdrawUnsentWrites(link: NodeLink): Operation[] {
 }
 
 /**
- * Returns true for a write that can be resent on any connection. A write that refers to an uploaded value cannot,
- * because the upload is tied to its connection.
+ * Returns true for a write or logged read that can be resent on any connection. A write that refers to an uploaded value
+ * cannot, because the upload is tied to its connection.
  */
-function isWithdrawable({ row, body, flags }: Operation): boolean {
-  return body === null && row.mutates && (flags & WriteFlag.uploaded) === 0;
+function isWithdrawable({ row, body, flags, isLogged }: Operation): boolean {
+  return isLogged || (body === null && row.mutates && (flags & WriteFlag.uploaded) === 0);
 }

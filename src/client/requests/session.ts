@@ -38,6 +38,8 @@ export class Attachment {
   readonly #onVerified: PartitionListener;
   /** True while writes are held back because too many writes are unacknowledged. */
   hasHeldWrites = false;
+  /** The size of the replies to logged reads that the replicas may still retain (R30). */
+  retainedBytes = 0;
   /** Until this monotonic time, writes are sent without first verifying that the session is still attached. */
   trustedUntilMs = 0;
   /** The number of replies in which the primary has confirmed that the session is attached. */

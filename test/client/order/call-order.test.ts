@@ -174,17 +174,17 @@ scenario('close() first sends the requests that are still queued in the client',
 });
 
 scenario(
-  'a read queued behind a write fails with KV_NO_QUORUM while the backing store is down',
+  'while the backing store is down, the writes before a read fail and the read returns the stored value',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client } = c.sim.addClient({ timeoutMs: 5000 });
     await client.put('key', '1');
     c.suffer('down');
     await client.put('other', '').catch(() => undefined);
-    const calls = [client.put('key', '2'), client.put('key', '3'), client.get('key', { timeoutMs: 2000 })];
+    const calls = [client.put('key', '2'), client.put('key', '3'), client.get('key', { timeoutMs: 300 })];
+    const results = Promise.all(calls.map((call) => call.catch((error) => error.code)));
     const lock = await client.lock('key', { fetch: false, timeoutMs: 1000 });
-    const errors = await Promise.all(calls.map((call) => call.catch((error) => error)));
-    t.deepEqual(new Set(errors.map(({ code }) => code)), new Set(['KV_NO_QUORUM']));
+    t.deepEqual(await results, ['KV_NO_QUORUM', 'KV_NO_QUORUM', '1']);
     t.true(lock.held);
   },
 );

@@ -136,13 +136,13 @@ test('a lock release waits for earlier writes with the same hash tag as long as 
   const lock = await locking;
   for (let write = 0; write < 10; write += 1) ignore(world.client.put('{tag}a', 'value', { fence: lock }));
   ignore(lock.release());
-  for (let write = 0; write < 9; write += 1) {
+  for (let write = 0; write < 10; write += 1) {
     await world.pass(50);
     const requests = await sent(world, 50);
     t.deepEqual(opcodesOf(requests), ['PUTK']);
     await world.end(A).done(requests[0] as Asked, 1n);
   }
-  t.deepEqual(opcodesOf(await sent(world)), ['PUTK', 'ULKK']);
+  t.deepEqual(opcodesOf(await sent(world)), ['ULKK']);
 });
 
 test('a queued write times out with KV_DEADLINE, not with the error of an earlier write', async (t) => {

@@ -1,0 +1,36 @@
+/**
+ * Lets the replicas discard the replies to logged reads (R30). Only a later log entry of the session tells them that the
+ * client has received those replies, so an idle client would otherwise occupy their memory until it closes.
+ */
+import { TTLK } from '../../protocol/opcode.ts';
+import { TTL_UNCHANGED } from '../../protocol/write.ts';
+import { Shape } from '../connection/reply-decoders.ts';
+import type { RequestParts } from './dispatcher.ts';
+import { Operation } from './operation.ts';
+
+/** Fewer bytes than this in a partition are not worth a request. */
+const RETAINED_BYTES_MIN = 4096;
+const DELAY_MS = 1000;
+
+const ignore = (): void => undefined;
+
+/** Counts the reply to a logged read, and schedules a `touch` of its key once the partition retains enough bytes. */
+export function acknowledgeLater(
+  { session, timers, clock, waiting }: RequestParts,
+  read: Operation,
+  bytes: number,
+): void {
+  const attachment = session.at(read.partition);
+  const isScheduled = attachment.retainedBytes >= RETAINED_BYTES_MIN;
+  attachment.retainedBytes += bytes;
+  if (isScheduled || attachment.retainedBytes < RETAINED_BYTES_MIN) return;
+  const timer = timers.after(DELAY_MS, () => {
+    attachment.retainedBytes = 0;
+    if (!attachment.attached) return;
+    const touch = new Operation(TTLK, read.key, null, clock.monotonicMs() + session.leaseMs, ignore, ignore);
+    Object.assign(touch, { span: TTL_UNCHANGED, shape: Shape.nothing, released: true, once: true });
+    waiting.add(touch);
+    waiting.wake([touch]);
+  });
+  timer.keepProcess?.(false);
+}

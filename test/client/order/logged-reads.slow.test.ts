@@ -1,0 +1,218 @@
+/** Reads that are pipelined with the writes of their key, on a simulated cluster (R30). All times are simulated. */
+import type { ExecutionContext } from 'ava';
+import type { Client } from '../../../src/client/client.ts';
+import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { percentile } from '../../../tools/figures.ts';
+import { handOver, nodeOf } from '../../node/support/coordination.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+
+const ROUND_TRIP_MS = 10;
+
+function lengthenLinks(c: StoredCluster): void {
+  impair(c.sim.network, hostPairsOf(c.sim), { roundTripMs: ROUND_TRIP_MS });
+}
+
+/** Increments and reads a new key `pairs` times, checks every result, and returns the duration of each call. */
+async function alternate(
+  t: ExecutionContext,
+  c: StoredCluster,
+  kv: Client,
+  pairs: number,
+  gapMs: number,
+): Promise<number[]> {
+  const { world } = c.sim;
+  const key = `counter at ${world.nowMs}`;
+  await kv.put(key, '0');
+  const calls: Promise<[string, number]>[] = [];
+  for (let count = 0; count < 2 * pairs; count += 1) {
+    const startMs = world.nowMs;
+    const call: Promise<unknown> = count % 2 === 0 ? kv.incr(key) : kv.get(key);
+    calls.push(call.then(String, String).then((result) => [result, world.nowMs - startMs]));
+    if (gapMs > 0) await c.sleep(gapMs);
+  }
+  const results = await Promise.all(calls);
+  t.is(
+    results.find(([result], count) => result !== `${(count >> 1) + 1}`),
+    undefined,
+  );
+  return results.map(([, tookMs]) => tookMs);
+}
+
+/** Writes and reads values of the given sizes without waiting, and returns whether each read returned its own value. */
+async function readsOwnValues(kv: Client, sizes: readonly number[]): Promise<boolean> {
+  const calls = sizes.map(async (size, index) => {
+    const value = `${index}`.padEnd(size, '.');
+    return (await Promise.all([kv.put('key', value), kv.get('key')]))[1] === value;
+  });
+  return (await Promise.all(calls)).every(Boolean);
+}
+
+function retainedBytes(seat: Seat): number {
+  const replica = nodeOf(seat).context.replicas[0];
+  const attachments = replica?.state.attachments;
+  return [...(attachments ?? [])].reduce((sum, { slot }) => sum + (attachments?.outcomes.replyBytesOf(slot) ?? 0), 0);
+}
+
+for (const reads of ['lease', 'strict', 'cached'] as const)
+  scenario(
+    `5,000 alternating writes and ${reads} reads a second take at most three round trips each`,
+    {},
+    async (t, c) => {
+      const { client } = c.sim.addClient({ reads });
+      lengthenLinks(c);
+      const p99 = percentile(await alternate(t, c, client, 1500, 0.2), 99);
+      t.true(p99 <= 3 * ROUND_TRIP_MS, `${p99} ms`);
+    },
+  );
+
+scenario('a burst that exceeds the window of sequence numbers stays pipelined', {}, async (t, c) => {
+  const { client } = c.sim.addClient();
+  lengthenLinks(c);
+  t.true(Math.max(...(await alternate(t, c, client, 5000, 0))) < 100 * ROUND_TRIP_MS);
+});
+
+const FAULTS: Record<string, (c: StoredCluster) => unknown> = {
+  'is killed': (c) => c.kill([c.primary]),
+  'is cut off': (c) => c.cutOff(c.primary),
+  'hands over': (c) => handOver(c, c.backups[0]),
+  'is 500 ms late': (c) => impair(c.sim.network, hostPairsOf(c.sim, c.primary.host), { roundTripMs: 500 }),
+};
+
+for (const [name, start] of Object.entries(FAULTS))
+  scenario(`no read sees a later write if the primary ${name}`, { stores: [LOCAL_THROUGH] }, async (t, c) => {
+    const { client } = c.sim.addClient();
+    lengthenLinks(c);
+    await Promise.all([alternate(t, c, client, 400, 4), c.sleep(300).then(() => start(c))]);
+  });
+
+scenario('a replica that was filled from a snapshot replies to a retry with the retained value', {}, async (t, c) => {
+  const { client, process } = c.sim.addClient({ timeoutMs: 20_000 });
+  const [restarted] = c.backups;
+  await c.stop([restarted]);
+  await client.put('key', '');
+  const isCorrect = readsOwnValues(client, [1, 16_384, 300, 1]);
+  await c.sleep(0.1);
+  for (const { host } of c.seats) c.sim.network.cut(host, process.host);
+  await c.sleep(20);
+  for (const { host } of c.seats) c.sim.network.reset(host, process.host);
+  await c.start([restarted]);
+  await handOver(c, restarted);
+  t.true(retainedBytes(restarted) > 16_384);
+  for (const { host } of c.seats) c.sim.network.heal(host, process.host);
+  t.true(await isCorrect);
+});
+
+for (const nodes of [1, 3])
+  scenario(
+    `reads of values that are too large to retain stay in order when connections to ${nodes} nodes break`,
+    { nodes },
+    async (t, c) => {
+      const { client, process } = c.sim.addClient();
+      for (let afterMs = 0; afterMs < 8; afterMs += 0.25) {
+        void c.sleep(afterMs).then(() => c.sim.network.reset(process.host, c.primary.host));
+        t.true(await readsOwnValues(client, [1, 16_385, 1, 1, 70_000, 30_000, 30_000, 16_384, 1]));
+        await c.sleep(1000);
+      }
+    },
+  );
+
+scenario('the calls behind declined reads are not sent again for each of them', {}, async (t, c) => {
+  const { client } = c.sim.addClient();
+  await client.put('key', '');
+  const { order } = client.dispatcher;
+  const { onSent } = order;
+  let attempts = 0;
+  order.onSent = (operation) => {
+    attempts += 1;
+    onSent.call(order, operation);
+  };
+  t.true(await readsOwnValues(client, new Array(100).fill(20_000)));
+  t.true(attempts <= 500, `${attempts} attempts`);
+});
+
+scenario(
+  'a read fails instead of returning a later write if its session ends before the reply',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    const { client, process } = c.sim.addClient({ timeoutMs: 60_000 });
+    await client.put('key', '0');
+    c.sim.network.cut(c.primary.host, process.host);
+    const calls = [client.put('key', '1'), client.get('key'), client.put('key', '2'), client.get('key')];
+    const results = Promise.all(calls.map((call) => call.catch((error) => error.code)));
+    await c.sleep(200);
+    c.kill();
+    for (const { host } of c.seats) c.sim.network.reset(host, process.host);
+    for (const { host } of c.seats) c.sim.network.heal(host, process.host);
+    await c.start();
+    t.deepEqual(await results, ['KV_AMBIGUOUS', 'KV_UNREACHABLE', 'KV_AMBIGUOUS', '2']);
+    await alternate(t, c, client, 20, 0);
+  },
+);
+
+scenario(
+  'a read behind a write does not return its value before the store has it',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    await c.client.put('key', '0');
+    const resume = c.suffer('stalled');
+    const [write, read] = [c.client.put('key', '1'), c.client.get('key')];
+    t.true(await c.waits(read));
+    resume();
+    t.is((await Promise.all([write, read]))[1], '1');
+  },
+);
+
+scenario('a logged read returns the revision and TTL, and reads an ephemeral key', {}, async (t, c) => {
+  const kv = c.client;
+  await kv.register('worker', 'here');
+  const [revision, entry] = await Promise.all([kv.put('key', '1', { ttlMs: 5000 }), kv.getEntry('key')]);
+  t.deepEqual(entry, { value: '1', revision, ttlMs: 5000, staleMs: null });
+  t.deepEqual(await Promise.all([kv.touch('worker'), kv.get('worker')]), [true, 'here']);
+});
+
+scenario('replicas retain at most a few MiB of replies, and discard them when the client is idle', {}, async (t, c) => {
+  await c.client.put('key', '');
+  const calls: Promise<unknown>[] = [c.client.put('key', 'x'.repeat(16_000))];
+  for (let count = 0; count < 2000; count += 1) calls.push(c.client.get('key'));
+  await Promise.all([...calls, c.client.touch('key')]);
+  await Promise.all([c.client.touch('key'), c.client.get('key')]);
+  t.true(retainedBytes(c.primary) > 16_000);
+  t.true((nodeOf(c.primary).context.primaries[0]?.log.next ?? 0) < 300);
+  await c.sleep(2000);
+  t.is(retainedBytes(c.primary), 0);
+});
+
+scenario(
+  'a full node still pipelines reads between writes that need no memory',
+  { memoryBytesMax: 16 * 2 ** 20 },
+  async (t, c) => {
+    const kv = c.client;
+    await kv.put('key', 'value');
+    const fill = async (): Promise<void> => {
+      for (let count = 0; ; count += 1) await kv.put(`filler${count}`, 'x'.repeat(30_000));
+    };
+    await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+    lengthenLinks(c);
+    const startMs = c.sim.world.nowMs;
+    const pairs = await Promise.all(Array.from({ length: 100 }, () => Promise.all([kv.touch('key'), kv.get('key')])));
+    t.deepEqual(pairs, new Array(100).fill([true, 'value']));
+    t.true(c.sim.world.nowMs - startMs < 5 * ROUND_TRIP_MS);
+  },
+);
+
+scenario(
+  'calls stay in order at each step of a rolling upgrade, and are pipelined after it',
+  { isUpgraded: true },
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    for (const seat of c.seats) {
+      await alternate(t, c, client, 30, 0);
+      await c.roll(null, [seat]);
+      await handOver(c, seat);
+    }
+    await c.sleep(5000);
+    lengthenLinks(c);
+    t.true(Math.max(...(await alternate(t, c, client, 30, 0))) < 3 * ROUND_TRIP_MS);
+  },
+);
