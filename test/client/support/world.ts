@@ -144,6 +144,8 @@ export class ClientWorld {
         ...(renewal === null ? {} : { renewal }),
         turn: new Turn((run) => {
           this.#endTurn = run;
+          // A test that awaits a release cannot call `rest` meanwhile.
+          setImmediate(() => this.#finishTurn());
         }),
       },
     );
@@ -169,10 +171,14 @@ export class ClientWorld {
   /** Runs pending microtasks and ends the client's current event-loop turn. */
   async rest(): Promise<void> {
     for (let round = 0; round < 20; round += 1) await null;
+    this.#finishTurn();
+    await null;
+  }
+
+  #finishTurn(): void {
     const run = this.#endTurn;
     this.#endTurn = null;
     run?.();
-    await null;
   }
 
   async pass(ms: number): Promise<void> {
