@@ -6,24 +6,27 @@
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
+import { turnEnd, withTimeout } from '../waiting.ts';
+import { runWithoutContext } from './async-context.ts';
 import { CachedReads } from './cache/cached-reads.ts';
 import type { Client } from './client.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
+import { Drain } from './drain.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
 import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
+import { withKeyInMessage } from './input/key-in-errors.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
 import { type ClientSettings, DEFAULT_TIMEOUT_MS, withLease } from './input/options.ts';
 import { Flows } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import { emitSafely } from './locks/listeners.ts';
-import { Lock } from './locks/lock.ts';
+import type { Lock } from './locks/lock.ts';
 import type { LockCall } from './locks/lock-call.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
-import { Locks } from './locks/locks.ts';
-import { Permit } from './locks/permit.ts';
+import { closedError, Locks } from './locks/locks.ts';
 import { CallOrder } from './order/call-order.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
@@ -45,6 +48,7 @@ export interface SharedParts {
   readonly flows?: Flows;
   readonly cache?: CachedReads;
   readonly order?: CallOrder;
+  readonly drain?: Drain;
 }
 
 type CreateSession = <T>(settings: ClientSettings<T>, shared: SharedParts) => ClientCore<T>;
@@ -63,7 +67,7 @@ export class ClientCore<V> {
    * entries.
    */
   readonly #cache: CachedReads;
-  /** False for an extra session, which shares the cache and the call order of its client. */
+  /** False for an extra session, which shares the cache, the call order and the drain of its client. */
   #isMainSession = true;
   readonly #locks: Locks<V>;
   readonly #keepAlive: KeepAlive;
@@ -79,8 +83,11 @@ export class ClientCore<V> {
   /** The callbacks with which registrations and recipes stop when the client closes. */
   readonly #closeListeners: Set<() => void> = new Set();
   #closing: Promise<void> | null = null;
-  /** The time that a shutdown may wait for the cluster. The extra sessions share it once the client is closing. */
-  closingTime: ClosingTime;
+  /** The time that a shutdown may wait for the cluster. */
+  readonly closingTime: ClosingTime;
+  readonly drain: Drain;
+  /** True if an adapter uses the client. Its calls submit their first request asynchronously. */
+  hasAdapter = false;
 
   constructor(
     client: Client<V>,
@@ -100,6 +107,7 @@ export class ClientCore<V> {
     this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
     this.#ports = ports;
     this.#cache = cache;
+    this.drain = shared.drain ?? new Drain();
     this.dispatcher = new Dispatcher(
       settings.endpoints,
       ports,
@@ -147,8 +155,13 @@ export class ClientCore<V> {
    */
   #openSession(leaseMs: number): ClientCore<V> {
     const settings = { ...withLease(this.settings, leaseMs), isLeaseFlexible: true };
-    const session = this.#openRelated(settings, { cache: this.#cache, order: this.dispatcher.order });
+    const session = this.#openRelated(settings, {
+      cache: this.#cache,
+      order: this.dispatcher.order,
+      drain: this.drain,
+    });
     session.#isMainSession = false;
+    if (this.#closing !== null) session.#locks.endWaits();
     return session;
   }
 
@@ -235,6 +248,7 @@ export class ClientCore<V> {
 
   /** Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
   submit(operation: Operation, signal: AbortSignal | undefined): void {
+    if (this.drain.state === 'ended') return operation.reject(withKeyInMessage(closedError(), operation.key));
     if (operation.fence !== null) this.#checkFence(operation.fence);
     const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
     if (mayUseCache && this.#cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;
@@ -351,31 +365,51 @@ export class ClientCore<V> {
 
   get vine(): SharedVine<true> {
     this.#vine ??= clientVine(this, () => this.#openRelated({ ...this.settings, codec: stringCodec }, {}).#client);
-    if (this.#closing !== null) void this.#vine.end();
+    if (this.drain.state === 'ended') void this.#vine.end();
     return this.#vine;
   }
 
-  close(): Promise<void> {
-    this.#closing ??= this.#close();
+  close(timeoutMs?: number): Promise<void> {
+    if (this.#closing !== null) return this.#closing;
+    // The listeners that `#close` calls may close the client again.
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#closing = this.drain.observe(promise);
+    resolve(this.#isMainSession ? this.#close(timeoutMs) : this.#endSession(timeoutMs ?? this.#leaveMs));
     return this.#closing;
   }
 
-  async #close(): Promise<void> {
-    for (const listener of this.#closeListeners) listener();
+  get #leaveMs(): number {
+    return CLOSE_TIMEOUT_MS + this.dispatcher.availability.allowanceMs;
+  }
+
+  async #close(givenMs: number | undefined): Promise<void> {
+    const { clock, timers } = this.#ports;
+    const timeoutMs = givenMs ?? this.settings.timeoutMs;
+    const reserveMs = Math.min(this.#leaveMs, timeoutMs / 5);
+    const untilMs = clock.monotonicMs() + timeoutMs - reserveMs;
+    const leftMs = (): number => Math.min(Math.max(0, untilMs - clock.monotonicMs()), 2 ** 31 - 1);
+    for (const listener of this.#closeListeners) runWithoutContext(listener);
     this.#watchRoutes?.close();
-    this.#locks.endWaits();
-    if (this.#vine !== null) await endClientVine(this.#vine, this);
-    const unblocked = this.#isMainSession ? this.dispatcher.order.allUnblocked() : null;
-    if (unblocked !== null) await this.closingTime.waitFor(unblocked.then(() => false));
-    for (const session of this.#sessions) session.closingTime = this.closingTime;
-    await this.#sessions.close();
-    // The deadline of a request is checked only periodically, so part of the timeout stays in reserve.
-    const leftMs = (): number =>
-      Math.min(CLOSE_TIMEOUT_MS + this.dispatcher.availability.allowanceMs, this.closingTime.leftMs(4 / 5));
+    for (const session of [this, ...this.#sessions]) session.#locks.endWaits();
+    if (this.hasAdapter) void this.drain.track(() => turnEnd(timers));
+    await this.drain.run(this.dispatcher, () => [...this.#sessions].map(({ dispatcher }) => dispatcher), untilMs);
+    if (this.#vine !== null) {
+      const ended = endClientVine(this.#vine, this);
+      await (givenMs === undefined ? ended : withTimeout(ended, { timers, ms: leftMs() }));
+    }
+    const ms = Math.min(this.#leaveMs, leftMs() + reserveMs, this.closingTime.leftMs(4 / 5));
+    await Promise.all([this.#sessions.close(ms), this.#endSession(ms)]);
+  }
+
+  /** Ends the session, which releases its locks, and closes the connections, all within `ms`. */
+  async #endSession(ms: number): Promise<void> {
+    const { clock, timers } = this.#ports;
+    const untilMs = clock.monotonicMs() + ms;
+    const leftMs = (): number => Math.max(0, untilMs - clock.monotonicMs());
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
-    this.#locks.close();
+    await this.#locks.close(this.drain.locks, ms / 2);
     const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));
-    await Promise.all([leaving, this.#renewal?.close()]);
+    await Promise.all([withTimeout(leaving, { timers, ms: leftMs() }), this.#renewal?.close()]);
     this.#removeExitListener?.();
     await this.dispatcher.close(leftMs());
     if (this.#isMainSession) this.#cache.clear();
@@ -394,7 +428,9 @@ function isKey(wanted: Key | readonly Key[]): wanted is Key {
  * one of `sessions`. Returns null if there is no match.
  */
 function heldUnder(fence: Fence, sessions: Iterable<{ heldUnder(fence: Fence): HeldLock | null }>): HeldLock | null {
-  if (fence instanceof Lock || fence instanceof Permit) return fence.grant;
+  // `instanceof` would miss a lock from another copy of the package.
+  const { grant } = fence as { grant?: HeldLock };
+  if (typeof grant?.owner?.leaseHolds === 'function') return grant;
   for (const session of sessions) {
     const held = session.heldUnder(fence);
     if (held !== null) return held;

@@ -4,7 +4,7 @@
  */
 
 import { EventEmitter } from 'node:events';
-import { describeValue } from '../base/option-table.ts';
+import { describeValue, number, OptionTable } from '../base/option-table.ts';
 import { NO_USER } from '../base/shares.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -102,6 +102,8 @@ import { type SubscribeOptions, Subscription } from './watch/subscription.ts';
 import type { MirrorOptions, WatchOptions } from './watch/updates.ts';
 import { mirrorWatchOptions, Watch } from './watch/watch.ts';
 import { WebLockManager } from './web-locks/web-lock-manager.ts';
+
+const closeTable = new OptionTable<Pick<RequestOptions, 'timeoutMs'>>('close', { timeoutMs: number });
 
 /**
  * A client of a keyval cluster. Create one with {@link connect} and share it across your program. It keeps a connection
@@ -365,6 +367,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   getAndDelete(key: Key, options: WriteOptions | undefined, accept: (value: V) => Promise<void>): Promise<V | null>;
   async getAndDelete(key: Key, options?: WriteOptions, accept?: (value: V) => Promise<void>): Promise<V | null> {
     validateOptions(tables.getAndDelete, options);
+    using _running = this.#core.drain.enter([]);
     const deadlineMs = this.#requester.deadline(options) - this.#core.pausedMs();
     const { fence, ...readOptions } = options ?? {};
     const { run, release } = this.#core.dispatcher.order.reserve([key]);
@@ -489,6 +492,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
       const operation = new Operation(op.RATE, key, payload, this.#requester.deadline(options), resolve, reject);
       operation.shape = Shape.body;
       operation.span = span;
+      operation.failsFast = options.failFast;
       this.#requester.target.submit(operation, options.signal);
     }) as Promise<Uint8Array>;
   }
@@ -528,7 +532,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     accept?: AcceptValues<V>,
   ): Promise<AtomicResult<V>> {
     validateOptions(tables.atomic, options);
-    return runAtomic(this.#transactions.partsFor(options), operations, accept);
+    using _running = this.#core.drain.enter([]);
+    return await runAtomic(this.#transactions.partsFor(options), operations, accept);
   }
 
   /**
@@ -552,7 +557,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    */
   async transaction<T>(body: (tx: Transaction<V>) => Promise<T> | T, options?: WriteOptions): Promise<T> {
     validateOptions(tables.transaction, options);
-    return runTransaction(this.#transactions.partsFor(options), body);
+    return this.#core.drain.track(() => runTransaction(this.#transactions.partsFor(options), body));
   }
 
   /**
@@ -615,7 +620,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    *
    * Entries are fetched in pages, which contain only committed data. A key that exists during the entire scan is
    * returned exactly once, even across a failover. Use `range` if the order matters.
-   * @throws KeyvalError KV_MOVED if the cluster has nodes older than protocol version 5 and a partition's primary
+   * @throws KeyvalError KV_NO_QUORUM if the cluster has nodes older than protocol version 5 and a partition's primary
    *   changes after about three million of its keys were read; restart the scan.
    * @example
    * ```ts
@@ -663,10 +668,12 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   sweep(prefix: Key, remove: (key: Buffer) => Promise<boolean>, options?: RequestOptions): Promise<number> {
     const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
     const listed = listEntries('scan', this.#requester, listing, this.#requester.freshReadFlags);
-    const sweep = this.#core.dispatcher.order.sweeps.startForPrefix(listing.prefix, (key) =>
-      remove(key).catch(skipEphemeralKey),
-    );
-    return deleteListed(sweep, listed, ({ keyBytes }) => keyText(keyBytes));
+    return this.#core.drain.track(() => {
+      const sweep = this.#core.dispatcher.order.sweeps.startForPrefix(listing.prefix, (key) =>
+        remove(key).catch(skipEphemeralKey),
+      );
+      return deleteListed(sweep, listed, ({ keyBytes }) => keyText(keyBytes));
+    });
   }
 
   /**
@@ -910,6 +917,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /** @internal Like `text`, but for adapters, whose calls fail fast by default. */
   adapterView(): TextView {
     const core = this.#core;
+    core.hasAdapter = true;
     const failFast = core.settings.adaptersFailFast;
     if (failFast) core.dispatcher.availability.monitor();
     // unstorage does not start a watch again after it has failed, so an adapter's watch waits for the cluster.
@@ -1156,11 +1164,11 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   async load(chunk: Uint8Array | string, options?: RequestOptions): Promise<LoadResult> {
     validateOptions(tables.load, options);
     const { signal } = options ?? {};
-    return this.#bulk.load(
-      chunk,
-      this.#requester.deadline(options),
-      (operation) => signal === undefined || listen(this.#core.dispatcher, operation, signal),
-    );
+    using _running = this.#core.drain.enter([]);
+    return await this.#bulk.load(chunk, this.#requester.deadline(options), (operation) => {
+      operation.failsFast = options?.failFast;
+      return signal === undefined || listen(this.#core.dispatcher, operation, signal);
+    });
   }
 
   /**
@@ -1291,9 +1299,14 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   }
 
   /**
-   * Closes the client. It sends the queued requests, ends the session, which releases its locks, and closes the
-   * connections. Locks that are still held are reported as lost, and pending lock waits and later requests fail with
-   * KV_CLOSED. During an outage, it takes at most `timeoutMs`. Calling it again returns the same promise.
+   * Closes the client. It ends lock waits and watches, aborts the signals of running callbacks, and lets those callbacks
+   * and the earlier requests finish. Until then, leases are renewed and calls still work, except for new locks. It then
+   * releases the locks, which report a loss, and later calls fail with KV_CLOSED.
+   *
+   * It takes at most `timeoutMs`, by default that of the client, and does not wait for an outage to end. A callback that
+   * is still running by then, or that awaits this call, loses its lock with its lock-delay. Calling it again returns the
+   * same promise.
+   * @throws KeyvalError KV_USAGE if an option is invalid.
    * @example
    * ```ts
    * const kv = await connect();
@@ -1304,8 +1317,17 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * }
    * ```
    */
-  close(): Promise<void> {
-    return this.#core.close();
+  close(options?: { readonly timeoutMs?: number }): Promise<void>;
+  /** Closes the client within its default timeout. In this form, the method can be an event listener. */
+  close(): Promise<void>;
+  close(given?: RequestOptions): Promise<void> {
+    const options = given?.constructor === Object ? given : undefined;
+    try {
+      this.#requester.bounds(options, closeTable);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+    return this.#core.close(options?.timeoutMs);
   }
 
   /** Closes the client at the end of an `await using` block. See {@link Client.close}. */

@@ -140,6 +140,7 @@ export interface WaitSettings {
   /** True if the grant should include the value of the lock's key (L8). */
   readonly fetch: boolean;
   readonly signal: AbortSignal | undefined;
+  readonly failFast?: boolean | undefined;
 }
 
 export interface LockSettings extends WaitSettings {
@@ -178,10 +179,10 @@ interface Defaults {
  * @throws KeyvalError KV_USAGE if an option is out of range.
  */
 export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitSettings {
-  const { waitMs = Number.POSITIVE_INFINITY, timeoutMs = defaults.timeoutMs, fetch = true, signal } = options;
+  const { waitMs = Number.POSITIVE_INFINITY, timeoutMs = defaults.timeoutMs, fetch = true, signal, failFast } = options;
   if (!(waitMs >= 0)) throw usage(`waitMs must be 0 or more, got ${waitMs}`);
   if (!(timeoutMs > 0)) throw usage(`timeoutMs must be above 0, got ${timeoutMs}`);
-  return { waitMs, timeoutMs, fetch, signal };
+  return { waitMs, timeoutMs, fetch, signal, failFast };
 }
 
 /**

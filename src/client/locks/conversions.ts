@@ -181,10 +181,10 @@ export class Conversions {
    */
   async #read(
     held: HeldLock,
-    { timeoutMs, signal }: WaitSettings,
+    { timeoutMs, signal, failFast }: WaitSettings,
     awaitsStore: boolean,
   ): Promise<Content | KeyvalError> {
-    const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
+    const options = { timeoutMs, failFast, ...(signal && { signal }) };
     const content = await this.#keys
       .contentOf(held.key, options)
       .catch((error) => (isUnstored(error, awaitsStore) ? error : UNREAD));
@@ -265,4 +265,4 @@ function isDefiniteRejection(error: unknown, { unknown }: Operation): boolean {
   return error instanceof KeyvalError && REJECTION_CODES.has(error.code) && !unknown;
 }
 
-const REJECTION_CODES: ReadonlySet<Code> = new Set(['KV_LOCK_BUSY', 'KV_DEADLOCK', 'KV_NOT_HELD', 'KV_NO_SESSION']);
+const REJECTION_CODES: ReadonlySet<Code> = new Set(['KV_LOCK_BUSY', 'KV_DEADLOCK', 'KV_NOT_HELD']);

@@ -2,14 +2,16 @@
  * The client's internal state of a granted lock, the collections of such locks in a session, and the report of a loss.
  * A flow that re-enters a lock gets several `Lock` handles that share this state.
  */
+
 import { channel } from 'node:diagnostics_channel';
 import { Bag } from '../../base/bag.ts';
 import { BinaryHeap } from '../../base/binary-heap.ts';
 import { KeyvalError } from '../../errors.ts';
+import { runWithoutContext } from '../async-context.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
 import type { Operation } from '../requests/operation.ts';
-import { type Flow, type Flows, runOutsideFlow } from './flows.ts';
+import type { Flow, Flows } from './flows.ts';
 import { notifyAll } from './listeners.ts';
 
 /** The payload of a lock's `wanted` event: the lock is blocking another request. */
@@ -82,6 +84,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   #wantedListeners: Set<(wanted: LockWanted) => void> | null = null;
   #lostListeners: Set<(loss: LockLoss) => void> | null = null;
   #abort: AbortController | null = null;
+  #stop: AbortController | null = null;
   #keyText: string | null = null;
 
   /** `request` is the lock request that was granted. */
@@ -97,6 +100,19 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     this.sequence = request.sequence;
   }
 
+  /** The holder's signal, which aborts when the lock is lost or `stop` is called. */
+  get stopSignal(): AbortSignal {
+    this.#stop ??= new AbortController();
+    return this.#stop.signal;
+  }
+
+  /** Signals the holder to finish its work. */
+  stop(reason: KeyvalError): void {
+    this.#stop ??= new AbortController();
+    runWithoutContext(() => this.#stop?.abort(reason));
+  }
+
+  /** Aborts only when the lock is lost. */
   get signal(): AbortSignal {
     if (this.#abort === null) {
       this.#abort = new AbortController();
@@ -149,7 +165,8 @@ export class HeldLock<O extends LockOwner = LockOwner> {
       cause,
       new KeyvalError('KV_LOCK_LOST', `the lock on ${this.name} is lost: ${reason}`),
     );
-    runOutsideFlow(() => this.#abort?.abort(loss.error));
+    runWithoutContext(() => this.#abort?.abort(loss.error));
+    this.stop(loss.error);
     this.#notifyLost(loss);
   }
 
@@ -169,7 +186,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   #recordLoss(cause: LossCause, error: KeyvalError): LockLoss {
     const loss: LockLoss = { key: this.key, token: this.token, cause, error };
     this.loss = loss;
-    runOutsideFlow(() => publishLoss(loss));
+    runWithoutContext(() => publishLoss(loss));
     return loss;
   }
 }

@@ -23,7 +23,7 @@ export interface LeaseSession {
   readonly sessionLeaseMs: number;
   /** True while the session holds a lock or still has to send something for one, such as a release. */
   readonly isInUse: boolean;
-  close(): Promise<void>;
+  close(timeoutMs?: number): Promise<void>;
 }
 
 interface Entry<S> {
@@ -116,9 +116,9 @@ export class LeaseSessions<S extends LeaseSession> {
     for (const { session } of this.#entries.values()) yield session;
   }
 
-  async close(): Promise<void> {
+  async close(timeoutMs?: number): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    await Promise.all([...[...this].map((session) => session.close()), ...this.#closing]);
+    await Promise.all([...[...this].map((session) => session.close(timeoutMs)), ...this.#closing]);
   }
 }

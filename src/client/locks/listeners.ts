@@ -4,12 +4,12 @@
  */
 import type { EventEmitter } from 'node:events';
 import { usage } from '../../errors.ts';
-import { runOutsideFlow } from './flows.ts';
+import { runWithoutContext } from '../async-context.ts';
 
 export function notifyAll<T>(listeners: Iterable<(event: T) => void>, event: T): void {
   for (const listener of [...listeners]) {
     try {
-      runOutsideFlow(() => listener(event));
+      runWithoutContext(() => listener(event));
     } catch (error) {
       queueMicrotask(() => {
         throw error instanceof Error ? error : usage(String(error));

@@ -72,13 +72,14 @@ export class LockCall<V> {
 
   /** Acquires the locks, runs `callback`, releases the locks, and returns the callback's result. */
   async run<T>(callback: (lock: never) => Promise<T> | T): Promise<T> {
-    const { flows } = this.#core;
+    const { flows, drain } = this.#core;
     try {
       await using lock = await this.#take();
       this.#warning?.cancel();
       const isReentrant = this.#form === 'withLock' && this.#options.within === undefined;
       using body = flows.contextUnder(lock, this.claim as FlowClaim, isReentrant);
-      const result = await body.run(() => callback(lock as never));
+      using running = drain.enter(lock instanceof LockGroup ? lock.locks : [lock]);
+      const result = await running.run(() => body.run(() => callback(lock as never)));
       lock.throwIfLost(); // It is not an error if the callback released the lock itself.
       return result;
     } finally {

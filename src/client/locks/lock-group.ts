@@ -62,7 +62,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts with KV_LOCK_LOST when any lock of the group is lost. Reading this property also checks the
+   * A signal that aborts when the signal of any lock of the group aborts. Reading this property also checks the
    * leases.
    */
   get signal(): AbortSignal {
@@ -78,9 +78,9 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
 
   /** True until any lock of the group is released or lost. */
   get held(): boolean {
-    if (this.#isPartlyReleased) return this.locks.every(({ held }) => held);
+    if (this.#isPartlyReleased || this.signal.reason?.code === 'KV_CLOSED') return this.locks.every(({ held }) => held);
     // Process exit releases all locks without aborting their signals, so one lock is also checked directly.
-    return !this.signal.aborted && this.locks[0]?.held === true;
+    return !this.#loss.signal.aborted && this.locks[0]?.held === true;
   }
 
   /**
@@ -163,7 +163,7 @@ export async function lockAll<V>(
       const lock = await take(key, { ...settings, waitMs, signal: stop.signal });
       taken.set(key, lock);
       lock.assertHeld();
-      const lost = lock.signal;
+      const lost = lock.grant.signal;
       const onLost = (): void => {
         loss ??= lost.reason;
         stop.abort(loss);

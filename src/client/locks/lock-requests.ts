@@ -139,7 +139,11 @@ export class LockRequests {
 
   /** Requests an upgrade of a held lock to a stronger mode. */
   convert(held: HeldLock, mode: number, settings: WaitSettings): PendingGrant {
-    return this.#convert(held, mode, this.#now() + settings.timeoutMs, settings);
+    const pending = this.#convert(held, mode, this.#now() + settings.timeoutMs, settings);
+    const forget = (): boolean => this.#waiting.delete(pending.operation);
+    this.#waiting.add(pending.operation);
+    pending.granted.then(forget, forget);
+    return pending;
   }
 
   /** Requests a downgrade of a held lock to a weaker mode. The request is retried until a node replies. */
@@ -157,7 +161,9 @@ export class LockRequests {
     return { operation, granted };
   }
 
-  #submit(operation: Operation, { timeoutMs, fetch, signal }: WaitSettings, waitMs: number, nowMs: number): void {
+  #submit(operation: Operation, settings: WaitSettings, waitMs: number, nowMs: number): void {
+    const { timeoutMs, fetch, signal } = settings;
+    operation.failsFast = settings.failFast;
     if (fetch) operation.flags |= WriteFlag.wantsValue;
     operation.span = Math.min(Math.ceil(waitMs), WAIT_FOREVER);
     operation.timeoutMs = timeoutMs;

@@ -220,12 +220,14 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts with KV_LOCK_LOST when the lock is lost. Pass it to any work that must stop then. Reading this
-   * property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
+   * A signal that aborts with KV_LOCK_LOST when the lock is lost, and with KV_CLOSED when `close` starts to wait for the
+   * lock's callback. Pass it to any work that must stop then.
+   *
+   * Reading this property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */
   get signal(): AbortSignal {
     if (!this.#released && this.#held.state !== 'lost') this.#host.leaseHolds(this.#held);
-    return this.#held.signal;
+    return this.#held.stopSignal;
   }
 
   /**

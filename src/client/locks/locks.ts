@@ -156,12 +156,13 @@ export class Locks<V> implements LockHost<V> {
    * expire or not yet in the durable store, and a re-entry has no grant. If the store is unavailable, the lock is
    * returned without the value (S11).
    */
-  async #fetchValue(lock: Lock<V>, { timeoutMs, signal }: LockSettings, awaitsStore: boolean): Promise<Lock<V>> {
+  async #fetchValue(
+    lock: Lock<V>,
+    { timeoutMs, signal, failFast }: LockSettings,
+    awaitsStore: boolean,
+  ): Promise<Lock<V>> {
     try {
-      const content = await this.#keys.contentOf(
-        lock.key,
-        signal === undefined ? { timeoutMs } : { timeoutMs, signal },
-      );
+      const content = await this.#keys.contentOf(lock.key, { timeoutMs, failFast, ...(signal && { signal }) });
       lock.assertHeld(); // If the lock was lost meanwhile, the next holder may have written this value.
       return lock.withContent(content);
     } catch (error) {
@@ -387,7 +388,7 @@ export class Locks<V> implements LockHost<V> {
    */
   #verifyHeld(held: HeldLock): void {
     if (held.state === 'storing') held.mayBeBroken = true;
-    if (this.#isClosing || held.state !== 'held' || held.endConversion !== null) return;
+    if (held.state !== 'held' || held.endConversion !== null) return;
     const { token } = held;
     this.#requests.isHeld(held).then((isHeld) => {
       if (!isHeld && held.state === 'storing') held.mayBeBroken = true;
@@ -518,12 +519,20 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * Marks all held locks as lost. It sends no releases, because the end-of-session message that follows frees the
-   * locks.
+   * Marks all held locks as lost. The end-of-session message that follows frees them without a lock-delay, so the locks
+   * of `running` callbacks are first reported as lost. Where that takes longer than `ms`, the session is left to expire.
    */
-  close(): void {
+  async close(running: readonly HeldLock[], ms: number): Promise<void> {
+    const delayed = new Set(running.filter((held) => held.owner === this && held.delayMs > 0 && held.state === 'held'));
     for (const partition of this.#held.partitions()) this.lost(partition, 'closed', CLOSED_TEXT);
     this.#leaseTimer?.cancel();
+    if (delayed.size === 0) return;
+    const reports = [...delayed].map(async (held) => {
+      await (await this.#releases.send(held, WriteFlag.givenBack)).done;
+      delayed.delete(held);
+    });
+    await withTimeout(Promise.allSettled(reports), { timers: this.#dispatcher.ports.timers, ms });
+    for (const { partition } of delayed) this.#dispatcher.attachmentLost(partition, CLOSED_TEXT);
   }
 }
 
@@ -537,6 +546,6 @@ function renewMismatchError({ name }: HeldLock): KeyvalError {
   return usage(text);
 }
 
-function closedError(): KeyvalError {
+export function closedError(): KeyvalError {
   return new KeyvalError('KV_CLOSED', CLOSED_TEXT);
 }

@@ -57,7 +57,7 @@ export class Permit implements AsyncDisposable {
     return this.#lock.held;
   }
 
-  /** Aborts with KV_LOCK_LOST when the permit is lost. A release does not abort it. */
+  /** Aborts with KV_LOCK_LOST when the permit is lost, and with KV_CLOSED when `close` waits for its callback. */
   get signal(): AbortSignal {
     return this.#lock.signal;
   }

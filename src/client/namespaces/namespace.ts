@@ -218,8 +218,9 @@ export class Namespace<V = string, Input = V> {
    * `value` check reads the key, and passes if the result is deeply equal to the value.
    * @throws KeyvalError KV_USAGE if a checked value is an instance of a class, or the schema's output varies.
    */
-  atomic(operations: readonly AtomicOperation<Input, V>[], options?: WriteOptions): Promise<AtomicResult<V>> {
-    return runScopedAtomic(this.#host, this.#scope, operations, options);
+  async atomic(operations: readonly AtomicOperation<Input, V>[], options?: WriteOptions): Promise<AtomicResult<V>> {
+    using _running = this.#host.core.drain.enter([]);
+    return await runScopedAtomic(this.#host, this.#scope, operations, options);
   }
 
   /**

@@ -7,7 +7,7 @@ import type { ClientCore } from '../client-core.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
 
 /** The part of a client that recipes with locks use. */
-export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose'>;
+export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose' | 'drain'>;
 
 export class CallScope implements Disposable {
   /** The error of the last step that `retry` repeated, or undefined if there was none. */

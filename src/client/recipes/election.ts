@@ -1,4 +1,5 @@
 /** Implements `lead` and `leaders`. The leader holds an ordinary lock and writes its key as an ephemeral key (C23). */
+
 import { anything, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
@@ -11,6 +12,7 @@ import type { Lock } from '../locks/lock.ts';
 import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/error-classification.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { valueStep } from '../transactions/operations.ts';
+import { startKinds } from '../watch/feed-stream.ts';
 import type { MirrorOptions, WatchEvent } from '../watch/updates.ts';
 import type { Watch } from '../watch/watch.ts';
 import { CallScope, unavailableError, unwrapAbort } from './call-scope.ts';
@@ -69,7 +71,7 @@ const leadTable = new OptionTable<LeadOptions<unknown>>('lead', {
   delayMs: number,
   label: text,
 });
-const leadersTable = new OptionTable<MirrorOptions>('leaders', requestKinds);
+const leadersTable = new OptionTable<MirrorOptions>('leaders', startKinds);
 const updateTable = new OptionTable<RequestOptions>('leadership.update', requestKinds);
 const LOST: unique symbol = Symbol('lost');
 /** How long a campaign may exceed `waitMs`, so that the node's reply or the error of an outage can still arrive. */
@@ -117,7 +119,7 @@ export async function lead<V, T>(
     term.endOn(call.signal);
     term.endOn(lock.signal);
     try {
-      const result = await runTerm(view, lock, term.signal, body);
+      const result = await core.drain.track(() => runTerm(view, lock, term.signal, body), [lock]);
       // Closing the client ends the leadership, even if the body returns before the lock is marked as lost.
       if (result !== LOST && call.signal.reason?.code !== 'KV_CLOSED') return result;
     } catch (error) {

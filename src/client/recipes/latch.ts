@@ -87,6 +87,7 @@ export class Latch {
    */
   async countDown(id: string, options: RequestOptions = {}): Promise<number> {
     validateOptions(countDownTable, options);
+    using _running = this.#core.drain.enter([]);
     const key = `${this.#prefix}id.${escapeId(id)}${KEEP_SUFFIX}`;
     for (;;) {
       try {
@@ -195,6 +196,7 @@ export class Latch {
    */
   async reset(options: RequestOptions = {}): Promise<void> {
     validateOptions(resetTable, options);
+    using _running = this.#core.drain.enter([]);
     const view = this.#view;
     const ended = await view.atomic([{ delete: this.#roundKey }, { delete: this.#countedKey }], options);
     const prefix = `${this.#prefix}id.`;

@@ -13,7 +13,7 @@ import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix 
 
 /** The options of `oncePer`. Apart from `periodMs` and `atMostOnce`, they have the same meaning as for a lock. */
 export interface OncePerOptions
-  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'leaseMs' | 'delayMs' | 'label'> {
+  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'failFast' | 'leaseMs' | 'delayMs' | 'label'> {
   /** The length of a period in milliseconds. Periods are counted from the Unix epoch, so days start at midnight UTC. */
   readonly periodMs: number;
   /** Whether a run that fails or crashes also uses up its period. By default, another caller may then run again. */
@@ -93,30 +93,36 @@ export async function oncePer(
   const marker = new PeriodMarker(view, name, options, core.dispatcher.ports.clock.unixMs());
   const { periodMs: _period, atMostOnce: _once, ...lockOptions } = options;
   // The options are checked here, because a period that is used up needs no lock.
-  const { timeoutMs } = lockSettings(lockOptions, core.settings);
+  const { timeoutMs, failFast } = lockSettings(lockOptions, core.settings);
   using call = new CallScope(core, `the run of ${formatKey(name)}`, options.signal);
   const { signal } = call;
   try {
-    if (await marker.isDone({ timeoutMs, signal })) return false;
+    if (await marker.isDone({ timeoutMs, failFast, signal })) return false;
     await using lock = await core.lock(name, { ...lockOptions, fetch: false, signal });
     call.endOn(lock.signal);
-    if (await marker.isDone({ timeoutMs, signal })) return false;
-    await marker.start(lock, { timeoutMs }).catch(throwAsLoss);
+    if (await marker.isDone({ timeoutMs, failFast, signal })) return false;
+    await marker.start(lock, { timeoutMs, failFast }).catch(throwAsLoss);
     signal.throwIfAborted();
     lock.throwIfLost();
-    await body({
+    using running = core.drain.enter([lock]);
+    let hasReadSignal = false;
+    const run: PeriodRun = {
       key: name,
       token: lock.token,
-      signal,
+      get signal() {
+        hasReadSignal = true;
+        return signal;
+      },
       period: marker.period,
       get held() {
         return lock.held;
       },
-    });
+    };
+    await running.run(() => body(run));
     // A body may return early when its signal aborts, so that run does not count as a success.
-    signal.throwIfAborted();
+    if (hasReadSignal || options.signal?.aborted) signal.throwIfAborted();
     lock.throwIfLost();
-    await marker.finish(lock, { timeoutMs }).catch(throwAsLoss);
+    await marker.finish(lock, { timeoutMs, failFast }).catch(throwAsLoss);
     return true;
   } catch (error) {
     throw unwrapAbort(error, signal);

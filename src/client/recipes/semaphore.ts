@@ -12,7 +12,7 @@ import { Permit } from '../locks/permit.ts';
 
 /** The options of `Semaphore.acquire`. Apart from `permits`, they have the same meaning as for a lock. */
 export interface AcquireOptions
-  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'leaseMs' | 'delayMs' | 'label'> {
+  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'failFast' | 'leaseMs' | 'delayMs' | 'label'> {
   /** The number of permits to acquire together, from 1 to the semaphore's limit. The default is 1. */
   readonly permits?: number;
 }
@@ -75,11 +75,11 @@ export class Semaphore {
   readonly name: Key;
   /** The highest total of held permits at which this object's calls are granted, including their own permits. */
   readonly limit: number;
-  readonly #core: Pick<ClientCore<unknown>, 'lock'>;
+  readonly #core: Pick<ClientCore<unknown>, 'lock' | 'drain'>;
   readonly #progress: LockProgress;
 
   /** @internal Applications call `Client.semaphore`. */
-  constructor(core: Pick<ClientCore<unknown>, 'lock'>, warnings: LimitWarnings, name: Key, limit: number) {
+  constructor(core: Pick<ClientCore<unknown>, 'lock' | 'drain'>, warnings: LimitWarnings, name: Key, limit: number) {
     if (typeof name !== 'string' && !(name instanceof Uint8Array)) throw keyTypeError(name);
     if (!Number.isInteger(limit) || limit < 1 || limit > PERMITS_MAX) {
       const problem = `must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(limit)}`;
@@ -181,7 +181,7 @@ export class Semaphore {
     if (typeof body !== 'function')
       throw usage('withPermit requires a function as its last argument, after any options');
     await using permit = await this.#acquire(options as AcquireOptions);
-    const result = await body(permit);
+    const result = await this.#core.drain.track(() => body(permit), [permit]);
     permit.throwIfLost();
     return result;
   }

@@ -1,9 +1,11 @@
 /** Runs one call of `request`: queues for the lock, calls the callback, and releases the lock (C29, C30). */
+
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
 import { LOCK_STEALS } from '../../protocol/write.ts';
 import { withTimeout } from '../../waiting.ts';
+import { runWithoutContext } from '../async-context.ts';
 import type { ClientCore } from '../client-core.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -14,7 +16,7 @@ import type { WebLock, WebLockCallback, WebLockMode } from './types.ts';
 
 /** The state that all lock managers of one client share. */
 export interface WebLockHost {
-  readonly core: Pick<ClientCore<unknown>, 'lock' | 'dispatcher'> & {
+  readonly core: Pick<ClientCore<unknown>, 'lock' | 'dispatcher' | 'drain'> & {
     readonly settings: { readonly timeoutMs: number };
   };
   readonly order: StepOrder;
@@ -145,8 +147,14 @@ export class WebLockRequest {
     let isRunning = true;
     lock.on('lost', ({ error }) => isRunning && this.#lose(this.#lostError(error)));
     if (!lock.held) return;
+    using running = this.#host.core.drain.enter([lock]);
+    const onStop = (): void => {
+      if (lock.held) this.#loss.abort(this.#lostError(lock.signal.reason));
+    };
+    if (lock.signal.aborted) onStop();
+    else onAbort(lock.signal, onStop);
     holders.set(this.#key, others.add(this));
-    const outcome = (async () => callback(new GrantedWebLock(name, mode, lock, this.#loss.signal)))();
+    const outcome = running.run(async () => callback(new GrantedWebLock(name, mode, lock, this.#loss.signal)));
     await outcome.then(ignore, ignore);
     const wasHeld = lock.held; // This checks the lease, and reports a loss that no timer has detected yet.
     isRunning = false;
@@ -173,7 +181,7 @@ export class WebLockRequest {
 
   #lose(error: DOMException): void {
     this.#result.reject(error);
-    this.#loss.abort(error);
+    runWithoutContext(() => this.#loss.abort(error));
   }
 
   #lostError(cause: KeyvalError): DOMException {

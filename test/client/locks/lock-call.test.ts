@@ -1,0 +1,173 @@
+/** L22, L23: which calls enter a lock that is held in their async context, and the warnings about them. */
+import { AsyncLocalStorage } from 'node:async_hooks';
+import type { Client } from '../../../src/client/client.ts';
+import type { Lock } from '../../../src/client/locks/lock.ts';
+import { scenario } from '../../node/support/stored-cluster.ts';
+import { timed } from '../support/outages.ts';
+
+const ONE = { nodes: 1, replicas: 1 };
+const BUSY = { code: 'KV_LOCK_BUSY' };
+const NOW = { waitMs: 0 };
+const nothing = (): void => undefined;
+const increment = (lock: Lock): Promise<bigint> => lock.put(String(Number(lock.value) + 1));
+
+/** Collects the client's warnings, apart from the one that a process gives only once. */
+function warningsOf(kv: Client): string[] {
+  const warnings: string[] = [];
+  kv.on('warning', ({ message }) => message.includes('replace withLock') || warnings.push(message));
+  return warnings;
+}
+
+scenario(
+  'lock() with a callback returns its result or error, and releases the lock',
+  ONE,
+  async (t, { client: kv }) => {
+    const numbers = kv.namespace<number>('n/', { codec: 'json' });
+    await numbers.lock('a', (lock) => lock.put(7));
+    t.deepEqual(await numbers.lock(['a', 'b'], NOW, ({ locks }) => locks.map(({ value }) => value)), [7, null]);
+    await t.throwsAsync(
+      kv.lock('n/a', NOW, () => Promise.reject(new Error('own'))),
+      { message: 'own' },
+    );
+    t.is(await kv.lock('n/a', undefined, ({ value }) => value), '7');
+    await t.throwsAsync(kv.lock('a', nothing as never, NOW as never), { message: /^lock expects the options before/ });
+  },
+);
+
+scenario('no call joins the grant of lock() through the async context', ONE, async (t, { client: kv }) => {
+  const check = async (): Promise<void> => {
+    await t.throwsAsync(kv.lock('a', NOW, nothing), BUSY);
+    await t.throwsAsync(kv.withLock(['a', 'b'], NOW, nothing), BUSY);
+    t.is(await kv.tryLock('a'), null);
+  };
+  await kv.lock('a', check);
+  await kv.namespace('').lock(['a'], check);
+  await kv.lock('a', (within) => kv.withLock('a', { within }, check));
+});
+
+scenario('neither lock() with a callback nor a recipe joins the grant of withLock', ONE, async (t, { client: kv }) => {
+  const calls: ((callback: () => unknown) => Promise<unknown>)[] = [
+    (callback) => kv.lock('a', NOW, callback),
+    (callback) => kv.namespace('').lock(['a'], NOW, callback),
+    (callback) => kv.lead('a', { ...NOW, value: '' }, callback),
+    (callback) => kv.semaphore('a', 1).withPermit(NOW, callback),
+    (callback) => kv.oncePer('a', { ...NOW, periodMs: 86_400_000 }, callback),
+  ];
+  for (const call of calls) {
+    await kv.withLock('a', () => t.throwsAsync(call(nothing), BUSY));
+    await call(() =>
+      Promise.all([call(nothing), kv.withLock('a', NOW, nothing)].map((one) => t.throwsAsync(one, BUSY))),
+    );
+  }
+  await kv.withLock('a', () => t.throwsAsync(kv.register('a', '', NOW), BUSY));
+  const tryWebLock = (): Promise<unknown> => kv.locks.request('w', { ifAvailable: true }, (lock) => lock);
+  t.is(await kv.locks.request('w', tryWebLock), null);
+  t.is(await kv.withLock(await kv.locks.request('w', (lock) => lock?.key as string), tryWebLock), null);
+});
+
+scenario('within re-enters a lock from any context, and rejects a lock that does not fit', ONE, async (t, c) => {
+  const kv = c.client;
+  const within = await kv.namespace('n/').lock('a', { leaseMs: 2000 });
+  t.is(await kv.lock(['n/a', 'b'], { within }, ({ locks }) => locks[0]?.token), within.token);
+  await ((await kv.tryLock('n/a', { within, mode: 'read' })) as Lock).release();
+  t.is(await kv.tryLock('n/a'), null);
+  await t.throwsAsync(kv.lock('a', { within }), { code: 'KV_USAGE' });
+  await t.throwsAsync(kv.lock('n/a', { within: null as never }), { code: 'KV_USAGE' });
+  await t.throwsAsync(c.sim.addClient({}).client.lock('n/a', { within }), { code: 'KV_USAGE' });
+  await within.convert('read');
+  await t.throwsAsync(kv.lock('n/a', { within }), { code: 'KV_DEADLOCK' });
+  await within.release();
+  await t.throwsAsync(kv.lock('n/a', { within }, nothing), { code: 'KV_NOT_HELD' });
+  const lost = await kv.lock('b', { renew: false, leaseMs: 125 });
+  await c.sleep(200);
+  await t.throwsAsync(kv.lock('b', { within: lost }, nothing), { code: 'KV_LOCK_LOST' });
+});
+
+scenario('a call that seems to wait for its own caller warns, and is not aborted as a deadlock', ONE, async (t, c) => {
+  const kv = c.client;
+  const warnings = warningsOf(kv);
+  const waits: Promise<unknown>[] = [];
+  const hold = (wait: Promise<unknown>): Promise<void> => {
+    waits.push(wait);
+    return c.sleep(5000);
+  };
+  await Promise.all([
+    kv.lock('a', () => hold(kv.lock('a', nothing))),
+    kv.lock('b', () => hold(kv.withLock('b', nothing))),
+    kv.lock('c', () => hold(kv.lock(['c', 'other']))),
+    kv.withLock('d', () => hold(kv.lock('d', nothing))),
+    kv.flow(async () => {
+      await using _lock = await kv.lock('e');
+      await hold(kv.lock('e', nothing));
+    }),
+    kv.lock('brief', () => void waits.push(kv.lock('brief', () => c.sleep(5000)))),
+  ]);
+  await Promise.all(waits);
+  t.is(warnings.length, 5);
+  for (const warning of warnings) t.regex(warning, /as an argument.*\{ within: lock \}/);
+});
+
+scenario('a cycle of callbacks over different keys fails one call with KV_DEADLOCK', ONE, async (t, c) => {
+  const cross = (first: string, second: string): Promise<{ code: string }> =>
+    timed(c, () => c.client.lock(first, () => c.sleep(100).then(() => c.client.lock(second, nothing))));
+  const results = await Promise.all([cross('a', 'b'), cross('b', 'a')]);
+  t.deepEqual(results.map(({ code }) => code).sort(), ['KV_DEADLOCK', 'ok']);
+});
+
+scenario('sibling re-entries take turns at every depth, and each sees the previous write', ONE, async (t, c) => {
+  const kv = c.client;
+  const warnings = warningsOf(kv);
+  const thrice = (call: () => Promise<unknown>): Promise<unknown> => Promise.all([call(), call(), call()]);
+  await kv.withLock('a', () => thrice(() => kv.withLock(['a'], () => thrice(() => kv.withLock('a', NOW, increment)))));
+  await kv.lock('a', (within) =>
+    thrice(() => kv.lock('a', { within }, () => thrice(() => kv.lock('a', { within }, increment)))),
+  );
+  t.is(await kv.get('a'), '18');
+  t.deepEqual(warnings, []);
+});
+
+scenario(
+  'a sibling enters with a warning after a long turn, while handles and readers do not wait',
+  ONE,
+  async (t, c) => {
+    const kv = c.client;
+    const warnings = warningsOf(kv);
+    for (const mode of ['read', 'exclusive'] as const) {
+      await kv.withLock('a', { mode }, async () => {
+        const { promise, resolve } = Promise.withResolvers<void>();
+        const first = kv.withLock('a', { mode }, () => promise);
+        t.true((await timed(c, async () => (await kv.lock('a', { mode })).release())).ms < 100);
+        const { ms } = await timed(c, () => kv.withLock('a', { mode }, () => resolve()));
+        t.is(Math.round(ms / 1000), mode === 'read' ? 0 : 3);
+        await first;
+      });
+    }
+    t.is(warnings.length, 1);
+  },
+);
+
+scenario('a sibling that is aborted or fails passes its turn on and does not retain the lock', ONE, async (t, c) => {
+  const kv = c.client;
+  await kv.lock('a', async (within) => {
+    const stop = new AbortController();
+    const calls = [
+      timed(c, () => kv.lock('a', { within }, () => c.sleep(500).then(() => kv.get('')))),
+      timed(c, () => kv.lock('a', { within, signal: stop.signal }, nothing)),
+      timed(c, () => kv.lock('a', { within }, nothing)),
+    ];
+    stop.abort();
+    const results = (await Promise.all(calls)).map(({ code, ms }) => `${code} ${Math.round(ms / 100)}`);
+    t.deepEqual(results, ['KV_BAD_KEY 5', 'KV_ABORTED 0', 'ok 5']);
+  });
+  t.not(await kv.tryLock('a'), null);
+});
+
+scenario('listeners do not run in the async context of the request that causes their event', ONE, async (t, c) => {
+  const request = new AsyncLocalStorage<string>();
+  const seen: unknown[] = [];
+  const look = (): unknown => seen.push(request.getStore());
+  (await c.client.lock('a')).on('lost', look).signal.addEventListener('abort', look);
+  (await c.client.register('b', '')).on('close', look);
+  await request.run('unrelated', () => c.client.close());
+  t.deepEqual(seen, [undefined, undefined, undefined]);
+});
