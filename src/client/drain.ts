@@ -30,8 +30,9 @@ class RunningCall implements Disposable {
     calls.add(this);
   }
 
-  run<T>(callback: () => T): T {
-    return current.run(this, callback);
+  run<T>(callback: () => T): Promise<Awaited<T>> {
+    // A callback may return the promise of `close`, which must be awaited in this context too.
+    return current.run(this, () => Promise.resolve(callback()));
   }
 
   stop(): void {

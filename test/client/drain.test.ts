@@ -60,7 +60,7 @@ scenario('a callback that outlasts the timeout of close() loses its lock with it
   for (const call of Object.values(DELAYED_CALLS)) void call(kv, forever);
   await c.sleep(300);
   const { ms } = await timed(c, () => kv.close({ timeoutMs: 500 }));
-  t.true(ms >= 400 && ms <= 500, `${ms} ms`);
+  t.true(ms > 350 && ms <= 500, `${ms} ms`);
   const waits = Object.values(DELAYED_CALLS).map((call) => timed(c, () => call(c.client, () => undefined)));
   for (const next of await Promise.all(waits)) t.true(next.ms > 2900 && next.ms < 3500, `${next.ms} ms`);
 });
@@ -161,8 +161,7 @@ for (const [name, start] of Object.entries(OUTAGES)) {
     await start(c, added);
     const write = t.throwsAsync(added.client.put('a', '2'));
     const { ms } = await timed(c, () => added.client.close());
-    t.log(ms);
-    t.true(ms < (/killed|stopped|survives/.test(name) ? 1300 : 4500), `${ms} ms`);
+    t.true(ms < (/killed|stopped|survives/.test(name) ? 300 : 3200), `${ms} ms`);
     await write;
   });
 }

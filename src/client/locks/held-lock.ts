@@ -7,7 +7,7 @@ import { channel } from 'node:diagnostics_channel';
 import { Bag } from '../../base/bag.ts';
 import { BinaryHeap } from '../../base/binary-heap.ts';
 import { KeyvalError } from '../../errors.ts';
-import { runWithoutContext } from '../async-context.ts';
+import { runWithoutContext } from '../connection/async-context.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
 import type { Operation } from '../requests/operation.ts';

@@ -4,7 +4,7 @@
  */
 import type { EventEmitter } from 'node:events';
 import { usage } from '../../errors.ts';
-import { runWithoutContext } from '../async-context.ts';
+import { runWithoutContext } from '../connection/async-context.ts';
 
 export function notifyAll<T>(listeners: Iterable<(event: T) => void>, event: T): void {
   for (const listener of [...listeners]) {

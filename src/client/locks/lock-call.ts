@@ -5,7 +5,7 @@
 import { onAbort } from '../../base/abort-listeners.ts';
 import { isCompatible, isDownward, LockMode } from '../../base/lock-mode.ts';
 import { describeValue } from '../../base/option-table.ts';
-import type { TimerHandle, Timers } from '../../base/ports.ts';
+import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -44,11 +44,6 @@ export class LockCall<V> {
     this.#options = options;
     if (options.within !== undefined) this.#checkWithin(options.within);
     this.claim = core.flows.claim() ?? (form === 'handle' ? null : core.flows.begin());
-  }
-
-  get #timers(): Pick<Timers, 'after'> {
-    const { session, ports } = this.#core.dispatcher;
-    return session.pauses.timeouts(ports);
   }
 
   #checkWithin(within: unknown): void {
@@ -106,7 +101,7 @@ export class LockCall<V> {
       if (held === undefined || this.#candidates(name).length > 0) continue;
       this.#end();
       this.claim = flows.begin();
-      this.#warning = this.#timers.after(PATIENCE_MS, () => {
+      this.#warning = this.#core.dispatcher.ports.timers.after(PATIENCE_MS, () => {
         if (held.state === 'held' && !held.hasWarned) warn(selfWaitWarning(held));
         held.hasWarned = true;
       });
@@ -156,7 +151,10 @@ export class LockCall<V> {
     const parent = enclosing.find((lock) => lock.isInside(outer)) ?? outer;
     const hasEnded = await new Promise((resolve) => {
       const unlisten = signal && onAbort(signal, () => resolve(false));
-      void inner.awaitTurn(parent, { timers: this.#timers, ms: PATIENCE_MS }).then(resolve).then(unlisten);
+      void inner
+        .awaitTurn(parent, { timers: this.#core.dispatcher.ports.timers, ms: PATIENCE_MS })
+        .then(resolve)
+        .then(unlisten);
     });
     throwIfAborted(signal);
     inner.assertHeld();

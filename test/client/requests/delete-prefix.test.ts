@@ -95,13 +95,13 @@ scenario(
   },
 );
 
-scenario('lock requests and close() do not wait for a running deletePrefix', {}, async (t, cluster) => {
+scenario('lock requests do not wait for a running deletePrefix, but close() does', {}, async (t, cluster) => {
   const { client: kv } = cluster.sim.addClient();
   await kv.batch(Array.from({ length: 3000 }, (_, index) => ({ put: `a/${index}`, value: 'v' })));
   const deleting = kv.deletePrefix('a/').catch(({ code }) => code);
   await kv.withLock('a/999', (lock) => lock.put('later'));
   await kv.close();
-  t.regex(String(await deleting), /^KV_(CLOSED|AMBIGUOUS)$/);
+  t.is(await deleting, 3000);
   t.is(await cluster.client.get('a/999'), 'later');
 });
 
