@@ -63,7 +63,7 @@ async function runRequests(kv: Client, url: string, method: 'lock' | 'withLock',
       if (running.has(key)) counts.overlaps += 1;
       running.set(key, lock);
       await context.run(lock, () => new Promise<void>(inside));
-      await lock.put(String(Number(lock.value) + 1));
+      await lock.put(String(Number(await lock.get()) + 1));
       running.delete(key);
     };
     return new Promise((resolve) =>

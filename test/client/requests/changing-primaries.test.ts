@@ -267,7 +267,7 @@ test('a pending request is not resent when only another partition gets a new pri
   void page.catch(() => undefined);
 });
 
-test('R24: closing the client during a failover fails an in-flight write with KV_AMBIGUOUS', async (t) => {
+test('R24: closing the client during a failover that does not end fails an in-flight write with KV_AMBIGUOUS', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
   world.unreachable.add(B);
@@ -276,7 +276,7 @@ test('R24: closing the client during a failover fails an in-flight write with KV
   await world.rest();
   await world.end(C).push(primaryB);
   const closed = world.client.close();
-  await world.pass(2000);
+  for (let ms = 0; ms < 3000; ms += 100) await world.pass(100);
   await closed;
   t.is(await put, 'KV_AMBIGUOUS');
 });

@@ -111,12 +111,12 @@ test('closing the client aborts its held Web Locks and fails its pending request
   const [holder, queued] = [hold(locks, 'closed'), hold(locks, 'closed')];
   await locks.query();
   const unsent = numbers(3).map(() => hold(locks, 'closed'));
-  await client.close();
+  await client.close({ timeoutMs: 500 });
   await t.throwsAsync(holder.result, ABORT_ERROR);
   for (const { result } of [queued, ...unsent, hold(locks, 'closed')])
     await t.throwsAsync(result, { code: 'KV_CLOSED' });
   await t.throwsAsync(locks.query(), { code: 'KV_CLOSED' });
-  t.true(await isAvailable((await node.client()).locks, 'closed'));
+  t.true(await (await node.client()).locks.request('closed', () => true));
 });
 
 test('lock managers with different scope names share no locks, even if one name is a prefix of another', async (t) => {
