@@ -70,6 +70,11 @@ test.serial(
   },
 );
 
+test.serial('the busy-key benchmark checks the order of its calls and reports their latency', async (t) => {
+  const { stdout } = await tool('bench/busy-key.ts', '--rate 400 --seconds 0.25 --warm-up 0.25 --port 23190');
+  t.regex(stdout, /^200 calls at 400 a second, 0 failed or out of order\nlatency in ms: p50 \d/);
+});
+
 /** Returns the cells of the result table, and the case and contender of each row. */
 async function benchWithPeers(port: number, env = process.env): Promise<{ cells: string[][]; names: string[] }> {
   const args = `--peers --seconds 0.05 --warm-up 0.05 --pairs 1 --keys 100 --port ${port} --cases put-64,lock-one-key-64`;

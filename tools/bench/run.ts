@@ -16,6 +16,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   redis: ['./redis.ts', 'Redis clients on keyval, compared with Redis'],
   dashboard: ['./dashboard.ts', "the dashboard's load times and its CPU cost, with many keys and locks"],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
+  'busy-key': ['./busy-key.ts', 'alternating writes and reads of one key at a fixed rate'],
   eviction: ['./eviction.ts', 'the hit rate of a cache under each eviction policy, compared with Redis'],
   size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
   bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],
