@@ -322,3 +322,27 @@ scenario(
     t.deepEqual(await replicaVerdicts(c), ['same']);
   },
 );
+
+scenario(
+  'every call of a limiter with failFast ends early in an outage, unless it overrides the option',
+  {},
+  async (t, c) => {
+    const { client } = c.sim.addClient({ timeoutMs: 20_000 });
+    await client.get('a');
+    c.kill(c.seats);
+    for (const algorithm of ALGORITHMS) {
+      const limiter = client.rateLimiter('api', { algorithm, limit: 3, windowMs: 1000, failFast: true });
+      const startMs = c.sim.world.nowMs;
+      const calls: Promise<unknown>[] = [
+        limiter.consume('a'),
+        limiter.peek('b'),
+        limiter.block('c', 1),
+        limiter.reset('d'),
+      ];
+      await Promise.all(calls.map((call) => t.throwsAsync(call)));
+      t.true(c.sim.world.nowMs - startMs < 4000, algorithm);
+      await t.throwsAsync(limiter.consume('e', { failFast: false }), { code: 'KV_UNREACHABLE' });
+      t.true(c.sim.world.nowMs - startMs > 15_000, algorithm);
+    }
+  },
+);
