@@ -30,6 +30,7 @@ const { KEYVAL_ENDPOINTS, EVENTS_ORIGIN = 'http://127.0.0.1:6234' } = process.en
 if (!SESSION_SECRET) throw new Error('set SESSION_SECRET to the same random string in every copy of the service');
 /** Unique to this process, so that it never waits for the registration of a crashed predecessor. */
 const instance = `${hostname()}-${process.pid}-${Date.now()}`;
+const DAY_MS = 86_400_000;
 
 const kv = await connect(KEYVAL_ENDPOINTS, { startOffline: true });
 kv.on('connected', () => console.log('connected to keyval'));
@@ -84,6 +85,12 @@ app.get('/products/:id', limiter, async (request: Request<{ id: string }>, respo
     await cache.set(request.params.id, product, 60_000);
   }
   response.json({ product, banner: settings.get('banner') ?? 'Welcome' });
+});
+
+app.post('/views/:id', (request, response) => {
+  // The response does not wait for this write, but kv.close() does.
+  shop.incr(`views/${request.params.id}`, 1, { ttlMs: DAY_MS }).catch((error) => console.error(error.message));
+  response.sendStatus(202);
 });
 
 // These pages need the cluster, and respond with 503 while it is unavailable.
@@ -154,9 +161,19 @@ async function sweepWhileLeading(): Promise<void> {
   await kv.lead(`${SHOP}/{sweeper}`, { value: instance }, async (term) => {
     leadership = term;
     for (;;) {
-      // Do the work that only one copy may do here.
-      await shop.put('{sweeper}/swept-at', new Date().toISOString(), { fence: term });
-      await sleep(1000, undefined, { signal: term.signal });
+      const run = new Date().toISOString();
+      console.log(`sweep ${run} started`);
+      await sleep(800); // Do the work that only one copy may do here. A shutdown lets this run finish.
+      const sweptAt = new Date().toISOString();
+      console.log(`sweep ${run} ended at ${sweptAt}`);
+      await shop.atomic(
+        [
+          { put: '{sweeper}/swept-at', value: sweptAt },
+          { put: `{sweeper}/runs/${run}`, value: instance, ttlMs: DAY_MS },
+        ],
+        { fence: term },
+      );
+      await sleep(200, undefined, { signal: term.signal });
     }
   });
 }
@@ -168,7 +185,8 @@ console.log(`listening on http://${HOST}:${PORT}`);
 try {
   await Promise.race([stopSignal, followSettings(), followOrders(), stayRegistered(), sweepWhileLeading()]);
 } finally {
-  // Requests in flight get half a second. Closing the client then ends the tasks and releases what they hold.
+  // Requests in flight get half a second. Closing the client then signals the tasks, waits for the current
+  // sweep and the pending writes, and releases the locks.
   await Promise.race([once(server.close(), 'close'), sleep(500)]);
   await kv.close();
   server.closeAllConnections();

@@ -5,6 +5,7 @@ import { type ChaosOptions, chaosTool, selectScenarios } from '../../../tools/ch
 import { judgeService } from '../../../tools/chaos/service/judge.ts';
 import {
   type Claim,
+  type Deployment,
   type Exit,
   FEATURES,
   type Feature,
@@ -56,7 +57,13 @@ function resumingAfter(fault: Fault, feature: Feature, tookMs: number): RoundRec
 
 /** Returns the failures and the exceeded limits, each on a line that starts with its kind. */
 function problemsOf(observations: Partial<Observations>): string {
-  const { failures, delays } = judgeService({ rounds: [], claims: [claim('a', 1n, 0)], exits: [], ...observations });
+  const { failures, delays } = judgeService({
+    rounds: [],
+    claims: [claim('a', 1n, 0)],
+    exits: [],
+    deployments: [],
+    ...observations,
+  });
   return [...failures.map((text) => `failure: ${text}`), ...delays.map((text) => `delay: ${text}`)].join('\n');
 }
 
@@ -84,6 +91,18 @@ test('the checker does not mistake successive leaders, or the leaders of separat
   t.is(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 3n, 200)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0), claim('a', 1n, 5)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
+});
+
+test('the chaos checker fails a deployment that overlaps two runs, drops a write or interrupts no run', (t) => {
+  const run = { copy: 'a', election: 'shop', key: 'k', startedAt: 0, endedAt: 800 };
+  const next = { ...run, copy: 'b', startedAt: 800, endedAt: null };
+  const problemsWith = (changes: Partial<Deployment>): string =>
+    problemsOf({ deployments: [{ runs: [run, next], interruptions: 1, writes: [], ...changes }] });
+  t.is(problemsWith({ runs: [run, next, { ...run, election: 'other' }] }), '');
+  for (const endedAt of [801, null])
+    t.regex(problemsWith({ runs: [{ ...run, endedAt }, next] }), /^failure: overlapping runs: b /);
+  t.is(problemsWith({ writes: [{ copy: 'a', key: 'k', isStored: false }] }), 'failure: a dropped its write of k');
+  t.regex(problemsWith({ interruptions: 0 }), /^failure: no deployment stopped/);
 });
 
 test('a chaos run of the example service fails if no instance ever became leader, or if no HTTP request was sent while a node was killed', (t) => {

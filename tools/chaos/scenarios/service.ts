@@ -14,7 +14,14 @@ import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
 import { type Copy, isServed } from '../service/copy.ts';
 import { judgeService, type Verdict } from '../service/judge.ts';
-import { type Claim, FEATURES, type RoundRecord, resumedMs } from '../service/observations.ts';
+import {
+  type Claim,
+  type Deployment,
+  FEATURES,
+  type JobRun,
+  type RoundRecord,
+  resumedMs,
+} from '../service/observations.ts';
 import { describeRound, isRolling, planRounds, type Round } from '../service/plan.ts';
 import { LOCAL_HOST, Site } from '../service/site.ts';
 import { FRESH_MS, Users } from '../service/users.ts';
@@ -31,6 +38,10 @@ const USE_INTERVAL_MS = 250;
 const POLL_MS = 250;
 /** Before a deployment stops a service instance, it gets no new requests for this long, as behind a load balancer. */
 const DRAIN_MS = 1500;
+/** The leader starts a run of its job every second. */
+const NEXT_RUN_MS_MAX = 2500;
+const PENDING_WRITES = 8;
+const HOLD_MS = 200;
 
 export async function runService(course: Course): Promise<Outcome> {
   const { options } = course;
@@ -75,7 +86,12 @@ export async function playRounds(
   }
   await Promise.all(site.copies.map((copy) => copy.stop()));
 
-  const observations = { rounds, claims, exits: site.copies.flatMap(({ exits }) => exits) };
+  const observations = {
+    rounds,
+    claims,
+    deployments: site.deployments,
+    exits: site.copies.flatMap(({ exits }) => exits),
+  };
   const json = JSON.stringify(observations, (_, value) => (typeof value === 'bigint' ? `${value}` : value));
   await writeFile(join(folder, 'observations.json'), json);
   const verdict = judgeService(observations);
@@ -146,7 +162,7 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
       }
       return async () => undefined;
     case 'deployment':
-      await deploy(site);
+      site.deployments.push(await deploy(site));
       return async () => undefined;
     case 'store-outage':
       await site.postgres.stop('crash');
@@ -162,9 +178,16 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
 
 /**
  * Simulates a deployment: restarts the service instances in turn with a different semaphore limit. A long-running
- * request holds a permit under the old limit throughout, so the limit changes while the semaphore is in use.
+ * request holds a permit under the old limit throughout, so the limit changes while the semaphore is in use. A leader is
+ * stopped just after it has started a run of its job.
  */
-async function deploy({ copies, cluster }: Site): Promise<void> {
+async function deploy(site: Site): Promise<Deployment> {
+  const { copies, cluster } = site;
+  const startedAt = Date.now();
+  const runsOf = (copy: Copy): JobRun[] => copy.readRuns().filter((run) => run.startedAt >= startedAt);
+  const runs: JobRun[] = [];
+  const writes: Deployment['writes'][number][] = [];
+  let interruptions = 0;
   const oldLimit = (copies[0] as Copy).concurrentReports;
   await using kv = await cluster.connect();
   // Ignore warnings: the clients deliberately use different limits for the same semaphore.
@@ -176,12 +199,35 @@ async function deploy({ copies, cluster }: Site): Promise<void> {
   for (const copy of copies) {
     copy.isListening = false;
     await delay(DRAIN_MS);
-    await copy.stop();
+    const { length } = runsOf(copy);
+    if (length > 0)
+      await poll(() => runsOf(copy).length > length, Boolean, { timeoutMs: NEXT_RUN_MS_MAX, intervalMs: 20 });
+    const { keys, signalledAt } = await stopWithPendingWrites(site, copy);
+    const own = runsOf(copy);
+    runs.push(...own);
+    if (own.some((run) => run.startedAt < signalledAt && signalledAt < (run.endedAt ?? Infinity))) interruptions += 1;
+    for (const key of [...keys, ...own.map((run) => run.key)])
+      writes.push({ copy: copy.options.name, key, isStored: (await kv.get(key)) !== null });
     copy.concurrentReports = oldLimit === 2 ? 4 : 2;
     await copy.start();
   }
   await delay(DRAIN_MS); // The last instance must also serve requests while the old permit is held.
   for (const permit of permits) permit.assertHeld();
+  return { runs: [...runs, ...copies.flatMap(runsOf)], interruptions, writes };
+}
+
+/** Stops an instance while the network delays the writes that it has accepted. Returns their keys and the time of SIGTERM. */
+async function stopWithPendingWrites(
+  { relays, cluster }: Site,
+  copy: Copy,
+): Promise<{ keys: string[]; signalledAt: number }> {
+  const { host, name, shop } = copy.options;
+  await relays.between(host, [...cluster.nodes.map((node) => node.host), LOCAL_HOST], { cut: 'hold' });
+  const paths = Array.from({ length: PENDING_WRITES }, (_, index) => `views/${name}-${Date.now()}-${index}`);
+  await Promise.all(paths.map((path) => isServed(`${copy.url}/${path}`, RECOVERY_MS_MAX, { method: 'POST' })));
+  const signalledAt = Date.now();
+  await Promise.all([copy.stop(), delay(HOLD_MS).then(() => relays.heal())]);
+  return { keys: paths.map((path) => `${shop}/${path}`), signalledAt };
 }
 
 /** Waits until the node's `/readyz` returns 200, as an operator would. Throws if it ends or takes too long. */

@@ -1,10 +1,11 @@
 /** Starts and stops one instance ("copy") of examples/service/, and records how each of its processes ends. */
 
+import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { root } from '../../cluster/checkout.ts';
 import { NodeProcess } from '../../cluster/node-process.ts';
 import { poll } from '../../until.ts';
-import type { Exit } from './observations.ts';
+import type { Exit, JobRun } from './observations.ts';
 
 const START_MS_MAX = 60_000;
 /** A service instance that ignores SIGTERM for this long is killed, which fails the run. */
@@ -35,6 +36,7 @@ export class Copy implements AsyncDisposable {
   concurrentReports = 2;
   #process: NodeProcess | null = null;
   #signalledMs: number | null = null;
+  #logFile = '';
 
   constructor(options: CopyOptions) {
     this.options = options;
@@ -55,12 +57,13 @@ export class Copy implements AsyncDisposable {
       EVENTS_ORIGIN: eventsOrigin,
     };
     this.#signalledMs = null;
+    this.#logFile = join(folder, `${name}-${this.exits.length + 1}.log`);
     this.#process = new NodeProcess({
       entry: join(root, 'examples', 'service', 'service.ts'),
       args: [],
       execArgv: ['--import', new URL('preload.ts', import.meta.url).href],
       env: { CHAOS_SERVICE_ENVIRONMENT: JSON.stringify(environment) },
-      logFile: join(folder, `${name}-${this.exits.length + 1}.log`),
+      logFile: this.#logFile,
     });
     void this.#process.ended.then(({ code, signal }) => {
       const status = code ?? (signal as string);
@@ -74,6 +77,19 @@ export class Copy implements AsyncDisposable {
     };
     await poll(isSettled, Boolean, { timeoutMs: START_MS_MAX, intervalMs: POLL_MS });
     this.listeningMs = performance.now();
+  }
+
+  /** Returns the runs of the leader's job that the latest process has logged. */
+  readRuns(): JobRun[] {
+    const { name: copy, shop: election } = this.options;
+    const runs = new Map<string, JobRun>();
+    for (const [, id = '', end] of readFileSync(this.#logFile, 'utf8').matchAll(
+      /sweep (\S+) (?:started|ended at (\S+Z))/g,
+    )) {
+      const endedAt = end === undefined ? null : Date.parse(end);
+      runs.set(id, { copy, election, key: `${election}/{sweeper}/runs/${id}`, startedAt: Date.parse(id), endedAt });
+    }
+    return [...runs.values()];
   }
 
   /** Sends SIGTERM, and resolves when the process has ended. */

@@ -2,6 +2,7 @@
 import { count, milliseconds, percentile, table } from '../../figures.ts';
 import {
   type Claim,
+  type Deployment,
   type Exit,
   FEATURES,
   type Feature,
@@ -39,6 +40,7 @@ export function judgeService(observations: Observations): Verdict {
   const verdicts = [
     judgeCrashes(exits),
     judgeLeaders(claims),
+    judgeDeployments(observations.deployments),
     judgeRequests(rounds),
     judgeIndependentPages(observations),
     judgeResumption(rounds),
@@ -78,6 +80,29 @@ function judgeLeaders(claims: readonly Claim[]): Verdict {
     failures: terms.length === 0 ? ['no copy ever said that it was the leader'] : overlaps,
     delays: [],
   };
+}
+
+/** Checks that no deployment overlaps two runs of the leader's job or drops a write. */
+function judgeDeployments(deployments: readonly Deployment[]): Verdict {
+  const runs = deployments.flatMap((deployment) => deployment.runs);
+  const overlaps = deployments.flatMap(({ runs: own }) =>
+    own.flatMap((run) =>
+      own
+        .filter((next) => next !== run && next.election === run.election)
+        .filter(({ startedAt }) => startedAt >= run.startedAt && startedAt < (run.endedAt ?? Infinity))
+        .map((next) => `overlapping runs: ${next.copy} started the job before ${run.copy} had finished ${run.key}`),
+    ),
+  );
+  const writes = deployments.flatMap((deployment) => deployment.writes);
+  const dropped = writes
+    .filter(({ isStored }) => !isStored)
+    .map(({ copy, key }) => `${copy} dropped its write of ${key}`);
+  const interruptions = deployments.reduce((sum, deployment) => sum + deployment.interruptions, 0);
+  const untested = deployments.length > 0 && interruptions === 0 ? ['no deployment stopped a copy during its job'] : [];
+  const text =
+    `Deployments: ${count(overlaps.length, 'overlap')} in ${count(runs.length, 'run')} of the job, ${interruptions} of them ` +
+    `during a SIGTERM; ${dropped.length} of ${count(writes.length, 'write')} dropped.`;
+  return { text, failures: [...overlaps, ...dropped, ...untested], delays: [] };
 }
 
 function judgeRequests(rounds: readonly RoundRecord[]): Verdict {

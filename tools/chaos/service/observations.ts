@@ -65,7 +65,28 @@ export interface RoundRecord {
   readonly probes: readonly Probe[];
 }
 
+/** One run of the leader's job, from the log of a service instance. Unlike the others, its times are Unix times. */
+export interface JobRun {
+  readonly copy: string;
+  readonly election: string;
+  /** The key that the run writes when its work has ended. */
+  readonly key: string;
+  readonly startedAt: number;
+  /** Null if the work has not ended. */
+  readonly endedAt: number | null;
+}
+
+export interface Deployment {
+  /** The runs that started during the deployment. */
+  readonly runs: readonly JobRun[];
+  /** How many instances received SIGTERM during a run. */
+  readonly interruptions: number;
+  /** The writes that the stopped instances had to make, and whether the cluster has them. */
+  readonly writes: readonly { readonly copy: string; readonly key: string; readonly isStored: boolean }[];
+}
+
 export interface Observations {
+  readonly deployments: readonly Deployment[];
   readonly rounds: readonly RoundRecord[];
   readonly claims: readonly Claim[];
   readonly exits: readonly Exit[];

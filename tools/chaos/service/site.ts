@@ -21,6 +21,7 @@ import type { RelayNetwork } from '../relay.ts';
 import type { Course } from '../scene.ts';
 import type { BrowserQuestion } from './browser.ts';
 import { Copy, isServed } from './copy.ts';
+import type { Deployment } from './observations.ts';
 import { NODES } from './plan.ts';
 
 /** The address of nginx and of the browser. */
@@ -34,6 +35,7 @@ export class Site implements AsyncDisposable {
   readonly cluster: ProcessCluster;
   readonly relays: Thread<RelayNetwork>['calls'];
   readonly copies: readonly Copy[];
+  readonly deployments: Deployment[] = [];
   readonly #browser: Child;
   readonly #started: AsyncDisposableStack;
   #tabs: Promise<Record<string, string>> | null = null;
