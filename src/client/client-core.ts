@@ -386,15 +386,19 @@ export class ClientCore<V> {
     const { clock, timers } = this.#ports;
     const timeoutMs = givenMs ?? this.settings.timeoutMs;
     const reserveMs = Math.min(this.#leaveMs, timeoutMs / 5);
-    const untilMs = clock.monotonicMs() + timeoutMs - reserveMs;
+    const untilMs =
+      clock.monotonicMs() + timeoutMs - reserveMs - (givenMs === undefined ? this.closingTime.spentMs : 0);
     const leftMs = (): number => Math.min(Math.max(0, untilMs - clock.monotonicMs()), 2 ** 31 - 1);
     for (const listener of this.#closeListeners) runWithoutContext(listener);
     this.#watchRoutes?.close();
     for (const session of [this, ...this.#sessions]) session.#locks.endWaits();
     if (this.hasAdapter) void this.drain.track(() => turnEnd(timers));
-    await this.drain.run(this.dispatcher, () => [...this.#sessions].map(({ dispatcher }) => dispatcher), untilMs);
+    // Unless a callback may still need the vine, its elections must not deliver another result.
+    const vineEnd = this.#vine !== null && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
+    if (this.drain.state === 'open')
+      await this.drain.run(this.dispatcher, () => [...this.#sessions].map(({ dispatcher }) => dispatcher), untilMs);
     if (this.#vine !== null) {
-      const ended = endClientVine(this.#vine, this);
+      const ended = vineEnd ?? endClientVine(this.#vine, this);
       await (givenMs === undefined ? ended : withTimeout(ended, { timers, ms: leftMs() }));
     }
     const ms = Math.min(this.#leaveMs, leftMs() + reserveMs, this.closingTime.leftMs(4 / 5));

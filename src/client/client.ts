@@ -1330,6 +1330,12 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return this.#core.close(options?.timeoutMs);
   }
 
+  /** @internal Closes a gateway's client without waiting for its requests, whose callers have gone. */
+  destroy(): Promise<void> {
+    this.#core.drain.state = 'ended';
+    return this.close();
+  }
+
   /** Closes the client at the end of an `await using` block. See {@link Client.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();

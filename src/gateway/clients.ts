@@ -133,7 +133,7 @@ export class Clients {
     } finally {
       this.#streams.add(user, -1);
       this.#uploadBytes.add(user, -uploadBytes);
-      void client.close().then(() => this.#open.delete(client));
+      void client.destroy().then(() => this.#open.delete(client));
     }
   }
 
@@ -149,7 +149,7 @@ export class Clients {
         await this.awaitRouting(client);
         return await work(client);
       } finally {
-        void client.close().then(() => this.#open.delete(client));
+        void client.destroy().then(() => this.#open.delete(client));
       }
     });
   }
@@ -170,7 +170,7 @@ export class Clients {
       return await work(await this.awaitRouting(used.client));
     } finally {
       used.requests -= 1;
-      if (used !== this.#locks && used.requests === 0 && this.#open.delete(used.client)) void used.client.close();
+      if (used !== this.#locks && used.requests === 0 && this.#open.delete(used.client)) void used.client.destroy();
     }
   }
 
@@ -217,6 +217,6 @@ export class Clients {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all([...this.#open].map((client) => client.close()));
+    await Promise.all([...this.#open].map((client) => client.destroy()));
   }
 }

@@ -9,6 +9,8 @@ import { LocalCluster } from '../helpers/local-cluster.ts';
 import { needs } from '../helpers/needs.ts';
 
 const PORT = 26_415;
+/** A program that re-enters a lock of `withLock` gets this warning once (L22). */
+const REENTRY_WARNING = /^.* KeyvalWarning: a call re-entered the lock .*\n\(Use .*\n/;
 const run = promisify(execFile);
 const git = async (...args: string[]): Promise<string> => (await run('git', args, { cwd: root })).stdout;
 
@@ -31,7 +33,8 @@ needs('git-history')(
         const cwd = mkdtempSync(join(installation, 'app-'));
         if (language === 'js') {
           writeFileSync(join(cwd, 'program.js'), code.replaceAll(/127\.0\.0\.\d/g, `$&:${PORT}`));
-          t.is((await run(process.execPath, ['program.js'], { cwd, timeout: 20_000 })).stderr, '', page);
+          const { stderr } = await run(process.execPath, ['program.js'], { cwd, timeout: 20_000 });
+          t.is(stderr.replace(REENTRY_WARNING, ''), '', page);
           count.programs += 1;
         }
         for (const command of (language === 'sh' && code.match(/(?<=^npx )keyval .*/gm)) || []) {

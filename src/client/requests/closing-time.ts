@@ -24,6 +24,12 @@ export class ClosingTime {
     this.#isUnreachable = isUnreachable;
   }
 
+  /** How long the earlier steps of this shutdown have waited without a reply, in milliseconds. */
+  get spentMs(): number {
+    const isRecent = this.#ports.clock.monotonicMs() - this.#lastMs <= this.#timeoutMs();
+    return isRecent && this.#sinceMs !== null ? this.#lastMs - this.#sinceMs : 0;
+  }
+
   /**
    * Returns how long the next step of a shutdown may wait, in milliseconds.
    * @param share The fraction of the timeout that may be used up when this step ends.
