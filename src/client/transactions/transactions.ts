@@ -102,11 +102,11 @@ export class Transactions<V> {
       if (turn?.readsAhead) operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
       if (opcode === ATOM) {
         applyFence(operation, options?.fence);
-        operation.operation = turn?.field ?? 0;
+        operation.turnId = turn?.field ?? 0;
       } else operation.flags = this.#requester.freshReadFlags | (turn?.field ?? 0);
       this.#requester.target.submit(operation, options?.signal);
       // The sender clears the turn's ID for an older node.
-      if (operation.attempts > 0 && operation.operation !== 0) turn?.onSent?.();
+      if (operation.attempts > 0 && operation.turnId !== 0) turn?.onSent?.();
     }) as Promise<Uint8Array>;
   }
 }
