@@ -50,7 +50,7 @@ const syncTable = new OptionTable<Omit<RequestOptions, 'failFast'>>('mirror.sync
  * While the cluster is unavailable, it keeps its last contents and `stale` is true.
  *
  * If the codec or schema rejects a value, the mirror keeps the key's last valid value or omits the key, and reports it
- * in `invalid`. It downloads a value above 64 KiB separately, so that value can briefly be newer than the other keys.
+ * in `invalid`. It downloads a value above 64 KiB separately.
  * @example
  * ```ts
  * await using config = await kv.mirror('cfg/');

@@ -39,6 +39,8 @@ const PAGE_SIZES: readonly number[] = [1000, 125, 16, 2];
 const POLL_AFTER_MS = 10;
 /** The timeout of a mirror's download grows with the size, or a slow link would repeat it forever. */
 const DOWNLOAD_BYTES_PER_MS_MIN = 32;
+/** If a key is overwritten before this many downloads, a mirror stops waiting for a state with all its large values. */
+const MISSES_MAX = 8;
 const LAGGING = new KeyvalError(
   'KV_LAGGING',
   'its keys change faster than it reads them; read faster, watch a narrower prefix or pass values: false',
@@ -122,24 +124,46 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     return this.#largeValues === null ? this.#updates() : this.#completeUpdates(this.#largeValues);
   }
 
+  /** Adds the large values. While one is newer than the feed, it holds the updates back until the feed has caught up. */
   async *#completeUpdates(largeValues: LargeValues<V>): Updates<V, never> {
+    let synced: WatchUpdate<V> | null = null;
     for (const updates = this.#updates(); ; ) {
+      const { hasStarted } = this;
       const { value: update } = await updates.next();
-      if (update.type === 'reset') largeValues.ahead.clear();
-      if (update.type !== 'changes' || (largeValues.ahead.size === 0 && !update.events.some(hasLargeValue))) {
-        yield update;
+      if (update.type !== 'changes') {
+        if (update.type === 'reset') largeValues.reset();
+        synced = update.type === 'synced' && largeValues.isHolding ? update : null;
+        if (synced === null) yield update;
+        else this.hasStarted = hasStarted;
         continue;
       }
-      const events: WatchEvent<V>[] = [];
-      for (const event of update.events) {
-        if (largeValues.skips(event)) continue;
-        const complete = hasLargeValue(event) ? yield* this.#download(largeValues, event) : event;
-        if (complete !== null) events.push(complete);
-        // The event is omitted, so the watch is not synced until it has the change that replaced the value.
-        else this.resync();
-      }
+      const events = yield* this.#complete(largeValues, update.events);
+      if (events === null) continue;
       yield { ...update, events };
+      if (synced !== null && this.status !== 'stale') {
+        this.hasStarted = true;
+        yield synced;
+      }
+      synced = null;
     }
+  }
+
+  /** Returns the events up to the last state of which all values are known, or null if there is no such new state. */
+  async *#complete(
+    largeValues: LargeValues<V>,
+    events: readonly WatchEvent<V>[],
+  ): Updates<V, readonly WatchEvent<V>[] | null> {
+    if (!largeValues.isHolding && !events.some(hasLargeValue)) return events;
+    const { held } = largeValues;
+    let ready = -1;
+    for (const [index, event] of events.entries()) {
+      if (!largeValues.skips(event)) {
+        const complete = hasLargeValue(event) ? yield* this.#download(largeValues, event) : event;
+        if (complete !== null) held.push(complete);
+      }
+      if (events[index + 1]?.revision !== event.revision && largeValues.tryRelease()) ready = held.length;
+    }
+    return ready < 0 ? null : held.splice(0, ready);
   }
 
   async *#download(largeValues: LargeValues<V>, event: WatchEvent<V>): Updates<V, WatchEvent<V> | null> {
@@ -288,8 +312,13 @@ function hasLargeValue({ size }: WatchEvent<unknown>): boolean {
 
 /** Downloads the values that are too large for an event, for a mirror (C17). */
 class LargeValues<V> {
-  /** By `keyText`, the revisions that were downloaded before their events arrived. */
-  readonly ahead: Map<string, bigint> = new Map();
+  /** The events that the mirror must not apply yet. */
+  readonly held: WatchEvent<V>[] = [];
+  /** By `keyText`, for each key that had changed again by its download, the last revision whose event is not needed. */
+  readonly #ahead: Map<string, bigint> = new Map();
+  /** How often that has happened to each key since events were last released. */
+  readonly #misses: Map<string, number> = new Map();
+  #isStarving = false;
   readonly #parts: PollerParts<V>;
   readonly #timeoutMs: number;
   readonly #aborter: AbortController = new AbortController();
@@ -305,11 +334,29 @@ class LargeValues<V> {
     this.#aborter.abort();
   }
 
+  get isHolding(): boolean {
+    return this.#ahead.size > 0;
+  }
+
+  reset(): void {
+    this.held.length = 0;
+    this.#ahead.clear();
+    this.tryRelease();
+  }
+
+  /** Returns true if the held events lead to a committed state, or if busy keys keep preventing that. */
+  tryRelease(): boolean {
+    if (this.isHolding && !this.#isStarving) return false;
+    this.#misses.clear();
+    this.#isStarving = false;
+    return true;
+  }
+
   /** Returns true if a download has already delivered this change or a later one. Call it once for each event. */
   skips({ keyBytes, revision }: WatchEvent<V>): boolean {
     const name = keyText(keyBytes);
-    const downloaded = this.ahead.get(name) ?? -1n;
-    if (revision >= downloaded) this.ahead.delete(name);
+    const downloaded = this.#ahead.get(name) ?? -1n;
+    if (revision >= downloaded) this.#ahead.delete(name);
     return revision <= downloaded;
   }
 
@@ -320,9 +367,16 @@ class LargeValues<V> {
    */
   async download(event: WatchEvent<V>): Promise<WatchEvent<V> | null> {
     const entry = await this.#read(event);
-    if (entry === null || entry.value.length <= INLINE_VALUE_BYTES_MAX) return null;
+    const isUsable = entry !== null && entry.revision >= event.revision && entry.value.length > INLINE_VALUE_BYTES_MAX;
+    if (!isUsable || entry.revision > event.revision) {
+      const name = keyText(event.keyBytes);
+      const misses = (this.#misses.get(name) ?? 0) + 1;
+      this.#ahead.set(name, isUsable ? entry.revision : event.revision);
+      this.#misses.set(name, misses);
+      this.#isStarving ||= isUsable && misses >= MISSES_MAX;
+    }
+    if (!isUsable) return null;
     const { value, revision } = entry;
-    if (revision > event.revision) this.ahead.set(keyText(event.keyBytes), revision);
     return withDecoded(
       { ...event, revision, size: value.length },
       this.#parts.codec as Codec<V>,

@@ -174,3 +174,37 @@ scenario('a mirror that downloads a newer large value never returns to an earlie
   await slow.sync();
   t.deepEqual(seen, [1, LARGE.length + 1, null]);
 });
+
+for (const keys of [1, 4]) {
+  scenario(
+    `a mirror opens and syncs during continuous writes of large values to ${keys} of its keys`,
+    {},
+    async (t, cluster) => {
+      const kv = cluster.client;
+      let [round, isWriting] = [0, true];
+      const write = async (): Promise<void> => {
+        for (; isWriting; round += 1) {
+          await kv.put('c/round', `${round}`);
+          await kv.put(`c/${round % keys}`, `${round}${LARGE}`);
+        }
+      };
+      const writing = write();
+      const validate = (value: unknown): Promise<{ value: unknown }> => cluster.sleep(20).then(() => ({ value }));
+      const reader = cluster.sim
+        .addClient()
+        .client.namespace('c/', { schema: { '~standard': { version: 1, validate } } });
+      await using mirror = await reader.mirror();
+      const numberAt = (key: string): number => Number.parseInt(String(mirror.get(key) ?? -1), 10);
+      const gaps = new Set([0, 1]);
+      if (keys === 1) mirror.on('change', () => gaps.add(numberAt('round') - numberAt('0')));
+      for (let syncs = 0; syncs < 5; syncs += 1) {
+        const written = round - 1;
+        await mirror.sync();
+        t.true(numberAt(`${written % keys}`) >= written);
+      }
+      isWriting = false;
+      await writing;
+      t.deepEqual([...gaps], [0, 1]);
+    },
+  );
+}

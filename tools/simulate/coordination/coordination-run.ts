@@ -99,7 +99,7 @@ export class CoordinationRun extends RunPart {
     for (const side of sides) startPublisher(side, this.#messages);
     const { prefix, marker, expiring } = pick(random, GROUPS);
     const ranges = [{ prefix: PREFIX }, { prefix }, { key: pick(random, [marker, expiring, LEADER_KEY]) }];
-    const mirrored = new Scope(ledger, { prefix: pick(random, [PREFIX, PREFIX, prefix]) }, true);
+    const mirrored = new Scope(ledger, { prefix: pick(random, [PREFIX, PREFIX, prefix]) }, true, Infinity);
     this.#actors = [
       ...ranges.map((range, index) => this.#newWatcher(sides, range, random.fork(`watcher ${index}`))),
       this.#newSubscriber(sides, { prefix: pick(random, [PREFIX, prefix]) }, random.fork('subscriber 0')),

@@ -25,8 +25,11 @@ export class Scope {
   readonly partitions: readonly PartitionLedger[];
   readonly hasValues: boolean;
   readonly #ledger: Ledger;
+  /** The size above which an event has no value. A mirror has no such limit. */
+  readonly #valueBytesMax: number;
 
-  constructor(ledger: Ledger, range: Range, hasValues: boolean) {
+  constructor(ledger: Ledger, range: Range, hasValues: boolean, valueBytesMax: number = INLINE_VALUE_BYTES_MAX) {
+    this.#valueBytesMax = valueBytesMax;
     this.range = range;
     this.#ledger = ledger;
     this.hasValues = hasValues;
@@ -43,7 +46,7 @@ export class Scope {
   shows(event: Event | undefined, value: Value | undefined): boolean {
     if (event === undefined || value === undefined) return event === value;
     const size = this.hasValues ? value.text.length : null;
-    const text = size === null || size > INLINE_VALUE_BYTES_MAX ? null : value.text;
+    const text = size === null || size > this.#valueBytesMax ? null : value.text;
     return event.type === 'put' && event.revision === value.revision && event.size === size && event.value === text;
   }
 
