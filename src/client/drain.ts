@@ -1,9 +1,10 @@
 /** Lets a closing client finish its running callbacks and its requests before it ends its sessions (L24). */
-import { AsyncLocalStorage } from 'node:async_hooks';
+
 import { Bag } from '../base/bag.ts';
 import { hasReason, KeyvalError } from '../errors.ts';
 import { UNPL } from '../protocol/opcode.ts';
 import { withTimeout } from '../waiting.ts';
+import { type Body, contexts } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import type { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
@@ -13,13 +14,11 @@ const CHECK_MS = 100;
 /** A call may need several requests in a row, but a loop of calls must not keep the client open. */
 const ROUNDS_MAX = 8;
 
-const current = new AsyncLocalStorage<RunningCall>();
-
 /** A call that `close` waits for until it is disposed, with the locks that its callback holds. */
-class RunningCall implements Disposable {
+export class RunningCall implements Disposable {
   readonly locks: readonly { readonly grant: HeldLock }[];
   readonly #calls: Bag<RunningCall>;
-  parent: RunningCall | undefined = current.getStore();
+  parent: RunningCall | undefined = contexts.getStore()?.call;
   place = -1;
   awaitsClose = false;
   onEnd: (() => void) | null = null;
@@ -30,9 +29,9 @@ class RunningCall implements Disposable {
     calls.add(this);
   }
 
-  run<T>(callback: () => T): Promise<Awaited<T>> {
+  run<T>(callback: () => T, body: Body | undefined = contexts.getStore()?.body): Promise<Awaited<T>> {
     // A callback may return the promise of `close`, which must be awaited in this context too.
-    return current.run(this, () => Promise.resolve(callback()));
+    return contexts.run({ body, call: this }, () => Promise.resolve(callback()));
   }
 
   stop(): void {
@@ -82,7 +81,7 @@ export class Drain {
 
       // biome-ignore lint/suspicious/noThenProperty: `await` calls this method in the async context of its function.
       override then<A, B>(...handlers: Parameters<typeof closed.then<A, B>>): Promise<A | B> {
-        for (let call = current.getStore(); call !== undefined; call = call.parent) {
+        for (let call = contexts.getStore()?.call; call !== undefined; call = call.parent) {
           if (!calls.has(call)) continue;
           call.awaitsClose = true;
           call.onEnd?.();

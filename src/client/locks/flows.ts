@@ -9,6 +9,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Random } from '../../base/ports.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
+import type { RunningCall } from '../drain.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { Lock } from './lock.ts';
 
@@ -17,13 +18,29 @@ const FLOW_NUMBER_MAX = 2 ** 31 - 1;
 
 export class Flow {
   readonly number: number;
-  /** The number of locks that the flow holds. `HeldLocks` maintains it. */
-  heldCount = 0;
-  /** One of those locks for each `keyText`. */
-  readonly held: Map<string, HeldLock> = new Map();
+  #heldCount = 0;
+  /** Most flows hold one lock, so only the others are indexed, by `keyText`. */
+  #first: HeldLock | null = null;
+  #others: Map<string, HeldLock> | null = null;
 
   constructor(number: number) {
     this.number = number;
+  }
+
+  add(held: HeldLock): void {
+    this.#heldCount += 1;
+    if (this.#first === null) this.#first = held;
+    else this.#others = (this.#others ?? new Map()).set(held.keyText, held);
+  }
+
+  delete(held: HeldLock): void {
+    this.#heldCount -= 1;
+    if (this.#first === held) this.#first = null;
+    else if (this.#others?.get(held.keyText) === held) this.#others.delete(held.keyText);
+  }
+
+  lockOn(name: string): HeldLock | undefined {
+    return this.#first?.keyText === name ? this.#first : this.#others?.get(name);
   }
 
   /**
@@ -31,7 +48,7 @@ export class Flow {
    * lock.
    */
   get tag(): number {
-    return (this.number * 2 + (this.heldCount > 0 ? 1 : 0)) >>> 0;
+    return (this.number * 2 + (this.#heldCount > 0 ? 1 : 0)) >>> 0;
   }
 }
 
@@ -84,7 +101,7 @@ export class Body implements Disposable {
 
   /** The context that the caller runs in, or null if there is none or it has ended. */
   static get current(): Body | null {
-    const body = bodies.getStore();
+    const body = contexts.getStore()?.body;
     return body === undefined || body.#hasEnded ? null : body;
   }
 
@@ -102,7 +119,7 @@ export class Body implements Disposable {
   }
 
   run<T>(body: () => T): T {
-    return bodies.run(this, body);
+    return contexts.run({ body: this, call: contexts.getStore()?.call }, body);
   }
 
   /**
@@ -116,14 +133,16 @@ export class Body implements Disposable {
   }
 }
 
-const bodies = new AsyncLocalStorage<Body>();
+/** The innermost body and running call. They share a store, because entering one is a large part of a lock's cost. */
+export const contexts: AsyncLocalStorage<{ body: Body | undefined; call: RunningCall | undefined }> =
+  new AsyncLocalStorage();
 
 /**
  * Runs an event callback outside of any flow. The event may come from a socket or timer that was created inside a
  * `withLock` body, and listeners must not inherit that body's locks.
  */
 export function runOutsideFlow<T>(callback: () => T): T {
-  return bodies.exit(callback);
+  return contexts.exit(callback);
 }
 
 export class Flows {

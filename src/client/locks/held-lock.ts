@@ -213,8 +213,7 @@ export class HeldLocks {
     }
     bag.add(held);
     this.#size += 1;
-    if (held.flow !== null) held.flow.heldCount += 1;
-    if (held.flow?.held.has(held.keyText) === false) held.flow.held.set(held.keyText, held);
+    held.flow?.add(held);
     this.#index(held);
   }
 
@@ -222,8 +221,7 @@ export class HeldLocks {
   delete(held: HeldLock): void {
     if (!this.#bags[held.partition]?.delete(held)) return;
     this.#size -= 1;
-    if (held.flow !== null) held.flow.heldCount -= 1;
-    if (held.flow?.held.get(held.keyText) === held) held.flow.held.delete(held.keyText);
+    held.flow?.delete(held);
     this.#unindex(held);
   }
 

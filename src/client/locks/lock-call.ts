@@ -2,12 +2,14 @@
  * Decides how a call of `lock`, `tryLock` or `withLock` relates to the locks that its caller holds (L22, L23). Pools and
  * queues run one request's callback in the async context of another, so that context is only a hint.
  */
+
 import { onAbort } from '../../base/abort-listeners.ts';
 import { isCompatible, isDownward, LockMode } from '../../base/lock-mode.ts';
 import { describeValue } from '../../base/option-table.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type { ClientCore } from '../client-core.ts';
+import type { RunningCall } from '../drain.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, modeName } from '../input/lock-options.ts';
@@ -68,16 +70,23 @@ export class LockCall<V> {
   /** Acquires the locks, runs `callback`, releases the locks, and returns the callback's result. */
   async run<T>(callback: (lock: never) => Promise<T> | T): Promise<T> {
     const { flows, drain } = this.#core;
+    // `using` would make this frequent call measurably slower.
+    let lock: Lock<V> | LockGroup<V> | undefined;
+    let body: Body | undefined;
+    let running: RunningCall | undefined;
     try {
-      await using lock = await this.#take();
+      lock = await this.#take();
       this.#warning?.cancel();
       const isReentrant = this.#form === 'withLock' && this.#options.within === undefined;
-      using body = flows.contextUnder(lock, this.claim as FlowClaim, isReentrant);
-      using running = drain.enter(lock instanceof LockGroup ? lock.locks : [lock]);
-      const result = await running.run(() => body.run(() => callback(lock as never)));
+      body = flows.contextUnder(lock, this.claim as FlowClaim, isReentrant);
+      running = drain.enter(lock instanceof LockGroup ? lock.locks : [lock]);
+      const result = await running.run(() => callback(lock as never), body);
       lock.throwIfLost(); // It is not an error if the callback released the lock itself.
       return result;
     } finally {
+      running?.[Symbol.dispose]();
+      body?.[Symbol.dispose]();
+      await lock?.[Symbol.asyncDispose]();
       this.#end();
     }
   }
@@ -97,7 +106,7 @@ export class LockCall<V> {
     const { flows, warn } = this.#core;
     if (this.#form !== 'callback' && context.isTrusted) return;
     for (const name of [this.#wanted].flat().map(keyText)) {
-      const held = context.locksOn(name, flows)[0]?.grant ?? this.claim?.flow.held.get(name);
+      const held = context.locksOn(name, flows)[0]?.grant ?? this.claim?.flow.lockOn(name);
       if (held === undefined || this.#candidates(name).length > 0) continue;
       this.#end();
       this.claim = flows.begin();
