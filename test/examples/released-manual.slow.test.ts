@@ -3,14 +3,13 @@ import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { REENTRY_WARNING } from '../../tools/upgrade/programs.ts';
 import { RELEASED_VERSION_4 } from '../../tools/upgrade/versions.ts';
 import { commandEnvironment, install, publishedFiles, root } from '../helpers/installed-package.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { needs } from '../helpers/needs.ts';
 
 const PORT = 26_415;
-/** A program that re-enters a lock of `withLock` gets this warning once (L22). */
-const REENTRY_WARNING = /^.* KeyvalWarning: a call re-entered the lock .*\n\(Use .*\n/;
 const run = promisify(execFile);
 const git = async (...args: string[]): Promise<string> => (await run('git', args, { cwd: root })).stdout;
 

@@ -17,6 +17,8 @@ import { present, type Version } from './versions.ts';
 const RUN_MS_MAX = 120_000;
 const PROGRAM: readonly string[] = ['tools', 'upgrade', 'program.ts'];
 const TAIL_LINES = 6;
+/** A program that re-enters a lock of `withLock` gets this warning once (L22). */
+export const REENTRY_WARNING: RegExp = /^.* KeyvalWarning: a call re-entered the lock .*\n\(Use .*\n/;
 
 /** The CLI commands whose results are compared between versions. Later commands depend on earlier ones. */
 const COMMANDS: readonly string[] = [
@@ -109,7 +111,7 @@ function run(
 }
 
 function complaint({ code, stderr }: Ended): string[] {
-  if (code === 0 && stderr === '') return [];
+  if (code === 0 && stderr.replace(REENTRY_WARNING, '') === '') return [];
   return [`exit code ${code}: ${stderr.trimEnd().split('\n').slice(0, TAIL_LINES).join(' / ')}`];
 }
 
