@@ -55,7 +55,7 @@ export class Clients {
   readonly surveys: SharedReads;
   readonly #context: NodeContext;
   readonly #openClient: OpenClient;
-  readonly #open: Set<Pick<Client, 'close'>> = new Set();
+  readonly #open: Set<Pick<Client, 'destroy'>> = new Set();
   #keys: Client<Buffer> | null = null;
   #watches: Client<Buffer> | null = null;
   #locks: LockClient | null = null;
