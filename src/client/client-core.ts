@@ -3,6 +3,7 @@
  * views send their requests through it, and recipes are built on it.
  */
 
+import { bytes as keyKind } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -27,7 +28,8 @@ import type { Lock } from './locks/lock.ts';
 import type { LockCall } from './locks/lock-call.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { closedError, Locks } from './locks/locks.ts';
-import { CallOrder } from './order/call-order.ts';
+import { IDLE_MS_MAX } from './order/blocked-requests.ts';
+import { CallOrder, type Reservation } from './order/call-order.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
 import { listen, throwIfAborted } from './requests/aborts.ts';
@@ -279,9 +281,25 @@ export class ClientCore<V> {
     return this.#locks.heldUnder(fence);
   }
 
-  /** Like `heldUnder`, but it also searches the client's extra sessions. */
-  findFenceLock(fence: Fence): HeldLock | null {
-    return heldUnder(fence, [this, ...this.#sessions]);
+  /**
+   * Reserves a position on keys for a call that reads before it writes (R29). A release of the lock in `fence` waits for
+   * the call, but no longer than for a write that the store holds.
+   */
+  reserve(fence: Fence | undefined, written: readonly Key[], read?: readonly Key[]): Reservation {
+    const { order, links, ports } = this.dispatcher;
+    const reservation = order.reserve(written, read);
+    if (fence === undefined) return reservation;
+    const ended = Promise.withResolvers<void>();
+    const ms = IDLE_MS_MAX + 4 * Math.max(0, ...links.map(({ roundTripMs }) => roundTripMs));
+    this.delayRelease(fence, withTimeout(ended.promise, { timers: ports.timers, ms }));
+    return { run: reservation.run, release: () => ended.resolve(reservation.release()) };
+  }
+
+  /** Makes a release or conversion of the lock in `fence` wait until `write` has settled. */
+  delayRelease(fence: Fence | undefined, write: Promise<unknown>): void {
+    // The request rejects an invalid fence.
+    if (fence && keyKind.accepts(fence.key) && typeof fence.token === 'bigint')
+      heldUnder(fence, [this, ...this.#sessions])?.addUnsentWrite(write);
   }
 
   /** Returns the routes that all watches of the client share. */

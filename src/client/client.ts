@@ -370,7 +370,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     using _running = this.#core.drain.enter([]);
     const deadlineMs = this.#requester.deadline(options) - this.#core.pausedMs();
     const { fence, ...readOptions } = options ?? {};
-    const { run, release } = this.#core.dispatcher.order.reserve([key]);
+    const { run, release } = this.#core.reserve(fence, [key]);
     try {
       return await getAndDelete({
         key,

@@ -73,7 +73,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
    * Resolves when the node finishes a conversion whose caller has stopped waiting. Null if there is no such conversion.
    */
   unsettled: Promise<void> | null = null;
-  /** Resolves when the fenced writes that wait for a schema have been sent or have failed. Null if there are none. */
+  /** Resolves when the fenced writes that wait for a schema or a read have been sent or have failed, if any. */
   unsentWrites: Promise<void> | null = null;
   loss: LockLoss | null = null;
   /** True once the client has warned that a call from the holder seems to wait for this lock. */

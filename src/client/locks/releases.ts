@@ -48,6 +48,10 @@ export class Releases {
     const again = (error: KeyvalError): void =>
       this.#reportIfFails(held, this.#releaseWithRetries(held, 0, unsettled, error));
     this.#requests.release(held, null, 0, 0, nothing, again);
+    return this.#whenFlushed();
+  }
+
+  #whenFlushed(): Promise<void> {
     this.#flushed ??= new Promise(this.#awaitFlush);
     return this.#flushed;
   }
@@ -69,8 +73,7 @@ export class Releases {
 
   async #afterConversion(held: HeldLock): Promise<void> {
     this.#reportIfFails(held, (await this.send(held)).done);
-    this.#flushed ??= new Promise(this.#awaitFlush);
-    return this.#flushed;
+    return this.#whenFlushed();
   }
 
   #reportIfFails(held: HeldLock, done: Promise<void>): void {

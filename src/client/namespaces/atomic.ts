@@ -9,7 +9,7 @@ import { formatKey } from '../input/key-in-errors.ts';
 import type { WriteOptions } from '../input/request-options.ts';
 import { type AtomicOperation, otherValueError, withIndex } from '../transactions/operations.ts';
 import type { AcceptValues, AtomicResult } from '../transactions/run.ts';
-import { delayRelease, limitValidation, type NamespaceHost, sendValidated } from './host.ts';
+import { limitValidation, type NamespaceHost, sendValidated } from './host.ts';
 import { type Scope, whenAll } from './scope.ts';
 
 const KEY_FIELDS = ['check', 'get', 'put', 'delete', 'expire', 'incr', 'publish'] as const;
@@ -73,7 +73,7 @@ export async function runScopedAtomic<V>(
     host.bytes.atomic(full as AtomicOperation<Uint8Array>[], fenced, accept),
   );
   // Without a schema, the checks and writes would be one request, which a release cannot overtake.
-  if (!reads.every(isKey)) delayRelease(host, fenced, running);
+  if (!reads.every(isKey)) host.core.delayRelease(fenced?.fence, running);
   return { ...(await running), values };
 }
 

@@ -1,6 +1,5 @@
 /** The parts of a client that its namespaces use, and the ordering of writes whose validation is asynchronous. */
 
-import { bytes as keyKind } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { Client, ClientView } from '../client.ts';
@@ -67,24 +66,12 @@ export function sendValidated<T>(
     for (const name of names) if (unsent.get(name) === sent) unsent.delete(name);
   });
   for (const name of names) unsent.set(name, sent);
-  delayRelease(host, options, ended.promise);
+  host.core.delayRelease(options?.fence, ended.promise);
   const sending = core.dispatcher.order.inOrder(keys, Promise.resolve(ready), () => {
     ended.resolve();
     return send();
   });
   return sending.finally(ended.resolve);
-}
-
-/** @internal Makes a release or conversion of the lock in `options.fence` wait until `write` has settled. */
-export function delayRelease(
-  { core }: NamespaceHost,
-  options: WriteOptions | undefined,
-  write: Promise<unknown>,
-): void {
-  const fence = options?.fence;
-  // The request rejects an invalid fence.
-  if (fence && keyKind.accepts(fence.key) && typeof fence.token === 'bigint')
-    core.findFenceLock(fence)?.addUnsentWrite(write);
 }
 
 /** @internal Decodes and validates the value of `fullKey` within the call's timeout. */

@@ -17,7 +17,7 @@ import type { Waiting } from '../requests/waiting.ts';
 import { BlockedRequests } from './blocked-requests.ts';
 import { FencedWrites } from './fenced-writes.ts';
 import { Access, hashOfBytes, hashOfKey, KeyLists, KeyUse, Pipelining } from './key-lists.ts';
-import { canName, followsRead, isTurnRead, maySend, predecessorOf } from './pipelining.ts';
+import { canName, chooseNextTrial, followsRead, isTurnRead, maySend, predecessorOf } from './pipelining.ts';
 import { PrefixSweeps } from './sweeps.ts';
 
 /** A position among the operations on some keys, reserved for a call that submits its requests later. */
@@ -71,8 +71,8 @@ export class CallOrder {
    */
   enter(operation: Operation, key: KeyBuffer | null, waiting: Waiting): void {
     if (!this.isEnabled || operation.isUnordered) return;
-    if (operation.fence !== null) this.#fenced.addWrite(operation, operation.fence);
-    else if (this.#fenced.byLock.size > 0 && isLockRequestInOrder(operation)) this.#fenced.addRelease(operation);
+    if (operation.fence !== null) this.#fenced.add(operation, operation.fence.key);
+    else if (this.#fenced.byLock.size > 0 && isLockRequestInOrder(operation)) this.#fenced.addLockRequest(operation);
     if (operation.row.keys !== null) return this.#enterKeys(operation, waiting);
     if (this.#blocked.size > 0 && isLockRequestInOrder(operation)) this.#blocked.delay(operation, waiting);
     const access = accessOf(operation);
@@ -149,8 +149,7 @@ export class CallOrder {
   /** Removes a request that has ended, and resumes the requests that waited for it. */
   leave(operation: Operation, hasSucceeded = false): void {
     if (this.#blocked.size > 0) this.#leaveBlocked(operation, hasSucceeded);
-    if (operation.fence !== null) this.#fenced.removeWrite(operation);
-    else if (this.#fenced.waits.size > 0) this.#fenced.waits.delete(operation);
+    if (operation.fence !== null || this.#fenced.waits.size > 0) this.#fenced.remove(operation);
     const first = operation.keyUse;
     if (first === null) return;
     operation.keyUse = null;
@@ -172,11 +171,7 @@ export class CallOrder {
 
   #wakeSuccessors(removed: KeyUse, wasAhead: boolean): void {
     const { next } = removed;
-    if (removed.pipelining !== Pipelining.full && !removed.operation?.isLogged) {
-      let read = next;
-      while (read?.access === Access.write) read = read.next;
-      if (read?.pipelining === Pipelining.full) read.pipelining = Pipelining.trial;
-    }
+    if (removed.pipelining !== Pipelining.full) chooseNextTrial(removed);
     this.#blocked.wake((next as KeyUse).operation);
     if (removed.access === Access.read) this.#wake(removed.nextRead(), wasAhead);
     for (let use = next; use !== null && !use.isReadable && use.updateReadable(); use = use.next)
@@ -266,7 +261,7 @@ export class CallOrder {
     // This error belongs to an earlier request; see `review`.
     if (operation.attempts === 0 && blocked.has(operation)) operation.lastError = null;
     blocked.onAdmitted(operation, this.predecessorOf(operation), waiting);
-    if (operation.fence !== null) this.#fenced.wakeReleaseOf(operation);
+    if (operation.fence !== null) this.#fenced.wakeWaitersOf(operation);
     return true;
   }
 

@@ -4,7 +4,7 @@
  */
 import { lowU32 } from '../../base/bytes.ts';
 import { hasReason } from '../../errors.ts';
-import type { Fence } from '../input/fence.ts';
+import type { Key } from '../input/key-buffer.ts';
 import type { Operation } from '../requests/operation.ts';
 import { type BlockedRequests, IDLE_CHECKS_MAX, IDLE_MS_MAX } from './blocked-requests.ts';
 import { hashOfKey, type KeyUse } from './key-lists.ts';
@@ -14,6 +14,8 @@ const REPLICATED_BYTES_PER_MS = 1000;
 
 interface Wait {
   writes: Operation[];
+  /** Their total number of attempts at the last deadline check. */
+  attempts: number;
   /** The number of deadline checks since the writes made progress or the release was last sent. */
   idleChecks: number;
   /** The write that the release names, so that the primary appends it only after that write. */
@@ -21,41 +23,48 @@ interface Wait {
 }
 
 export class FencedWrites {
-  /** The releases and conversions that were called while their lock had unfinished writes. */
+  /** The releases and conversions that wait for writes, and the try-locks that wait for those releases. */
   readonly waits: Map<Operation, Wait> = new Map();
-  /** The unfinished fenced writes, by the hash of their lock's key. */
+  /** The unfinished fenced writes and the releases behind them, by the hash of their lock's key. */
   readonly byLock: Map<number, Set<Operation>> = new Map();
-  readonly #writes: Map<Operation, { readonly lock: number; release: Operation | null }> = new Map();
+  readonly #members: Map<Operation, { readonly lock: number; readonly waiters: Operation[] }> = new Map();
   readonly #blocked: BlockedRequests;
 
   constructor(blocked: BlockedRequests) {
     this.#blocked = blocked;
   }
 
-  addWrite(write: Operation, fence: Fence): void {
-    const lock = hashOfKey(fence.key);
-    this.#writes.set(write, { lock, release: null });
-    this.byLock.set(lock, (this.byLock.get(lock) ?? new Set<Operation>()).add(write));
+  add(request: Operation, lockKey: Key): void {
+    const lock = hashOfKey(lockKey);
+    this.#members.set(request, { lock, waiters: [] });
+    this.byLock.set(lock, (this.byLock.get(lock) ?? new Set<Operation>()).add(request));
   }
 
-  removeWrite(write: Operation): void {
-    const lock = this.#writes.get(write)?.lock;
+  remove(request: Operation): void {
+    this.waits.delete(request);
+    const lock = this.#members.get(request)?.lock;
     if (lock === undefined) return;
-    this.wakeReleaseOf(write);
-    this.#writes.delete(write);
-    const writes = this.byLock.get(lock) as Set<Operation>;
-    if (writes.delete(write) && writes.size === 0) this.byLock.delete(lock);
+    this.wakeWaitersOf(request);
+    this.#members.delete(request);
+    const requests = this.byLock.get(lock) as Set<Operation>;
+    if (requests.delete(request) && requests.size === 0) this.byLock.delete(lock);
   }
 
-  wakeReleaseOf(write: Operation): void {
-    this.#blocked.wake(this.#writes.get(write)?.release ?? null);
+  wakeWaitersOf(request: Operation): void {
+    for (const waiter of this.#members.get(request)?.waiters ?? []) this.#blocked.wake(waiter);
   }
 
-  addRelease(release: Operation): void {
-    const ofLock = [...(this.byLock.get(hashOfKey(release.key)) ?? [])];
-    const writes = ofLock.filter(({ fence }) => lowU32((fence as Fence).token) === release.operation);
-    if (writes.length > 0) this.waits.set(release, { writes, idleChecks: 0, predecessor: null });
-    for (const write of writes) (this.#writes.get(write) as { release: Operation | null }).release = release;
+  /** Records what a release or lock request must wait for. A request that can wait in the lock's queue waits there. */
+  addLockRequest(request: Operation): void {
+    const isNewLock = request.operation === 0;
+    if (isNewLock && request.span > 0) return;
+    const writes = [...(this.byLock.get(hashOfKey(request.key)) ?? [])].filter(({ fence }) =>
+      fence === null ? isNewLock : lowU32(fence.token) === request.operation,
+    );
+    if (writes.length === 0) return;
+    this.waits.set(request, { writes, attempts: 0, idleChecks: 0, predecessor: null });
+    for (const write of writes) this.#members.get(write)?.waiters.push(request);
+    if (request.row.callOrder === 'release') this.add(request, request.key);
   }
 
   /** Returns true if a release may be sent, and chooses its predecessor among the writes that it `canName`. */
@@ -81,21 +90,21 @@ export class FencedWrites {
     const writes = wait.writes.filter(({ released }) => !released);
     let first: KeyUse | null = writes[0]?.keyUse ?? null;
     while (first?.previous) first = first.previous;
-    if (
-      writes.length < wait.writes.length ||
-      [first?.operation, ...writes].some((one) => one && this.#isAdvancing(one))
-    ) {
-      wait.idleChecks = 0;
-      this.#blocked.onProgress(release);
-    } else wait.idleChecks += 1;
+    const live = [first?.operation ?? [], writes]
+      .flat()
+      .filter(({ lastError }) => !hasReason(lastError, 'store-stall'));
+    const attempts = live.reduce((sum, request) => sum + request.attempts, 0);
+    const isAdvancing = attempts !== wait.attempts || live.some((request) => this.#isPreparing(request));
+    wait.idleChecks = isAdvancing || writes.length < wait.writes.length ? 0 : wait.idleChecks + 1;
     wait.writes = writes;
+    wait.attempts = attempts;
     this.#blocked.wake(release);
   }
 
-  /** Returns true if a request is uploading, waits for its session, or is retried for another reason than the store. */
-  #isAdvancing(request: Operation): boolean {
-    if (this.#blocked.has(request)) return false;
-    return request.lastError === null ? request.attempts === 0 : !hasReason(request.lastError, 'store-stall');
+  /** Returns true if a request is uploading, or waits for its session, a retry or, as a release, for its writes. */
+  #isPreparing(request: Operation): boolean {
+    if (this.#blocked.has(request)) return request.keyUse === null && this.waits.has(request);
+    return request.attempts === 0 || request.retry !== null || request.link !== null;
   }
 }
 

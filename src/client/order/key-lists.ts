@@ -14,13 +14,11 @@ export const Access = {
   write: 2,
 } as const;
 
-/** How far a read may be pipelined with the writes of its key (R30). */
-export const Pipelining = {
-  full: 0,
-  /** The primary has declined the previous read, so nothing is sent behind this one. */
-  trial: 1,
-  declined: 2,
-} as const;
+/**
+ * How far a read may be pipelined with the writes of its key (R30). A positive number marks a *trial*, behind which nothing
+ * is sent, and is its distance in reads from the previous trial or declined read.
+ */
+export const Pipelining = { full: 0, declined: -1 } as const;
 
 /** One request's use of one key. */
 export class KeyUse {

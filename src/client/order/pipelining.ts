@@ -70,6 +70,13 @@ function shouldLog(read: Operation, link: NodeLink | null, session: Session): bo
   return (use.isAwaited || use.previous.access === Access.write) && mayFollow(read, use.previous, link, session);
 }
 
+/** Marks the next read after a declined one as a trial, or a read twice as far away after an accepted trial. */
+export function chooseNextTrial(ended: KeyUse): void {
+  const distance = ended.operation?.isLogged ? 2 * ended.pipelining : 1;
+  for (let use = ended.next, left = distance; use?.pipelining === Pipelining.full && left > 0; use = use.next)
+    if (use.access !== Access.write && --left === 0) use.pipelining = distance;
+}
+
 function mayRead(operation: Operation, use: KeyUse, link: NodeLink | null): boolean {
   if (!use.isReadable) return isTurnRead(operation) && isOrderedByPrimary(operation, use.previous as KeyUse, link);
   const earlier = use.access === Access.read ? (use.previousRead()?.operation ?? null) : null;
@@ -111,9 +118,15 @@ export function isTurnRead({ opcode, flags }: Operation): boolean {
  * - a write that is not large, if the read is a later read of a guarded turn. The exception is a write that the turn's
  *   own guard delays, and waiting for that write would outlast the guard (C42).
  */
-function isOrderedByPrimary(read: Operation, { operation, previous, access }: KeyUse, link: NodeLink | null): boolean {
+function isOrderedByPrimary(read: Operation, earlier: KeyUse, link: NodeLink | null): boolean {
+  const { operation, previous, access, hash } = earlier;
   if (operation === null || !isInFlight(operation, link)) return false;
-  const isInLog = operation.isLogged || (access === Access.write && !operation.isLarge);
-  const isGuarded = (read.ordering?.overtakes ?? null) !== null;
-  return (operation.turnId !== 0 && previous === null) || (isGuarded && isInLog);
+  if (operation.turnId !== 0 && previous === null) return true;
+  const guarded = read.ordering?.overtakes ?? null;
+  if (guarded === null || operation.isLarge) return false;
+  if (guarded.has(hash)) return access === Access.write || operation.isLogged;
+  // A write behind a logged read is repeated if the primary declines that read.
+  for (let use: KeyUse | null = earlier; use !== null; use = use.previous)
+    if (use.access !== Access.write) return false;
+  return true;
 }

@@ -47,6 +47,7 @@ export interface TransactionParts<V> extends TransactionLink, ContentionParts {
   readonly codec: Codec<V>;
   readonly isFenced: boolean;
   readonly order: CallOrder;
+  readonly reserve: CallOrder['reserve'];
   /** When a call that reserved its keys last succeeded, in monotonic time. The client's calls share this object. */
   readonly reserved: { succeededAtMs: number };
   /** Emits a warning about a key, unless there has been one. */
@@ -93,7 +94,7 @@ async function withReservedKeys<V, T>(
   run: (parts: TransactionParts<V>) => Promise<T>,
 ): Promise<T> {
   const keys = steps.filter(({ kind }) => kind !== AtomicKind.publish);
-  const reservation = parts.order.reserve(keys.filter(isWrite).map(keyBytesOf), keys.map(keyBytesOf));
+  const reservation = parts.reserve(keys.filter(isWrite).map(keyBytesOf), keys.map(keyBytesOf));
   const { reserved, patienceMs } = parts;
   try {
     const result = await run({

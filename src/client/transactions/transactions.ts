@@ -66,6 +66,7 @@ export class Transactions<V> {
       ports,
       queues: (options?.failFast ?? settings.failFast) ? this.#failFastQueues : this.#queues,
       order,
+      reserve: (written, read) => core.reserve(options?.fence, written, read),
       reserved: this.#reserved,
       warnOnce: this.#warnOnce,
       isReserved: false,

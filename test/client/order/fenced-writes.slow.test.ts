@@ -70,3 +70,41 @@ scenario('a message stays behind a write that is repeated because a read before 
   ]);
   t.true(written < published.revision);
 });
+
+scenario(
+  'tryLock succeeds after a release whose fenced write a stalled store rejects',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    const lock = await c.client.lock('{t}');
+    c.suffer('down');
+    await t.throwsAsync(c.client.put('{t}other', ''));
+    c.client.put('{t}a', '', { fence: lock }).catch(() => undefined);
+    await lock.release();
+    t.not(await c.client.tryLock('{t}', { fetch: false }), null);
+  },
+);
+
+scenario('tryLock succeeds after a release that waits for fenced writes on a long link', {}, async (t, c) => {
+  const kv = c.client;
+  impair(c.sim.network, hostPairsOf(c.sim), { roundTripMs: 150 });
+  const fence = await kv.lock('{t}');
+  const writes = Promise.all([kv.put('{t}a', '', { fence }), kv.put('{t}b', '', { fence })]);
+  await fence.release();
+  t.not(await kv.tryLock('{t}'), null);
+  await writes;
+});
+
+scenario(
+  'an earlier retry of its writes does not extend the wait of a release for a stalled store',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    const { client, process } = c.sim.addClient();
+    const fence = await client.lock('{t}');
+    c.suffer('stalled');
+    for (const key of ['{t}a', '{t}b']) client.put(key, '', { fence }).catch(() => undefined);
+    await c.sleep(10);
+    c.sim.network.reset(process.host, c.primary.host);
+    await c.sleep(200);
+    t.false(await c.waits(fence.release({ confirm: true })));
+  },
+);

@@ -129,6 +129,14 @@ scenario('the calls behind declined reads are not sent again for each of them', 
   };
   t.true(await readsOwnValues(client, new Array(100).fill(20_000)));
   t.true(attempts <= 500, `${attempts} attempts`);
+  attempts = 0;
+  t.true(
+    await readsOwnValues(
+      client,
+      Array.from({ length: 200 }, (_, index) => (index % 3 === 0 ? 17_000 : 10)),
+    ),
+  );
+  t.true(attempts <= 1200, `${attempts} attempts with mixed sizes`);
 });
 
 scenario(
@@ -216,3 +224,17 @@ scenario(
     t.true(Math.max(...(await alternate(t, c, client, 30, 0))) < 3 * ROUND_TRIP_MS);
   },
 );
+
+scenario('a guarded transaction sees an earlier write that is repeated behind a declined read', {}, async (t, c) => {
+  const [kv, other] = [c.client, c.sim.addClient().client];
+  await kv.put('{t}b', 'x'.repeat(20_000));
+  let runs = 0;
+  const seen = await kv.transaction(async (tx) => {
+    runs += 1;
+    tx.put('{t}a', (await tx.get('{t}a')) ?? '0');
+    if (runs < 3) return other.incr('{t}a');
+    if (runs === 3) void Promise.all([kv.touch('{t}b'), kv.get('{t}b'), kv.put('{t}b', 'new')]);
+    return (await tx.get('{t}b'))?.slice(0, 3);
+  });
+  t.is(seen, 'new');
+});

@@ -63,6 +63,8 @@ function callsOf(
       return [`put ${bytes}`, () => kv.put(a, long, fenced).then(ignore), (model) => model.set(a, long) && null];
     }),
     ['fenced put', () => kv.put(a, value, fenced).then(ignore), put],
+    ['fenced getAndDelete', () => kv.getAndDelete(a, fenced), take],
+    ['fenced copy', () => kv.atomic([{ get: a }, { put: b, value }], fenced).then(values), copy],
     ['fenced incr', () => kv.incr(a, 1, fenced), incr],
     ['deletePrefix', () => kv.deletePrefix(a.slice(0, -1), options).then(ignore), (model) => model.clear() ?? null],
     [
@@ -202,7 +204,8 @@ for (let seed = 1; seed <= SEEDS; seed += 1) {
       const { order } = client.dispatcher;
       t.false(keys.some((key) => order.hasWrite(key)));
       await c.served();
-      await c.sleep(3000);
+      await c.stored();
+      await c.sleep(2000);
       t.is(order.allUnblocked(), null);
       if (closing !== null) ({ client, process } = connect());
       const expected = keys.map((key) => model?.get(key) ?? null);
