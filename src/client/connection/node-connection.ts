@@ -183,7 +183,7 @@ export class NodeConnection implements ChannelHandler {
     } catch (failure) {
       if (!(failure instanceof KeyvalError)) throw failure;
       const error = this.#password?.refused(failure) ?? failure;
-      const kind = error.code === 'KV_UNREACHABLE' ? 'unreachable' : 'refused';
+      const kind = error.code === 'KV_UNREACHABLE' || error.code === 'KV_DEADLINE' ? 'unreachable' : 'refused';
       return this.#fail({ error, kind, ...(welcome === null ? {} : { clusterId: welcome.clusterId }) });
     }
     this.#endLogin();
