@@ -85,6 +85,7 @@ export class ClientCore<V> {
   /** The callbacks with which registrations and recipes stop when the client closes. */
   readonly #closeListeners: Set<() => void> = new Set();
   #closing: Promise<void> | null = null;
+  #drainLimit = { untilMs: Number.POSITIVE_INFINITY, reserveMs: 0, isGiven: false };
   /** The time that a shutdown may wait for the cluster. */
   readonly closingTime: ClosingTime;
   readonly drain: Drain;
@@ -388,11 +389,12 @@ export class ClientCore<V> {
   }
 
   close(timeoutMs?: number): Promise<void> {
+    if (this.#closing === null || timeoutMs !== undefined) this.#limitDrain(timeoutMs);
     if (this.#closing !== null) return this.#closing;
     // The listeners that `#close` calls may close the client again.
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#closing = this.drain.observe(promise);
-    resolve(this.#isMainSession ? this.#close(timeoutMs) : this.#endSession(timeoutMs ?? this.#leaveMs));
+    resolve(this.#isMainSession ? this.#close() : this.#endSession(timeoutMs ?? this.#leaveMs));
     return this.#closing;
   }
 
@@ -400,13 +402,18 @@ export class ClientCore<V> {
     return CLOSE_TIMEOUT_MS + this.dispatcher.availability.allowanceMs;
   }
 
-  async #close(givenMs: number | undefined): Promise<void> {
-    const { clock, timers } = this.#ports;
+  /** Sets the time limit of the drain, unless it already has an earlier one. */
+  #limitDrain(givenMs: number | undefined): void {
+    const isGiven = givenMs !== undefined;
     const timeoutMs = givenMs ?? this.settings.timeoutMs;
     const reserveMs = Math.min(this.#leaveMs, timeoutMs / 5);
-    const untilMs =
-      clock.monotonicMs() + timeoutMs - reserveMs - (givenMs === undefined ? this.closingTime.spentMs : 0);
-    const leftMs = (): number => Math.min(Math.max(0, untilMs - clock.monotonicMs()), 2 ** 31 - 1);
+    const untilMs = this.#ports.clock.monotonicMs() + timeoutMs - reserveMs - (isGiven ? 0 : this.closingTime.spentMs);
+    if (untilMs <= this.#drainLimit.untilMs) this.#drainLimit = { untilMs, reserveMs, isGiven };
+  }
+
+  async #close(): Promise<void> {
+    const { clock, timers } = this.#ports;
+    const leftMs = (): number => Math.min(Math.max(0, this.#drainLimit.untilMs - clock.monotonicMs()), 2 ** 31 - 1);
     for (const listener of this.#closeListeners) runWithoutContext(listener);
     this.#watchRoutes?.close();
     for (const session of [this, ...this.#sessions]) session.#locks.endWaits();
@@ -414,12 +421,12 @@ export class ClientCore<V> {
     // Unless a callback may still need the vine, its elections must not deliver another result.
     const vineEnd = this.#vine !== null && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
     if (this.drain.state === 'open')
-      await this.drain.run(this.dispatcher, () => [...this.#sessions].map(({ dispatcher }) => dispatcher), untilMs);
+      await this.drain.run(this.dispatcher, () => [...this.#sessions].map(({ dispatcher }) => dispatcher), leftMs);
     if (this.#vine !== null) {
       const ended = vineEnd ?? endClientVine(this.#vine, this);
-      await (givenMs === undefined ? ended : withTimeout(ended, { timers, ms: leftMs() }));
+      await (this.#drainLimit.isGiven ? withTimeout(ended, { timers, ms: leftMs() }) : ended);
     }
-    const ms = Math.min(this.#leaveMs, leftMs() + reserveMs, this.closingTime.leftMs(4 / 5));
+    const ms = Math.min(this.#leaveMs, leftMs() + this.#drainLimit.reserveMs, this.closingTime.leftMs(4 / 5));
     await Promise.all([this.#sessions.close(ms), this.#endSession(ms)]);
   }
 

@@ -854,7 +854,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   async tryLock(
     wanted: Key | readonly Key[],
     options: Omit<LockOptions, 'waitMs'> = {},
+    extra?: unknown,
   ): Promise<Lock<V> | LockGroup<V> | null> {
+    if (typeof options === 'function' || typeof extra === 'function')
+      throw usage('tryLock takes no callback; use lock(key, { waitMs: 0 }, callback) and handle KV_LOCK_BUSY');
     validateOptions(tryLockTable, options);
     try {
       return await this.lock(wanted, { ...options, waitMs: 0 });
@@ -1304,8 +1307,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * releases the locks, which report a loss, and later calls fail with KV_CLOSED.
    *
    * It takes at most `timeoutMs`, by default that of the client, and does not wait for an outage to end. A callback that
-   * is still running by then, or that awaits this call, loses its lock with its lock-delay. Calling it again returns the
-   * same promise.
+   * is still running by then loses its lock with its lock-delay. A callback that awaits this call continues when all
+   * other work has finished. Calling it again returns the same promise, and can shorten the timeout.
    * @throws KeyvalError KV_USAGE if an option is invalid.
    * @example
    * ```ts
@@ -1321,6 +1324,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /** Closes the client within its default timeout. In this form, the method can be an event listener. */
   close(): Promise<void>;
   close(given?: RequestOptions): Promise<void> {
+    // An exit listener receives the exit code.
+    if (typeof given === 'number' && given > 255)
+      this.#core.warn(usage(`close(${given}) ignores its argument; use close({ timeoutMs: ${given} })`));
     const options = given?.constructor === Object ? given : undefined;
     try {
       this.#requester.bounds(options, closeTable);

@@ -21,6 +21,8 @@ export class RunningCall implements Disposable {
   parent: RunningCall | undefined = contexts.getStore()?.call;
   place = -1;
   awaitsClose = false;
+  /** True for `withLock`, which loses its lock when `close` is awaited in its context. */
+  trustsContext = false;
   onEnd: (() => void) | null = null;
 
   constructor(calls: Bag<RunningCall>, locks: RunningCall['locks']) {
@@ -53,6 +55,7 @@ export class Drain {
   /** In the state `ended`, the client accepts no more calls. */
   state: 'open' | 'draining' | 'ended' = 'open';
   readonly #calls: Bag<RunningCall> = new Bag();
+  #idle: PromiseWithResolvers<void> = Promise.withResolvers();
 
   /** Registers a call, and throws KV_CLOSED if the drain has ended. */
   enter(locks: RunningCall['locks']): RunningCall {
@@ -73,30 +76,60 @@ export class Drain {
     return this.#calls.all().flatMap(({ locks }) => locks.map(({ grant }) => grant));
   }
 
-  /** Returns a promise like `closed`. The drain does not wait for a call that waits for this promise. */
-  observe(closed: Promise<void>): Promise<void> {
-    const calls = this.#calls;
-    class Closing extends Promise<void> {
+  /**
+   * Returns a promise like `closed`. An `await` of it, or of a promise chained to it, in the context of a running call
+   * ends once all other work has finished. The drain still waits for that call, because the context may be inherited.
+   * @param early Returns the result for such an `await`.
+   */
+  observe<T>(closed: Promise<T>, early = (): Promise<T> => this.#idle.promise as Promise<T>): Promise<T> {
+    const drain = this;
+    class Closing extends Promise<T> {
       static override readonly [Symbol.species] = Promise;
 
       // biome-ignore lint/suspicious/noThenProperty: `await` calls this method in the async context of its function.
       override then<A, B>(...handlers: Parameters<typeof closed.then<A, B>>): Promise<A | B> {
+        const { promise, resolve, reject } = Promise.withResolvers<T>();
+        void super.then(resolve, reject);
+        const next = promise.then(...handlers);
+        const endEarly = (): Promise<A | B> => {
+          void early().then(resolve, reject);
+          return next;
+        };
         for (let call = contexts.getStore()?.call; call !== undefined; call = call.parent) {
-          if (!calls.has(call)) continue;
+          if (!drain.#calls.has(call) || !isResolver(handlers[0])) continue;
           call.awaitsClose = true;
           call.onEnd?.();
+          void endEarly();
         }
-        return super.then(...handlers);
+        return drain.observe(next, endEarly);
+      }
+
+      // The handlers of the inherited method would look like those of an `await`.
+      override finally(onEnd?: (() => void) | null): Promise<T> {
+        return this.then<T, never>(
+          (value) => Promise.resolve(value).finally(onEnd),
+          (error) => Promise.reject(error).finally(onEnd),
+        );
       }
     }
     return new Closing((resolve) => resolve(closed));
   }
 
+  /** Ends the waits for `close` in the contexts of running calls. Returns false if the drain can end instead. */
+  #resumeCalls(): boolean {
+    const waiting = this.#calls.all().filter(({ awaitsClose }) => awaitsClose);
+    if (waiting.every(({ trustsContext }) => trustsContext)) return false;
+    for (const call of waiting) call.awaitsClose = false;
+    this.#idle.resolve();
+    this.#idle = Promise.withResolvers();
+    return true;
+  }
+
   /**
-   * Signals the callbacks, and waits for them and for all requests until the monotonic time `untilMs` or an outage.
+   * Signals the callbacks, and waits for them and for all requests until `leftMs` returns 0 or an outage starts.
    * @param others Returns the dispatchers of the client's extra sessions.
    */
-  async run(main: Dispatcher, others: () => Dispatcher[], untilMs: number): Promise<void> {
+  async run(main: Dispatcher, others: () => Dispatcher[], leftMs: () => number): Promise<void> {
     const { availability, order, ports } = main;
     const requests = (): Operation[] => [main, ...others()].flatMap((one) => one.requests).filter(isAwaited);
     const calls = (): RunningCall[] => this.#calls.all().filter(({ awaitsClose }) => !awaitsClose);
@@ -105,7 +138,7 @@ export class Drain {
       availability.isBlocked(request) || hasReason(request.lastError, 'store-stall');
     const waitFor = async (finished: Promise<unknown>): Promise<boolean> => {
       for (let failedChecks = 0; failedChecks < 2 && !availability.isUnreachable(); ) {
-        const ms = Math.min(CHECK_MS, untilMs - ports.clock.monotonicMs());
+        const ms = Math.min(CHECK_MS, leftMs());
         if (ms <= 0) break;
         if (await withTimeout(finished, { timers: ports.timers, ms })) return true;
         availability.monitor();
@@ -118,13 +151,20 @@ export class Drain {
     for (const call of this.#calls.all()) call.stop();
     for (let rounds = 0; this.state === 'draining'; ) {
       const work = [...calls().map(endOfCall), ...requests().map(endOfRequest), order.allUnblocked() ?? []].flat();
-      if (!hasHolders() && ++rounds > ROUNDS_MAX) this.state = 'ended';
+      rounds = hasHolders() ? 0 : rounds + 1;
+      if ((work.length === 0 || rounds > ROUNDS_MAX) && this.#resumeCalls()) continue;
+      if (rounds > ROUNDS_MAX) this.state = 'ended';
       // A caller sends its next request in the event-loop turn in which the previous one has ended.
       const finish = (resolve: (isDone: true) => void): unknown =>
         Promise.all(work).then(() => ports.timers.atTurnEnd(() => resolve(true)));
       if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.state = 'ended';
     }
   }
+}
+
+/** Returns true for the anonymous built-in functions that `await` and `Promise.all` pass to `then`. */
+function isResolver(handler: unknown): boolean {
+  return typeof handler === 'function' && handler.name === '' && String(handler).includes('[native code]');
 }
 
 /** Returns false for requests that only maintain locks, watches or connections, which end with the session. */

@@ -78,6 +78,53 @@ scenario('a callback that awaits close() waits only for the other callbacks', {}
   }
 });
 
+scenario('close() in an inherited context does not hand over the lock of a running callback', {}, async (t, c) => {
+  for (const [name, call] of Object.entries(CALLS)) {
+    const kv = await connected(c);
+    const events: string[] = [];
+    let others: Promise<unknown>[] = [];
+    await timed(c, () =>
+      call(kv, async (holder) => {
+        const onClosed = (): unknown => events.push('after');
+        others = [kv.close().then(onClosed), kv.close().finally(onClosed), call(c.client, () => undefined)];
+        if (name !== 'withLock') void (async () => await kv.close())();
+        await c.sleep(2000);
+        await kv.touch(holder.key, { fence: holder });
+        events.push('finished');
+      }),
+    );
+    await Promise.all(others);
+    t.deepEqual(events, ['finished', 'after', 'after'], name);
+  }
+});
+
+scenario('a callback can repeatedly await a promise that is chained to close()', {}, async (t, c) => {
+  const kv = await connected(c);
+  const { ms } = await timed(c, () =>
+    kv.lock('a', async () => {
+      await kv.close().catch(forever).finally();
+      t.is(await kv.close().then(() => 1), 1);
+    }),
+  );
+  t.true(ms < 300);
+});
+
+scenario('close() warns of a timeout given as a number, and a later call can shorten it', {}, async (t, c) => {
+  const kv = await connected(c);
+  const warnings: string[] = [];
+  kv.on('warning', ({ message }) => warnings.push(message));
+  void kv.lock('a', forever);
+  await c.sleep(100);
+  for (const given of [143, 'SIGTERM', 30_000, { timeoutMs: 500 }]) void kv.close(given as never);
+  t.true((await timed(c, () => kv.close({ timeoutMs: 9000 }))).ms <= 500);
+  t.deepEqual(warnings, ['close(30000) ignores its argument; use close({ timeoutMs: 30000 })']);
+});
+
+scenario('the error of a leader whose client closes names the call', {}, async (t, c) => {
+  const leading = c.client.lead('a', { value: '' }, () => c.client.close());
+  await t.throwsAsync(leading, { code: 'KV_CLOSED', message: /closed during lead\(.a.\)/ });
+});
+
 scenario('a callback that starts close() can still write and re-enter, but gets no new lock', {}, async (t, c) => {
   const kv = await connected(c);
   await c.client.lock('shared', { mode: 'read' });

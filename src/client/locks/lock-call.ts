@@ -80,6 +80,7 @@ export class LockCall<V> {
       const isReentrant = this.#form === 'withLock' && this.#options.within === undefined;
       body = flows.contextUnder(lock, this.claim as FlowClaim, isReentrant);
       running = drain.enter(lock instanceof LockGroup ? lock.locks : [lock]);
+      running.trustsContext = isReentrant;
       const result = await running.run(() => callback(lock as never), body);
       lock.throwIfLost(); // It is not an error if the callback released the lock itself.
       return result;

@@ -435,8 +435,9 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * Releases a lock, retrying until a node replies or the session ends (L6). Without `confirm`, it returns as soon as
-   * the release is queued. With `confirm`, it resolves when the release is committed.
+   * Releases a lock, retrying until a node replies or the session ends (L6). Without `confirm`, it resolves when the
+   * release has reached the socket, unless the release has to wait for earlier writes or a connection. With `confirm`,
+   * it resolves when the release is committed.
    * @throws KeyvalError KV_NOT_HELD if the node no longer holds the lock; KV_AMBIGUOUS if no reply arrives within one
    *   request timeout or lease.
    */

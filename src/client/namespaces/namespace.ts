@@ -295,9 +295,9 @@ export class Namespace<V = string, Input = V> {
   tryLock(key: Key, options?: Omit<LockOptions, 'waitMs'>): Promise<Lock<V, Input> | null>;
   /** Acquires the locks on several keys without waiting. Returns null if any of them is busy. */
   tryLock(keys: readonly Key[], options?: Omit<LockOptions, 'waitMs'>): Promise<LockGroup<V, Input> | null>;
-  async tryLock(wanted: Key | readonly Key[], options?: Omit<LockOptions, 'waitMs'>): Promise<Acquired | null> {
+  async tryLock(wanted: Key | readonly Key[], ...rest: [(LockOptions | undefined)?]): Promise<Acquired | null> {
     const [full, adopt] = this.#prepareLocks(wanted);
-    const acquired = await this.#host.client.tryLock(full as Key, options);
+    const acquired = await this.#host.client.tryLock(full as Key, ...rest);
     return acquired && adopt(acquired);
   }
 

@@ -96,7 +96,7 @@ export async function lead<V, T>(
   if (!(waitMs >= 0)) throw usage(`waitMs must be 0 or more, got ${waitMs}`);
   valueStep(AtomicKind.putEphemeral, name, value, undefined, core.settings.codec);
   const subject = `the campaign for ${formatKey(name)}`;
-  using call = new CallScope(core, subject, signal);
+  using call = new CallScope(core, `lead(${formatKey(name)})`, signal);
   const warn = limitWarnings(
     core.dispatcher.ports.clock,
     core.warn,
@@ -112,6 +112,7 @@ export async function lead<V, T>(
   for (let hasFailed = false; ; ) {
     if (hasFailed) await call.backOff();
     hasFailed = false;
+    call.signal.throwIfAborted();
     await using lock = await campaignWithin(core, name, value, campaignOptions, warnOfMemory);
     call.signal.throwIfAborted();
     if (!lock.held) continue;

@@ -224,3 +224,13 @@ test('a lost reentrant lock emits `lost` on each of its unreleased handles', asy
   await t.throwsAsync(lost, { code: 'KV_LOCK_LOST' });
   t.deepEqual(losses, ['first closed', 'second closed'], 'the released handle gets no event');
 });
+
+test('tryLock rejects a callback without acquiring the lock, and ignores other extra arguments', async (t) => {
+  await using client = await connect(node.address);
+  for (const target of [client, client.namespace('try/')]) {
+    const tryLock = (...rest: unknown[]): Promise<unknown> => Reflect.apply(target.tryLock, target, ['extra', ...rest]);
+    for (const rest of [[t.fail], [{}, t.fail]])
+      await t.throwsAsync(tryLock(...rest), { code: 'KV_USAGE', message: /takes no callback/ });
+    t.truthy(await tryLock({}, ['extra']));
+  }
+});
