@@ -97,7 +97,7 @@ export function isRatePayload(bytes: Uint8Array, start: number, end: number, spa
  */
 export class TokenBucket implements BucketShape {
   capacity = 1;
-  /** The rate at which the bucket refills. A stored rate that is higher than the caller's applies until `take`. */
+  /** The rate at which the bucket refills. A stored rate applies until `prepareWrite` or `take` replaces it. */
   refill = 1;
   periodMs = 1;
   /** True if the bucket now fills sooner than its stored value says, so that even a denied call must store it. */
@@ -150,17 +150,15 @@ export class TokenBucket implements BucketShape {
     return true;
   }
 
-  /** Counts the missing tokens at the stored rate, and continues with the caller's rate if that is higher. */
+  /** Continues at the stored rate, because a caller that only reads does not change how the bucket refills. */
   #loadRate(code: number, spareUnits: number): void {
     const refill = decodeFloat(Math.floor(code / FLOAT_RANGE) % FLOAT_RANGE);
     const periodMs = decodeFloat(code % FLOAT_RANGE);
     this.#isRateKnown = refill > 0 && refill <= RATE_FIELD_MAX && periodMs > 0;
     if (!this.#isRateKnown || code === this.#rateCode) return;
-    this.fillsSooner = this.refill / this.periodMs > refill / periodMs;
     this.refill = refill;
     this.periodMs = periodMs;
     this.#setMissingUnits(Math.max(0, Math.min(UNITS_MAX, this.#fullInMs * refill - spareUnits)));
-    if (this.fillsSooner) this.#adoptCallerRate();
   }
 
   #adoptCallerRate(): void {
@@ -171,8 +169,13 @@ export class TokenBucket implements BucketShape {
     this.#setMissingUnits(Math.min(UNITS_MAX, Math.ceil(missingTokens * this.periodMs)));
   }
 
-  /** Makes a bucket that was stored without its rate at worst empty. A higher rate would read its time as a debt. */
-  forgiveUnknownDebt(): void {
+  /**
+   * Adopts the caller's rate if it is higher than the stored one. A bucket that was stored without its rate becomes at
+   * worst empty, because a higher rate would read its time as a debt.
+   */
+  prepareWrite(): void {
+    this.fillsSooner = this.#callerRefill / this.#callerPeriodMs > this.refill / this.periodMs;
+    if (this.fillsSooner) this.#adoptCallerRate();
     if (!this.#storesRate || this.#isRateKnown || this.#missingUnits <= this.capacity * this.periodMs) return;
     this.#setMissingUnits(this.capacity * this.periodMs);
     this.fillsSooner = true;

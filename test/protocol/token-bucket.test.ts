@@ -102,6 +102,9 @@ test('a stored rate changes nothing for readers of version 6, and a larger bucke
       assert.deepEqual([released.remaining, released.waitMs(1)], [same.remaining, same.waitMs(1)]);
       if (blockMs === 0) assert.equal(reload(bucket, shape).remaining, bucket.remaining);
       const changed = reload(bucket, other, elapsedMs);
+      const peeked = changed.remaining;
+      changed.prepareWrite();
+      assert.equal(changed.remaining, peeked);
       if (other[0] >= shape[0]) assert.ok(changed.remaining >= same.remaining);
       assert.equal(reload(changed, other).waitMs(1) >= blockMs - elapsedMs, true);
     }),
@@ -110,9 +113,19 @@ test('a stored rate changes nothing for readers of version 6, and a larger bucke
   t.pass();
 });
 
+test('a reader with a higher or lower rate is told exactly when the next token is available', (t) => {
+  const bucket = new TokenBucket().reset(10, 1, 5000, true);
+  bucket.take(10);
+  for (const periodMs of [100, 360_000]) {
+    const waits = [0, 4999, 5000].map((elapsedMs) => reload(bucket, [10, 1, periodMs], elapsedMs).waitMs(1));
+    t.deepEqual(waits, [5000, 1, 0]);
+  }
+});
+
 test('callers that alternate between two rates gain no tokens', (t) => {
   let bucket = new TokenBucket().reset(100, 1, 864_000, true);
   for (let taken = 0; taken < 100; taken += 1) {
+    bucket.prepareWrite();
     t.is(bucket.remaining, 100 - taken);
     bucket.take(1);
     bucket = reload(bucket, taken % 2 === 0 ? [100, 5000, 3] : [100, 1, 864_000]);

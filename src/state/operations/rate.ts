@@ -21,7 +21,7 @@ export function applyRate(state: PartitionState): void {
   const action = rate.rateActionOf(data, keyEnd);
   if (action === rate.RateAction.blockWindow) return blockWindow(state, slot);
   if (!loadBucket(state, slot)) return state.setOutcome(RecordStatus.notInteger, 0, 0);
-  bucket.forgiveUnknownDebt();
+  bucket.prepareWrite();
   if (action === rate.RateAction.blockBucket) bucket.block(entry.span);
   else {
     const cost = readU48(data, keyEnd + rate.RATE_COST);
