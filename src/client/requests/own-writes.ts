@@ -21,11 +21,6 @@ interface KeyWrite {
   readonly isTtlOnly: boolean;
 }
 
-interface OwnWrite extends KeyWrite {
-  /** False if the callback ended before the write did, and therefore did not wait for it. */
-  readonly mayBeAwaited: boolean;
-}
-
 const runs = new AsyncLocalStorage<OwnWrites>();
 
 /** The writes in the async context of one run of a callback. */
@@ -33,7 +28,7 @@ export class OwnWrites {
   /** The number of callbacks that are running in this process. While it is 0, `observe` need not be called. */
   static running = 0;
   readonly #order: CallOrder;
-  readonly #writes: OwnWrite[] = [];
+  readonly #writes: KeyWrite[] = [];
   /** The attempt and the enclosing run are set only while the callback runs, because a socket may retain its context. */
   #attempt: Attempt | undefined;
   #outer: OwnWrites | undefined;
@@ -54,8 +49,7 @@ export class OwnWrites {
     if (writes.length === 0) return;
     const { resolve } = operation;
     operation.resolve = (result) => {
-      const mayBeAwaited = this.#attempt !== undefined;
-      if (wasApplied(result)) for (const write of writes) this.#writes.push({ ...write, mayBeAwaited });
+      if (wasApplied(result)) this.#writes.push(...writes);
       resolve(result);
     };
   }
@@ -76,7 +70,7 @@ export class OwnWrites {
   }
 
   /** Returns a write that explains a conflict on `changedKey`. With `hasSameValue`, only the key's TTL has changed. */
-  findCause(changedKey: string, hasSameValue: boolean): OwnWrite | undefined {
+  findCause(changedKey: string, hasSameValue: boolean): KeyWrite | undefined {
     return this.#writes.find(({ key, isTtlOnly }) => key === changedKey && (hasSameValue || !isTtlOnly));
   }
 }

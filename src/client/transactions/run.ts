@@ -25,7 +25,7 @@ import { RunState, Transaction } from './transaction.ts';
 
 /** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
 const BACKOFF_FROM_ATTEMPT = 3;
-/** The last of these runs is guarded, so a write that the callback does not wait for cannot fail it (C42, C45). */
+/** The last of these runs is guarded unless it is slow, so it commits before a write that it does not await (C42, C45). */
 const OWN_CONFLICTS_MAX = 3;
 const OWN_WRITE_ADVICE = 'write the key with tx, and pass tx to helpers instead of starting another transaction';
 const RETRY_MS = { base: 1, cap: 50 } as const;
@@ -128,7 +128,7 @@ export async function runTransaction<V, T>(
     if (write === undefined) return;
     const problem = `the transaction's callback seems to change ${nameOf(write)} outside the transaction after reading it`;
     parts.warnOnce(write.key, `${problem}, so it runs again and may repeat that write; ${OWN_WRITE_ADVICE}`);
-    if (ownConflicts < OWN_CONFLICTS_MAX || !write.mayBeAwaited) return;
+    if (ownConflicts < OWN_CONFLICTS_MAX) return;
     const text = `${problem}; the transaction wrote nothing, but the outside writes of ${ownConflicts} runs took effect; ${OWN_WRITE_ADVICE}`;
     throw new KeyvalError('KV_USAGE', text, { cause: attempt.conflict });
   };

@@ -54,7 +54,7 @@ scenario('nested calls that do not change a value that was read are not blamed f
   t.deepEqual(outcome, ['committed', 5, 0]);
 });
 
-scenario('unrelated writes that inherit the context of every run do not fail the transaction', {}, async (t, c) => {
+scenario('unawaited writes fail a transaction only if it is too slow to be guarded', {}, async (t, c) => {
   const writes: Promise<unknown>[] = [];
   const fast = await transact(c, (kv) => {
     writes.push(kv.incr('a'));
@@ -62,10 +62,10 @@ scenario('unrelated writes that inherit the context of every run do not fail the
   });
   t.deepEqual(fast, ['committed', 3, 1]);
   // A queue starts its next task when the task of the callback ends.
-  const slow = await transact(c, async (kv, run) => {
+  const slow = await transact(c, async (kv) => {
     await c.sleep(400);
-    if (run < 5) writes.push(kv.incr('a'));
+    writes.push(kv.incr('a'));
   });
-  t.is(slow[0], 'committed');
+  t.deepEqual(slow, ['KV_USAGE', 3, 1]);
   await Promise.all(writes);
 });
