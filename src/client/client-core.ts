@@ -291,7 +291,7 @@ export class ClientCore<V> {
     const reservation = order.reserve(written, read);
     if (fence === undefined) return reservation;
     const ended = Promise.withResolvers<void>();
-    const ms = IDLE_MS_MAX + 4 * Math.max(0, ...links.map(({ roundTripMs }) => roundTripMs));
+    const ms = IDLE_MS_MAX + 4 * links.reduce((longestMs, link) => Math.max(longestMs, link.roundTripMs), 0);
     this.delayRelease(fence, withTimeout(ended.promise, { timers: ports.timers, ms }));
     return { run: reservation.run, release: () => ended.resolve(reservation.release()) };
   }

@@ -1336,7 +1336,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return this.#core.close(options?.timeoutMs);
   }
 
-  /** @internal Closes a gateway's client without waiting for its requests, whose callers have gone. */
+  /** @internal Closes a node's own client without waiting for its requests, whose callers have gone. */
   destroy(): Promise<void> {
     this.#core.drain.state = 'ended';
     return this.close();

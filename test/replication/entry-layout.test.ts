@@ -32,6 +32,7 @@ test('the numeric codes of log entry kinds do not change', (t) => {
       ['feed', 15],
       ['evictKey', 16],
       ['rate', 17],
+      ['read', 18],
     ],
   );
 });

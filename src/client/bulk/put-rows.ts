@@ -60,6 +60,6 @@ export function bulkWriterOf(client: Client<Uint8Array>): BulkWriter {
     put: (key, value, ttlMs, timeoutMs) => client.put(key, value, ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs }),
     putRows: (rows, timeoutMs) => putRows(client.dispatcher, rows, PutMode.overwrite, timeoutMs),
     messageFor: (error, key) => withKeyInMessage(error, key).message,
-    close: () => client.close(),
+    close: () => client.destroy(),
   };
 }

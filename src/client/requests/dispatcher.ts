@@ -276,7 +276,7 @@ export class Dispatcher implements LinkOwner {
     if (operation.done) return;
     operation.cancelRetry();
     this.#links.forget(operation);
-    this.#endings.reject(operation, error);
+    this.#endings.reject(operation, error, true);
   }
 
   // ---- connection and routing events

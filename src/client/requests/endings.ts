@@ -40,9 +40,12 @@ export class Endings {
     operation.resolve(result);
   }
 
-  /** Fails the request with `reason`, or with KV_AMBIGUOUS if an earlier attempt may still take effect (R24). */
-  reject(operation: Operation, reason: KeyvalError): void {
-    const reported = isHandledByCaller(operation, reason) ? reason : toPublicError(reason);
+  /**
+   * Fails the request with `reason`, or with KV_AMBIGUOUS if an earlier attempt may still take effect (R24). A reason
+   * that `isFromCaller` retains its code.
+   */
+  reject(operation: Operation, reason: KeyvalError, isFromCaller = false): void {
+    const reported = isFromCaller || isHandledByCaller(operation, reason) ? reason : toPublicError(reason);
     const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reported;
     if (error.outcome === 'unknown' && this.#session.ordersAmbiguousWrites)
       this.#attachmentOf(operation)?.holdWritesBehind(operation.sequence);

@@ -143,10 +143,12 @@ scenario(
     await client.put('a', '1');
     const aborted = new AbortController();
     const write = client.put('a', '2', { signal: aborted.signal });
-    const read = client.get('a');
+    // The first read is logged behind the write. The second waits in the client, and overtakes the aborted write.
+    const [logged, read] = [client.get('a'), client.get('a')];
     aborted.abort();
     await t.throwsAsync(write, { code: 'KV_AMBIGUOUS' });
     t.is(await read, '1');
+    t.is(await logged, '2');
     await c.sleep(20);
     t.is(await client.get('a'), '2');
   },

@@ -204,8 +204,8 @@ for (let seed = 1; seed <= SEEDS; seed += 1) {
       const { order } = client.dispatcher;
       t.false(keys.some((key) => order.hasWrite(key)));
       await c.served();
-      await c.stored();
-      await c.sleep(2000);
+      await c.sleep(3000);
+      if (setup.store) await c.stored();
       t.is(order.allUnblocked(), null);
       if (closing !== null) ({ client, process } = connect());
       const expected = keys.map((key) => model?.get(key) ?? null);
