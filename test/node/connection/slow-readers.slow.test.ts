@@ -36,6 +36,6 @@ for (const isRelayed of [false, true]) {
     const consume = await startRead(c, isRelayed);
     await c.sleep(STUCK_MS + VALUE.length / TRANSFER_BYTES_PER_MS_MIN);
     t.is(c.logged('connection dropped').length, isRelayed ? 2 : 1);
-    await t.throwsAsync(consume(VALUE.length), { code: 'KV_MOVED' });
+    await t.throwsAsync(consume(VALUE.length), { code: 'KV_NO_QUORUM' });
   });
 }
