@@ -190,3 +190,20 @@ test('in the wire protocol, write operations accept the `follows` flag, which te
   t.true(writes.length > 5);
   for (const { name, flags } of writes) t.not(flags & WriteFlag.follows, 0, name);
 });
+
+test('a release names its fenced write, and is repeated behind it if the node must evict keys first', async (t) => {
+  const world = await attached();
+  const locking = world.client.lock('{tag}', { fetch: false });
+  await world.end(A).say(op.LKDK, ((await sent(world))[0] as Asked).messageId, number(8, 9n), NOTHING_THERE);
+  const lock = await locking;
+  ignore(world.client.put('{tag}a', 'value', { fence: lock }));
+  ignore(lock.release());
+  const [write, release] = (await sent(world)) as [Asked, Asked];
+  t.is(distanceOf(release), 1);
+  await world.end(A).fail(write, codes.KV_OVERLOADED.wire);
+  await world.end(A).say(op.DONE, release.messageId, DoneOutcome.early, number(8, 0n));
+  t.deepEqual(await sent(world), []);
+  const again = await sent(world, 200);
+  t.deepEqual(opcodesOf(again), ['PUTK', 'ULKK']);
+  t.deepEqual(again.map(distanceOf), [0, 1]);
+});
