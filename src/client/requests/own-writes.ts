@@ -49,7 +49,7 @@ export class OwnWrites {
     if (writes.length === 0) return;
     const { resolve } = operation;
     operation.resolve = (result) => {
-      if (wasApplied(result)) this.#writes.push(...writes);
+      if (wasApplied(result)) for (const write of writes) this.#writes.push(write);
       resolve(result);
     };
   }
