@@ -53,8 +53,14 @@ export class Transactions {
    * @throws KeyvalError if the read or the commit fails.
    */
   async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
-    const isPredictable = isPlain(units, keys) && this.#predictions.isPredictable(firstCallOf(units));
-    if (!isPredictable || this.#isContended(units) || this.#pause(units) !== null) return this.#readAndRun(units, keys);
+    const deadlineMs = this.#context.ports.clock.monotonicMs() + this.#keys.client.timeoutMs;
+    for (;;) {
+      const isPredictable = isPlain(units, keys) && this.#predictions.isPredictable(firstCallOf(units));
+      if (!isPredictable || this.#isContended(units)) return this.#readAndRun(units, keys);
+      const pause = this.#pause(units, deadlineMs);
+      if (pause === null) break;
+      await pause;
+    }
     try {
       const outcomes = await this.#runPredicted(units, keys[0] as string);
       if (outcomes !== null) return outcomes;
@@ -81,16 +87,13 @@ export class Transactions {
   #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     const { slot, fence } = units[0] as Unit;
     const parts = this.#keys.client.transactionParts(fence === null ? undefined : { fence });
-    const { clock } = this.#context.ports;
+    const { deadlineMs } = parts;
     let attempts = 0;
     const runOnce = async (attempt: Attempt): Promise<Outcome[]> => {
       if (attempts++ > 0) this.#markContended(slot);
       await attempt.readEntries(keys);
-      for (let pause = this.#pause(units); pause !== null; pause = this.#pause(units)) {
-        if (clock.monotonicMs() > parts.deadlineMs)
-          throw new KeyvalError('KV_OVERLOADED', 'this node is busy with slow scripts or commands; try again');
+      for (let pause = this.#pause(units, deadlineMs); pause !== null; pause = this.#pause(units, deadlineMs))
         await pause;
-      }
       const overlay = new Overlay(attempt, this.#keys.unixMs);
       try {
         return await executeAndCommit(attempt, overlay);
@@ -134,8 +137,16 @@ export class Transactions {
     this.#contended.set(slot, this.#context.ports.clock.monotonicMs() + CONTENDED_MS);
   }
 
-  #pause(units: readonly Unit[]): Promise<void> | null {
-    return units.some(maybeSlow) ? this.#pacer.pause(this.#context.ports.clock.monotonicMs()) : null;
+  /**
+   * Returns the pause that the units must await before they check again, or null if they may run now (X14).
+   * @throws KeyvalError KV_OVERLOADED if they would still have to wait after `deadlineMs`.
+   */
+  #pause(units: readonly Unit[], deadlineMs: number): Promise<void> | null {
+    if (!units.some(maybeSlow)) return null;
+    const nowMs = this.#context.ports.clock.monotonicMs();
+    const pause = this.#pacer.pause(nowMs);
+    if (pause === null || nowMs <= deadlineMs) return pause;
+    throw new KeyvalError('KV_OVERLOADED', 'this node is busy with slow scripts or commands; try again');
   }
 
   #execute(units: readonly Unit[], overlay: Overlay): Outcome[] {
