@@ -27,3 +27,9 @@ export function runWithTimeout<T>(ms: number, task: () => T): { readonly value: 
 export function runLater(ms: number, task: () => void): void {
   setTimeout(task, ms).unref();
 }
+
+/** Returns the CPU time that this thread has used. */
+export function threadCpuMs(): number {
+  const { user, system } = process.threadCpuUsage();
+  return (user + system) / 1000;
+}

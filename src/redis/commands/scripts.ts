@@ -8,7 +8,7 @@ import { bytesOf } from '../execution/native-keys.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { executeCall } from '../execution/transactions.ts';
 import type { LuaEngine, Script } from '../lua/engine.ts';
-import { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX } from '../lua/limits.ts';
+import { SCRIPT_BYTES_MAX, TimeLimit } from '../lua/limits.ts';
 import { bytesOfText, OK, type Reply, ReplyError } from '../reply.ts';
 import { callOf } from '../requests.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
@@ -43,7 +43,10 @@ function scriptOf(source: string): Script {
 /** Adds a script to the cache if it compiles, and otherwise returns the error. */
 function load({ gateway, user }: Connection, engine: LuaEngine, script: Script): ReplyError | null {
   if (gateway.scripts.get(user, script.sha) !== undefined) return null;
-  const error = engine.compile(user.name, script);
+  engine.warmUp(user.name);
+  const limit = new TimeLimit();
+  let error = engine.compile(user.name, script);
+  if (limit.tryRestart(error)) error = engine.compile(user.name, script);
   if (error === null) gateway.scripts.add(user, script);
   return error;
 }
@@ -75,7 +78,7 @@ function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Repl
   if (script === null) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.');
   const { node, scripts } = connection.gateway;
   scripts.engine?.warmUp(connection.user.name);
-  overlay.scriptDeadlineMs ||= node.context.ports.clock.monotonicMs() + SCRIPT_MS_MAX;
+  overlay.scriptLimit ??= new TimeLimit();
   const restart = overlay.savepoint(keys);
   try {
     return (scripts.engine as LuaEngine).run({
@@ -85,10 +88,11 @@ function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Repl
       args: args.slice(3 + keys.length),
       call: (called) => callFromScript(overlay, call, findCommand(called[0] ?? ''), called),
       restart,
-      deadlineMs: overlay.scriptDeadlineMs,
+      deadlineMs: overlay.scriptLimit.deadlineFrom(node.context.ports.clock.monotonicMs()),
     });
   } catch (error) {
     restart();
+    if (overlay.scriptLimit.tryRestart(error)) return runScript(overlay, call, findCommand);
     throw error;
   }
 }

@@ -2,10 +2,12 @@
  * The keys of a transaction as its units see them: the snapshot that was read, with the units' changes on top (X2). It
  * records what the units have depended on, so that the commit checks nothing else.
  */
+
 import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
+import type { TimeLimit } from '../lua/limits.ts';
 import { latin1Of } from '../reply.ts';
 import { bytesOf } from './native-keys.ts';
 
@@ -40,8 +42,8 @@ export class Overlay {
   readonly used: Map<string, boolean> = new Map();
   /** Undoes what the units have recorded outside the overlay, in case its changes do not take effect. */
   readonly undos: (() => void)[] = [];
-  /** When the scripts of the current unit must end, in monotonic time, or 0 before the first of them starts. */
-  scriptDeadlineMs = 0;
+  /** The time limit of the current unit's scripts, or null before the first of them starts. */
+  scriptLimit: TimeLimit | null = null;
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
   readonly #snapshot: { entryOf(key: string): ReadEntry };

@@ -232,7 +232,7 @@ function executeUnit(unit: Unit, overlay: Overlay, clock: Clock): Outcome {
   const { watched, calls } = unit;
   if (watched !== null)
     for (const [key, state] of watched) if (state === null || !overlay.isUnchanged(key, state)) return null;
-  overlay.scriptDeadlineMs = 0;
+  overlay.scriptLimit = null;
   recordChanges(unit, overlay);
   const untilMs = clock.monotonicMs() + UNIT_MS_MAX;
   const replies = calls.map((call, at) => {

@@ -27,17 +27,20 @@ interface Instance {
 export class LuaEngine {
   readonly #module: WasmModule;
   readonly #clock: Clock;
+  readonly #watchdog: typeof runWithTimeout;
   /** Each user has a separate instance, so that a memory bug in Lua cannot reveal another user's data (X11). */
   readonly #instances = new Map<string, Instance>();
   #hasIdleTimer = false;
 
-  private constructor(module: WasmModule, clock: Clock) {
+  private constructor(module: WasmModule, clock: Clock, watchdog: typeof runWithTimeout) {
     this.#module = module;
     this.#clock = clock;
+    this.#watchdog = watchdog;
   }
 
-  static async load(clock: Clock): Promise<LuaEngine> {
-    return new LuaEngine(await compileInterpreter(), clock);
+  /** The default `watchdog` uses real time, so a simulated `clock` needs another one. */
+  static async load(clock: Clock, watchdog: typeof runWithTimeout = runWithTimeout): Promise<LuaEngine> {
+    return new LuaEngine(await compileInterpreter(), clock, watchdog);
   }
 
   /** Creates the user's instance if there is none. Call it before setting a deadline, because it can be slow. */
@@ -90,7 +93,7 @@ export class LuaEngine {
   }
 
   #watch<T>(deadlineMs: number, task: () => T): T {
-    const result = runWithTimeout(deadlineMs - this.#clock.monotonicMs() + WATCHDOG_GRACE_MS, task);
+    const result = this.#watchdog(deadlineMs - this.#clock.monotonicMs() + WATCHDOG_GRACE_MS, task);
     if (result === undefined) throw outOfTime();
     return result.value;
   }

@@ -1,13 +1,12 @@
 /** Counts the interpreters that an engine creates, to see when it reuses one and when it drops one. */
 import { mock } from 'node:test';
 import test from 'ava';
-import { LuaEngine } from '../../../src/redis/lua/engine.ts';
-import { runOf, scriptOf } from './support/scripts.ts';
+import { loadEngine, runOf, scriptOf } from './support/scripts.ts';
 
 test('each user has an interpreter, which is replaced after a limit, when idle, and beyond eight users', async (t) => {
   let nowMs = 0;
   let created = 0;
-  const engine = await LuaEngine.load({ monotonicMs: () => nowMs, unixMs: () => 0 });
+  const engine = await loadEngine(() => nowMs);
   const wasm = Reflect.get(globalThis, 'WebAssembly');
   wasm.Instance = class extends wasm.Instance {
     constructor(...args: unknown[]) {
@@ -36,7 +35,7 @@ test('each user has an interpreter, which is replaced after a limit, when idle, 
 
 test.serial('the time that creating an interpreter takes does not count against a script', async (t) => {
   let nowMs = 0;
-  const engine = await LuaEngine.load({ monotonicMs: () => nowMs, unixMs: () => 0 });
+  const engine = await loadEngine(() => nowMs);
   const wasm = Reflect.get(globalThis, 'WebAssembly');
   const { Instance } = wasm;
   t.teardown(() => Object.assign(wasm, { Instance }));

@@ -9,7 +9,6 @@ import { Flows } from '../../../src/client/locks/flows.ts';
 import { Clients, type OpenClient } from '../../../src/gateway/clients.ts';
 import { partitionOf } from '../../../src/gateway/local-reads.ts';
 import { RedisGateway, type RedisSettings } from '../../../src/redis/gateway.ts';
-import { LuaEngine } from '../../../src/redis/lua/engine.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { SimEnd } from '../../../src/testing/world/sim-connection.ts';
 import type { SimProcess } from '../../../src/testing/world/sim-process.ts';
@@ -17,10 +16,9 @@ import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import { RespClient, type Value } from '../../../tools/resp-client.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
 import type { StoredCluster } from '../../node/support/stored-cluster.ts';
+import { engine } from '../lua/support/scripts.ts';
 
 const PORT = 6379;
-// A simulation never yields to the event loop, so it could not load the engine itself.
-const engine = await LuaEngine.load({ monotonicMs: () => 0, unixMs: () => 0 });
 let lastId = 0;
 
 /** A node's gateway. Its internal clients have a machine of their own, so that faults can affect them alone. */
@@ -38,6 +36,7 @@ export class SimGateway {
     const node = nodeOf(seat);
     const all = { crossSlot: 'reject', order: 'slot', allowsFlush: false, ...settings } as const;
     const gateway = new RedisGateway(node, all, new Clients(node.context, this.#openClient));
+    // A simulation never yields to the event loop, so it could not load the engine itself.
     gateway.scripts.engine = engine;
     gateway.scripts.loadEngine = async () => engine;
     c.sim.network.listen(`${seat.host}:${PORT}`, seat.process as SimProcess, (channel) =>

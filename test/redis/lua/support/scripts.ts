@@ -3,7 +3,12 @@ import { hash } from 'node:crypto';
 import { LuaEngine, type Script, type ScriptRun } from '../../../../src/redis/lua/engine.ts';
 import type { Reply } from '../../../../src/redis/reply.ts';
 
-export const engine: LuaEngine = await LuaEngine.load({ monotonicMs: () => 0, unixMs: () => 0 });
+/** Loads an engine that does not depend on real time. */
+export function loadEngine(monotonicMs: () => number): Promise<LuaEngine> {
+  return LuaEngine.load({ monotonicMs, unixMs: () => 0 }, (_, task) => ({ value: task() }));
+}
+
+export const engine: LuaEngine = await loadEngine(() => 0);
 
 export function scriptOf(source: string): Script {
   return { sha: hash('sha1', Buffer.from(source, 'latin1')), source };
