@@ -10,17 +10,15 @@ import { WriteFlag } from '../../protocol/write.ts';
 import type { SwapResult } from '../connection/reply-decoders.ts';
 import { keyText } from '../input/key-buffer.ts';
 import type { CallOrder } from '../order/call-order.ts';
+import type { Attempt } from '../transactions/attempt.ts';
 import type { Operation } from './operation.ts';
-
-interface Attempt {
-  hasRequested(key: string): boolean;
-}
 
 interface KeyWrite {
   readonly key: string;
   readonly isTtlOnly: boolean;
 }
 
+/** This is separate from the storage of locks, which cannot be disabled between calls. */
 const runs = new AsyncLocalStorage<OwnWrites>();
 
 /** The writes in the async context of one run of a callback. */

@@ -121,15 +121,16 @@ export async function runTransaction<V, T>(
     throw usage(`transaction requires a function as its first argument, got ${describeValue(body)}`);
   let ownWrites: OwnWrites;
   let ownConflicts = 0;
-  const onConflict = (attempt: Attempt): void => {
+  const explainConflict = (attempt: Attempt): string | undefined => {
     const { changedKey } = attempt.failure;
     const write = ownWrites.findCause(changedKey, attempt.conflict?.revision === attempt.revisionOf(changedKey));
     ownConflicts = write === undefined ? 0 : ownConflicts + 1;
-    if (write === undefined) return;
+    if (write === undefined) return undefined;
     const problem = `the transaction's callback seems to change ${nameOf(write)} outside the transaction after reading it`;
     parts.warnOnce(write.key, `${problem}, so it runs again and may repeat that write; ${OWN_WRITE_ADVICE}`);
-    if (ownConflicts < OWN_CONFLICTS_MAX) return;
-    const text = `${problem}; the transaction wrote nothing, but the outside writes of ${ownConflicts} runs took effect; ${OWN_WRITE_ADVICE}`;
+    const runs = ownConflicts === 1 ? 'its last run' : `${ownConflicts} runs`;
+    const text = `${problem}; the transaction wrote nothing, but the outside writes of ${runs} took effect; ${OWN_WRITE_ADVICE}`;
+    if (ownConflicts < OWN_CONFLICTS_MAX) return text;
     throw new KeyvalError('KV_USAGE', text, { cause: attempt.conflict });
   };
   const run = async (attempt: Attempt): Promise<T> => {
@@ -149,7 +150,7 @@ export async function runTransaction<V, T>(
     if (writes.length > 0 || (parts.isFenced && attempt.hasRead)) await commitWrites(attempt, writes);
     return result;
   };
-  return repeat(parts, TRANSACTION_ADVICE, run, undefined, onConflict);
+  return repeat(parts, TRANSACTION_ADVICE, run, undefined, explainConflict);
 }
 
 /** Returns the result of `body`, or rejects with KV_ABORTED as soon as `signal` aborts. */
@@ -167,14 +168,15 @@ function unlessAborted<T>(body: () => Promise<T> | T, signal: AbortSignal | unde
 
 /**
  * Runs `run` with a new attempt until it ends without an outdated read. `advice` is for the error at the deadline. With
- * `contendedKeys`, even the first attempt waits for a turn on those keys. An exception from `onConflict` ends the call.
+ * `contendedKeys`, even the first attempt waits for a turn on those keys. `explainConflict` returns the cause of a
+ * conflict that is not due to other clients, or throws to end the call.
  */
 export async function repeat<T>(
   parts: TransactionParts<unknown>,
   advice: string,
   run: (attempt: Attempt) => Promise<T>,
   contendedKeys?: readonly string[],
-  onConflict?: (attempt: Attempt) => void,
+  explainConflict?: (attempt: Attempt) => string | undefined,
 ): Promise<T> {
   const { clock, timers, random } = parts.ports;
   let contention = contendedKeys === undefined ? null : new Contention(parts, contendedKeys);
@@ -191,23 +193,21 @@ export async function repeat<T>(
         attempt.end();
       }
       throwIfAborted(parts.signal);
-      onConflict?.(attempt);
+      const explanation = explainConflict?.(attempt);
       contention ??= new Contention(parts);
       contention.record(attempt.failure);
       if (attempts >= BACKOFF_FROM_ATTEMPT) delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, random);
-      if (clock.monotonicMs() + delayMs >= contention.deadlineMs)
-        throw contentionError(attempt.conflict, attempts, advice);
-      if (delayMs > 0) await delay(timers, delayMs);
-      if (await contention.wait()) continue;
+      const hasTime = clock.monotonicMs() + delayMs < contention.deadlineMs;
+      if (hasTime && delayMs > 0) await delay(timers, delayMs);
+      if (hasTime && (await contention.wait())) continue;
       throwIfAborted(parts.signal);
-      throw contentionError(attempt.conflict, attempts, advice, ', and the timeout ended its wait for a turn on them');
+      const cause = attempt.conflict;
+      if (explanation !== undefined) throw new KeyvalError('KV_CONFLICT', `timed out: ${explanation}`, { cause });
+      const ending = hasTime ? ', and the timeout ended its wait for a turn on them' : '';
+      const text = `other clients changed the transaction's keys during each of its ${attempts} attempts${ending}; ${advice} (last attempt: ${cause.message})`;
+      throw new KeyvalError('KV_CONFLICT', text, { cause });
     }
   } finally {
     contention?.turn?.end();
   }
-}
-
-function contentionError(cause: KeyvalError, attempts: number, advice: string, ending = ''): KeyvalError {
-  const text = `other clients changed the transaction's keys during each of its ${attempts} attempts${ending}; ${advice} (last attempt: ${cause.message})`;
-  return new KeyvalError('KV_CONFLICT', text, { cause });
 }

@@ -69,3 +69,20 @@ scenario('unawaited writes fail a transaction only if it is too slow to be guard
   t.deepEqual(slow, ['KV_USAGE', 3, 1]);
   await Promise.all(writes);
 });
+
+scenario(
+  'a transaction that times out says whether its callback or another client changed the key',
+  {},
+  async (t, c) => {
+    const kv = c.sim.addClient({ timeoutMs: 500 }).client;
+    kv.on('warning', () => undefined);
+    const conflictWith = (writer: Client): Promise<void> =>
+      kv.transaction(async (tx) => {
+        tx.put('result', `${await tx.get('a')}`);
+        await writer.incr('a');
+        await c.sleep(600);
+      });
+    await t.throwsAsync(conflictWith(kv), { code: 'KV_CONFLICT', message: /^timed out: .* change 'a' outside/ });
+    await t.throwsAsync(conflictWith(c.client), { code: 'KV_CONFLICT', message: /^other clients changed/ });
+  },
+);
