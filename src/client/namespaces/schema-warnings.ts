@@ -16,6 +16,10 @@ interface Difference {
   readonly produced: Map<string, unknown>;
 }
 
+const CONSEQUENCES = {
+  drops: 'writing the result back erases it; retain unknown fields, as z.looseObject does',
+  generates: 'each read returns a different value; parse the value before you write it',
+} as const;
 const DEPTH_MAX = 16;
 const SAMPLES_MAX = 64;
 const SAMPLE_BYTES_MAX: number = 256 * 1024;
@@ -42,13 +46,7 @@ export class SchemaWarnings {
   /** Checks a read of `bytes`, which the codec has decoded to `stored` and the schema has turned into `output`. */
   check(key: Key, bytes: Uint8Array, stored: unknown, output: unknown, read: Read): void {
     const { dropped, produced } = compare(stored, output);
-    if (dropped !== undefined)
-      this.#report(
-        'drops',
-        dropped,
-        key,
-        'so writing the result back erases it; retain unknown fields, as z.looseObject does',
-      );
+    if (dropped !== undefined) this.#report('drops', dropped, key);
     for (const [path, value] of produced) {
       const sample = this.#samples.get(path);
       if (sample === undefined && this.#samples.size < SAMPLES_MAX && bytes.length <= SAMPLE_BYTES_MAX) {
@@ -58,24 +56,19 @@ export class SchemaWarnings {
         // The field may be computed from the stored value. In that case, the first bytes still give the first result.
         this.#samples.set(path, null);
         const onReread = (again: Difference): void => {
-          if (Object.is(again.produced.get(path), sample.value)) return;
-          this.#report(
-            'generates',
-            path,
-            key,
-            'so each read returns a different value; parse the value before you write it',
-          );
+          if (!Object.is(again.produced.get(path), sample.value)) this.#report('generates', path, key);
         };
         sample.reread().then(onReread, () => undefined);
       }
     }
   }
 
-  #report(verb: string, path: string, key: Key, consequence: string): void {
+  #report(verb: keyof typeof CONSEQUENCES, path: string, key: Key): void {
     if (this.#reported.has(verb)) return;
     this.#reported.add(verb);
     const subject = path === '' ? 'the value' : `the field ${formatKey(path.slice(1))}`;
-    notifyAll([this.#warn], usage(`the schema ${verb} ${subject} when it reads ${formatKey(key)}, ${consequence}`));
+    const text = `the schema ${verb} ${subject} when it reads ${formatKey(key)}, so ${CONSEQUENCES[verb]}`;
+    notifyAll([this.#warn], usage(text));
   }
 }
 
