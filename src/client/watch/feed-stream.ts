@@ -10,8 +10,8 @@ import { type Interruption, Poller, type PollerParts, UNAVAILABLE } from './poll
 import type { RouteListener } from './routes.ts';
 import type { MirrorOptions, WatchEvent } from './updates.ts';
 
-/** A shorter interruption, such as a planned hand-over, is not reported as `stale`. */
-const STALE_MS = 500;
+/** @internal A shorter interruption, such as a planned hand-over, is not reported as `stale`. */
+export const STALE_MS = 500;
 const RETRY_BACKOFF = { baseMs: 100, capMs: 2000 } as const;
 const TIMER_MS_MAX: number = 2 ** 31 - 1;
 const CLOSED = new KeyvalError('KV_CLOSED', 'the stream was closed');

@@ -27,23 +27,19 @@ export class Listing<V> {
   readonly #parts: PollerParts<V>;
   readonly #timeoutMs: number;
   readonly #pageSize: number;
-  readonly #aborter: AbortController = new AbortController();
+  readonly #signal: AbortSignal;
   #unread: KeySpan;
   #pages: RangePages<Uint8Array> | null = null;
   /** The entries that `#pages` has returned beyond the page size, as it may with many sources. */
   #surplus: PageEntry<Uint8Array>[] = [];
 
-  /** `timeoutMs` applies to each request. */
-  constructor(parts: PollerParts<V>, timeoutMs: number, pageSize: number) {
+  /** `timeoutMs` and `signal` apply to each request. */
+  constructor(parts: PollerParts<V>, timeoutMs: number, pageSize: number, signal: AbortSignal) {
+    this.#signal = signal;
     this.#pageSize = pageSize;
     this.#parts = parts;
     this.#timeoutMs = timeoutMs;
     this.#unread = spanOf({ prefix: parts.range.bytes }) as KeySpan;
-  }
-
-  /** Makes the requests in flight fail. */
-  abort(): void {
-    this.#aborter.abort();
   }
 
   /**
@@ -91,12 +87,11 @@ export class Listing<V> {
 
   #reader(): PageReader<Uint8Array> {
     const { dispatcher, codec, readFlags } = this.#parts;
-    const { signal } = this.#aborter;
     return {
       flags: readFlags | (codec === null ? 0 : ScanFlag.values),
       pageSize: this.#pageSize,
       request: (opcode, partition, body) =>
-        requestBody(dispatcher, { opcode, partition, body, signal, deadlineMs: this.#deadlineMs }),
+        requestBody(dispatcher, { opcode, partition, body, signal: this.#signal, deadlineMs: this.#deadlineMs }),
       decode: (body, start, count) => readEntries(body, start, count, undecoded, codec !== null),
     };
   }
@@ -108,7 +103,7 @@ export class Listing<V> {
     const operation = new Operation(GETK, keyBytes, null, this.#deadlineMs, resolve, reject);
     operation.shape = Shape.body;
     operation.flags = readFlags | LISTING_FLAG | (codec === null ? OmitFlag.any : OmitFlag.large);
-    if (listen(dispatcher, operation, this.#aborter.signal)) dispatcher.submit(operation);
+    if (listen(dispatcher, operation, this.#signal)) dispatcher.submit(operation);
     const reply = (await promise) as Uint8Array;
     const flags = reply[0] as number;
     if ((flags & GotFlag.value) === 0) return null;

@@ -16,9 +16,9 @@ import { bytesOfPrefix } from '../requests/key-span.ts';
 import { Operation } from '../requests/operation.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
 import { withDecoded } from './events.ts';
-import { cursorKind, FeedStream, type StreamParts, startKinds } from './feed-stream.ts';
+import { cursorKind, FeedStream, STALE_MS, type StreamParts, startKinds } from './feed-stream.ts';
 import { Listing } from './listing.ts';
-import { type Interruption, type Poller, type PollerParts, UNAVAILABLE } from './poller.ts';
+import { type Interruption, type Poller, UNAVAILABLE } from './poller.ts';
 import type { MirrorOptions, ResetReason, WatchEvent, WatchOptions, WatchUpdate } from './updates.ts';
 
 const mirrorTable: OptionTable<MirrorOptions> = new OptionTable('mirror', startKinds);
@@ -50,6 +50,8 @@ const STILL_LISTING = new KeyvalError(
   'it is still receiving keys and changes; raise timeoutMs, or omit it to allow any time for that',
 );
 
+/** The current entry of a key that had a large value, or null if it has been deleted. */
+type Download = Entry<Uint8Array> | null;
 type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefined>;
 
 /**
@@ -67,6 +69,8 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
   readonly #warn: (error: KeyvalError) => void;
+  /** Makes the reads of a listing or a download fail when the watch ends. */
+  readonly #aborter: AbortController = new AbortController();
   #listing: Listing<V> | null = null;
   #largeValues: LargeValues<V> | null = null;
   /** The error of the last page, or null if it succeeded. */
@@ -105,14 +109,13 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
 
   /** @internal Makes the watch of a mirror download large values. Call it before the first read. */
   downloadLargeValues(): void {
-    this.#largeValues = new LargeValues(this.parts, this.#requestTimeoutMs);
+    this.#largeValues = new LargeValues();
   }
 
   /** @internal */
   protected override fail(error: KeyvalError): void {
     super.fail(error);
-    this.#listing?.abort();
-    this.#largeValues?.abort();
+    this.#aborter.abort();
   }
 
   get #cursor(): string {
@@ -170,11 +173,32 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     for (const sinceMs = this.nowMs; ; ) {
       this.throwIfFailed();
       try {
-        return await largeValues.download(event);
+        return largeValues.complete(event, await this.#readLargeValue(event), this.parts.codec as Codec<V>);
       } catch (error) {
         yield* this.#onReadFailed(error as KeyvalError, sinceMs);
       }
     }
+  }
+
+  /** Reads the key of an event. The timeout can be long, so the read fails once it has lacked a primary for `STALE_MS`. */
+  #readLargeValue({ keyBytes, size }: WatchEvent<V>): Promise<Download> {
+    const { dispatcher, routes, readFlags } = this.parts;
+    const deadlineMs = this.nowMs + this.#requestTimeoutMs + (size ?? 0) / DOWNLOAD_BYTES_PER_MS_MIN;
+    const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+    const read = new Operation(GETK, keyBytes, null, deadlineMs, resolve, reject);
+    read.shape = Shape.entry;
+    read.codec = bufferCodec;
+    read.flags = readFlags | LISTING_FLAG;
+    read.isUnordered = true;
+    if (listen(dispatcher, read, this.#aborter.signal)) dispatcher.submit(read);
+    let interruptedAtMs: number | undefined;
+    const stopChecks = dispatcher.silence.listen((nowMs) => {
+      if (routes.of(read.partition)[0]?.link?.pending.get(read.messageId) === read) return;
+      interruptedAtMs ??= nowMs;
+      if (nowMs - interruptedAtMs >= STALE_MS)
+        dispatcher.giveUp(read, new KeyvalError(UNAVAILABLE.code, UNAVAILABLE.message));
+    }, false);
+    return promise.finally(stopChecks) as Promise<Download>;
   }
 
   async *#updates(): Updates<V, never> {
@@ -220,7 +244,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     if (reason === 'start') yield reset;
     poller.isStarting = false;
     const pageSize = PAGE_SIZES[Math.min(this.#laggedAttempts, PAGE_SIZES.length - 1)] as number;
-    this.#listing = new Listing(this.parts, this.#requestTimeoutMs, pageSize);
+    this.#listing = new Listing(this.parts, this.#requestTimeoutMs, pageSize, this.#aborter.signal);
     const interruption = yield* this.#list(poller, this.#listing);
     this.#listing = null;
     poller.confirmAgain();
@@ -310,7 +334,7 @@ function hasLargeValue({ size }: WatchEvent<unknown>): boolean {
   return size !== null && size > INLINE_VALUE_BYTES_MAX;
 }
 
-/** Downloads the values that are too large for an event, for a mirror (C17). */
+/** Reconciles a mirror's events with its downloads of large values, which may be newer (C17). */
 class LargeValues<V> {
   /** The events that the mirror must not apply yet. */
   readonly held: WatchEvent<V>[] = [];
@@ -319,20 +343,6 @@ class LargeValues<V> {
   /** How often that has happened to each key since events were last released. */
   readonly #misses: Map<string, number> = new Map();
   #isStarving = false;
-  readonly #parts: PollerParts<V>;
-  readonly #timeoutMs: number;
-  readonly #aborter: AbortController = new AbortController();
-
-  /** `timeoutMs` applies to each request. */
-  constructor(parts: PollerParts<V>, timeoutMs: number) {
-    this.#parts = parts;
-    this.#timeoutMs = timeoutMs;
-  }
-
-  /** Makes the request in flight fail. */
-  abort(): void {
-    this.#aborter.abort();
-  }
 
   get isHolding(): boolean {
     return this.#ahead.size > 0;
@@ -363,10 +373,8 @@ class LargeValues<V> {
   /**
    * Returns the event with its value or an `error`, or null if the key no longer has a large value. A newer large value
    * replaces that of the event, because a busy key would otherwise never get one.
-   * @throws KeyvalError if the read fails.
    */
-  async download(event: WatchEvent<V>): Promise<WatchEvent<V> | null> {
-    const entry = await this.#read(event);
+  complete(event: WatchEvent<V>, entry: Download, codec: Codec<V>): WatchEvent<V> | null {
     const isUsable = entry !== null && entry.revision >= event.revision && entry.value.length > INLINE_VALUE_BYTES_MAX;
     if (!isUsable || entry.revision > event.revision) {
       const name = keyText(event.keyBytes);
@@ -377,27 +385,6 @@ class LargeValues<V> {
     }
     if (!isUsable) return null;
     const { value, revision } = entry;
-    return withDecoded(
-      { ...event, revision, size: value.length },
-      this.#parts.codec as Codec<V>,
-      value,
-      0,
-      value.length,
-    );
-  }
-
-  #read({ keyBytes: key, size }: WatchEvent<V>): Promise<Entry<Uint8Array> | null> {
-    const { dispatcher, readFlags } = this.#parts;
-    const deadlineMs = dispatcher.ports.clock.monotonicMs() + this.#timeoutMs + (size ?? 0) / DOWNLOAD_BYTES_PER_MS_MIN;
-    return new Promise<unknown>((resolve, reject) => {
-      const operation = new Operation(GETK, key, null, deadlineMs, resolve, reject);
-      operation.shape = Shape.entry;
-      operation.codec = bufferCodec;
-      operation.flags = readFlags | LISTING_FLAG;
-      operation.isUnordered = true;
-      // The mirror must become stale in an outage.
-      operation.failsFast = true;
-      if (listen(dispatcher, operation, this.#aborter.signal)) dispatcher.submit(operation);
-    }) as Promise<Entry<Uint8Array> | null>;
+    return withDecoded({ ...event, revision, size: value.length }, codec, value, 0, value.length);
   }
 }

@@ -1,5 +1,7 @@
 /** Tests that a value which the codec rejects stops no mirror, watch, subscription or observer of an election. */
 import type { Client } from '../../../src/index.ts';
+import { GETK } from '../../../src/protocol/opcode.ts';
+import { METRIC_KINDS } from '../../../src/protocol/operation-row.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 function jsonClient(cluster: StoredCluster): { kv: Client<unknown>; warnings: string[] } {
@@ -208,3 +210,39 @@ for (const keys of [1, 4]) {
     },
   );
 }
+
+scenario('a download of a large value does not make the client probe the primaries', {}, async (t, cluster) => {
+  await cluster.client.put('c/a', LARGE);
+  await cluster.client.close();
+  await using mirror = await cluster.sim.addClient().client.mirror('c/');
+  const probes = (): unknown => cluster.primary.node?.requestStats.requests[METRIC_KINDS.indexOf('session')];
+  const before = probes();
+  await cluster.sleep(2000);
+  t.deepEqual([mirror.get('c/a') === LARGE, probes()], [true, before]);
+});
+
+for (const fault of ['the client is cut off', 'the primary loses its quorum'])
+  scenario(`a mirror is stale long before its download times out if ${fault}`, {}, async (t, cluster) => {
+    const { client, process } = cluster.sim.addClient({ timeoutMs: 60_000 });
+    await using mirror = await client.mirror('c/');
+    const { dispatcher } = client;
+    const submit = dispatcher.submit.bind(dispatcher);
+    const download = Promise.withResolvers<() => void>();
+    dispatcher.submit = (read) => (read.opcode === GETK ? download.resolve(() => submit(read)) : submit(read));
+    await cluster.client.put('c/a', LARGE);
+    const startDownload = await download.promise;
+    dispatcher.submit = submit;
+    const nodes = cluster.seats.map(({ host }) => host);
+    const setNetwork = (action: 'cut' | 'heal'): void => {
+      for (const from of fault === 'the client is cut off' ? [process.host] : nodes)
+        for (const to of nodes) if (from !== to) cluster.sim.network[action](from, to);
+    };
+    setNetwork('cut');
+    await cluster.sleep(1000);
+    startDownload();
+    await cluster.sleep(4000);
+    t.true(mirror.stale);
+    setNetwork('heal');
+    await mirror.sync();
+    t.true(mirror.get('c/a') === LARGE && !mirror.stale);
+  });
