@@ -49,6 +49,12 @@ const RATE_CODE_MIN = 2 ** 48;
 const FLOAT_RANGE = 2 ** 24;
 const FRACTION_RANGE = 2 ** 19;
 
+/**
+ * A higher rate applies from the bucket's last write, but the value has no space for that time. The key therefore outlives
+ * the refill by 1 ms for each step of this length that the refill had left at the write, which dates it to within one step.
+ */
+const AGE_STEP_MS = 100;
+
 const SPACE = 32;
 const ZERO = 48;
 
@@ -97,7 +103,7 @@ export function isRatePayload(bytes: Uint8Array, start: number, end: number, spa
  */
 export class TokenBucket implements BucketShape {
   capacity = 1;
-  /** The rate at which the bucket refills. A stored rate applies until `prepareWrite` or `take` replaces it. */
+  /** The rate at which the bucket refills. It is the stored rate until the caller's rate replaces it. */
   refill = 1;
   periodMs = 1;
   /** True if the bucket now fills sooner than its stored value says, so that even a denied call must store it. */
@@ -106,6 +112,8 @@ export class TokenBucket implements BucketShape {
   #callerPeriodMs = 1;
   #storesRate = false;
   #isRateKnown = false;
+  /** The time until the caller's higher rate applies even without a write. */
+  #raisedInMs: number = Number.POSITIVE_INFINITY;
   /** The time until the bucket is full, rounded up. */
   #fullInMs = 0;
   /** The units that the rounding of `#fullInMs` has added. */
@@ -122,6 +130,7 @@ export class TokenBucket implements BucketShape {
     this.fillsSooner = false;
     this.#storesRate = storesRate;
     this.#isRateKnown = false;
+    this.#raisedInMs = Number.POSITIVE_INFINITY;
     this.#fullInMs = 0;
     this.#spareUnits = 0;
     this.#blockedForMs = 0;
@@ -146,11 +155,27 @@ export class TokenBucket implements BucketShape {
     this.#blockedForMs = Math.max(0, ttlMs - openEarlierMs);
     if (!this.#storesRate) return true;
     if (spareUnits >= RATE_CODE_MIN) this.#loadRate(spareUnits, 0);
-    else if (openEarlierMs >= RATE_CODE_MIN) this.#loadRate(openEarlierMs, spareUnits);
+    else if (openEarlierMs >= RATE_CODE_MIN) {
+      this.#loadRate(openEarlierMs, spareUnits);
+      if (this.#isCallerFaster) this.#raiseRateSince(fullEarlierMs * AGE_STEP_MS - this.#fullInMs);
+    }
     return true;
   }
 
-  /** Continues at the stored rate, because a caller that only reads does not change how the bucket refills. */
+  get #isCallerFaster(): boolean {
+    return this.#callerRefill / this.#callerPeriodMs > this.refill / this.periodMs;
+  }
+
+  /** Repeats the refill of the last `ageMs` at the caller's rate. The age is negative just after a write. */
+  #raiseRateSince(ageMs: number): void {
+    this.#raisedInMs = Math.max(0, -ageMs);
+    if (ageMs <= 0) return;
+    this.#fullInMs += ageMs;
+    this.#adoptCallerRate();
+    this.#setMissingUnits(Math.max(0, this.#missingUnits - ageMs * this.refill));
+  }
+
+  /** Continues at the stored rate. */
   #loadRate(code: number, spareUnits: number): void {
     const refill = decodeFloat(Math.floor(code / FLOAT_RANGE) % FLOAT_RANGE);
     const periodMs = decodeFloat(code % FLOAT_RANGE);
@@ -174,7 +199,7 @@ export class TokenBucket implements BucketShape {
    * worst empty, because a higher rate would read its time as a debt.
    */
   prepareWrite(): void {
-    this.fillsSooner = this.#callerRefill / this.#callerPeriodMs > this.refill / this.periodMs;
+    this.fillsSooner = this.#isCallerFaster;
     if (this.fillsSooner) this.#adoptCallerRate();
     if (!this.#storesRate || this.#isRateKnown || this.#missingUnits <= this.capacity * this.periodMs) return;
     this.#setMissingUnits(this.capacity * this.periodMs);
@@ -222,9 +247,10 @@ export class TokenBucket implements BucketShape {
     );
   }
 
-  /** The time after which the bucket is full and not blocked, so that its key is no longer needed. */
+  /** The TTL of the key. When it ends, the bucket is full and not blocked. */
   get ttlMs(): number {
-    return Math.max(this.#fullInMs, this.#blockedForMs);
+    if (!this.#storesRate || this.#blockedForMs > 0) return Math.max(this.#fullInMs, this.#blockedForMs);
+    return this.#fullInMs + Math.floor(this.#fullInMs / AGE_STEP_MS);
   }
 
   /** The number of tokens that can be taken now. */
@@ -237,6 +263,13 @@ export class TokenBucket implements BucketShape {
   waitMs(cost: number): number {
     const mayBeMissingMs = Math.floor(((this.capacity - cost) * this.periodMs + this.#spareUnits) / this.refill);
     return Math.max(this.#blockedForMs, this.#fullInMs - mayBeMissingMs);
+  }
+
+  /** Like `waitMs`, for a caller that does not store the bucket. It must be the last call before `reset`. */
+  peekWaitMs(cost: number): number {
+    const unchangedMs = this.waitMs(cost);
+    this.#adoptCallerRate();
+    return Math.min(unchangedMs, this.#raisedInMs + this.waitMs(cost));
   }
 
   /** Takes `cost` tokens, for which `waitMs` must be 0. */

@@ -113,13 +113,34 @@ test('a stored rate changes nothing for readers of version 6, and a larger bucke
   t.pass();
 });
 
-test('a reader with a higher or lower rate is told exactly when the next token is available', (t) => {
+test('a reader is told exactly when the next token is available, at the higher of its own and the stored rate', (t) => {
   const bucket = new TokenBucket().reset(10, 1, 5000, true);
   bucket.take(10);
-  for (const periodMs of [100, 360_000]) {
-    const waits = [0, 4999, 5000].map((elapsedMs) => reload(bucket, [10, 1, periodMs], elapsedMs).waitMs(1));
-    t.deepEqual(waits, [5000, 1, 0]);
+  for (const [periodMs, dueMs] of [
+    [100, 100],
+    [360_000, 5000],
+  ] as const) {
+    const waits = [0, dueMs - 1, dueMs].map((elapsedMs) => reload(bucket, [10, 1, periodMs], elapsedMs).peekWaitMs(1));
+    t.deepEqual(waits, [dueMs, 1, 0]);
   }
+});
+
+test('a higher rate applies from at most 100 ms after the last write, and the wait that peek reports suffices', (t) => {
+  const rate = fc.tuple(fc.integer({ min: 1, max: 50 }), fc.integer({ min: 1, max: 100_000 }));
+  fc.assert(
+    fc.property(rate, rate, fc.oneof(fc.nat(100), fc.nat(50_000)), (stored, own, elapsedMs) => {
+      const bucket = new TokenBucket().reset(20, ...stored, true);
+      bucket.take(20);
+      const readAt = (ms: number): TokenBucket => reload(bucket, [20, ...own], ms);
+      const gainedIn = (ms: number): number =>
+        Math.min(20, Math.floor(Math.max((ms * own[0]) / own[1], (ms * stored[0]) / stored[1])));
+      const { remaining } = readAt(elapsedMs);
+      assert.ok(remaining >= gainedIn(elapsedMs - 101) && remaining <= gainedIn(elapsedMs));
+      assert.equal(readAt(elapsedMs + readAt(elapsedMs).peekWaitMs(5)).waitMs(5), 0);
+    }),
+    { numRuns: 2000 },
+  );
+  t.pass();
 });
 
 test('callers that alternate between two rates gain no tokens', (t) => {

@@ -153,8 +153,9 @@ export class RateLimiter {
     const bucket = new TokenBucket().reset(this.capacity, this.#bucket.refill, this.#bucket.periodMs, true);
     const value = Buffer.from(entry?.value ?? '');
     if (entry !== null && !bucket.read(value, 0, value.length, entry.ttlMs ?? 0)) throw foreignValueError(key);
-    const retryAfterMs = bucket.waitMs(cost);
-    return { allowed: retryAfterMs === 0, remaining: bucket.remaining, retryAfterMs };
+    const { remaining } = bucket;
+    const retryAfterMs = bucket.peekWaitMs(cost);
+    return { allowed: retryAfterMs === 0, remaining, retryAfterMs };
   }
 
   /**

@@ -287,19 +287,29 @@ function perSecond(client: Client, capacity: number): RateLimiter {
 }
 
 scenario(
-  'a raised rate retains the tokens, and applies from its first call even if that is denied',
+  'a raised rate applies to the time since the last call, also after a restart',
   { store: LOCAL_THROUGH },
   async (t, c) => {
-    for (const id of ['a', 'b']) await hourly(c.client).consume(id, { cost: 3 });
-    await c.killAndStart();
+    await hourly(c.client).consume('a', { cost: 3 });
     t.like(await perSecond(c.client, 10).peek('a'), { remaining: 7 });
-    t.like(await perSecond(c.client, 10).consume('a'), { allowed: true, remaining: 6 });
-    const { allowed, retryAfterMs } = await perSecond(c.client, 3).consume('b');
+    const { allowed, retryAfterMs } = await perSecond(c.client, 3).peek('a');
     t.true(!allowed && retryAfterMs <= 1000);
-    await c.sleep(retryAfterMs / SLOWEST);
-    t.true((await perSecond(c.client, 3).consume('b')).allowed);
+    await c.killAndStart();
+    await c.sleep(5000);
+    t.like(await hourly(c.client).peek('a'), { remaining: 0 });
+    t.like(await perSecond(c.client, 3).peek('a'), { remaining: 3 });
+    t.like(await perSecond(c.client, 3).consume('a'), { allowed: true, remaining: 2 });
   },
 );
+
+scenario('after a block, a raised rate applies from its first call even if that is denied', {}, async (t, c) => {
+  await hourly(c.client).consume('a', { cost: 3 });
+  await hourly(c.client).block('a', 1);
+  const { allowed, retryAfterMs } = await perSecond(c.client, 3).consume('a');
+  t.true(!allowed && retryAfterMs <= 1000);
+  await c.sleep(retryAfterMs / SLOWEST);
+  t.true((await perSecond(c.client, 3).consume('a')).allowed);
+});
 
 const upgrading = { ...defaultSettings.own, protocolVersion: VERSION_6 };
 
