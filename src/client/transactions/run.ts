@@ -2,7 +2,8 @@
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { AtomicKind } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
+import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
 import { delay, nextDelayMs } from '../../waiting.ts';
 import { type Codec, decodeValue } from '../input/codecs.ts';
 import type { CallOrder } from '../order/call-order.ts';
@@ -84,7 +85,13 @@ export async function runAtomic<V>(
   // These would otherwise fail only after the reads.
   requireSharedTag(all, parts.partitions());
   encodeSteps(all);
-  return withReservedKeys(parts, all, (reserved) => repeat(reserved, ATOMIC_ADVICE, run));
+  // A reservation keeps later writes from being pipelined, and a single request needs none (R30).
+  const isOneRequest = !needsCommit && gets.length * ATOMIC_VALUE_BYTES_MAX <= SCAN_PAGE_BYTES_MAX;
+  const result = await (isOneRequest
+    ? repeat(parts, ATOMIC_ADVICE, run)
+    : withReservedKeys(parts, all, (reserved) => repeat(reserved, ATOMIC_ADVICE, run)));
+  parts.reserved.succeededAtMs = parts.ports.clock.monotonicMs();
+  return result;
 }
 
 /** Makes the client's later operations on the keys of `steps` wait until `run` has sent all its requests (R29). */
@@ -97,7 +104,7 @@ async function withReservedKeys<V, T>(
   const reservation = parts.reserve(keys.filter(isWrite).map(keyBytesOf), keys.map(keyBytesOf));
   const { reserved, patienceMs } = parts;
   try {
-    const result = await run({
+    return await run({
       ...parts,
       isReserved: parts.order.isEnabled,
       get deadlineMs(): number {
@@ -106,8 +113,6 @@ async function withReservedKeys<V, T>(
       send: (opcode, first, payload, turn) =>
         reservation.run(() => parts.send(opcode, first, payload, turn && { ...turn, overtakes: null })),
     });
-    reserved.succeededAtMs = parts.ports.clock.monotonicMs();
-    return result;
   } finally {
     reservation.release();
   }
