@@ -34,16 +34,19 @@ await runTool(
       if (result !== expected) errors.push(`expected ${expected}, got ${result}`);
       if (index >= warmUp * rate) latenciesMs.push(performance.now() - calledMs);
     };
-    const calls: Promise<void>[] = [];
+    const pending = new Set<Promise<unknown>>();
     const total = (warmUp + seconds) * rate;
-    for (const startMs = performance.now(); calls.length < total; await sleep(1)) {
+    for (let index = 0, startMs = performance.now(); index < total; await sleep(1)) {
       const due = Math.min(total, ((performance.now() - startMs) * rate) / 1000);
-      while (calls.length < due) calls.push(call(calls.length));
+      for (; index < due; index += 1) {
+        const done: Promise<unknown> = call(index).then(() => pending.delete(done));
+        pending.add(done);
+      }
     }
-    await cluster.whileServing(Promise.all(calls));
+    await cluster.whileServing(Promise.all(pending));
     await client.close();
     const [p50, p99, max] = [50, 99, 100].map((percent) => digits(percentile(latenciesMs, percent)));
-    process.stdout.write(`${calls.length} calls at ${rate} a second, ${errors.length} failed or out of order\n`);
+    process.stdout.write(`${total} calls at ${rate} a second, ${errors.length} failed or out of order\n`);
     process.stdout.write(`latency in ms: p50 ${p50}, p99 ${p99}, maximum ${max}\n`);
     if (errors.length > 0) process.stderr.write(`The first error: ${errors[0]}\n`);
     return errors.length === 0 ? 0 : 1;
