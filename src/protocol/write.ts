@@ -9,7 +9,7 @@
  *   flags u8
  *   span u48               a duration in ms, or 0 for none. It is the TTL for PUTK, CASK, TTLK, a ULKK that
  *                          stores a value and an INCR that creates the key. It is the maximum wait for LCKK,
- *                          and the duration of a block for RATE.
+ *                          and the duration of a block for RATE. See also `DEFERRABLE_SPAN`.
  *   revision u64           the expected revision (PUTK, CASK, DELK, TTLK) or the fencing token (ULKK, WANT,
  *                          and an LCKK that converts a lock)
  *   keyLength u16 | key
@@ -245,6 +245,16 @@ export function renameUpload(bytes: Uint8Array, start: number, upload: number): 
 }
 
 // ---- lock releases
+
+/**
+ * The span of a plain release whose reply no caller waits for, so that the primary may replicate it together with the
+ * next write (L6). Nodes before version 7 ignore it.
+ */
+export const DEFERRABLE_SPAN = 1;
+
+export function isDeferrableRelease(bytes: Uint8Array, start: number): boolean {
+  return !hasFlag(bytes, start, WriteFlag.store) && readU48(bytes, start + WRITE_SPAN) === DEFERRABLE_SPAN;
+}
 
 /**
  * Returns the sequence number of the grant to release, from the last four bytes of a release request that ends at

@@ -119,6 +119,7 @@ export class Locks<V> implements LockHost<V> {
     if (this.#isClosing) throw closedError();
     const flow = call?.claim?.flow ?? null;
     const suspicions = this.#breakSuspicions;
+    this.#releases.onLockRequested();
     const { grant, operation } = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
     if (this.#isClosing) throw closedError(); // Closing the session releases the lock.
     this.#assertAttached(operation);

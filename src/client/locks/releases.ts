@@ -4,6 +4,7 @@
  * reported as a lock loss.
  */
 import type { KeyvalError } from '../../errors.ts';
+import { DEFERRABLE_SPAN } from '../../protocol/write.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { HeldLock, LossCause } from './held-lock.ts';
 import type { LockRequests } from './lock-requests.ts';
@@ -13,6 +14,9 @@ export interface Sent {
   /** Resolves when the release is committed. */
   readonly done: Promise<void>;
 }
+
+/** After this many consecutive lock requests that closely followed a release, the next one is expected to do so too. */
+const FOLLOWED_MIN = 8;
 
 const nothing = (): void => undefined;
 
@@ -24,6 +28,10 @@ export class Releases {
   /** The promise that the unconfirmed releases of this event-loop turn share. */
   #flushed: Promise<void> | null = null;
   #onFlushed: () => void = nothing;
+  /** The number of unconfirmed releases without a reply. */
+  #inFlight = 0;
+  /** The number of consecutive lock requests that were made while such a release was in flight. */
+  #followed = 0;
 
   constructor(dispatcher: Dispatcher, requests: LockRequests) {
     this.#dispatcher = dispatcher;
@@ -45,10 +53,21 @@ export class Releases {
   releaseUnconfirmed(held: HeldLock): Promise<void> {
     if (held.endConversion !== null) return this.#afterConversion(held);
     const { unsettled } = held;
-    const again = (error: KeyvalError): void =>
+    const again = (error: KeyvalError): void => {
+      this.#onReply();
       this.#reportIfFails(held, this.#releaseWithRetries(held, 0, unsettled, error));
-    this.#requests.release(held, null, 0, 0, nothing, again);
+    };
+    this.#inFlight += 1;
+    this.#requests.release(held, null, this.#followed < FOLLOWED_MIN ? 0 : DEFERRABLE_SPAN, 0, this.#onReply, again);
     return this.#whenFlushed();
+  }
+
+  readonly #onReply = (): void => {
+    this.#inFlight -= 1;
+  };
+
+  onLockRequested(): void {
+    this.#followed = this.#inFlight === 0 ? 0 : this.#followed + 1;
   }
 
   #whenFlushed(): Promise<void> {

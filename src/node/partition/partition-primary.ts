@@ -18,6 +18,7 @@ import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operation
 import {
   converts,
   hasFlag,
+  isDeferrableRelease,
   keyEndOf,
   skipsGrace,
   WRITE_ATTACH_EPOCH,
@@ -311,8 +312,15 @@ export class PartitionPrimary {
     // A retry cannot be matched to this entry if its sequence number is outside the window of recorded outcomes. That
     // is safe, because a duplicate entry has no effect when it is applied.
     attachments.outcomes.markPending(attachment, sequence, position);
-    this.changed();
+    if (kind === WriteKind.release && this.#mayDefer(position, bytes, start)) this.#host.replicator.defer(this);
+    else this.changed();
     return true;
+  }
+
+  /** Returns true if no client waits for the release at `position`. An entry that is in flight may be a waiter (L6). */
+  #mayDefer(position: number, bytes: Uint8Array, start: number): boolean {
+    if (this.primary.followers.length === 0 || !isDeferrableRelease(bytes, start)) return false;
+    return (this.dirty || this.applied === position) && this.state.locks.waiting === 0;
   }
 
   /**

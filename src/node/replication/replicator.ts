@@ -23,6 +23,8 @@ import type { LargeWrites } from './large-writes.ts';
 const BATCH_BYTES_MAX = 256 * 1024;
 /** If more than this many bytes are queued on a link, the remaining entries wait for a later event-loop turn. */
 export const IN_FLIGHT_BYTES_MAX: number = 8 * 1024 * 1024;
+/** The longest time for which a deferred entry waits for others to share its batch. */
+export const DEFERRAL_MS_MAX = 5;
 
 export class Replicator {
   readonly #context: NodeContext;
@@ -30,6 +32,7 @@ export class Replicator {
   readonly #largeWrites: LargeWrites;
   readonly #changed: FixedQueue<PartitionPrimary> = new FixedQueue();
   readonly #toAcknowledge: FixedQueue<PartitionBackup> = new FixedQueue();
+  #hasDeferralTimer = false;
 
   constructor(context: NodeContext, largeWrites: LargeWrites) {
     this.#context = context;
@@ -45,6 +48,19 @@ export class Replicator {
     turn.hold();
     turn.wake();
   }
+
+  /** Lets the partition's new log entries wait until this node sends something else, for at most `DEFERRAL_MS_MAX`. */
+  defer(partition: PartitionPrimary): void {
+    this.#markChanged(partition);
+    if (this.#hasDeferralTimer) return;
+    this.#hasDeferralTimer = true;
+    this.#context.ports.timers.after(DEFERRAL_MS_MAX, this.#onDeferralEnd);
+  }
+
+  readonly #onDeferralEnd = (): void => {
+    this.#hasDeferralTimer = false;
+    if (this.pending) this.#context.ports.turn.wake();
+  };
 
   #markChanged(partition: PartitionPrimary): void {
     if (partition.dirty) return;
