@@ -19,7 +19,7 @@ import type { HeldLock } from './held-lock.ts';
 import { Lock } from './lock.ts';
 import { LockGroup } from './lock-group.ts';
 
-/** How long a call waits for a lock or a turn that its own caller seems to hold, before the client warns. */
+/** How long a wait that only the async context makes suspect may last, before the client warns or fails it. */
 const PATIENCE_MS = 3000;
 
 /** Whether the call returns a handle, is `lock` with a callback, or is `withLock`. */
@@ -98,14 +98,36 @@ export class LockCall<V> {
   }
 
   #take(): Promise<Lock<V> | LockGroup<V>> {
-    if (this.#context !== null) this.#checkSelfWait(this.#context);
-    return this.#core.take(this.#wanted, this.#options, this);
+    const context = this.#context;
+    if (context === null || (this.#form !== 'callback' && context.isTrusted))
+      return this.#core.take(this.#wanted, this.#options, this);
+    this.#checkSelfWait(context);
+    return this.#takeUnlessCyclePersists();
+  }
+
+  /**
+   * Requests the locks again after KV_DEADLOCK, for `PATIENCE_MS`. If this call has merely inherited its flow, the
+   * holder is not waiting for it, and the cycle dissolves when the holder finishes.
+   */
+  async #takeUnlessCyclePersists(): Promise<Lock<V> | LockGroup<V>> {
+    const { clock } = this.#core.dispatcher.ports;
+    const untilMs = clock.monotonicMs() + (this.#options.waitMs ?? Number.POSITIVE_INFINITY);
+    let reportedAtMs: number | undefined;
+    for (let options = this.#options; ; ) {
+      try {
+        return await this.#core.take(this.#wanted, options, this);
+      } catch (error) {
+        const nowMs = clock.monotonicMs();
+        reportedAtMs ??= nowMs;
+        if (!(error instanceof KeyvalError && error.cycle?.length) || nowMs - reportedAtMs >= PATIENCE_MS) throw error;
+        options = { ...options, waitMs: Math.max(0, untilMs - nowMs) };
+      }
+    }
   }
 
   /** Moves a call that seems to wait for its own caller to a new flow, so that it is not aborted as a deadlock. */
   #checkSelfWait(context: Body): void {
     const { flows, warn } = this.#core;
-    if (this.#form !== 'callback' && context.isTrusted) return;
     for (const name of [this.#wanted].flat().map(keyText)) {
       const held = context.locksOn(name, flows)[0]?.grant ?? this.claim?.flow.lockOn(name);
       if (held === undefined || this.#candidates(name).length > 0) continue;

@@ -108,10 +108,31 @@ scenario('a call that seems to wait for its own caller warns, and is not aborted
 });
 
 scenario('a cycle of callbacks over different keys fails one call with KV_DEADLOCK', ONE, async (t, c) => {
-  const cross = (first: string, second: string): Promise<{ code: string }> =>
+  const cross = (first: string, second: string): ReturnType<typeof timed> =>
     timed(c, () => c.client.lock(first, () => c.sleep(100).then(() => c.client.lock(second, nothing))));
   const results = await Promise.all([cross('a', 'b'), cross('b', 'a')]);
   t.deepEqual(results.map(({ code }) => code).sort(), ['KV_DEADLOCK', 'ok']);
+  for (const { ms } of results) t.true(ms < 6000, `${ms} ms`);
+});
+
+scenario('a cycle through an unrelated request in an inherited context fails no call', ONE, async (t, c) => {
+  const kv = c.client;
+  const other = c.sim.addClient({}).client;
+  // The later of the two waits is the one that the node aborts.
+  for (const [afterMs, waitMs, code] of [
+    [100, 9000, 'ok'],
+    [300, 9000, 'ok'],
+    [300, 2500, BUSY.code],
+  ] as const) {
+    const crossing = other.lock('b', () => c.sleep(200).then(() => other.lock('a', nothing)));
+    const { unrelated } = await kv.lock('a', async () => {
+      const request = timed(c, () => c.sleep(afterMs).then(() => kv.lock('b', { waitMs }, nothing)));
+      await c.sleep(3500);
+      return { unrelated: request };
+    });
+    await crossing;
+    t.is((await unrelated).code, code);
+  }
 });
 
 scenario('sibling re-entries take turns at every depth, and each sees the previous write', ONE, async (t, c) => {
