@@ -3,6 +3,7 @@
  * views send their requests through it, and recipes are built on it.
  */
 
+import { largestOf } from '../base/arrays.ts';
 import { bytes as keyKind } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
@@ -53,6 +54,7 @@ export interface SharedParts {
   readonly drain?: Drain;
 }
 
+type Acquired<V> = Lock<V> | LockGroup<V>;
 type CreateSession = <T>(settings: ClientSettings<T>, shared: SharedParts) => ClientCore<T>;
 
 /** @internal */
@@ -70,7 +72,7 @@ export class ClientCore<V> {
    */
   readonly #cache: CachedReads;
   /** False for an extra session, which shares the cache, the call order and the drain of its client. */
-  #isMainSession = true;
+  readonly #isMainSession: boolean;
   readonly #locks: Locks<V>;
   readonly #keepAlive: KeepAlive;
   readonly flows: Flows;
@@ -99,17 +101,14 @@ export class ClientCore<V> {
     shared: SharedParts,
     createSession: CreateSession,
   ) {
-    const {
-      flows = new Flows(ports.random),
-      cache = new CachedReads(settings, ports),
-      order = new CallOrder(ports),
-    } = shared;
+    const { flows = new Flows(ports.random), cache = new CachedReads(settings, ports) } = shared;
     this.#client = client;
     this.#createSession = createSession;
     this.settings = settings;
     this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
     this.#ports = ports;
     this.#cache = cache;
+    this.#isMainSession = shared.drain === undefined;
     this.drain = shared.drain ?? new Drain();
     this.dispatcher = new Dispatcher(
       settings.endpoints,
@@ -133,7 +132,7 @@ export class ClientCore<V> {
         lockBroken: (partition) => this.#locks.verifyLocks([partition]),
       },
       cache,
-      order,
+      shared.order ?? new CallOrder(ports),
     );
     this.dispatcher.session.isLeaseFlexible = settings.isLeaseFlexible;
     const { availability } = this.dispatcher;
@@ -158,12 +157,8 @@ export class ClientCore<V> {
    */
   #openSession(leaseMs: number): ClientCore<V> {
     const settings = { ...withLease(this.settings, leaseMs), isLeaseFlexible: true };
-    const session = this.#openRelated(settings, {
-      cache: this.#cache,
-      order: this.dispatcher.order,
-      drain: this.drain,
-    });
-    session.#isMainSession = false;
+    const shared = { cache: this.#cache, order: this.dispatcher.order, drain: this.drain };
+    const session = this.#openRelated(settings, shared);
     if (this.#closing !== null) session.#locks.endWaits();
     return session;
   }
@@ -291,7 +286,8 @@ export class ClientCore<V> {
     const reservation = order.reserve(written, read);
     if (fence === undefined) return reservation;
     const ended = Promise.withResolvers<void>();
-    const ms = IDLE_MS_MAX + 4 * links.reduce((longestMs, link) => Math.max(longestMs, link.roundTripMs), 0);
+    const roundTripsMs = links.map(({ roundTripMs }) => roundTripMs);
+    const ms = IDLE_MS_MAX + 4 * largestOf(roundTripsMs, 0);
     this.delayRelease(fence, withTimeout(ended.promise, { timers: ports.timers, ms }));
     return { run: reservation.run, release: () => ended.resolve(reservation.release()) };
   }
@@ -331,27 +327,19 @@ export class ClientCore<V> {
   };
 
   /** Acquires one lock or a group of locks for `call`, in the session that has the requested lease. */
-  take(wanted: Key | readonly Key[], options: LockOptions, call: LockCall<V> | null): Promise<Lock<V> | LockGroup<V>> {
+  take(wanted: Key | readonly Key[], options: LockOptions, call: LockCall<V> | null): Promise<Acquired<V>> {
     const settings = options === NO_OPTIONS ? this.#defaultLockSettings : lockSettings(options, this.settings);
     return this.#takeWith(wanted, settings, call);
   }
 
-  #takeWith(
-    wanted: Key | readonly Key[],
-    settings: LockSettings,
-    call: LockCall<V> | null,
-  ): Promise<Lock<V> | LockGroup<V>> {
+  #takeWith(wanted: Key | readonly Key[], settings: LockSettings, call: LockCall<V> | null): Promise<Acquired<V>> {
     const { leaseMs } = settings;
     if (leaseMs === this.settings.leaseMs) return this.#acquire(wanted, settings, call);
     return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, call));
   }
 
-  /** Acquires the locks in this client's main session. */
-  #acquire(
-    wanted: Key | readonly Key[],
-    settings: LockSettings,
-    call: LockCall<V> | null,
-  ): Promise<Lock<V> | LockGroup<V>> {
+  /** Acquires the locks in this session. */
+  #acquire(wanted: Key | readonly Key[], settings: LockSettings, call: LockCall<V> | null): Promise<Acquired<V>> {
     this.#installExitListener();
     if (isKey(wanted)) {
       throwIfAborted(settings.signal);
@@ -420,13 +408,14 @@ export class ClientCore<V> {
     if (this.hasAdapter) void this.drain.track(() => turnEnd(timers));
     // Unless a callback may still need the vine, its elections must not deliver another result.
     const vineEnd = this.#vine !== null && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
-    if (this.drain.state === 'open')
-      await this.drain.run(this.dispatcher, () => [...this.#sessions].map(({ dispatcher }) => dispatcher), leftMs);
+    const others = (): Dispatcher[] => [...this.#sessions].map(({ dispatcher }) => dispatcher);
+    const isSilent = this.drain.state === 'open' && (await this.drain.run(this.dispatcher, others, leftMs));
     if (this.#vine !== null) {
       const ended = vineEnd ?? endClientVine(this.#vine, this);
       await (this.#drainLimit.isGiven ? withTimeout(ended, { timers, ms: leftMs() }) : ended);
     }
-    const ms = Math.min(this.#leaveMs, leftMs() + this.#drainLimit.reserveMs, this.closingTime.leftMs(4 / 5));
+    const leaveMs = isSilent ? 0 : this.#leaveMs;
+    const ms = Math.min(leaveMs, leftMs() + this.#drainLimit.reserveMs, this.closingTime.leftMs(4 / 5));
     await Promise.all([this.#sessions.close(ms), this.#endSession(ms)]);
   }
 
@@ -448,9 +437,6 @@ export class ClientCore<V> {
 function isKey(wanted: Key | readonly Key[]): wanted is Key {
   return !Array.isArray(wanted);
 }
-
-// Checks locally, before a fenced write is sent, whether the client still holds the lock that guards the write (L4,
-// L9).
 
 /**
  * Returns the lock that a fence refers to: the grant of a `Lock` or `Permit`, or the lock with the fence's key and token in

@@ -1,18 +1,35 @@
 /** Lets a closing client finish its running callbacks and its requests before it ends its sessions (L24). */
 
+import { largestOf } from '../base/arrays.ts';
 import { Bag } from '../base/bag.ts';
 import { hasReason, KeyvalError } from '../errors.ts';
-import { UNPL } from '../protocol/opcode.ts';
+import { OmitFlag, ReadsFlag } from '../protocol/client-codec.ts';
+import { GETK, PING, STGE, UNPL } from '../protocol/opcode.ts';
 import { withTimeout } from '../waiting.ts';
+import type { NodeLink } from './connection/node-link.ts';
+import { PUSH_MESSAGE_ID } from './connection/pending.ts';
+import { Shape } from './connection/reply-decoders.ts';
+import { SILENCE_MS } from './connection/silence-watch.ts';
 import { type Body, contexts } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
+import { OUTAGE_MS } from './requests/availability.ts';
 import type { Dispatcher } from './requests/dispatcher.ts';
-import type { Operation } from './requests/operation.ts';
+import { Operation } from './requests/operation.ts';
 
-/** The interval at which a drain looks for an outage. It leaves a broken connection time to be replaced. */
+/** The interval at which a drain looks for an outage. */
 const CHECK_MS = 100;
+const STORE_PROBE_MS = 5 * CHECK_MS;
 /** A call may need several requests in a row, but a loop of calls must not keep the client open. */
 const ROUNDS_MAX = 8;
+/** How long a `withLock` callback may run although `close` is awaited in its context, perhaps by unrelated code. */
+const GRACE_MS = 1000;
+/** The time and the round trips that it takes to replace a connection. */
+const RECONNECT_MS = 200;
+const RECONNECT_ROUND_TRIPS = 5;
+/** A NAT may have dropped a connection that was idle for this long. */
+const IDLE_MS = 20_000;
+/** The lowest expected bandwidth. A node cannot reply to a request before it has received all of it. */
+const BYTES_PER_MS_MIN = 8;
 
 /** A call that `close` waits for until it is disposed, with the locks that its callback holds. */
 export class RunningCall implements Disposable {
@@ -20,9 +37,12 @@ export class RunningCall implements Disposable {
   readonly #calls: Bag<RunningCall>;
   parent: RunningCall | undefined = contexts.getStore()?.call;
   place = -1;
-  awaitsClose = false;
-  /** True for `withLock`, which loses its lock when `close` is awaited in its context. */
+  /** Whether `close` is awaited in the callback's context, and whether that is known to be the callback itself. */
+  awaitsClose: 'no' | 'perhaps' | 'yes' = 'no';
+  /** True for `withLock`, whose callback relies on the client being closed after it has awaited `close`. */
   trustsContext = false;
+  /** What the callback returned. If that is the promise of `close`, the callback has certainly finished. */
+  result: unknown;
   onEnd: (() => void) | null = null;
 
   constructor(calls: Bag<RunningCall>, locks: RunningCall['locks']) {
@@ -33,7 +53,10 @@ export class RunningCall implements Disposable {
 
   run<T>(callback: () => T, body: Body | undefined = contexts.getStore()?.body): Promise<Awaited<T>> {
     // A callback may return the promise of `close`, which must be awaited in this context too.
-    return contexts.run({ body, call: this }, () => Promise.resolve(callback()));
+    return contexts.run({ body, call: this }, () => {
+      this.result = callback();
+      return Promise.resolve(this.result as T);
+    });
   }
 
   stop(): void {
@@ -46,6 +69,7 @@ export class RunningCall implements Disposable {
   [Symbol.dispose](): void {
     this.#calls.delete(this);
     this.parent = undefined;
+    this.result = undefined;
     this.onEnd?.();
   }
 }
@@ -97,7 +121,7 @@ export class Drain {
         };
         for (let call = contexts.getStore()?.call; call !== undefined; call = call.parent) {
           if (!drain.#calls.has(call) || !isResolver(handlers[0])) continue;
-          call.awaitsClose = true;
+          call.awaitsClose = call.result === this ? 'yes' : 'perhaps';
           call.onEnd?.();
           void endEarly();
         }
@@ -117,9 +141,9 @@ export class Drain {
 
   /** Ends the waits for `close` in the contexts of running calls. Returns false if the drain can end instead. */
   #resumeCalls(): boolean {
-    const waiting = this.#calls.all().filter(({ awaitsClose }) => awaitsClose);
+    const waiting = this.#calls.all().filter(({ awaitsClose }) => awaitsClose !== 'no');
     if (waiting.every(({ trustsContext }) => trustsContext)) return false;
-    for (const call of waiting) call.awaitsClose = false;
+    for (const call of waiting) call.awaitsClose = 'no';
     this.#idle.resolve();
     this.#idle = Promise.withResolvers();
     return true;
@@ -128,30 +152,44 @@ export class Drain {
   /**
    * Signals the callbacks, and waits for them and for all requests until `leftMs` returns 0 or an outage starts.
    * @param others Returns the dispatchers of the client's extra sessions.
+   * @returns True if it ended because most members are silent.
    */
-  async run(main: Dispatcher, others: () => Dispatcher[], leftMs: () => number): Promise<void> {
+  async run(main: Dispatcher, others: () => Dispatcher[], leftMs: () => number): Promise<boolean> {
     const { availability, order, ports } = main;
     const requests = (): Operation[] => [main, ...others()].flatMap((one) => one.requests).filter(isAwaited);
-    const calls = (): RunningCall[] => this.#calls.all().filter(({ awaitsClose }) => !awaitsClose);
-    const hasHolders = (): boolean => calls().some(({ locks }) => locks.length > 0);
-    const isStuck = (request: Operation): boolean =>
-      availability.isBlocked(request) || hasReason(request.lastError, 'store-stall');
+    let hasGrace = true;
+    const isRunning = ({ awaitsClose, trustsContext }: RunningCall): boolean =>
+      awaitsClose === 'no' || (awaitsClose === 'perhaps' && trustsContext && hasGrace);
+    const calls = (): RunningCall[] => this.#calls.all().filter(isRunning);
+    const held = (): HeldLock[] => calls().flatMap(({ locks }) => locks.map(({ grant }) => grant));
+    const grace = ports.timers.after(Math.min(GRACE_MS, leftMs() / 2), () => {
+      hasGrace = false;
+      for (const call of this.#calls.all()) if (!isRunning(call)) call.onEnd?.();
+    });
+    const majority = new MajorityWatch(main);
     const waitFor = async (finished: Promise<unknown>): Promise<boolean> => {
-      for (let failedChecks = 0; failedChecks < 2 && !availability.isUnreachable(); ) {
+      if (availability.isUnreachable()) return false;
+      for (let waitedMs = CHECK_MS, failedChecks = 0; failedChecks < 2; waitedMs += CHECK_MS) {
         const ms = Math.min(CHECK_MS, leftMs());
         if (ms <= 0) break;
         if (await withTimeout(finished, { timers: ports.timers, ms })) return true;
         availability.monitor();
-        const left = hasHolders() ? [] : requests();
-        failedChecks = hasLostMajority(main) || (left.length > 0 && left.every(isStuck)) ? failedChecks + 1 : 0;
+        const pending = main.links.flatMap((link) => [...link.pending]);
+        const uploadMs = largestOf(pending.map(uploadBytesOf), 0) / BYTES_PER_MS_MIN;
+        if (majority.checkIfLost(uploadMs)) break;
+        if (waitedMs < Math.min(uploadMs, OUTAGE_MS)) continue;
+        if (availability.isUnreachable()) break;
+        if (waitedMs % STORE_PROBE_MS === 0) probeStore(main, requests());
+        failedChecks = isStuck(main, requests(), held()) ? failedChecks + 1 : 0;
       }
       return false;
     };
     this.state = 'draining';
     for (const call of this.#calls.all()) call.stop();
     for (let rounds = 0; this.state === 'draining'; ) {
-      const work = [...calls().map(endOfCall), ...requests().map(endOfRequest), order.allUnblocked() ?? []].flat();
-      rounds = hasHolders() ? 0 : rounds + 1;
+      const replies = requests().map((request) => endOfRequest(request, () => majority.reset()));
+      const work = [...calls().map(endOfCall), ...replies, order.allUnblocked() ?? []].flat();
+      rounds = held().length > 0 ? 0 : rounds + 1;
       if ((work.length === 0 || rounds > ROUNDS_MAX) && this.#resumeCalls()) continue;
       if (rounds > ROUNDS_MAX) this.state = 'ended';
       // A caller sends its next request in the event-loop turn in which the previous one has ended.
@@ -159,7 +197,58 @@ export class Drain {
         Promise.all(work).then(() => ports.timers.atTurnEnd(() => resolve(true)));
       if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.state = 'ended';
     }
+    grace.cancel();
+    return majority.isSilent;
   }
+}
+
+/** Recognises an outage sooner than R28 does: if most members do not respond, there is no failover to wait for. */
+class MajorityWatch {
+  /** True if the majority was lost after a silence, which has used up the time for an acknowledgement. */
+  isSilent = false;
+  readonly #dispatcher: Dispatcher;
+  /** How long each link has received nothing. It grows by checks, so that a process pause does not count. */
+  readonly #quietMs: Map<NodeLink, number> = new Map();
+  #checkedAtMs: number;
+
+  constructor(dispatcher: Dispatcher) {
+    this.#dispatcher = dispatcher;
+    this.#checkedAtMs = dispatcher.ports.clock.monotonicMs();
+  }
+
+  /** Starts again, because a request has succeeded. */
+  reset(): void {
+    this.#quietMs.clear();
+  }
+
+  /** Probes the quiet members, and returns true if most members have failed. Call it every `CHECK_MS`. */
+  checkIfLost(uploadMs: number): boolean {
+    const { router, ports } = this.#dispatcher;
+    const failed = router.links.filter((link) => this.#checkLink(link, uploadMs));
+    this.#checkedAtMs = ports.clock.monotonicMs();
+    // One frozen node silences all the links that it relays.
+    const nodes = new Set(failed.map(({ up, relayedBy, endpoint }) => (up && relayedBy) || endpoint));
+    const isLost = nodes.size > router.links.length / 2;
+    this.isSilent = isLost && failed.some(({ up }) => up);
+    return isLost;
+  }
+
+  #checkLink(link: NodeLink, uploadMs: number): boolean {
+    const idleMs = this.#checkedAtMs - link.lastReceivedAtMs;
+    const quietMs = idleMs < 0 ? 0 : (this.#quietMs.get(link) ?? 0) + CHECK_MS;
+    this.#quietMs.set(link, quietMs);
+    const lateMs = quietMs + CHECK_MS / 2 - RECONNECT_ROUND_TRIPS * link.roundTripMs;
+    if (!link.up) return link.lastError !== null && lateMs >= RECONNECT_MS;
+    if (quietMs === CHECK_MS) {
+      link.frames.begin(PING, PUSH_MESSAGE_ID);
+      link.frames.end();
+    }
+    return link.silentMs > 0 && lateMs >= SILENCE_MS + uploadMs + (idleMs > IDLE_MS ? 3 * RECONNECT_MS : 0);
+  }
+}
+
+function uploadBytesOf({ opcode, payload, body }: Operation): number {
+  return opcode === STGE ? Number.POSITIVE_INFINITY : ((payload ?? body)?.length ?? 0);
 }
 
 /** Returns true for the anonymous built-in functions that `await` and `Promise.all` pass to `then`. */
@@ -173,8 +262,31 @@ function isAwaited({ row, payload, released }: Operation): boolean {
   return row.mayFailFast === 'always' && row.callerRetries === 'never' && row.opcode !== UNPL && !released;
 }
 
-function hasLostMajority({ router: { links } }: Dispatcher): boolean {
-  return links.filter(({ up, lastError }) => !up && lastError !== null).length > links.length / 2;
+/** Returns true if an outage or a stalled store blocks all requests, and an outage affects all of the locks. */
+function isStuck({ availability }: Dispatcher, requests: Operation[], locks: HeldLock[]): boolean {
+  return (
+    requests.length + locks.length > 0 &&
+    locks.every(({ partition }) => availability.isBlocked({ partition, link: null, isStale: false } as Operation)) &&
+    requests.every((request) => availability.isBlocked(request) || hasReason(request.lastError, 'store-stall'))
+  );
+}
+
+/** Records a stall of the store in the writes that wait for it. A node reports the stall only to new requests. */
+function probeStore(dispatcher: Dispatcher, requests: Operation[]): void {
+  const deadlineMs = dispatcher.ports.clock.monotonicMs() + SILENCE_MS;
+  for (const waiting of Map.groupBy(requests, ({ partition }) => partition).values()) {
+    const write = waiting.find(({ row, key }) => row.mutates && key.length > 0);
+    if (write === undefined) continue;
+    const onEnd = (): void => {
+      if (hasReason(probe.lastError, 'store-stall')) for (const request of waiting) request.lastError = probe.lastError;
+    };
+    const probe = new Operation(GETK, write.key, null, deadlineMs, onEnd, onEnd);
+    probe.flags = ReadsFlag.lease | OmitFlag.any;
+    probe.shape = Shape.body;
+    probe.isUnordered = true;
+    probe.once = true;
+    dispatcher.submit(probe);
+  }
 }
 
 function endOfCall(call: RunningCall): Promise<void> {
@@ -183,10 +295,13 @@ function endOfCall(call: RunningCall): Promise<void> {
   });
 }
 
-function endOfRequest(request: Operation): Promise<void> {
+function endOfRequest(request: Operation, onSuccess: () => void): Promise<void> {
   const { resolve, reject } = request;
   return new Promise((end) => {
-    request.resolve = (result) => end(resolve(result));
+    request.resolve = (result) => {
+      onSuccess();
+      end(resolve(result));
+    };
     request.reject = (error) => end(reject(error));
   });
 }

@@ -98,6 +98,30 @@ scenario('close() in an inherited context does not hand over the lock of a runni
   }
 });
 
+scenario(
+  'a withLock callback can finish its step if unrelated code awaits close() in its context',
+  {},
+  async (t, c) => {
+    const kv = await connected(c);
+    await kv.withLock('a', async (lock) => {
+      void (async () => await kv.close())();
+      await c.sleep(800);
+      await lock.put('finished');
+    });
+    t.is(await c.client.get('a'), 'finished');
+  },
+);
+
+scenario('a withLock callback that awaits close() continues with a closed client', {}, async (t, c) => {
+  const kv = await connected(c);
+  const call = kv.withLock('a', async () => {
+    t.true((await timed(c, () => kv.close())).ms < 1100);
+    await t.throwsAsync(kv.get('a'), { code: 'KV_CLOSED' });
+    t.not(await c.client.tryLock('a'), null);
+  });
+  await t.throwsAsync(call, { code: 'KV_LOCK_LOST' });
+});
+
 scenario('a callback can repeatedly await a promise that is chained to close()', {}, async (t, c) => {
   const kv = await connected(c);
   const { ms } = await timed(c, () =>
@@ -205,10 +229,12 @@ for (const [name, start] of Object.entries(OUTAGES)) {
   scenario(`close() does not wait for its timeout if ${name}`, {}, async (t, c) => {
     const added = c.sim.addClient({ timeoutMs: 60_000 });
     await added.client.put('a', '1');
+    void added.client.lock('held', forever);
+    await c.sleep(50);
     await start(c, added);
     const write = t.throwsAsync(added.client.put('a', '2'));
     const { ms } = await timed(c, () => added.client.close());
-    t.true(ms < (/killed|stopped|survives/.test(name) ? 300 : 3200), `${ms} ms`);
+    t.true(ms < (/killed|stopped|survives/.test(name) ? 300 : /each other/.test(name) ? 3200 : 1150), `${ms} ms`);
     await write;
   });
 }

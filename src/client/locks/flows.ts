@@ -137,14 +137,6 @@ export class Body implements Disposable {
 export const contexts: AsyncLocalStorage<{ body: Body | undefined; call: RunningCall | undefined }> =
   new AsyncLocalStorage();
 
-/**
- * Runs an event callback outside of any flow. The event may come from a socket or timer that was created inside a
- * `withLock` body, and listeners must not inherit that body's locks.
- */
-export function runOutsideFlow<T>(callback: () => T): T {
-  return contexts.exit(callback);
-}
-
 export class Flows {
   /**
    * The random prefix shared by all session IDs of this client. It lets deadlock detection treat a flow as one owner

@@ -18,7 +18,7 @@ import { canonicalChoice } from '../../gossip/vine/values.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
 import type { Client } from '../client.ts';
-import { runOutsideFlow } from '../locks/flows.ts';
+import { runWithoutContext } from '../connection/async-context.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage } from '../requests/error-classification.ts';
 
@@ -306,7 +306,7 @@ export class ClusterElections implements ElectionBackend {
     this.#kv ??= this.#openClient();
     const election = new ClusterElection({ ...this.#voter, kv: this.#kv }, rules, listener);
     const forget = (): boolean => this.#running.delete(election);
-    runOutsideFlow(() => this.#running.set(election, election.run().then(forget)));
+    runWithoutContext(() => this.#running.set(election, election.run().then(forget)));
     return election;
   }
 

@@ -16,7 +16,7 @@ import {
   type WireChange,
 } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
-import { runOutsideFlow } from '../locks/flows.ts';
+import { runWithoutContext } from '../connection/async-context.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { OrderedCalls, RETRY_MS } from './ordered-calls.ts';
 import { isNodeLost, NodeChoice, type VineNode } from './vine-node.ts';
@@ -138,7 +138,7 @@ export class RemoteMap implements MapBackend<true> {
         }
       }
     };
-    runOutsideFlow(() => void run().catch(failed));
+    runWithoutContext(() => void run().catch(failed));
     return () => {
       hasEnded = true;
       stop.abort();

@@ -1,0 +1,93 @@
+/** L24: a closing client finishes its writes on an impaired cluster, and gives up soon if they cannot succeed. */
+import type { SimClient } from '../../src/testing/cluster/sim-cluster.ts';
+import { LOCAL_BEHIND, type Setup, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
+import { timed } from './support/outages.ts';
+
+function network(delayMs: number, bytesPerMs = 100_000): Setup {
+  return { network: { quality: { delayMs, jitterMs: 0, bytesPerMs, tears: 0 }, roomBytes: 2 ** 20, giveUpMs: 60_000 } };
+}
+
+async function connected(c: StoredCluster): Promise<SimClient> {
+  const added = c.sim.addClient({ timeoutMs: 30_000, leaseMs: 10_000 });
+  await added.client.put('warm', '');
+  await c.sleep(1000);
+  return added;
+}
+
+/** Delays the traffic between `host` and the nodes by a factor. */
+function slowDown(c: StoredCluster, host: string, factor: number): void {
+  for (const seat of c.seats) {
+    c.sim.network.link(host, seat.host).slowness = factor;
+    c.sim.network.link(seat.host, host).slowness = factor;
+  }
+}
+
+const SURVIVABLE: Readonly<Record<string, [Setup, (c: StoredCluster, host: string) => unknown]>> = {
+  'the primary is sick': [{}, (c) => slowDown(c, c.primary.host, 1000)],
+  'a backup is sick': [{}, (c) => slowDown(c, c.backups[0].host, 1000)],
+  'the primary loses power': [{}, (c) => c.sim.crashNode(c.primary, true)],
+  'the primary loses power behind a balancer': [{ viaBalancer: true }, (c) => c.sim.crashNode(c.primary, true)],
+  'the primary is cut off': [{}, (c) => c.cutOff(c.primary)],
+  'the round trip rises to 600 ms': [{}, (c, host) => slowDown(c, host, 1500)],
+  'the only link is narrow': [{ nodes: 1, replicas: 1, ...network(5, 10) }, () => undefined],
+  'long connections are reset': [network(50), (c, host) => c.seats.map((seat) => c.sim.network.reset(host, seat.host))],
+  'a NAT has dropped the connections': [
+    {},
+    (c, host) => c.sleep(30_000).then(() => c.seats.map((seat) => c.sim.network.forget(host, seat.host))),
+  ],
+  'the store stalls': [{ store: LOCAL_BEHIND }, (c) => c.suffer('stalled')],
+  'the store stalls briefly': [{ stores: THROUGH }, (c) => void c.sleep(1500).then(c.suffer('stalled'))],
+};
+
+for (const [name, [setup, impair]] of Object.entries(SURVIVABLE)) {
+  scenario(`close() drops no write if ${name}`, { ...network(0.2), ...setup }, async (t, c) => {
+    const { client: kv, process } = await connected(c);
+    await impair(c, process.host);
+    const value = 'x'.repeat(name.includes('narrow') ? 18_000 : 1);
+    const calls = timed(c, () => Promise.all([kv.put('a', value), kv.incr('n'), kv.get('n'), kv.incr('n')]));
+    await kv.close();
+    t.is((await calls).code, 'ok');
+    t.is(await c.client.get('n'), '2');
+  });
+}
+
+scenario('close() takes a second if most machines lose power', network(0.2), async (t, c) => {
+  const { client: kv } = await connected(c);
+  for (const seat of [c.primary, c.backups[0]]) c.sim.crashNode(seat, true);
+  const write = t.throwsAsync(kv.put('a', '1'), { code: 'KV_AMBIGUOUS' });
+  const { ms } = await timed(c, () => kv.close());
+  t.true(ms < 1150, `${ms} ms`);
+  await write;
+});
+
+scenario('close() on a full node settles each write and frees the locks', { memoryBytesMax: 2 ** 24 }, async (t, c) => {
+  const { client: kv } = await connected(c);
+  const value = 'x'.repeat(30_000);
+  const isFull = Promise.withResolvers<void>();
+  const holder = timed(c, () => kv.lock('held', (lock) => isFull.promise.then(() => lock.put(value))));
+  for (let count = 0; (await timed(c, () => kv.put(`filler${count}`, value))).code === 'ok'; ) count += 1;
+  const calls = Promise.all([holder, timed(c, () => kv.put('a', value)), timed(c, () => kv.delete('warm'))]);
+  isFull.resolve();
+  t.true((await timed(c, () => kv.close())).ms < 300);
+  t.deepEqual(
+    (await calls).map(({ code }) => code),
+    ['KV_OUT_OF_MEMORY', 'KV_OUT_OF_MEMORY', 'ok'],
+  );
+  t.not(await c.client.tryLock('held'), null);
+});
+
+for (const stalledMs of [0, 10_000]) {
+  scenario(`close() gives up on a store that stalled ${stalledMs} ms ago`, { stores: THROUGH }, async (t, c) => {
+    const { client: kv } = await connected(c);
+    await kv.lock('held');
+    c.suffer('stalled');
+    void timed(c, () => c.client.put('first', ''));
+    await c.sleep(stalledMs);
+    const writes = [kv.put('a', '1'), kv.put('a', '2'), kv.getAndDelete('a'), kv.incr('n'), kv.incr('n')];
+    const failures = writes.map((write) => t.throwsAsync(write));
+    const { ms } = await timed(c, () => kv.close());
+    t.true(ms < (stalledMs === 0 ? 4000 : 500), `${ms} ms`);
+    await Promise.all(failures);
+    t.not(await c.client.tryLock('held'), null);
+  });
+}
