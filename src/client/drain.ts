@@ -266,7 +266,7 @@ function isAwaited({ row, payload, released }: Operation): boolean {
 function isStuck({ availability }: Dispatcher, requests: Operation[], locks: HeldLock[]): boolean {
   return (
     requests.length + locks.length > 0 &&
-    locks.every(({ partition }) => availability.isBlocked({ partition, link: null, isStale: false } as Operation)) &&
+    locks.every(({ partition }) => availability.isBlocked({ partition, link: null, isStale: false })) &&
     requests.every((request) => availability.isBlocked(request) || hasReason(request.lastError, 'store-stall'))
   );
 }

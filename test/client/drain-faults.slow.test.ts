@@ -91,3 +91,14 @@ for (const stalledMs of [0, 10_000]) {
     t.not(await c.client.tryLock('held'), null);
   });
 }
+
+scenario('close() releases its locks at any moment of a hand-over', network(5), async (t, c) => {
+  for (let afterMs = 0; afterMs <= 200; afterMs += 10) {
+    const { client: kv } = await connected(c);
+    await kv.lock(`job${afterMs}`);
+    const moved = c.client.admin().transfer(0, c.backups[0].address);
+    await c.sleep(afterMs);
+    await Promise.all([kv.close(), moved]);
+    t.true((await c.client.tryLock(`job${afterMs}`)) !== null, `${afterMs} ms after the start`);
+  }
+});

@@ -15,6 +15,8 @@
 
 import type { TimerHandle } from '../../base/ports.ts';
 import { CLOS, KEEP, PING } from '../../protocol/opcode.ts';
+import { delay } from '../../waiting.ts';
+import type { KeepReply } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -31,6 +33,8 @@ const URGENT_RETRY_MS = 100;
  * detected and replaced.
  */
 const PROBE_MS = 5000;
+/** How often the end of a session is repeated, which is enough for a hand-over but does not wait for an outage. */
+const CLOSE_RETRIES_MAX = 3;
 
 export class KeepAlive {
   readonly #dispatcher: Dispatcher;
@@ -211,18 +215,20 @@ export class KeepAlive {
     // would overtake them.
     session.pauses.observe(ports.clock);
     session.trustAll();
-    const attached = session.attached();
-    const goodbyes = router.links.map((link) => {
+    const untilMs = ports.clock.monotonicMs() + timeoutMs;
+    const close = async (attached: readonly number[], link: NodeLink, retries: number): Promise<void> => {
       const partitions = router.ownedBy(link, attached);
-      if (partitions.length === 0 || !link.up) return Promise.resolve();
-      const request = { opcode: CLOS, link, partitions, timeoutMs };
-      return new Promise<void>((resolve) =>
-        sendSessionRequest(this.#dispatcher, request, (keepReply) => {
-          if (keepReply !== null) left(keepReply.renewed);
-          resolve();
-        }),
-      );
-    });
-    await Promise.all(goodbyes);
+      if (partitions.length === 0 || !link.up) return;
+      const request = { opcode: CLOS, link, partitions, timeoutMs: untilMs - ports.clock.monotonicMs() };
+      const reply = await new Promise<KeepReply | null>((end) => sendSessionRequest(this.#dispatcher, request, end));
+      if (reply === null) return;
+      left(reply.renewed);
+      const open = partitions.filter((partition) => !reply.renewed.has(partition));
+      if (open.length === 0 || retries === 0 || ports.clock.monotonicMs() + URGENT_RETRY_MS > untilMs) return;
+      await delay(ports.timers, URGENT_RETRY_MS);
+      await Promise.all(router.links.map((next) => close(open, next, retries - 1)));
+    };
+    const attached = session.attached();
+    await Promise.all(router.links.map((link) => close(attached, link, CLOSE_RETRIES_MAX)));
   }
 }

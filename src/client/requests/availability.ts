@@ -198,7 +198,7 @@ export class Availability {
   }
 
   /** Returns true if no node is known to serve the partition of `operation`, and that is due to an outage. */
-  isBlocked(operation: Operation): boolean {
+  isBlocked(operation: Pick<Operation, 'partition' | 'link' | 'isStale'>): boolean {
     const { partition } = operation;
     if (partition < 0 || !this.#parts.router.known || operation.link !== null || operation.isStale)
       return this.#unreachableSinceMs !== NEVER && this.#isOutage(this.#unreachableSinceMs, this.#now());
