@@ -14,6 +14,7 @@
  *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
  */
 
+import { ByteWriter } from '../base/byte-writer.ts';
 import { bytesEqual, hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
 import { changesKey, type KeyCursor, type KeyList, NO_VALUE } from './request-keys.ts';
@@ -172,6 +173,17 @@ export function usesTtlOperations(bytes: Uint8Array, start: number, limit: numbe
   for (const operation = operationsIn(bytes, start, limit); operation.next(); )
     if (operation.kind >= AtomicKind.checkEntry) return true;
   return false;
+}
+
+/** Encodes a list of operations that only checks that `key` exists. */
+export function encodeExistenceCheck(key: Uint8Array): Uint8Array {
+  const writer = new ByteWriter();
+  writer.u16(1);
+  writer.u8(AtomicKind.checkExists);
+  writer.u16(key.length);
+  writer.u32(0);
+  writer.bytes(key);
+  return writer.finish();
 }
 
 export const transactionKeys: KeyList = {

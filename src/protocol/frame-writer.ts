@@ -36,11 +36,11 @@ export class FrameWriter {
   #drainedBytes = 0; // The number of bytes of #sending that have drained.
   #writtenBytes = 0; // The number of bytes of #sending that were passed to the channel.
   #isFlushScheduled = false;
-  readonly #turn: Turn;
+  readonly #turn: Pick<Turn, 'work' | 'mark'>;
   readonly #owner: Flushable;
 
   /** Creates a writer that calls `owner.flush()` at the end of each event-loop turn in which a frame was started. */
-  constructor(turn: Turn, owner: Flushable) {
+  constructor(turn: Pick<Turn, 'work' | 'mark'>, owner: Flushable) {
     this.#turn = turn;
     this.#owner = owner;
   }

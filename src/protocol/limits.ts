@@ -80,5 +80,7 @@ export const LOCK_DELAY_MS_MAX = 3_600_000;
 export const UNANSWERED_WRITES_MAX = 4096;
 /** The largest value that a read with a log entry can return, because replicas retain it for retries (R30). */
 export const LOGGED_VALUE_BYTES_MAX: number = 16 * 1024;
+/** The largest reply to such a read, which may have several keys. It must fit into one block of an arena. */
+export const LOGGED_REPLY_BYTES_MAX: number = 32 * 1024;
 
 export { KEEP_SUFFIX } from '../base/protected-keys.ts';

@@ -35,6 +35,7 @@ export const WriteKind = {
   atomic: 14,
   rate: 17,
   read: 18,
+  multiRead: 19,
 } as const;
 
 export type RequestName = keyof typeof requestOpcodes;
@@ -124,6 +125,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: codec.READ_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
+  },
+  // The client sends an MGET in this form if it is pipelined with writes of its keys (R30).
+  MGTL: {
+    feature: 'a read with a log entry', entryKind: WriteKind.multiRead, payload: Payload.keys, flags: follows | onlyAttempt,
+    keyOffset: WRITE_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: VERSION_7, minVersionWithSpan: VERSION_7,
+    reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
   },
   POLL: {

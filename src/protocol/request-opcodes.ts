@@ -11,6 +11,7 @@ export const RATE = 0x52415445;
 export const GETL = 0x4745544c;
 export const ATOM = 0x41544f4d;
 export const MGET = 0x4d474554;
+export const MGTL = 0x4d47544c;
 export const POLL = 0x504f4c4c;
 export const UNPL = 0x554e504c;
 export const LCKK = 0x4c434b4b;

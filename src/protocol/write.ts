@@ -1,6 +1,6 @@
 /**
- * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, RATE, ATOM, LCKK, ULKK, CNCL, WANT and GETL
- * share one layout, so that routing, deduplication and replication can treat them alike:
+ * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, RATE, ATOM, LCKK, ULKK, CNCL, WANT, GETL
+ * and MGTL share one layout, so that routing, deduplication and replication can treat them alike:
  *
  *   timeLeftMs u32
  *   attachment u64         the revision at which the session attached to the partition (R22)
@@ -156,6 +156,28 @@ export function takePredecessor(bytes: Uint8Array, start: number): number {
   return predecessor;
 }
 
+/**
+ * From version 7, an ATOM or MGTL with the flag `follows` can name this many further predecessors. Each is a u16 distance
+ * back from `sequence`, or 0 for none. They take the place of the span and the epoch, which these requests do not use.
+ */
+export const FURTHER_PREDECESSORS_MAX: number = (WRITE_OPERATION - WRITE_SPAN) / 2;
+
+export function setFurtherPredecessor(bytes: Uint8Array, start: number, index: number, predecessor: number): void {
+  writeU16(bytes, start + WRITE_SPAN + 2 * index, readI32(bytes, start + WRITE_SEQUENCE) - predecessor);
+}
+
+export function hasFurtherPredecessor(row: OperationRow, bytes: Uint8Array, start: number, index: number): boolean {
+  return row.keys !== null && index < FURTHER_PREDECESSORS_MAX && readU16(bytes, start + WRITE_SPAN + 2 * index) > 0;
+}
+
+/** Undoes `setFurtherPredecessor`, and returns the sequence number of that predecessor. */
+export function takeFurtherPredecessor(bytes: Uint8Array, start: number, index: number): number {
+  const at = start + WRITE_SPAN + 2 * index;
+  const distance = readU16(bytes, at);
+  writeU16(bytes, at, 0);
+  return (readI32(bytes, start + WRITE_SEQUENCE) - distance) | 0;
+}
+
 // ---- checking
 
 /** The kinds of payload that can follow the key in a write request. */
@@ -172,7 +194,7 @@ export const Payload = {
   release: 4,
   /** The u32 sequence number of the wait to cancel (CNCL) or of the grant to watch (WANT). */
   sequence: 5,
-  /** Several keys, in the layout that the `keys` of the request's row describe (PUTS, ATOM). */
+  /** Several keys, in the layout that the `keys` of the request's row describe (PUTS, ATOM, MGTL). */
   keys: 6,
   /** An action on a rate limiter's key, as described in token-bucket.ts (RATE). */
   rate: 7,

@@ -99,6 +99,14 @@ const WRITES: readonly Write[] = [
     version: 7,
     send: (kv) => Promise.race([kv.put('k', '2'), kv.get('k')]),
   },
+  {
+    ...keyWrite,
+    opcode: 'MGTL',
+    parts: { payload: b.operationsPayload([[4, 'k']]) },
+    rights: ['read'],
+    version: 7,
+    send: (kv) => Promise.race([kv.put('k', '2'), kv.atomic([{ get: 'k' }])]),
+  },
   { ...lockOnly, opcode: 'LCKK', rights: ['lock'], send: (kv) => kv.lock('another') },
   { ...lockOnly, opcode: 'ULKK', rights: [], send: (_, lock) => lock.release({ confirm: true }) },
   {

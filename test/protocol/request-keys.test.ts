@@ -37,6 +37,16 @@ interface Case {
 const put = (key: string): b.OperationParts => [AtomicKind.put, key, Buffer.concat([b.u48(0), Buffer.from('new')])];
 const rows = (second: string): b.RowParts[] => [FIRST, second].map((key) => [key, 'new']);
 
+const MULTI_GET: Case = {
+  reading: (second) =>
+    b.operationsPayload([
+      [AtomicKind.get, FIRST],
+      [AtomicKind.checkExists, second],
+    ]),
+  writing: null,
+  crossPartitionCode: 'KV_CROSS_PARTITION',
+};
+
 const CASES: Readonly<Record<string, Case>> = {
   PUTS: {
     reading: (second) => b.rowsPayload(rows(second), PutMode.ifAbsent),
@@ -48,15 +58,8 @@ const CASES: Readonly<Record<string, Case>> = {
     writing: (second) => b.operationsPayload([put(FIRST), put(second)]),
     crossPartitionCode: 'KV_CROSS_PARTITION',
   },
-  MGET: {
-    reading: (second) =>
-      b.operationsPayload([
-        [AtomicKind.get, FIRST],
-        [AtomicKind.checkExists, second],
-      ]),
-    writing: null,
-    crossPartitionCode: 'KV_CROSS_PARTITION',
-  },
+  MGET: MULTI_GET,
+  MGTL: MULTI_GET,
 };
 
 function bodyOf(row: OperationRow, payload: Buffer, attachment = 0n, sequence = 1): Buffer {

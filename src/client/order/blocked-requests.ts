@@ -4,6 +4,7 @@
  * A lock request, a release or a message stays behind the blocked writes with its hash tag, as it stays behind writes that
  * have been sent. Otherwise a release could overtake a write that its lock fences, and a message the write that it announces.
  * A write that was sent behind a logged read still counts, because it must be repeated if the primary declines that read.
+ * So does a write behind several requests, which must be repeated if one of them is forbidden.
  */
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Timers } from '../../base/ports.ts';
@@ -39,7 +40,7 @@ interface Blocked {
   checksLeft: number;
   /** The slot's `progress` at the last deadline check. */
   progress: number;
-  /** The logged read behind which the write is in flight, or null while the request is parked. */
+  /** The request whose failure would make the client repeat this write in flight, or null while the request is parked. */
   sentBehind: Operation | null;
   /** Called when the request is no longer blocked. */
   onUnblocked: (() => void) | null;
@@ -61,13 +62,14 @@ export class BlockedRequests {
     return this.#requests.get(operation)?.sentBehind === null;
   }
 
-  /** Records that a request may be sent behind `predecessor`, which is null if it follows none. */
-  onAdmitted(operation: Operation, predecessor: Operation | null, waiting: Waiting): void {
-    const read =
-      predecessor === null || predecessor.isLogged ? predecessor : this.#requests.get(predecessor)?.sentBehind;
-    if (!read || read.done || !operation.row.mutates) return this.delete(operation);
+  /** Records that a request may be sent behind `predecessors`. */
+  onAdmitted(operation: Operation, predecessors: readonly Operation[], waiting: Waiting): void {
+    const first = predecessors[0];
+    const inherited = first === undefined || first.isLogged ? first : this.#requests.get(first)?.sentBehind;
+    const uncertain = predecessors.length > 1 ? operation : inherited;
+    if (!uncertain || uncertain.done || !operation.row.mutates) return this.delete(operation);
     this.add(operation, waiting);
-    (this.#requests.get(operation) as Blocked).sentBehind = read;
+    (this.#requests.get(operation) as Blocked).sentBehind = uncertain;
   }
 
   /** Records that a request is blocked. The caller must park it in `waiting`. */

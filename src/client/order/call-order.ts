@@ -17,7 +17,16 @@ import type { Waiting } from '../requests/waiting.ts';
 import { BlockedRequests } from './blocked-requests.ts';
 import { FencedWrites } from './fenced-writes.ts';
 import { Access, hashOfBytes, hashOfKey, KeyLists, KeyUse, Pipelining } from './key-lists.ts';
-import { canName, chooseNextTrial, followsRead, isTurnRead, maySend, predecessorOf } from './pipelining.ts';
+import {
+  canName,
+  chooseNextTrial,
+  followsRead,
+  hasLogEntry,
+  isTurnRead,
+  maySend,
+  NO_PREDECESSORS,
+  predecessorsOf,
+} from './pipelining.ts';
 import { PrefixSweeps } from './sweeps.ts';
 
 /** A position among the operations on some keys, reserved for a call that submits its requests later. */
@@ -102,7 +111,7 @@ export class CallOrder {
       use = use.previous
     ) {
       use.isAwaited = true;
-      if (isWrite && use.previous?.operation?.isLogged) this.#blocked.wake(use.operation);
+      if (isWrite && hasLogEntry(use.previous?.operation)) this.#blocked.wake(use.operation);
     }
   }
 
@@ -260,7 +269,7 @@ export class CallOrder {
     }
     // This error belongs to an earlier request; see `review`.
     if (operation.attempts === 0 && blocked.has(operation)) operation.lastError = null;
-    blocked.onAdmitted(operation, this.predecessorOf(operation), waiting);
+    blocked.onAdmitted(operation, this.predecessorsOf(operation), waiting);
     if (operation.fence !== null) this.#fenced.wakeWaitersOf(operation);
     return true;
   }
@@ -270,7 +279,7 @@ export class CallOrder {
     if (wait === undefined) return true;
     // A conversion can name no predecessor, and a release that stores a value may already have one.
     const mayName = (write: Operation): boolean =>
-      release.row.callOrder === 'release' && !release.isLarge && (predecessorOf(release) ?? write) === write;
+      release.row.callOrder === 'release' && !release.isLarge && (predecessorsOf(release)[0] ?? write) === write;
     return this.#fenced.admits(
       wait,
       link?.roundTripMs ?? 0,
@@ -278,12 +287,15 @@ export class CallOrder {
     );
   }
 
-  /** Returns the request that the primary must append before an admitted request, or null if there is none. */
-  predecessorOf(operation: Operation): Operation | null {
-    const use = operation.keyUse;
-    const ofKey = use === null || (use.previous === null && use.sibling === null) ? null : predecessorOf(operation);
+  /** Returns the requests that the primary must append before an admitted request. */
+  predecessorsOf(operation: Operation): readonly Operation[] {
     const { waits } = this.#fenced;
-    return ofKey ?? (waits.size === 0 ? null : (waits.get(operation)?.predecessor ?? null));
+    const fenced = waits.size === 0 ? null : waits.get(operation)?.predecessor;
+    if (fenced) return [fenced];
+    const use = operation.keyUse;
+    return use === null || (use.previous === null && use.sibling === null)
+      ? NO_PREDECESSORS
+      : predecessorsOf(operation);
   }
 
   /** Records an attempt of a request that has a `keyUse`, so that the next requests can be pipelined behind it. */
@@ -292,14 +304,16 @@ export class CallOrder {
     first.isAhead = false;
     // This read may wait for the commit of a later request (C40), so nothing must wait for it.
     if (isTurnRead(operation)) this.leave(operation);
-    else if (!first.isAlone) this.#wakePipelined(first);
+    else if (!first.isAlone) this.#onSentAmongOthers(first);
   }
 
-  #wakePipelined(first: KeyUse): void {
-    if (first.operation?.isLogged) return this.#wake(first.next, true);
+  #onSentAmongOthers(first: KeyUse): void {
     for (let use: KeyUse | null = first; use !== null; use = use.sibling) {
-      if (use.next === null || use.access === Access.check) continue;
-      this.#wake(use.access === Access.read ? use.nextRead() : use.next, true);
+      if (use.access === Access.write)
+        for (let earlier = use.previous; earlier?.hasSentWrite === false; earlier = earlier.previous)
+          earlier.hasSentWrite = true;
+      if (!hasLogEntry(use.operation)) this.#wake(use.access === Access.read ? use.nextRead() : null, true);
+      else if (!use.isIndependent || !use.next?.isReadable) this.#wake(use.next, true);
     }
   }
 
@@ -308,8 +322,7 @@ export class CallOrder {
    * now. Otherwise the caller must park it in `waiting`, until an earlier request ends or is sent again.
    */
   mayRepeatNow(operation: Operation, waiting: Waiting): boolean {
-    const follows =
-      operation.row.mutates || operation.isLogged ? predecessorOf(operation) !== null : followsRead(operation);
+    const follows = hasLogEntry(operation) ? predecessorsOf(operation).length > 0 : followsRead(operation);
     if (!follows || operation.keyUse?.isAhead) return true;
     this.#blocked.add(operation, waiting);
     return false;

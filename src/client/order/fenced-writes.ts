@@ -79,7 +79,7 @@ export class FencedWrites {
     }
     wait.predecessor = last;
     const precedesLast = ({ keyUse }: Operation): boolean =>
-      keyUse?.sibling === null && keyUse.hash === last.keyUse?.hash;
+      keyUse?.sibling === null && keyUse.hash === last.keyUse?.hash && !last.keyUse.isIndependent;
     return !last.isLarge && canName(last) && (writes.length === 1 || writes.every(precedesLast));
   }
 

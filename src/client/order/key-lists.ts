@@ -40,6 +40,10 @@ export class KeyUse {
   isAhead = false;
   /** True for a read that a write has followed, and for a write that a read has followed. */
   isAwaited = false;
+  /** True once a later write of the key has been sent. */
+  hasSentWrite = false;
+  /** True for a transaction's check that had no write before it, and therefore names no predecessor. */
+  isIndependent = false;
   pipelining: number = Pipelining.full;
 
   constructor(hash: number, access: number, operation: Operation | null, sibling: KeyUse | null) {

@@ -9,18 +9,28 @@ import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import { LISTING_FLAG, OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
 import { GETK, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
-import { WriteFlag } from '../../protocol/write.ts';
+import { FURTHER_PREDECESSORS_MAX, WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Session } from '../requests/session.ts';
 import { Access, type KeyUse, Pipelining } from './key-lists.ts';
 
-/** Returns the unfinished request that a write or a logged read must name as its predecessor, or null if there is none. */
-export function predecessorOf(write: Operation): Operation | null {
-  for (let use = write.keyUse; use !== null; use = use.sibling)
-    if (use.previous !== null && (use.access === Access.write || write.isLogged) && !use.overtakes)
-      return use.previous.operation;
-  return null;
+export const NO_PREDECESSORS: readonly Operation[] = [];
+
+/** Returns true for a write or a logged read, which are the requests that can name each other as predecessors. */
+export function hasLogEntry(operation: Operation | null | undefined): boolean {
+  return operation?.row.mutates === true || operation?.isLogged === true;
+}
+
+/** Returns the unfinished requests that a request must name as its predecessors. */
+export function predecessorsOf(request: Operation): readonly Operation[] {
+  if (!hasLogEntry(request)) return NO_PREDECESSORS;
+  let found = NO_PREDECESSORS;
+  for (let use = request.keyUse; use !== null; use = use.sibling) {
+    const earlier = use.isIndependent || use.overtakes ? null : use.previous?.operation;
+    if (earlier && !found.includes(earlier)) found = found.length === 0 ? [earlier] : [...found, earlier];
+  }
+  return found;
 }
 
 /** Returns true if the reply to a read must be discarded, because an earlier read of its key may return a newer value. */
@@ -37,6 +47,12 @@ export function delaysRead(operation: Operation): boolean {
   return false;
 }
 
+/** Returns true if a repeated read could see a write that was called after it. */
+export function precedesSentWrite(read: Operation): boolean {
+  for (let use = read.keyUse; use !== null; use = use.sibling) if (use.hasSentWrite) return true;
+  return false;
+}
+
 export function followsRead(operation: Operation): boolean {
   for (let use = operation.keyUse; use !== null; use = use.sibling) if (use.previousRead() !== null) return true;
   return false;
@@ -44,35 +60,51 @@ export function followsRead(operation: Operation): boolean {
 
 /** Returns true if a request may be sent on `link` now. It also decides whether a read is logged. */
 export function maySend(operation: Operation, link: NodeLink | null, session: Session): boolean {
-  if (operation.opcode === GETK && operation.attempts === 0) operation.isLogged = shouldLog(operation, link, session);
-  for (let use = operation.keyUse; use !== null; use = use.sibling) {
-    const { previous } = use;
-    if (previous === null) continue;
-    if (use.access !== Access.write && !operation.isLogged) {
-      if (!mayRead(operation, use, link)) return false;
-    } else if (use.overtakes) {
-      if (previous.isReadable && !previous.operation?.isLogged) return false;
-    } else if (!mayFollow(operation, previous, link, session) || predecessorOf(operation) !== previous.operation)
-      return false;
+  // Once a request has had a sequence number, its successors rely on the predecessors that it names.
+  if (operation.row.keys !== null && operation.attachEpoch === 0)
+    for (let use = operation.keyUse; use !== null; use = use.sibling)
+      use.isIndependent = use.access === Access.check && use.isReadable;
+  if (!operation.row.mutates && operation.attempts === 0) {
+    operation.isLogged = shouldLog(operation, link);
+    if (operation.isLogged && mayPipeline(operation, link, session)) return true;
+    operation.isLogged = false;
   }
+  if (hasLogEntry(operation)) return mayPipeline(operation, link, session);
+  for (let use = operation.keyUse; use !== null; use = use.sibling)
+    if (use.previous !== null && !mayRead(operation, use, link)) return false;
   return true;
+}
+
+/** Returns true if a write or a logged read can name all its predecessors. */
+function mayPipeline(request: Operation, link: NodeLink | null, session: Session): boolean {
+  for (let use = request.keyUse; use !== null; use = use.sibling) {
+    const { previous } = use;
+    if (previous === null || use.isIndependent) continue;
+    if (use.overtakes) {
+      if (previous.isReadable && !previous.operation?.isLogged) return false;
+    } else if (!mayFollow(request, previous, link, session)) return false;
+  }
+  const furtherMax = link !== null && link.version >= VERSION_7 ? FURTHER_PREDECESSORS_MAX : 0;
+  return request.row.keys === null || predecessorsOf(request).length <= 1 + furtherMax;
 }
 
 /**
  * Returns true for a read that directly follows a write or delays one. The others wait, so that a rare write does not turn
  * all reads of a hot key into log entries.
  */
-function shouldLog(read: Operation, link: NodeLink | null, session: Session): boolean {
-  const use = read.keyUse;
-  if (!use?.previous || use.pipelining === Pipelining.declined || link === null || link.version < VERSION_7)
-    return false;
-  if ((read.flags & (OmitFlag.mask | LISTING_FLAG)) !== 0 || read.sink !== null || read.body !== null) return false;
-  return (use.isAwaited || use.previous.access === Access.write) && mayFollow(read, use.previous, link, session);
+function shouldLog(read: Operation, link: NodeLink | null): boolean {
+  if (link === null || link.version < VERSION_7 || read.sink !== null || read.body !== null) return false;
+  if (read.opcode === GETK ? (read.flags & (OmitFlag.mask | LISTING_FLAG)) !== 0 : isTurnRead(read)) return false;
+  if (read.keyUse?.pipelining === Pipelining.declined) return false;
+  for (let use = read.keyUse; use !== null; use = use.sibling)
+    if (use.previous !== null && !use.isIndependent && (use.isAwaited || use.previous.access === Access.write))
+      return true;
+  return false;
 }
 
 /** Marks the next read after a declined one as a trial, or a read twice as far away after an accepted trial. */
 export function chooseNextTrial(ended: KeyUse): void {
-  const distance = ended.operation?.isLogged ? 2 * ended.pipelining : 1;
+  const distance = hasLogEntry(ended.operation) ? 2 * ended.pipelining : 1;
   for (let use = ended.next, left = distance; use?.pipelining === Pipelining.full && left > 0; use = use.next)
     if (use.access !== Access.write && --left === 0) use.pipelining = distance;
 }
@@ -89,8 +121,8 @@ function mayRead(operation: Operation, use: KeyUse, link: NodeLink | null): bool
 function mayFollow(request: Operation, previous: KeyUse, link: NodeLink | null, session: Session): boolean {
   const earlier = previous.operation;
   if (earlier === null || request.isLarge || !canName(request, earlier, link, session)) return false;
-  if (earlier.isLogged) return previous.pipelining === Pipelining.full;
-  if (previous.access !== Access.write || (previous.overtakes && previous.previous !== null)) return false;
+  if (!hasLogEntry(earlier) || previous.pipelining !== Pipelining.full) return false;
+  if ((previous.overtakes || previous.isIndependent) && previous.previous !== null) return false;
   // The primary may reject it without a log entry. Then `request` would be repeated, behind a later release or close.
   return !earlier.isLarge && (earlier.flags & WriteFlag.onlyAttempt) === 0;
 }
@@ -119,14 +151,15 @@ export function isTurnRead({ opcode, flags }: Operation): boolean {
  *   own guard delays, and waiting for that write would outlast the guard (C42).
  */
 function isOrderedByPrimary(read: Operation, earlier: KeyUse, link: NodeLink | null): boolean {
-  const { operation, previous, access, hash } = earlier;
+  const { operation, previous, hash } = earlier;
   if (operation === null || !isInFlight(operation, link)) return false;
   if (operation.turnId !== 0 && previous === null) return true;
   const guarded = read.ordering?.overtakes ?? null;
   if (guarded === null || operation.isLarge) return false;
-  if (guarded.has(hash)) return access === Access.write || operation.isLogged;
-  // A write behind a logged read is repeated if the primary declines that read.
+  if (guarded.has(hash)) return hasLogEntry(operation);
+  // A write behind a logged read is repeated if the primary declines that read, which may have another key.
   for (let use: KeyUse | null = earlier; use !== null; use = use.previous)
-    if (use.access !== Access.write) return false;
+    if (use.access !== Access.write || (use.operation !== null && predecessorsOf(use.operation).length > 1))
+      return false;
   return true;
 }

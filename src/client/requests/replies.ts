@@ -3,6 +3,7 @@
 import { hasReason, type KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
+import { LOGGED_REPLY_BYTES_MAX } from '../../protocol/limits.ts';
 import { decodeFail } from '../../protocol/login.ts';
 import * as op from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
@@ -13,7 +14,8 @@ import * as decoders from '../connection/reply-decoders.ts';
 import { isEarlyWrite } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
-import { type KeyUse, Pipelining } from '../order/key-lists.ts';
+import { Pipelining } from '../order/key-lists.ts';
+import { pagedReadEnds } from '../order/paged-read.ts';
 import { delaysRead, isEarlyRead } from '../order/pipelining.ts';
 import type { RequestParts } from './dispatcher.ts';
 import type { Endings } from './endings.ts';
@@ -68,13 +70,25 @@ export class Replies {
         return this.#onFail(link, operation, decodeFail(decoders.bodyOf(frame)));
       case op.MOVD:
         return this.#onMoved(link, operation, frame);
+      case op.MGOT:
+        return this.#onMultiGetReply(link, operation, frame);
       default:
-        // A transaction's read without a turn waits in no queue, so its duration is the round trip (C40).
-        if (operation.opcode === op.MGET && (operation.flags & TurnFlag.named) === 0)
-          link.roundTripMs = link.lastReceivedAtMs - operation.sentAtMs;
-        if (isEarlyRead(operation)) return this.#onEarly(link, operation);
         return this.#resolve(link, operation, decoders.readOther(frame, operation.shape));
     }
+  }
+
+  #onMultiGetReply(link: NodeLink, read: Operation, frame: FrameDecoder): void {
+    const body = decoders.bodyOf(frame);
+    if (read.isLogged) acknowledgeLater(this.#parts, read, body.length);
+    // A transaction's read without a turn waits in no queue, so its duration is the round trip (C40).
+    else if ((read.flags & TurnFlag.named) === 0) link.roundTripMs = link.lastReceivedAtMs - read.sentAtMs;
+    if (isEarlyRead(read)) return this.#onEarly(link, read);
+    // A reply that is small enough to be logged is always complete.
+    const callEnded = body.length > LOGGED_REPLY_BYTES_MAX ? pagedReadEnds.get(read) : undefined;
+    if (callEnded === undefined) return this.#resolve(link, read, body);
+    link.pending.remove(read);
+    read.resolve(body);
+    void callEnded.then(() => this.#endings.resolve(read, body));
   }
 
   #onReadReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
@@ -149,7 +163,7 @@ export class Replies {
     link.pending.remove(read);
     read.isLogged = false;
     read.attempts = 0;
-    (read.keyUse as KeyUse).pipelining = Pipelining.declined;
+    for (let use = read.keyUse; use !== null; use = use.sibling) use.pipelining = Pipelining.declined;
     this.#retryOnOtherNode(read);
   }
 

@@ -6,10 +6,18 @@
 import { readU48, writeU32, writeU48 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { GETL, LCKK, LOAD } from '../../protocol/opcode.ts';
+import { GETK, GETL, LCKK, LOAD, MGTL } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
-import { beginWrite, fenceTail, setPredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
+import {
+  beginWrite,
+  fenceTail,
+  setFurtherPredecessor,
+  setPredecessor,
+  WRITE_KEY,
+  WRITE_SPAN,
+  WriteFlag,
+} from '../../protocol/write.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from './operation.ts';
@@ -50,40 +58,44 @@ export class RequestEncoder {
     frames.end();
   }
 
-  /** Encodes a read as a GETL, which the primary must append after `predecessor` unless that is null. */
-  loggedRead(frames: FrameWriter, read: Operation, lowestUnacknowledged: number, predecessor: Operation | null): void {
-    const { bytes, length } = this.key;
-    const { messageId, attachEpoch, attachOperation, sequence } = read;
-    const flags = (predecessor === null ? 0 : WriteFlag.follows) | (read.attempts === 1 ? WriteFlag.onlyAttempt : 0);
-    const head = {
-      opcode: GETL,
-      messageId,
-      attachEpoch,
-      attachOperation,
-      sequence,
-      flags,
-      span: 0,
-      epoch: 0,
-      operation: 0,
-    };
-    beginWrite(frames, head, this.#timeLeft(read), lowestUnacknowledged, bytes, length);
-    if (predecessor !== null) setPredecessor(frames.buffer, frames.length - length - WRITE_KEY, predecessor.sequence);
+  /** Encodes a read as a GETL or MGTL, which the primary must append after `predecessors`. */
+  loggedRead(
+    frames: FrameWriter,
+    read: Operation,
+    lowestUnacknowledged: number,
+    predecessors: readonly Operation[],
+  ): void {
+    const { messageId, attachEpoch, attachOperation, sequence, payload } = read;
+    const opcode = read.opcode === GETK ? GETL : MGTL;
+    const flags = (predecessors.length > 0 ? WriteFlag.follows : 0) | (read.attempts === 1 ? WriteFlag.onlyAttempt : 0);
+    const head = { opcode, messageId, attachEpoch, attachOperation, sequence, flags, span: 0, epoch: 0, operation: 0 };
+    beginWrite(frames, head, this.#timeLeft(read), lowestUnacknowledged, this.key.bytes, this.key.length);
+    if (predecessors.length > 0) this.#setPredecessors(frames, predecessors);
+    if (payload !== null) frames.bytes(payload, 0, payload.length);
     frames.end();
   }
 
-  /** Encodes a write, which the primary must append after `predecessor` unless that is null. */
+  /** Names one or more predecessors in the request that has been encoded up to its key. */
+  #setPredecessors({ buffer, length }: FrameWriter, predecessors: readonly Operation[]): void {
+    const start = length - this.key.length - WRITE_KEY;
+    setPredecessor(buffer, start, (predecessors[0] as Operation).sequence);
+    for (let index = 1; index < predecessors.length; index += 1)
+      setFurtherPredecessor(buffer, start, index - 1, (predecessors[index] as Operation).sequence);
+  }
+
+  /** Encodes a write, which the primary must append after `predecessors`. */
   write(
     frames: FrameWriter,
     operation: Operation,
     lowestUnacknowledged: number,
-    predecessor: Operation | null,
+    predecessors: readonly Operation[],
     payload: Uint8Array | null,
   ): void {
     const { bytes, length } = this.key;
-    if (predecessor !== null) operation.flags |= WriteFlag.follows;
+    if (predecessors.length > 0) operation.flags |= WriteFlag.follows;
     else if (operation.opcode !== LCKK) operation.flags &= ~WriteFlag.follows;
     beginWrite(frames, operation, this.#timeLeft(operation), lowestUnacknowledged, bytes, length);
-    if (predecessor !== null) setPredecessor(frames.buffer, frames.length - length - WRITE_KEY, predecessor.sequence);
+    if (predecessors.length > 0) this.#setPredecessors(frames, predecessors);
     if (payload !== null) frames.bytes(payload, 0, payload.length);
     if (operation.fence !== null) this.#fence(frames, operation.key, operation.fence);
     if ((operation.flags & WriteFlag.namesGrant) !== 0) frames.u32(operation.grantSequence >>> 0);

@@ -2,8 +2,8 @@
  * Lets the replicas discard the replies to logged reads (R30). Only a later log entry of the session tells them that the
  * client has received those replies, so an idle client would otherwise occupy their memory until it closes.
  */
-import { TTLK } from '../../protocol/opcode.ts';
-import { TTL_UNCHANGED } from '../../protocol/write.ts';
+import { encodeExistenceCheck } from '../../protocol/atomic-codec.ts';
+import { ATOM } from '../../protocol/opcode.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { RequestParts } from './dispatcher.ts';
 import { Operation } from './operation.ts';
@@ -14,7 +14,7 @@ const DELAY_MS = 1000;
 
 const ignore = (): void => undefined;
 
-/** Counts the reply to a logged read, and schedules a `touch` of its key once the partition retains enough bytes. */
+/** Counts the reply to a logged read, and schedules a check of its key once the partition retains enough bytes. */
 export function acknowledgeLater(
   { session, timers, clock, waiting }: RequestParts,
   read: Operation,
@@ -27,10 +27,12 @@ export function acknowledgeLater(
   const timer = timers.after(DELAY_MS, () => {
     attachment.retainedBytes = 0;
     if (!attachment.attached) return;
-    const touch = new Operation(TTLK, read.key, null, clock.monotonicMs() + session.leaseMs, ignore, ignore);
-    Object.assign(touch, { span: TTL_UNCHANGED, shape: Shape.nothing, released: true, once: true });
-    waiting.add(touch);
-    waiting.wake([touch]);
+    // A check gets a log entry, but needs only the permission `read`.
+    const steps = encodeExistenceCheck(Buffer.from(read.key));
+    const check = new Operation(ATOM, read.key, steps, clock.monotonicMs() + session.leaseMs, ignore, ignore);
+    Object.assign(check, { shape: Shape.body, released: true, once: true });
+    waiting.add(check);
+    waiting.wake([check]);
   });
   timer.keepProcess?.(false);
 }

@@ -18,6 +18,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Fence, fenceByChanceWarning, fencePartitionError } from '../input/fence.ts';
 import type { CallOrder } from '../order/call-order.ts';
+import { precedesSentWrite } from '../order/pipelining.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Availability } from './availability.ts';
 import type { RequestParts } from './dispatcher.ts';
@@ -222,7 +223,7 @@ export class Sender {
     const attachment = this.#session.at(read.partition);
     const isCurrent =
       read.sequence === NO_SEQUENCE ? attachment.attached : attachment.is(read.attachEpoch, read.attachOperation);
-    if (!isCurrent && read.attempts > 0 && read.keyUse?.isAwaited) {
+    if (!isCurrent && read.attempts > 0 && precedesSentWrite(read)) {
       const text =
         'the session was lost before the reply arrived, and a repeated read could see later writes; read again';
       return this.#endings.reject(read, new KeyvalError('KV_UNREACHABLE', text, { cause: read.lastError }));
@@ -232,18 +233,14 @@ export class Sender {
       Object.assign(read, { isLogged: false, attempts: 0 }, isCurrent ? {} : { sequence: NO_SEQUENCE });
       return this.attempt(read);
     }
-    if (read.sequence === NO_SEQUENCE) {
-      read.copyInput();
-      if (attachment.isFull) return this.#holdBack(read);
-      read.sequence = attachment.takeSequence();
-      read.attachEpoch = attachment.epoch;
-      read.attachOperation = attachment.operation;
-    }
+    if (read.sequence === NO_SEQUENCE) read.copyInput();
+    if (!assignSequence(read, attachment)) return this.#holdBack(read);
     this.#recordAttempt(read, link);
-    this.#encoder.loggedRead(link.frames, read, attachment.lowestUnacknowledged, this.#order.predecessorOf(read));
+    this.#encoder.loggedRead(link.frames, read, attachment.lowestUnacknowledged, this.#order.predecessorsOf(read));
   }
 
   #sendMultiGet(operation: Operation, link: NodeLink): void {
+    if (operation.isLogged) return this.#sendLoggedRead(operation, link);
     this.#recordAttempt(operation, link);
     operation.sentAtMs = this.#encoder.nowMs;
     if ((operation.flags & TurnFlag.named) !== 0 && link.version >= VERSION_7)
@@ -259,25 +256,20 @@ export class Sender {
 
   #sendWrite(operation: Operation, link: NodeLink): void {
     const attachment = this.#session.at(operation.partition);
-    const { payload } = operation;
-    const current = attachment.is(operation.attachEpoch, operation.attachOperation);
+    const { payload, sequence, attachEpoch, attachOperation } = operation;
     if (operation.opcode === op.CNCL || operation.opcode === op.WANT) {
       // The session's locks and waits ended with its attachment.
-      if (!current) return this.#endings.resolve(operation, undefined);
+      if (!attachment.is(attachEpoch, attachOperation)) return this.#endings.resolve(operation, undefined);
       return this.#writeFrame(operation, link, attachment.lowestUnacknowledged, payload);
     }
-    if (operation.sequence !== NO_SEQUENCE && !current && !this.#retries.startOver(operation)) return;
+    if (sequence !== NO_SEQUENCE && !attachment.is(attachEpoch, attachOperation) && !this.#retries.startOver(operation))
+      return;
     const { leaseMs } = this.#session;
     if (operation.minLeaseMs > leaseMs)
       return this.#endings.reject(operation, leaseAboveLimit(operation.minLeaseMs, leaseMs));
     if (!attachment.attached) return this.#attachFirst(operation, link);
     if (this.#encoder.nowMs >= attachment.trustedUntilMs && this.#holdUntilVerified(operation, attachment)) return;
-    if (operation.sequence === NO_SEQUENCE) {
-      if (attachment.isFull) return this.#holdBack(operation);
-      operation.sequence = attachment.takeSequence();
-      operation.attachEpoch = attachment.epoch;
-      operation.attachOperation = attachment.operation;
-    }
+    if (!assignSequence(operation, attachment)) return this.#holdBack(operation);
     if (operation.isLarge) return this.#sendLarge(operation, link, operation.source ?? (payload as Uint8Array));
     this.#writeFrame(operation, link, attachment.lowestUnacknowledged, payload);
   }
@@ -336,7 +328,7 @@ export class Sender {
     this.#session.hasWritten = true;
     if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
     else operation.flags &= ~WriteFlag.onlyAttempt;
-    this.#encoder.write(link.frames, operation, lowestUnacknowledged, this.#order.predecessorOf(operation), payload);
+    this.#encoder.write(link.frames, operation, lowestUnacknowledged, this.#order.predecessorsOf(operation), payload);
   }
 
   /** Uploads a large value in chunks, and then sends a small write request that refers to the upload. */
@@ -403,6 +395,16 @@ export class Sender {
     this.#endings.active += 1;
     this.#sendBody(request, link);
   }
+}
+
+/** Gives a request a sequence number unless it has one. Returns false if none is available. */
+function assignSequence(operation: Operation, attachment: Attachment): boolean {
+  if (operation.sequence !== NO_SEQUENCE) return true;
+  if (attachment.isFull) return false;
+  operation.sequence = attachment.takeSequence();
+  operation.attachEpoch = attachment.epoch;
+  operation.attachOperation = attachment.operation;
+  return true;
 }
 
 /**

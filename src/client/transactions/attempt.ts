@@ -15,6 +15,7 @@ import {
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag, withTurn } from '../../protocol/turn-codec.ts';
+import type { PagedRead } from '../order/paged-read.ts';
 import type { Conflict, Contention } from './contention.ts';
 import {
   encodeSteps,
@@ -37,6 +38,8 @@ export interface RequestTurn {
   readonly overtakes: ReadonlySet<number> | null;
   /** True if the MGET also reads keys that the callback has not asked for, which are not worth a wait for the store. */
   readonly readsAhead?: boolean;
+  /** The read-only call to which the MGET belongs. */
+  readonly pageOf?: PagedRead;
   /** Called if the ATOM is sent immediately, to a node that supports turns. */
   readonly onSent?: () => void;
 }

@@ -2,11 +2,11 @@
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
-import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
+import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { delay, nextDelayMs } from '../../waiting.ts';
 import { type Codec, decodeValue } from '../input/codecs.ts';
 import type { CallOrder } from '../order/call-order.ts';
+import { PagedRead } from '../order/paged-read.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { OwnWrites } from '../requests/own-writes.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
@@ -85,34 +85,35 @@ export async function runAtomic<V>(
   // These would otherwise fail only after the reads.
   requireSharedTag(all, parts.partitions());
   encodeSteps(all);
-  // A reservation keeps later writes from being pipelined, and a single request needs none (R30).
-  const isOneRequest = !needsCommit && gets.length * ATOMIC_VALUE_BYTES_MAX <= SCAN_PAGE_BYTES_MAX;
-  const result = await (isOneRequest
-    ? repeat(parts, ATOMIC_ADVICE, run)
-    : withReservedKeys(parts, all, (reserved) => repeat(reserved, ATOMIC_ADVICE, run)));
-  parts.reserved.succeededAtMs = parts.ports.clock.monotonicMs();
-  return result;
+  return withReservedKeys(parts, all, needsCommit, (reserved) => repeat(reserved, ATOMIC_ADVICE, run));
 }
 
 /** Makes the client's later operations on the keys of `steps` wait until `run` has sent all its requests (R29). */
 async function withReservedKeys<V, T>(
   parts: TransactionParts<V>,
   steps: readonly Step[],
+  needsCommit: boolean,
   run: (parts: TransactionParts<V>) => Promise<T>,
 ): Promise<T> {
   const keys = steps.filter(({ kind }) => kind !== AtomicKind.publish);
-  const reservation = parts.reserve(keys.filter(isWrite).map(keyBytesOf), keys.map(keyBytesOf));
+  const reservation = needsCommit
+    ? parts.reserve(keys.filter(isWrite).map(keyBytesOf), keys.map(keyBytesOf))
+    : new PagedRead();
   const { reserved, patienceMs } = parts;
   try {
-    return await run({
+    const result = await run({
       ...parts,
       isReserved: parts.order.isEnabled,
       get deadlineMs(): number {
         return Math.max(parts.deadlineMs, reserved.succeededAtMs + patienceMs);
       },
       send: (opcode, first, payload, turn) =>
-        reservation.run(() => parts.send(opcode, first, payload, turn && { ...turn, overtakes: null })),
+        reservation instanceof PagedRead
+          ? parts.send(opcode, first, payload, { field: 0, ...turn, overtakes: null, pageOf: reservation })
+          : reservation.run(() => parts.send(opcode, first, payload, turn && { ...turn, overtakes: null })),
     });
+    reserved.succeededAtMs = parts.ports.clock.monotonicMs();
+    return result;
   } finally {
     reservation.release();
   }

@@ -100,6 +100,7 @@ export class Transactions<V> {
       operation.failsFast = options?.failFast;
       const waitsUntilMs = (): number => this.#reserved.succeededAtMs + this.#patienceOf(options);
       operation.ordering = { overtakes: turn?.overtakes ?? null, waitsUntilMs };
+      turn?.pageOf?.add(operation);
       if (turn?.readsAhead) operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
       if (opcode === ATOM) {
         applyFence(operation, options?.fence);

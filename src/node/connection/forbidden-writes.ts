@@ -33,11 +33,15 @@ export class ForbiddenWrites {
     });
   }
 
+  /** Forgets an earlier attempt of a write, because the permissions may have changed since then. */
+  forget(bytes: Uint8Array, start: number): void {
+    const sequence = readI32(bytes, start + write.WRITE_SEQUENCE);
+    if (this.#find(sequence, bytes, start) !== null) this.#bySequence.delete(sequence);
+  }
+
   /** Makes a write whose predecessor was forbidden follow the predecessor of that write instead, if it has one. */
   bypass(bytes: Uint8Array, start: number): void {
-    const sequence = readI32(bytes, start + write.WRITE_SEQUENCE);
-    // The permissions may have changed since an earlier attempt.
-    if (this.#find(sequence, bytes, start) !== null) this.#bySequence.delete(sequence);
+    this.forget(bytes, start);
     if (!write.hasFlag(bytes, start, write.WriteFlag.follows)) return;
     const forbidden = this.#find(write.predecessorIn(bytes, start), bytes, start);
     if (forbidden === null) return;

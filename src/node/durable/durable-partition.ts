@@ -218,19 +218,15 @@ export class DurablePartition {
     return this.notes.tracksEphemeral() || this.isKeyUnsettled(slot, key, start, end);
   }
 
-  /** True if `rejectIfStalled` would reject a request. */
+  /** True if the store is stalled or too many replies are already waiting for it (R7, S12). */
   get isRejecting(): boolean {
     return this.stall !== null || this.held.bytes > HELD_BYTES_MAX;
   }
 
-  /**
-   * Sends an error reply and returns true if the store is stalled or too many replies are already waiting for it (R7,
-   * S12). Otherwise returns false.
-   */
+  /** Sends an error reply and returns true if `isRejecting`. */
   rejectIfStalled(to: ReplyTarget, messageId: number): boolean {
-    if (this.stall !== null) replyFail(to, messageId, 'KV_NO_QUORUM', this.stall);
-    else if (this.held.bytes > HELD_BYTES_MAX) replyFail(to, messageId, 'KV_OVERLOADED', FULL_TEXT);
-    else return false;
+    if (!this.isRejecting) return false;
+    replyFail(to, messageId, this.stall === null ? 'KV_OVERLOADED' : 'KV_NO_QUORUM', this.stall ?? FULL_TEXT);
     return true;
   }
 

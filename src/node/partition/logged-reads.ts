@@ -1,13 +1,14 @@
 /**
- * Admits and answers the reads with a log entry (GETL) on a partition's primary (R30).
+ * Admits and answers the reads with a log entry (GETL and MGTL) on a partition's primary (R30).
  *
  * Later writes are appended behind such a read before its value is known. The primary therefore accepts it only if the
  * replicas can retain any value that the key may have by then. Otherwise it declines the read, and the client waits.
  */
 import { readI32, writeU48 } from '../../base/bytes.ts';
+import { FAILED_BYTES, isGetKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { DoneOutcome } from '../../protocol/client-codec.ts';
-import { LOGGED_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { GOTK } from '../../protocol/opcode.ts';
+import { LOGGED_REPLY_BYTES_MAX, LOGGED_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { GOTK, MGOT } from '../../protocol/opcode.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
 import * as write from '../../protocol/write.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
@@ -30,6 +31,8 @@ const SMALL_BYTES = 256;
 /** The upper limits of the classes into which the larger values of unapplied entries are divided. */
 const SIZE_CLASSES: readonly number[] = [1024, 4096, LOGGED_VALUE_BYTES_MAX, Number.POSITIVE_INFINITY];
 const KEY_BUCKETS = 64;
+/** The most that the reply to MGTL has before each value: its revision, length, deadline and TTL. */
+const VALUE_HEAD_BYTES = 24;
 
 export class LoggedReads {
   readonly #partition: PartitionPrimary;
@@ -52,6 +55,7 @@ export class LoggedReads {
 
   /** Handles the read in `bytes[start, end)` of an attached session. Returns true if it appended a log entry. */
   handle(
+    kind: number,
     attachment: number,
     to: ReplyTarget,
     messageId: number,
@@ -63,27 +67,27 @@ export class LoggedReads {
     const { outcomes } = partition.state.attachments;
     const sequence = readI32(bytes, start + write.WRITE_SEQUENCE);
     if (!outcomes.isAnswered(attachment, sequence) && outcomes.status(attachment, sequence) === RecordStatus.read) {
-      const gate = this.#gateFor(bytes, start);
-      if (!gate?.rejectIfStalled(to, messageId)) this.#reply(attachment, sequence, to, messageId, gate);
+      const gate = this.#gateFor(kind, bytes, start, end);
+      if (!gate?.rejectIfStalled(to, messageId)) this.#reply(kind, attachment, sequence, to, messageId, gate);
       return false;
     }
-    if (this.#retries.handleIfRetry(WriteKind.read, attachment, sequence, to, messageId, bytes, start)) return false;
-    if (this.#retries.isEarly(WriteKind.read, attachment, bytes, start)) return replyEarly(to, messageId);
+    if (this.#retries.handleIfRetry(kind, attachment, sequence, to, messageId, bytes, start)) return false;
+    if (this.#retries.isEarly(kind, attachment, bytes, start)) return replyEarly(to, messageId);
     const lowestUnanswered = readI32(bytes, start + write.WRITE_LOWEST_UNANSWERED);
     const canAppend =
       !isBeyondWindow(sequence, lowestUnanswered) &&
       !partition.isBackedUp &&
       partition.hasMemoryForRecord(attachment, sequence, lowestUnanswered);
-    const reservedBytes = canAppend ? this.#bytesToReserve(attachment, bytes, start, end) : 0;
+    const reservedBytes = canAppend ? this.#bytesToReserve(kind, attachment, bytes, start, end) : 0;
     // Only a log entry can keep another attempt, and the writes behind that one, from being accepted later.
     if (reservedBytes === 0 && write.hasFlag(bytes, start, write.WriteFlag.onlyAttempt))
       replyDone(to, messageId, DoneOutcome.refused, 0, 0);
     else if (!canAppend) replyFail(to, messageId, 'KV_OVERLOADED', rejectionText('KV_OVERLOADED'));
-    else if (!partition.expireDueKeys(WriteKind.read, bytes, start, end)) partition.rejectAsUnavailable(to, messageId);
+    else if (!partition.expireDueKeys(kind, bytes, start, end)) partition.rejectAsUnavailable(to, messageId);
     else {
       writeU48(bytes, start + write.WRITE_SPAN, reservedBytes);
       const body = start + write.WRITE_ATTACH_EPOCH;
-      const position = partition.primary.append(WriteKind.read, partition.logTimeMs(), bytes, body, end);
+      const position = partition.primary.append(kind, partition.logTimeMs(), bytes, body, end);
       partition.log.setOwner(position, to, messageId);
       this.#reservedBytes += reservedBytes;
       // No write may follow a declined read, so it does not count as pending.
@@ -96,14 +100,19 @@ export class LoggedReads {
   }
 
   /** Returns the largest size that the value of a read may have, or 0 if the read must be declined. */
-  #bytesToReserve(attachment: number, bytes: Uint8Array, start: number, end: number): number {
+  #bytesToReserve(kind: number, attachment: number, bytes: Uint8Array, start: number, end: number): number {
     const partition = this.#partition;
     // The read may be another attempt of the declined one, whose outcome it would get.
-    if (partition.applied < this.#declinedUntil || this.#gateFor(bytes, start)?.isRejecting) return 0;
-    const valueBytes = this.#largestValueOf(bytes, start + write.WRITE_KEY, end);
+    if (partition.applied < this.#declinedUntil || this.#gateFor(kind, bytes, start, end)?.isRejecting) return 0;
+    this.#scanLog();
+    const hasOneKey = kind === WriteKind.read;
+    const valueBytes = hasOneKey
+      ? this.#largestValueOf(bytes, start + write.WRITE_KEY, end)
+      : this.#largestReplyTo(bytes, write.keyEndOf(bytes, start), end);
+    if (valueBytes > (hasOneKey ? LOGGED_VALUE_BYTES_MAX : LOGGED_REPLY_BYTES_MAX)) return 0;
     const { attachments } = partition.state;
     const totalBytes = attachments.outcomes.replyBytesOf(attachment) + this.#reservedBytes + valueBytes;
-    if (valueBytes > LOGGED_VALUE_BYTES_MAX || totalBytes > RETAINED_BYTES_MAX) return 0;
+    if (totalBytes > RETAINED_BYTES_MAX) return 0;
     const { followers } = this.#host;
     const fits =
       totalBytes > RETAINED_BYTES_IF_FULL
@@ -112,11 +121,17 @@ export class LoggedReads {
     return fits ? valueBytes : 0;
   }
 
-  /** Returns an upper limit for the size of a key's value after the entries that are in the log. */
+  /** Returns an upper limit for the size of the reply to the operations in `bytes[start, end)`. */
+  #largestReplyTo(bytes: Uint8Array, start: number, end: number): number {
+    let replyBytes = FAILED_BYTES;
+    for (const get = operationsIn(bytes, start, end); get.next(); )
+      if (isGetKind(get.kind)) replyBytes += VALUE_HEAD_BYTES + this.#largestValueOf(bytes, get.keyStart, get.keyEnd);
+    return replyBytes;
+  }
+
+  /** Returns an upper limit for the size of a key's value after the entries that `#scanLog` has seen. */
   #largestValueOf(bytes: Uint8Array, keyStart: number, keyEnd: number): number {
-    const { log, applied, state } = this.#partition;
-    for (let position = Math.max(this.#scanned, applied); position < log.next; position += 1) this.#scan(position);
-    this.#scanned = log.next;
+    const { applied, state } = this.#partition;
     const slot = state.keys.find(bytes, keyStart, keyEnd);
     const currentBytes = Math.max(SMALL_BYTES, slot < 0 ? 0 : state.keys.valueLength(slot));
     if (this.#writtenUntil === null) return currentBytes;
@@ -125,6 +140,12 @@ export class LoggedReads {
       if ((this.#writtenUntil[row + size] as number) > applied)
         return Math.max(currentBytes, SIZE_CLASSES[size] as number);
     return currentBytes;
+  }
+
+  #scanLog(): void {
+    const { log, applied } = this.#partition;
+    for (let position = Math.max(this.#scanned, applied); position < log.next; position += 1) this.#scan(position);
+    this.#scanned = log.next;
   }
 
   #scan(position: number): void {
@@ -153,7 +174,7 @@ export class LoggedReads {
   }
 
   /** Replies to the read at `position`, which has just been applied. */
-  onApplied(position: number): void {
+  onApplied(kind: number, position: number): void {
     const { state, log, epoch } = this.#partition;
     const { entry, status } = state;
     if (entry.epoch === epoch) this.#reservedBytes -= entry.span;
@@ -161,12 +182,20 @@ export class LoggedReads {
     if (to === null) return;
     const messageId = log.tag(position);
     log.setOwner(position, null, 0);
-    if (status !== RecordStatus.read) return replyOutcome(WriteKind.read, status, to, messageId, 0, 0, 0, 0);
+    if (status !== RecordStatus.read) return replyOutcome(kind, status, to, messageId, 0, 0, 0, 0);
     const attachment = state.attachments.find(entry.attachEpoch, entry.attachOperation);
-    this.#reply(attachment, entry.sequence, to, messageId, this.#gateFor(entry.data, entry.request));
+    this.#reply(
+      kind,
+      attachment,
+      entry.sequence,
+      to,
+      messageId,
+      this.#gateFor(kind, entry.data, entry.request, entry.end),
+    );
   }
 
   #reply(
+    kind: number,
     attachment: number,
     sequence: number,
     to: ReplyTarget,
@@ -175,19 +204,25 @@ export class LoggedReads {
   ): void {
     if (to.closed) return;
     const at = to.frames.length;
-    to.frames.begin(GOTK, messageId);
+    to.frames.begin(kind === WriteKind.read ? GOTK : MGOT, messageId);
     this.#partition.state.attachments.outcomes.writeReply(attachment, sequence, to.frames);
     to.frames.end();
     gate?.holdRead(to, at, LOGGED_READ);
   }
 
-  /** Returns the gate that delays the reply until the durable store has the key, or null if it has the key (S11). */
-  #gateFor(bytes: Uint8Array, start: number): DurablePartition | null {
-    const { gate, state } = this.#partition.replica;
+  /** Returns the gate that delays the reply until the durable store has the keys, or null if it has them (S11). */
+  #gateFor(kind: number, bytes: Uint8Array, start: number, end: number): DurablePartition | null {
+    const { gate } = this.#partition.replica;
     if (!gate?.isUnsettled) return null;
-    const keyStart = start + write.WRITE_KEY;
     const keyEnd = write.keyEndOf(bytes, start);
-    return gate.isKeyUnsettled(state.keys.find(bytes, keyStart, keyEnd), bytes, keyStart, keyEnd) ? gate : null;
+    if (kind === WriteKind.read) return this.#isUnsettled(gate, bytes, start + write.WRITE_KEY, keyEnd) ? gate : null;
+    for (const key = operationsIn(bytes, keyEnd, end); key.next(); )
+      if (this.#isUnsettled(gate, bytes, key.keyStart, key.keyEnd)) return gate;
+    return null;
+  }
+
+  #isUnsettled(gate: DurablePartition, bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {
+    return gate.isKeyUnsettled(this.#partition.state.keys.find(bytes, keyStart, keyEnd), bytes, keyStart, keyEnd);
   }
 }
 

@@ -287,7 +287,8 @@ export class PartitionPrimary {
     if (rejectIfForeignAttachment(attachments, attachment, to, messageId)) return false;
     if (attachment < 0 || attachments.renewals.isEnding(attachment))
       return reject(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
-    if (kind === WriteKind.read) return this.#loggedReads.handle(attachment, to, messageId, bytes, start, end);
+    if (kind === WriteKind.read || kind === WriteKind.multiRead)
+      return this.#loggedReads.handle(kind, attachment, to, messageId, bytes, start, end);
     const sequence = readI32(bytes, start + WRITE_SEQUENCE);
     const gate = this.#gateFor(kind, bytes, start, end);
     const retryAt = to.frames.length;
@@ -446,7 +447,7 @@ export class PartitionPrimary {
       replica.applied += 1;
       const kind = log.kind(position);
       state.apply(log, position);
-      if (kind === WriteKind.read) this.#loggedReads.onApplied(position);
+      if (kind === WriteKind.read || kind === WriteKind.multiRead) this.#loggedReads.onApplied(kind, position);
       else this.#reply(kind, position);
       if (kind === EntryKind.evictKey) this.#host.evictor.onApplied(this, state.status === ApplyStatus.evicted);
       if (kind === EntryKind.expireKey || kind === EntryKind.evictKey) this.#expiryApplied(position);

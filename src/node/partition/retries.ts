@@ -6,8 +6,18 @@
 import { readU48 } from '../../base/bytes.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { MovedFlag } from '../../protocol/client-codec.ts';
-import { WriteKind } from '../../protocol/operations.ts';
-import { hasFlag, keyEndOf, takePredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOfEntry, WriteKind } from '../../protocol/operations.ts';
+import {
+  hasFlag,
+  hasFurtherPredecessor,
+  keyEndOf,
+  takeFurtherPredecessor,
+  takePredecessor,
+  WRITE_KEY,
+  WRITE_SPAN,
+  WriteFlag,
+} from '../../protocol/write.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
@@ -57,13 +67,20 @@ export class Retries {
   }
 
   /**
-   * Removes the predecessor from the write at `bytes[start]`, if it names one. Returns true if that predecessor is
+   * Removes the predecessors from the write at `bytes[start]`, if it names any. Returns true if one of them is
    * neither in the log nor finished, so that the write must not be appended.
    */
   isEarly(kind: number, attachment: number, bytes: Uint8Array, start: number): boolean {
     if (!hasFlag(bytes, start, WriteFlag.follows) || kind === WriteKind.acquire) return false;
+    if (this.#isMissing(attachment, takePredecessor(bytes, start))) return true;
+    const row = operationOfEntry(kind) as OperationRow;
+    for (let index = 0; hasFurtherPredecessor(row, bytes, start, index); index += 1)
+      if (this.#isMissing(attachment, takeFurtherPredecessor(bytes, start, index))) return true;
+    return false;
+  }
+
+  #isMissing(attachment: number, predecessor: number): boolean {
     const { outcomes } = this.#partition.state.attachments;
-    const predecessor = takePredecessor(bytes, start);
     if (outcomes.isAnswered(attachment, predecessor)) return false;
     const status = outcomes.status(attachment, predecessor);
     return status === RecordStatus.none || status === RecordStatus.declined;

@@ -8,7 +8,7 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { Shares } from '../../base/shares.ts';
-import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import { codeOfWire } from '../../errors.ts';
 import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
 import { writeHex } from '../../protocol/control-codec.ts';
@@ -18,7 +18,7 @@ import { FAIL, LCKK, MGET, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
 import { removeTurn } from '../../protocol/turn-codec.ts';
-import { clearOnlyAttempt, hasFlag, WriteFlag } from '../../protocol/write.ts';
+import { clearOnlyAttempt, hasFlag, hasFurtherPredecessor, WriteFlag } from '../../protocol/write.ts';
 import { NO_OWNER } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
@@ -149,9 +149,11 @@ export function downgradeRequest(
   start: number,
   end: number,
 ): number {
-  if (version >= VERSION_6) return end;
+  if (version >= VERSION_7) return end;
   // In a lock request, the same bit is `wantsValue`.
-  if (row.payload !== null && row.opcode !== LCKK && hasFlag(bytes, start, WriteFlag.follows)) return -1;
+  const follows = row.payload !== null && row.opcode !== LCKK && hasFlag(bytes, start, WriteFlag.follows);
+  if (follows && (version < VERSION_6 || hasFurtherPredecessor(row, bytes, start, 0))) return -1;
+  if (version >= VERSION_6) return end;
   if (version < VERSION_5 && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
   return row.opcode === MGET ? removeTurn(bytes, start, end) : end;
 }

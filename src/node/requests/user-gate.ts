@@ -19,6 +19,7 @@ import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec
 import {
   fenceLength,
   hasFlag,
+  hasFurtherPredecessor,
   keyEndOf,
   LOCK_STEALS,
   lockFlagsOf,
@@ -112,7 +113,9 @@ function trackOrder(from: Connection, row: OperationRow, isAdmitted: boolean): v
   if (row.payload === Payload.lock || (row.flags & WriteFlag.follows) === 0) return;
   if (bodyEnd - bodyStart < WRITE_KEY || keyEndOf(buffer, bodyStart) > bodyEnd) return;
   from.forbiddenWrites ??= new ForbiddenWrites();
-  if (isAdmitted) from.forbiddenWrites.bypass(buffer, bodyStart);
+  // A bypass would drop the further predecessors, so the client has to repeat the requests instead.
+  if (hasFurtherPredecessor(row, buffer, bodyStart, 0)) from.forbiddenWrites.forget(buffer, bodyStart);
+  else if (isAdmitted) from.forbiddenWrites.bypass(buffer, bodyStart);
   else from.forbiddenWrites.add(buffer, bodyStart);
 }
 

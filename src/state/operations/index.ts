@@ -12,7 +12,7 @@ import { applyAtomic } from './atomic.ts';
 import { applyIncrement } from './increment.ts';
 import { applyPut, applyRemove, applyTimeToLive } from './key-writes.ts';
 import { applyAcquire, applyRelease } from './lock.ts';
-import { applyRead } from './logged-read.ts';
+import { applyMultiRead, applyRead } from './logged-read.ts';
 import { applyPutRows } from './put-rows.ts';
 import { applyRate } from './rate.ts';
 
@@ -32,6 +32,7 @@ const byName: Readonly<Record<keyof typeof WriteKind, Apply>> = {
   timeToLive: applyTimeToLive,
   rate: applyRate,
   read: applyRead,
+  multiRead: applyMultiRead,
 };
 
 const byKind: Apply[] = [];

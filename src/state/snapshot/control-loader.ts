@@ -8,8 +8,8 @@ import { hexOf, readU16 } from '../../base/bytes.ts';
 import { isCompatible, isDownward, LOCK_MODES, LockMode } from '../../base/lock-mode.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { RequestInfo } from '../../lock/requests.ts';
-import { GOT_VALUE } from '../../protocol/client-codec.ts';
-import { KEY_BYTES_MAX, LOGGED_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { FAILED_REASON } from '../../protocol/atomic-codec.ts';
+import { KEY_BYTES_MAX, LOGGED_REPLY_BYTES_MAX } from '../../protocol/limits.ts';
 import { PERMITS_MAX } from '../../protocol/write.ts';
 import { NAME_BYTES_MAX, SLOTS_MAX } from '../../replication/attachments.ts';
 import { isStoredOutcome, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
@@ -113,8 +113,8 @@ export class ControlLoader {
   }
 
   reply(bytes: Uint8Array, start: number, end: number): void {
-    const valueBytes = end - start - 2 - GOT_VALUE;
-    expect(valueBytes >= 0 && valueBytes <= LOGGED_VALUE_BYTES_MAX, 'the reply to a read has the wrong length');
+    const length = end - start - 2;
+    expect(length >= FAILED_REASON && length <= LOGGED_REPLY_BYTES_MAX, 'the reply to a read has the wrong length');
     const ahead = readU16(bytes, start);
     const sequence = this.#sequenceOfRecord(ahead);
     this.#state.attachments.outcomes.recordRead(this.#session, sequence, (sequence - ahead) | 0, bytes, start + 2, end);

@@ -1,8 +1,11 @@
 /** Reads that are pipelined with the writes of their key, on a simulated cluster (R30). All times are simulated. */
 import type { ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
+import { formatHash } from '../../../src/node/access/hash-text.ts';
+import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import { percentile } from '../../../tools/figures.ts';
 import { handOver, nodeOf } from '../../node/support/coordination.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
@@ -86,12 +89,96 @@ for (const [name, start] of Object.entries(FAULTS))
     await Promise.all([alternate(t, c, client, 400, 4), c.sleep(300).then(() => start(c))]);
   });
 
+const KEYS = ['{t}a', '{t}b', '{t}c', '{t}d', '{t}e'] as const;
+const [A, B] = KEYS;
+
+/** Each way to read returns the values that it has seen. All keys have the value `expected`, and must retain it. */
+const READS: Record<string, (kv: Client, expected: string) => Promise<unknown[]>> = {
+  getEntry: async (kv) => [(await kv.getEntry(A))?.value],
+  getMany: (kv) => kv.getMany(KEYS),
+  'an atomic get': async (kv) => (await kv.atomic([{ get: A }])).values,
+  'atomic gets of busy keys': async (kv) => (await kv.atomic(KEYS.map((get) => ({ get })))).values,
+  'atomic gets of a busy and an idle key': async (kv) =>
+    (await kv.atomic([{ get: '{t}idle' }, { get: A }])).values.slice(1),
+  'an atomic get with a check': async (kv, value) => (await kv.atomic([{ check: A, value }, { get: B }])).values,
+  'an atomic check': (kv, value) => kv.atomic([{ check: A, value }]).then(() => [value]),
+  'an atomic write with a check': (kv, value) =>
+    kv
+      .atomic([
+        { check: A, value },
+        { put: B, value },
+      ])
+      .then(() => [value]),
+  'a transaction': (kv) => kv.transaction(async (tx) => [await tx.get(A)]),
+};
+
+/** Increments all keys before each of `reads`, checks the values, and returns the longest duration. */
+async function alternateKeys(t: ExecutionContext, c: StoredCluster, reads: (typeof READS)[string][]): Promise<number> {
+  const { world } = c.sim;
+  const { client } = c.sim.addClient();
+  await client.put(A, '0');
+  lengthenLinks(c);
+  const rounds = reads.map(async (read, index) => {
+    await c.sleep(2 * index);
+    const [startMs, expected] = [world.nowMs, `${index + 1}`];
+    const [, values] = await Promise.all([Promise.all(KEYS.map((key) => client.incr(key))), read(client, expected)]);
+    t.deepEqual([...new Set(values)], [expected]);
+    return world.nowMs - startMs;
+  });
+  return Math.max(...(await Promise.all(rounds)));
+}
+
+for (const [name, read] of Object.entries(READS))
+  scenario(`writes that alternate with ${name} take at most three round trips`, {}, async (t, c) => {
+    t.true((await alternateKeys(t, c, new Array(30).fill(read))) <= 3 * ROUND_TRIP_MS);
+  });
+
+for (const [name, start] of Object.entries(FAULTS))
+  scenario(`reads of several keys stay in order if the primary ${name}`, { stores: [LOCAL_THROUGH] }, async (t, c) => {
+    const reads = new Array(15).fill(Object.values(READS)).flat();
+    await Promise.all([alternateKeys(t, c, reads), c.sleep(150).then(() => start(c))]);
+  });
+
+scenario('a transaction stays behind a declined read of any of its keys', {}, async (t, c) => {
+  const kv = c.client;
+  const large = 'x'.repeat(40_000);
+  const keys = [...'abcdefg'].map((name) => `{t}${name}`);
+  await kv.put(A, '');
+  for (const written of [keys.slice(0, 6), keys])
+    for (const key of written) {
+      const puts = written.map((one) => kv.put(one, one === key ? large : ''));
+      const [read] = await Promise.all([
+        kv.atomic([{ get: key }]),
+        kv.atomic(written.map((one) => ({ delete: one }))),
+        ...puts,
+      ]);
+      t.true(read.values[0] === large, key);
+    }
+});
+
+scenario('an atomic read of several pages does not see later writes', {}, async (t, c) => {
+  const kv = c.client;
+  const large = 'x'.repeat(65_536);
+  await kv.put(A, '');
+  for (const length of [4, 5, 10]) {
+    const keys = Array.from({ length }, (_, index) => `{t}${index}`);
+    await Promise.all(keys.map((key) => kv.put(key, large)));
+    const [, read] = await Promise.all([
+      kv.touch('{t}0'),
+      kv.atomic(keys.map((get) => ({ get }))),
+      length === 10 ? kv.deletePrefix('{t}') : kv.deleteMany(keys),
+    ]);
+    t.true(read.values.every((value) => value === large));
+  }
+});
+
 scenario('a replica that was filled from a snapshot replies to a retry with the retained value', {}, async (t, c) => {
   const { client, process } = c.sim.addClient({ timeoutMs: 20_000 });
   const [restarted] = c.backups;
   await c.stop([restarted]);
   await client.put('key', '');
   const isCorrect = readsOwnValues(client, [1, 16_384, 300, 1]);
+  const atomicRead = Promise.all([client.put('other', '1'), client.atomic([{ get: 'other' }]), client.delete('other')]);
   await c.sleep(0.1);
   for (const { host } of c.seats) c.sim.network.cut(host, process.host);
   await c.sleep(20);
@@ -101,6 +188,9 @@ scenario('a replica that was filled from a snapshot replies to a retry with the 
   t.true(retainedBytes(restarted) > 16_384);
   for (const { host } of c.seats) c.sim.network.heal(host, process.host);
   t.true(await isCorrect);
+  const [written, { values, revision }] = await atomicRead;
+  t.deepEqual(values, ['1']);
+  t.true(revision >= written);
 });
 
 for (const nodes of [1, 3])
@@ -140,20 +230,27 @@ scenario('the calls behind declined reads are not sent again for each of them', 
 });
 
 scenario(
-  'a read fails instead of returning a later write if its session ends before the reply',
+  'a read whose session ends before the reply fails if a later write was sent, and is repeated otherwise',
   { stores: [LOCAL_THROUGH] },
   async (t, c) => {
     const { client, process } = c.sim.addClient({ timeoutMs: 60_000 });
     await client.put('key', '0');
     c.sim.network.cut(c.primary.host, process.host);
-    const calls = [client.put('key', '1'), client.get('key'), client.put('key', '2'), client.get('key')];
+    const calls: Promise<unknown>[] = [
+      client.put('key', '1'),
+      client.get('key'),
+      client.put('key', '2'),
+      client.get('key'),
+    ];
+    // A large value is not sent until the read before it has ended.
+    calls.push(client.put('key', 'x'.repeat(70_000)).then(() => 'written'));
     const results = Promise.all(calls.map((call) => call.catch((error) => error.code)));
     await c.sleep(200);
     c.kill();
     for (const { host } of c.seats) c.sim.network.reset(host, process.host);
     for (const { host } of c.seats) c.sim.network.heal(host, process.host);
     await c.start();
-    t.deepEqual(await results, ['KV_AMBIGUOUS', 'KV_UNREACHABLE', 'KV_AMBIGUOUS', '2']);
+    t.deepEqual(await results, ['KV_AMBIGUOUS', 'KV_UNREACHABLE', 'KV_AMBIGUOUS', '2', 'written']);
     await alternate(t, c, client, 20, 0);
   },
 );
@@ -190,6 +287,22 @@ scenario('replicas retain at most a few MiB of replies, and discard them when th
   await c.sleep(2000);
   t.is(retainedBytes(c.primary), 0);
 });
+
+scenario(
+  'replicas discard the retained replies of a user who may only read',
+  { secret: Buffer.from('secret') },
+  async (t, c) => {
+    const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
+    for (const seat of c.seats)
+      nodeOf(seat).context.access.replace({ users: [{ name: 'reader', passwordHash, read: ['key'] }] });
+    const { client } = c.sim.addClient({ user: 'reader', password: 'password' });
+    await c.client.put('key', 'x'.repeat(16_000));
+    await Promise.all([t.throwsAsync(client.touch('key'), { code: 'KV_FORBIDDEN' }), client.get('key')]);
+    t.true(retainedBytes(c.primary) > 16_000);
+    await c.sleep(2000);
+    t.is(retainedBytes(c.primary), 0);
+  },
+);
 
 scenario(
   'a full node still pipelines reads between writes that need no memory',

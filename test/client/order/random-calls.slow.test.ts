@@ -21,7 +21,8 @@ const CLIENT_OPTIONS: ConnectOptions[] = [
 
 const FAULTS = ['none', 'isolation', 'store', 'reset', 'silence', 'kill', 'pause'] as const;
 /** Half of the bursts make only these calls, which are all pipelined. */
-const PIPELINED = /^(get|get bytes|put|put 20000|incr|delete|fenced put|fenced incr)$/;
+const PIPELINED =
+  /^(get|get bytes|put|put 20000|incr|delete|fenced put|fenced incr|atomic (read|write|check|pair)|transaction read)$/;
 
 type Fault = (typeof FAULTS)[number];
 type Model = Map<string, string>;
@@ -29,6 +30,7 @@ type Call = readonly [name: string, start: () => Promise<unknown>, apply: (model
 type Random = Parameters<typeof chance>[0];
 
 const ignore = (): null => null;
+const falseIfConflict = (error: KeyvalError): unknown => error.code !== 'KV_CONFLICT' && error;
 
 /** Returns the calls that a burst can make. The schema of the namespace awaits `wait`. */
 function callsOf(
@@ -87,6 +89,25 @@ function callsOf(
       'atomic read',
       () => kv.atomic([{ get: a }, { get: b }], options).then(values),
       (model) => [read(model), read(model, b)],
+    ],
+    [
+      'atomic check',
+      () =>
+        kv
+          .atomic(
+            [
+              { check: a, exists: true },
+              { put: b, value },
+            ],
+            options,
+          )
+          .then(() => true, falseIfConflict),
+      (model) => model.has(a) && !put(model, b),
+    ],
+    [
+      'atomic pair',
+      () => kv.atomic([{ delete: a }, { put: b, value }], fenced).then(ignore),
+      (model) => [take(model), put(model, b)][1],
     ],
     ['transaction read', () => kv.transaction((tx) => tx.get(a), options), read],
     ['validated put', () => slow.put(shortA, value, options).then(ignore), put],

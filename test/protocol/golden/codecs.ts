@@ -30,6 +30,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   INCR: request.write,
   RATE: request.write,
   GETL: request.write,
+  MGTL: request.write,
   TTLK: request.write,
   ATOM: request.write,
   MGET: request.multiGet,

@@ -48,6 +48,7 @@ async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]>
     ['INCR', write({ payload: bodies.i64(1n) })],
     ['TTLK', write({ span: 60_000 })],
     ['GETL', write({ payload: Buffer.alloc(0) })],
+    ['MGTL', write({ payload: bodies.operationsPayload([[4, key]]) })],
     ['RATE', write({ span: 1, payload: bodies.rateOf(2) })],
     [
       'PUTS',

@@ -1,0 +1,71 @@
+/** Evaluates the checks and gets of an MGET or MGTL at one instant (C3), and encodes the body of the reply. */
+import type { KeyTable } from '../../keyspace/key-table.ts';
+import {
+  ATOMIC_VALUE_BYTES_MAX,
+  AtomicFailure,
+  AtomicKind,
+  AtomicReader,
+  isGetKind,
+} from '../../protocol/atomic-codec.ts';
+import { DoneOutcome } from '../../protocol/client-codec.ts';
+import type { FrameWriter } from '../../protocol/frame-writer.ts';
+import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { passesCheck } from './atomic.ts';
+
+const cursor = new AtomicReader();
+
+/**
+ * Appends the result of the valid operations in `bytes[start, end)` to the current frame. If the values exceed the size of
+ * a page, it has only the first ones, and the client requests the rest. `nowMs` is the log time.
+ *
+ * Returns null, or the get whose value is too large for a transaction. The caller must then discard the frame.
+ */
+export function writeMultiGot(
+  frames: FrameWriter,
+  state: PartitionState,
+  nowMs: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): AtomicReader | null {
+  const { keys } = state;
+  for (const operation = cursor.reset(bytes, start, end); operation.next(); ) {
+    if (isGetKind(operation.kind)) continue;
+    const slot = keys.access(bytes, operation.keyStart, operation.keyEnd);
+    if (passesCheck(keys, operation, slot)) continue;
+    frames.u8(DoneOutcome.refused);
+    writeRevision(frames, keys, slot);
+    frames.u32(AtomicFailure.check);
+    frames.u32(operation.index);
+    return null;
+  }
+  frames.u8(DoneOutcome.applied);
+  frames.u32(state.appliedEpoch);
+  frames.u32(state.appliedOperation);
+  for (const get = cursor.reset(bytes, start, end); frames.frameBytes < SCAN_PAGE_BYTES_MAX && get.next(); ) {
+    if (!isGetKind(get.kind)) continue;
+    const slot = keys.access(bytes, get.keyStart, get.keyEnd);
+    const length = slot < 0 ? 0 : keys.valueLength(slot);
+    const isLarge = length > ATOMIC_VALUE_BYTES_MAX;
+    if (isLarge && get.kind === AtomicKind.get) return get;
+    writeRevision(frames, keys, slot);
+    frames.u32(length);
+    if (get.kind === AtomicKind.getEntry) {
+      const deadlineMs = slot < 0 ? 0 : keys.deadlineMs(slot);
+      frames.u48(deadlineMs);
+      // The key was alive when a deferred read arrived, so its deadline may have passed since.
+      frames.u48(deadlineMs === 0 ? 0 : Math.max(1, deadlineMs - nowMs));
+    }
+    if (isLarge) continue;
+    frames.reserve(length);
+    if (length > 0) keys.copyValue(slot, frames.buffer, frames.length);
+    frames.length += length;
+  }
+  return null;
+}
+
+function writeRevision(frames: FrameWriter, keys: KeyTable, slot: number): void {
+  frames.u32(slot < 0 ? 0 : keys.epoch(slot));
+  frames.u32(slot < 0 ? 0 : keys.operation(slot));
+}
