@@ -277,7 +277,7 @@ export class PartitionWorld {
 
   #host(): PrimaryHost {
     return {
-      replicator: { replicate: () => undefined },
+      replicator: { replicate: () => undefined, defer: () => undefined },
       followers: {
         hasMemory: () => this.room,
         hasMemoryForSession: () => this.roomForSessions,
