@@ -23,7 +23,7 @@ import {
 import { type KeyLocation, locateKey } from './admin/locate.ts';
 import { BulkLoader, type LoadResult } from './bulk/bulk.ts';
 import { checkReplicas, type PartitionCheck } from './bulk/check.ts';
-import { digestOfValue, type ValueDigest } from './bulk/digest.ts';
+import { digestOfContent, digestOfValue, type ValueDigest } from './bulk/digest.ts';
 import { type ExportedPage, type ExportOptions, exportAll, exportPartition } from './bulk/export.ts';
 import { publishCalls } from './call-channel.ts';
 import { traceCalls } from './call-traces.ts';
@@ -1203,7 +1203,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
 
   /**
    * Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. The node
-   * computes the hash, so the value is not transferred.
+   * computes the hash, so a large value is not transferred.
    * @throws KeyvalError KV_BAD_KEY if the key is empty or too long.
    * @example
    * ```ts
@@ -1212,7 +1212,12 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * ```
    */
   async digest(key: Key, options?: RequestOptions): Promise<ValueDigest | null> {
-    return digestOfValue(this.#core.dispatcher, key, this.#requester.bounds(options, tables.digest));
+    const { dispatcher } = this.#core;
+    const bounds = this.#requester.bounds(options, tables.digest);
+    if (!dispatcher.order.hasSmallWrite(key)) return digestOfValue(dispatcher, key, bounds);
+    // Unlike a request for a digest, a read is pipelined with the writes of its key (R30).
+    const fresh = { ...options, ...this.#requester.freshReadOptions };
+    return digestOfContent(await this.#requester.read(key, Shape.content, fresh, tables.getEntry));
   }
 
   /**

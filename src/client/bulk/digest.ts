@@ -1,9 +1,11 @@
 /** Requests digests from the nodes (HASH), either of a single value or of an entire replica of a partition. */
+import { createHash } from 'node:crypto';
 import { hexOf, highU32, lowU32, readBigU64, readU32, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { HASH } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import type { Content } from '../connection/reply-decoders.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -26,6 +28,10 @@ export interface ReplicaDigest {
   readonly keys: number;
   /** The digest of the replica in hexadecimal. It is valid only if `state` is `digest`. */
   readonly digest: string;
+}
+
+export function digestOfContent({ bytes, revision }: Content): ValueDigest | null {
+  return bytes && { sha256: createHash('sha256').update(bytes).digest('hex'), length: bytes.length, revision };
 }
 
 /** Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. */

@@ -457,7 +457,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   /**
    * Releases the lock.
    *
-   * By default, it resolves as soon as the release is queued on the connection, and a later failure is reported through
+   * By default, it resolves as soon as the release has reached the socket, and a later failure is reported through
    * the `lost` event. With `confirm` or `value`, it resolves when the release is committed. If the value is rejected,
    * the lock stays held. A re-entered lock is freed when its last handle is released.
    * @throws KeyvalError KV_NOT_HELD if the lock was already released or lost; KV_AMBIGUOUS if the confirmation does not

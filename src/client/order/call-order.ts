@@ -6,6 +6,7 @@
  */
 
 import type { Timers } from '../../base/ports.ts';
+import { LOGGED_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { KeyCursor, KeyList } from '../../protocol/request-keys.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
 import { WriteFlag } from '../../protocol/write.ts';
@@ -28,6 +29,8 @@ import {
   predecessorsOf,
 } from './pipelining.ts';
 import { PrefixSweeps } from './sweeps.ts';
+
+const RECENT_USES = 16;
 
 /** A position among the operations on some keys, reserved for a call that submits its requests later. */
 export interface Reservation {
@@ -239,6 +242,14 @@ export class CallOrder {
   /** Returns true if a write of the key has been called and has not ended. */
   hasWrite(key: Key): boolean {
     return (this.#lists.size > 0 && this.#isWritten(hashOfKey(key))) || this.sweeps.includesKey(key);
+  }
+
+  /** Returns true if one of the last unfinished requests on a key writes a value that a logged read can return. */
+  hasSmallWrite(key: Key): boolean {
+    let use = this.#lists.lastOf(hashOfKey(key));
+    for (let left = RECENT_USES; use && use.access !== Access.write && left > 0; left -= 1) use = use.previous;
+    const payload = use?.access === Access.write ? use.operation?.payload : null;
+    return (payload?.length ?? Number.POSITIVE_INFINITY) <= LOGGED_VALUE_BYTES_MAX && !use?.operation?.isLarge;
   }
 
   #isWritten(hash: number): boolean {

@@ -1,4 +1,5 @@
 /** Reads that are pipelined with the writes of their key, on a simulated cluster (R30). All times are simulated. */
+import { hash } from 'node:crypto';
 import type { ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
@@ -95,6 +96,7 @@ const [A, B] = KEYS;
 /** Each way to read returns the values that it has seen. All keys have the value `expected`, and must retain it. */
 const READS: Record<string, (kv: Client, expected: string) => Promise<unknown[]>> = {
   getEntry: async (kv) => [(await kv.getEntry(A))?.value],
+  digest: async (kv, value) => [(await kv.digest(A))?.sha256 === hash('sha256', value) ? value : 'another value'],
   getMany: (kv) => kv.getMany(KEYS),
   'an atomic get': async (kv) => (await kv.atomic([{ get: A }])).values,
   'atomic gets of busy keys': async (kv) => (await kv.atomic(KEYS.map((get) => ({ get })))).values,
