@@ -33,6 +33,7 @@ test('the numeric codes of log entry kinds do not change', (t) => {
       ['evictKey', 16],
       ['rate', 17],
       ['read', 18],
+      ['multiRead', 19],
     ],
   );
 });
