@@ -9,8 +9,9 @@ import { BY_CERTIFICATE, HelloFlag, Role, type Welcome } from '../../protocol/he
 import { Caller } from '../../protocol/login.ts';
 import { CHAL, PROV } from '../../protocol/opcode.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
+import { LoginBackoff } from './login-backoff.ts';
 import type { ClientPorts, LinkOptions } from './node-link.ts';
-import { PasswordLogin, type RejectionMemory } from './password-login.ts';
+import { PasswordLogin } from './password-login.ts';
 
 /** The first four bytes of an HTTP response, read as the length of a frame. */
 const HTTP_AS_LENGTH = 0x48545450;
@@ -57,7 +58,6 @@ export interface ConnectionReader {
 export interface ConnectionParts {
   readonly ports: ClientPorts;
   readonly options: LinkOptions;
-  readonly rejections: RejectionMemory;
 }
 
 export class NodeConnection implements ChannelHandler {
@@ -75,16 +75,17 @@ export class NodeConnection implements ChannelHandler {
   #channel: Channel | null = null;
   #queue: WriterQueue | null = null;
   #caller: Caller | null = null;
+  #backoff: LoginBackoff | null = null;
   #loginTimer: TimerHandle | null = null;
   /** Cancels the dial while it is pending, because it would keep the process alive. */
   #dialling: AbortController | null = null;
 
   constructor(route: Route, parts: ConnectionParts, events: LoginEvents) {
-    const { ports, options, rejections } = parts;
+    const { ports, options } = parts;
     this.route = route;
     this.#parts = parts;
     this.#events = events;
-    this.#password = options.user ? new PasswordLogin(options.user, ports, rejections) : null;
+    this.#password = options.user ? new PasswordLogin(options.user, ports.crypto) : null;
   }
 
   /** The underlying byte stream. It is available once the transport is connected. */
@@ -175,14 +176,19 @@ export class NodeConnection implements ChannelHandler {
     this.#endStep();
     let welcome: Welcome | null = null;
     try {
-      if (decoder.opcode === CHAL && this.#password !== null) return this.#prove(this.#password, decoder);
+      const { opcode, buffer, bodyStart, bodyEnd } = decoder;
+      if (opcode === CHAL)
+        this.#backoff = new LoginBackoff(this.route, this.#parts, buffer.subarray(bodyStart, bodyEnd));
+      if (opcode === CHAL && this.#password !== null) return this.#prove(this.#password, decoder);
       welcome = (this.#caller as Caller).received(decoder, this.queue.frames);
       if (welcome === null) return;
       this.#password?.checkNode(welcome.proof);
+      this.#backoff?.onAccepted();
       events.onWelcome(this, welcome);
     } catch (failure) {
       if (!(failure instanceof KeyvalError)) throw failure;
       const error = this.#password?.refused(failure) ?? failure;
+      this.#backoff?.onFailed(error);
       const kind = error.code === 'KV_UNREACHABLE' || error.code === 'KV_DEADLINE' ? 'unreachable' : 'refused';
       return this.#fail({ error, kind, ...(welcome === null ? {} : { clusterId: welcome.clusterId }) });
     }
@@ -191,7 +197,7 @@ export class NodeConnection implements ChannelHandler {
 
   /**
    * Replies to the node's login challenge (CHAL) with a password proof, which is computed asynchronously.
-   * @throws KeyvalError if the challenge is invalid or the password was recently rejected.
+   * @throws KeyvalError if the challenge is invalid.
    */
   #prove(password: PasswordLogin, { buffer, bodyStart, bodyEnd }: FrameDecoder): void {
     password.reply([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(

@@ -92,7 +92,7 @@ export class NodeLink implements ConnectionReader {
 
   constructor(endpoint: string, ports: ClientPorts, options: LinkOptions, owner: LinkOwner) {
     this.endpoint = endpoint;
-    this.#parts = { ports, options, rejections: { last: null } };
+    this.#parts = { ports, options };
     this.#owner = owner;
     this.#retryBackoff = new Backoff(RETRY_BACKOFF, ports.random);
     this.#directBackoff = new Backoff(DIRECT_RETRY_BACKOFF, ports.random);

@@ -1,11 +1,6 @@
-/**
- * The client side of a password login on one connection; see protocol/password-proofs.ts.
- *
- * A password that the node has rejected is not tried again for a minute, unless the salt changes. Otherwise, a program
- * with an outdated password would use up the login attempts allowed for all programs on its machine.
- */
+/** The client side of a password login on one connection; see protocol/password-proofs.ts. */
 import { hexOf } from '../../base/bytes.ts';
-import type { Clock, Crypto } from '../../base/ports.ts';
+import type { Crypto } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { NONCE_BYTES } from '../../protocol/hello-codec.ts';
 import { clientProof, hashOf, nodeProof, SALT_BYTES, type Transcript } from '../../protocol/password-proofs.ts';
@@ -13,7 +8,6 @@ import type { UserLogin } from '../input/user-login.ts';
 
 const LINE_FEED = 0x0a;
 const LINE_BREAK_HINT = 'the password ends with a line break, so remove that if you read the password from a file';
-const REJECTION_CACHE_MS = 60_000;
 /**
  * The maximum number of cached scrypt results, one per salt. Nodes that share a users file have the same salt for a
  * user.
@@ -32,34 +26,21 @@ interface Attempt {
   expected: Uint8Array | null;
 }
 
-/** Remembers the last time that a node rejected the password. It is shared by all connections to that node. */
-export interface RejectionMemory {
-  last: { readonly salt: string; readonly error: KeyvalError; readonly untilMs: number } | null;
-}
-
 export class PasswordLogin {
   readonly #user: UserLogin;
   readonly #crypto: Crypto;
-  readonly #clock: Clock;
   #attempt: Attempt | null = null;
-  readonly #rejections: RejectionMemory;
 
-  constructor(
-    user: UserLogin,
-    { crypto, clock }: { readonly crypto: Crypto; readonly clock: Clock },
-    rejections: RejectionMemory,
-  ) {
-    this.#rejections = rejections;
+  constructor(user: UserLogin, crypto: Crypto) {
     this.#user = user;
     this.#crypto = crypto;
-    this.#clock = clock;
   }
 
   /**
    * Computes the password proof (the body of PROV) for the node's challenge. Resolves to null if the connection has
    * closed in the meantime.
-   * @throws KeyvalError synchronously: KV_UNAUTHORIZED if the node has no users or recently rejected the password, or
-   *   KV_BAD_FRAME if the challenge is malformed.
+   * @throws KeyvalError synchronously: KV_UNAUTHORIZED if the node has no users, or KV_BAD_FRAME if the challenge is
+   *   malformed.
    */
   reply(transcript: Transcript): Promise<Uint8Array | null> {
     const [, challenge] = transcript;
@@ -69,8 +50,6 @@ export class PasswordLogin {
     }
     const salt = challenge.slice(NONCE_BYTES);
     const attempt: Attempt = { salt: hexOf(salt), expected: null };
-    const rejection = this.#rejections.last;
-    if (rejection?.salt === attempt.salt && this.#clock.monotonicMs() < rejection.untilMs) throw rejection.error;
     this.#attempt = attempt;
     const prove = (): Promise<Uint8Array | null> => this.#prove(attempt, salt, transcript);
     const proof = (stretching.get(this.#user) ?? Promise.resolve()).then(prove, prove);
@@ -100,17 +79,11 @@ export class PasswordLogin {
     throw new KeyvalError('KV_UNAUTHORIZED', 'the node does not know the password of the user');
   }
 
-  /** Records a failed login, and returns the error to report. It has a hint if the password ends with a line break. */
+  /** Returns the error to report for a failed login. It has a hint if the password ends with a line break. */
   refused(failure: KeyvalError): KeyvalError {
     if (this.#attempt === null || failure.code !== 'KV_UNAUTHORIZED') return failure;
     const hasLineBreak = this.#user.password.at(-1) === LINE_FEED;
-    const error = hasLineBreak ? new KeyvalError(failure.code, `${failure.message}; ${LINE_BREAK_HINT}`) : failure;
-    this.#rejections.last = {
-      salt: this.#attempt.salt,
-      error,
-      untilMs: this.#clock.monotonicMs() + REJECTION_CACHE_MS,
-    };
-    return error;
+    return hasLineBreak ? new KeyvalError(failure.code, `${failure.message}; ${LINE_BREAK_HINT}`) : failure;
   }
 
   /** Discards the login attempt when the login has finished or the connection has closed. */

@@ -21,7 +21,7 @@ import {
   USER_NAME_FORM,
 } from '../../protocol/password-proofs.ts';
 import type { RotationSettings } from '../settings.ts';
-import { Guesses, sourceOf } from './guesses.ts';
+import { Guesses, remember, sourceOf } from './guesses.ts';
 import { HashQueue } from './hash-queue.ts';
 import { parseHash } from './hash-text.ts';
 import { Permissions, RIGHTS } from './permissions.ts';
@@ -91,6 +91,8 @@ export class Access {
   readonly #queue: HashQueue = new HashQueue();
   /** The password checks in progress. Concurrent logins with the same source and credentials share one check. */
   readonly #checks: Map<string, Promise<User>> = new Map();
+  /** The source and keyed digest of each password or secret that was wrong for the current users. */
+  #rejected: Map<string, true> = new Map();
   #accounts: ReadonlyMap<string, Account> = new Map();
   #byCertificate: ReadonlyMap<string, User> = new Map();
   #seed: Uint8Array = NO_PROOF;
@@ -172,6 +174,7 @@ export class Access {
       account.user.revoke();
     }
     this.#accounts = accounts;
+    this.#rejected = new Map();
     this.#byCertificate = byCertificate;
     this.#seed = utf8.encode(seed);
     this.hasUsers = true;
@@ -286,13 +289,30 @@ export class Access {
     return { ...ofSecret, users: fingerprint('users', this.usersDigest), 'session-key-file': ofSessionKey };
   }
 
+  /**
+   * Returns true if the source has sent these wrong credentials before. They are not a new guess, so they do not count.
+   * @throws KeyvalError KV_OVERLOADED beyond the rate limit, where the result would reveal other clients' passwords.
+   */
+  #isRepeat(source: string, name: string, key: string): boolean {
+    this.#guesses.checkLimit(source, name);
+    if (!this.#rejected.has(key)) return false;
+    remember(this.#rejected, key, true);
+    return true;
+  }
+
   #bySecret(secret: string, from: string): User {
-    const refund = this.#guesses.charge(sourceOf(from), SUPERUSER.name);
+    const source = sourceOf(from);
     const given = this.#digest('secret', normalizeSecret(utf8.encode(secret)));
+    const key = `${source} ${hexOf(given)}`;
+    if (this.#isRepeat(source, SUPERUSER.name, key)) throw wrongSecret();
+    const refund = this.#guesses.charge(source, SUPERUSER.name);
     const matches = (known: Uint8Array | null): boolean =>
       known !== null && this.#crypto.equal(given, this.#digest('secret', known));
     if (!matches(this.#secret)) {
-      if (!matches(this.#acceptSecret)) throw new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong');
+      if (!matches(this.#acceptSecret)) {
+        remember(this.#rejected, key, true);
+        throw wrongSecret();
+      }
       this.onAcceptedSecret?.(from, 'HTTP or Redis');
     }
     refund();
@@ -303,16 +323,18 @@ export class Access {
     if (!this.hasUsers || !USER_NAME_FORM.test(name)) throw wrongLogin();
     const digest = this.#digest(`password ${name} `, utf8.encode(password));
     const key = `${source} ${hexOf(digest)}`;
+    if (this.#isRepeat(source, name, key)) throw wrongLogin();
     let check = this.#checks.get(key);
     if (check === undefined) {
-      check = this.#check(name, password, digest, source).finally(() => this.#checks.delete(key));
+      check = this.#check(name, password, digest, source, key).finally(() => this.#checks.delete(key));
       this.#checks.set(key, check);
     }
     return check;
   }
 
-  async #check(name: string, password: string, digest: Uint8Array, source: string): Promise<User> {
+  async #check(name: string, password: string, digest: Uint8Array, source: string, key: string): Promise<User> {
     const crypto = this.#crypto;
+    const rejected = this.#rejected; // The users may be replaced during the check.
     const refund = this.#guesses.charge(source, name);
     const account = this.#accounts.get(name);
     const { salt, storedKey } = this.#hashOf(name);
@@ -320,6 +342,7 @@ export class Access {
       crypto.equal((await hashPassword(crypto, password, salt)).storedKey, storedKey);
     const isKnown = crypto.equal(digest, account?.knownDigest ?? NO_PROOF);
     const isRight = isKnown || (await this.#queue.run(source, this.#guesses.isFamiliar(source, name), matchesHash));
+    if (!isRight) remember(rejected, key, true);
     if (!isRight || !account?.user.isValid) throw wrongLogin();
     account.knownDigest = digest;
     refund();
@@ -364,6 +387,10 @@ function* digestOfUser(crypto: Crypto, entry: UserEntry): Steps<Uint8Array> {
 function accountOf(entry: UserEntry): Account {
   const hash = entry.passwordHash === undefined ? null : parseHash(entry.passwordHash);
   return { user: new User(entry.name), hash, login: loginOf(entry), knownDigest: NO_PROOF };
+}
+
+function wrongSecret(): KeyvalError {
+  return new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong');
 }
 
 function wrongLogin(): KeyvalError {

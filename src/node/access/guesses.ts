@@ -46,6 +46,13 @@ export class Guesses {
     return this.#familiar.has(`${source} ${name}`);
   }
 
+  /** @throws KeyvalError KV_OVERLOADED if the rate limit is exceeded. */
+  checkLimit(source: string, name: string): void {
+    const nowMs = this.#clock.monotonicMs();
+    const isSourceSpent = !this.isFamiliar(source, name) && this.#sources.isSpent(source, nowMs);
+    if (isSourceSpent || this.#names.isSpent(`${source} ${name}`, nowMs)) throw tooManyGuesses();
+  }
+
   /**
    * Counts a login attempt as failed before it is verified. Returns a function that refunds the attempt if it succeeds.
    * @throws KeyvalError KV_OVERLOADED if the rate limit is exceeded.
@@ -54,9 +61,7 @@ export class Guesses {
     const nowMs = this.#clock.monotonicMs();
     const pair = `${source} ${name}`;
     const isSpared = this.#familiar.has(pair);
-    if (this.#names.isSpent(pair, nowMs) || (!isSpared && this.#sources.isSpent(source, nowMs))) {
-      throw tooManyGuesses();
-    }
+    this.checkLimit(source, name);
     this.#names.spend(pair, 1, nowMs);
     if (!isSpared) this.#sources.spend(source, 1, nowMs);
     return () => {

@@ -73,15 +73,42 @@ test('concurrent logins with a correct password hash it once and are not rate-li
   t.deepEqual([...new Set(answers), ...door.hashed], ['anna', 'right']);
 });
 
-test('repeated wrong passwords or secrets temporarily block only the address that sent them', async (t) => {
-  for (const [wrong, right] of [
-    [{ ...RIGHT, password: 'x' }, RIGHT],
-    [{ secret: 'x' }, { secret: 'secret' }],
-  ] as const) {
+const LOGINS = [
+  [(password: string) => ({ ...RIGHT, password }), RIGHT],
+  [(secret: string) => ({ secret }), { secret: 'secret' }],
+] as const;
+
+test('repeats of one wrong password or secret count as one failed login', async (t) => {
+  for (const [wrong, right] of LOGINS) {
+    const door = new Door();
+    for (let count = 0; count < 1000; count += 1)
+      t.is(await door.knock(wrong(`${count % (GUESSES_PER_NAME - 1)}`)), 'KV_UNAUTHORIZED');
+    t.true(door.hashed.length < GUESSES_PER_NAME);
+    t.notRegex(await door.knock(right), /KV_/);
+    t.deepEqual([await door.knock(wrong('last')), await door.knock(right)], ['KV_UNAUTHORIZED', 'KV_OVERLOADED']);
+  }
+});
+
+test('a rejected password is accepted once the users file has it, even if the file changes during the check', async (t) => {
+  const next = formatHash(await hashPassword(simCrypto, 'next', new Uint8Array(16)));
+  for (const isFinished of [true, false]) {
+    const door = new Door();
+    const early = door.knock({ ...RIGHT, password: 'next' });
+    if (isFinished) await early;
+    door.access.replace({ users: [{ name: 'anna', passwordHash: next }] });
+    t.deepEqual([await early, await door.knock({ ...RIGHT, password: 'next' })], ['KV_UNAUTHORIZED', 'anna']);
+  }
+});
+
+test('different wrong passwords or secrets temporarily block only the address that sent them', async (t) => {
+  for (const [wrong, right] of LOGINS) {
     const door = new Door();
     const name = await door.knock(right);
-    for (let count = 0; count < GUESSES_PER_NAME; count += 1) t.is(await door.knock(wrong), 'KV_UNAUTHORIZED');
-    t.is(await door.knock(right), 'KV_OVERLOADED');
+    for (let count = 0; count < GUESSES_PER_NAME; count += 1)
+      t.is(await door.knock(wrong(`${count}`)), 'KV_UNAUTHORIZED');
+    const hashes = door.hashed.length;
+    for (const guess of [right, wrong('0'), wrong('new')]) t.is(await door.knock(guess), 'KV_OVERLOADED');
+    t.is(door.hashed.length, hashes);
     t.is(await door.knock(right, 'elsewhere'), name);
     door.nowMs += NAME_REFILL_MS;
     t.is(await door.knock(right), name);

@@ -1,0 +1,56 @@
+/**
+ * Holds back credentials that a node has just rejected. Otherwise, a program with an outdated password would use up the
+ * logins that the node allows for its address. All clients of a process share this, because a program may call `connect`
+ * in a loop or for every request.
+ */
+import { hexOf } from '../../base/bytes.ts';
+import type { Clock } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { NONCE_BYTES } from '../../protocol/hello-codec.ts';
+import type { ConnectionParts, Route } from './node-connection.ts';
+
+/** A password can wait long, because a changed password has a new salt and so is tried immediately. */
+const PASSWORD_POLICY = { rejectionsMin: 1, pauseMs: 60_000 } as const;
+const SECRET_POLICY = { rejectionsMin: 5, pauseMs: 2000 } as const;
+const ENTRIES_MAX = 1000;
+
+type Rejections = Map<string, { readonly error: KeyvalError; readonly count: number; readonly atMs: number }>;
+
+/** Each simulated process has its own clock. */
+const byProcess: WeakMap<Clock, Rejections> = new WeakMap();
+
+/** The backoff for one login. */
+export class LoginBackoff {
+  readonly #clock: Clock;
+  readonly #rejections: Rejections;
+  readonly #key: string;
+
+  /** @throws KeyvalError KV_UNAUTHORIZED if the client must not reply to this challenge yet. */
+  constructor(
+    { endpoint, target }: Route,
+    { ports, options: { user, secret } }: ConnectionParts,
+    challenge: Uint8Array,
+  ) {
+    const salt = challenge.subarray(NONCE_BYTES);
+    this.#key = `${endpoint} ${target} ${user?.name} ${hexOf(ports.crypto.hmac(user?.password ?? secret ?? salt, [salt]))}`;
+    this.#clock = ports.clock;
+    this.#rejections = byProcess.get(ports.clock) ?? new Map();
+    byProcess.set(ports.clock, this.#rejections);
+    const { rejectionsMin, pauseMs } = user ? PASSWORD_POLICY : SECRET_POLICY;
+    const last = this.#rejections.get(this.#key);
+    if (last !== undefined && last.count >= rejectionsMin && ports.clock.monotonicMs() < last.atMs + pauseMs)
+      throw new KeyvalError(last.error.code, last.error.message);
+  }
+
+  onAccepted(): void {
+    this.#rejections.delete(this.#key);
+  }
+
+  onFailed(error: KeyvalError): void {
+    // A relaying node has accepted the password of a user that the target has not loaded yet.
+    if (error.code !== 'KV_UNAUTHORIZED' || error.message.includes('has no user')) return;
+    if (this.#rejections.size >= ENTRIES_MAX) this.#rejections.clear();
+    const count = (this.#rejections.get(this.#key)?.count ?? 0) + 1;
+    this.#rejections.set(this.#key, { error, count, atMs: this.#clock.monotonicMs() });
+  }
+}
