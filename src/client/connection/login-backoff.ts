@@ -23,6 +23,7 @@ const byProcess: WeakMap<Clock, Rejections> = new WeakMap();
 export class LoginBackoff {
   readonly #clock: Clock;
   readonly #rejections: Rejections;
+  readonly #credentials: string;
   readonly #key: string;
 
   /** @throws KeyvalError KV_UNAUTHORIZED if the client must not reply to this challenge yet. */
@@ -32,7 +33,8 @@ export class LoginBackoff {
     challenge: Uint8Array,
   ) {
     const salt = challenge.subarray(NONCE_BYTES);
-    this.#key = `${endpoint} ${target} ${user?.name} ${hexOf(ports.crypto.hmac(user?.password ?? secret ?? salt, [salt]))}`;
+    this.#credentials = `${endpoint} ${user?.name} ${hexOf(ports.crypto.hmac(user?.password ?? secret ?? salt, [salt]))}`;
+    this.#key = `${this.#credentials} ${target}`;
     this.#clock = ports.clock;
     this.#rejections = byProcess.get(ports.clock) ?? new Map();
     byProcess.set(ports.clock, this.#rejections);
@@ -42,13 +44,13 @@ export class LoginBackoff {
       throw new KeyvalError(last.error.code, last.error.message);
   }
 
+  /** Also ends the backoff for the nodes that this endpoint relays to, which may have loaded the user meanwhile. */
   onAccepted(): void {
-    this.#rejections.delete(this.#key);
+    for (const key of this.#rejections.keys()) if (key.startsWith(this.#credentials)) this.#rejections.delete(key);
   }
 
   onFailed(error: KeyvalError): void {
-    // A relaying node has accepted the password of a user that the target has not loaded yet.
-    if (error.code !== 'KV_UNAUTHORIZED' || error.message.includes('has no user')) return;
+    if (error.code !== 'KV_UNAUTHORIZED') return;
     if (this.#rejections.size >= ENTRIES_MAX) this.#rejections.clear();
     const count = (this.#rejections.get(this.#key)?.count ?? 0) + 1;
     this.#rejections.set(this.#key, { error, count, atMs: this.#clock.monotonicMs() });
