@@ -1,0 +1,72 @@
+# Runs the project's own scripts on Debian. actionlint accepts this workflow, but it has never run on GitHub.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: '17 3 * * 0'
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  test:
+    name: ${{ matrix.command }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    # Some tests create network and mount namespaces, and some need an init process that reaps orphans.
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --init --privileged
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - npm test
+          - npm run test:slow -- --shard 1/4
+          - npm run test:slow -- --shard 2/4
+          - npm run test:slow -- --shard 3/4
+          - npm run test:slow -- --shard 4/4
+          - npx node tools/smoke.ts
+    steps:
+      # The upgrade tests need the commits of earlier releases.
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --system --add safe.directory '*' && .ci/run --install-only
+      - run: ${{ matrix.command }}
+
+  weekly:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    name: ${{ matrix.command }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --init --privileged
+    strategy:
+      fail-fast: false
+      matrix:
+        command:
+          - npm run mutants -- --shard 1/4
+          - npm run mutants -- --shard 2/4
+          - npm run mutants -- --shard 3/4
+          - npm run mutants -- --shard 4/4
+          - npm run test:transport -- tls
+          - npm run test:transport -- websocket
+          - npm run test:transport -- relay
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - run: git config --system --add safe.directory '*' && .ci/run --install-only
+      - run: ${{ matrix.command }}
