@@ -6,7 +6,7 @@ import test from 'ava';
 import type { Check } from '../../tools/chaos/check.ts';
 import { rollingUpgrade } from '../../tools/upgrade/rolling.ts';
 import { openStores } from '../../tools/upgrade/stores.ts';
-import { RELEASED_VERSION_5, RELEASED_VERSION_6, released, type Version } from '../../tools/upgrade/versions.ts';
+import { RECENT_RELEASES, released, type Version } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 
 const PORT = 29_840;
@@ -28,7 +28,7 @@ const passes = test.macro<[string, Scenario]>(async (t, commit, scenario) => {
   );
 });
 
-for (const commit of [RELEASED_VERSION_5, RELEASED_VERSION_6]) {
+for (const commit of RECENT_RELEASES) {
   needs('git-history').serial(
     `a rolling upgrade from release ${commit} succeeds under load despite the rollback of one node`,
     passes,

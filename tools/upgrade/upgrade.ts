@@ -15,14 +15,7 @@ import { openDirectories } from './directories.ts';
 import { runPrograms } from './programs.ts';
 import { rollingUpgrade } from './rolling.ts';
 import { openStores } from './stores.ts';
-import {
-  RELEASED,
-  RELEASED_VERSION_4,
-  RELEASED_VERSION_5,
-  RELEASED_VERSION_6,
-  type ReleasedVersion,
-  released,
-} from './versions.ts';
+import { RECENT_RELEASES, RELEASED, RELEASED_VERSION_4, type ReleasedVersion, released } from './versions.ts';
 
 /** The node indexes in the order of their restarts. Each restart switches between the old and the new version. */
 const ORDER: readonly number[] = [0, 0, 0, 1, 1, 1, 0, 0, 2];
@@ -77,8 +70,8 @@ await runTool(
     options: {
       only: someOf('parts to run', parts),
       from: text(
-        `the released commit: ${RELEASED_VERSION_6}, ${RELEASED_VERSION_5}, ${RELEASED_VERSION_4} or ${RELEASED}`,
-        RELEASED_VERSION_6,
+        `the released commit: ${RECENT_RELEASES.join(', ')}, ${RELEASED_VERSION_4} or ${RELEASED}`,
+        RECENT_RELEASES[0],
       ),
       seconds: decimal('rolling upgrade: time between two node restarts', 5),
       rate: integer('rolling upgrade: operations per second for the clients of each version', 1000),

@@ -22,6 +22,12 @@ export const RELEASED_VERSION_4 = '7b741ec';
 export const RELEASED_VERSION_5 = '61967e3';
 /** Release 0.2.0, which speaks protocol version 6. */
 export const RELEASED_VERSION_6 = 'e92ebe0';
+/** The releases from protocol version 5 on, which `npm run release` extends. */
+export const RECENT_RELEASES: readonly [string, ...string[]] = [
+  // The newest is first.
+  RELEASED_VERSION_6,
+  RELEASED_VERSION_5,
+];
 
 const PARTS = ['package.json', 'README.md', 'src', 'tools'] as const;
 const run = promisify(execFile);
