@@ -1,24 +1,21 @@
 /**
  * Turns Ctrl-C, SIGTERM and SIGHUP into an abort signal, so that a long command can stop cleanly and be resumed.
- * Sending the same signal again terminates the process immediately.
+ * Another signal, at least a second later, terminates the process immediately.
  */
 
 import { signalExitCode } from '../shared/failure.ts';
-import { signalsToHandle } from '../shared/parent-process.ts';
-
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+import { onStopSignal } from '../shared/stop-signals.ts';
 
 export class Interruption {
   readonly #controller: AbortController = new AbortController();
   #received: NodeJS.Signals | null = null;
 
   constructor() {
-    for (const signal of signalsToHandle(SIGNALS)) {
-      process.once(signal, () => {
-        this.#received = signal;
-        this.#controller.abort(signal);
-      });
-    }
+    const abort = (signal: NodeJS.Signals): void => {
+      this.#received ??= signal;
+      this.#controller.abort(signal);
+    };
+    onStopSignal(abort, (signal) => process.removeAllListeners(signal).kill(process.pid, signal));
   }
 
   get signal(): AbortSignal {

@@ -4,6 +4,9 @@ import { DEFAULT_PORT } from '../../base/address.ts';
 import { counted } from '../../base/counted.ts';
 import { redactCredentials } from '../../base/secret.ts';
 import { ExitCode, usage } from '../../errors.ts';
+import { systemTimers } from '../../io/process/clock.ts';
+import { journalPrefixes } from '../../io/process/journal.ts';
+import { delay } from '../../waiting.ts';
 import { printedConfiguration } from '../config/configuration.ts';
 import { variablesOf } from '../config/option.ts';
 import { jsonSchemaOf } from '../config/schema.ts';
@@ -27,7 +30,7 @@ The node logs to standard output, one JSON object per line. GET /livez and GET /
 are its liveness and readiness checks.
 
 On SIGTERM or SIGINT, the node transfers its primaries to other nodes, finishes the requests in flight and
-exits. A second signal ends it immediately.
+exits. Another signal, at least 1 s after the first, ends it immediately.
 
 Exit codes:
   0        clean shutdown
@@ -54,9 +57,12 @@ export async function nodeCommandLine(
   const values = new Values(raw);
   if (values.flag('config-schema')) return printAndSucceed(jsonText(jsonSchemaOf(NODE_PROGRAM, nodeOptionTable)));
   const isCheck = values.flag('check-config');
-  const configuration = await nodeConfiguration(raw, environment, { tryAddress: isCheck });
+  const isStart = !isCheck && !values.flag('print-config');
+  const seconds = isStart ? Number(environment.KEYVAL_ADDRESS_SECONDS ?? 0) : 0;
+  const tryAddress = isCheck || seconds > 0;
+  const configuration = await waitForAddress(() => nodeConfiguration(raw, environment, { tryAddress }), seconds);
   const { problems, unknownVariables } = configuration;
-  if (!isCheck && problems.length === 0 && !values.flag('print-config')) return configuration;
+  if (isStart && problems.length === 0) return configuration;
   // No node will log these, and a mistyped variable may be the cause of a problem.
   for (const unknown of unknownVariables) printWarning(unknownVariableText(unknown));
   if (isCheck) return reportCheckResult(configuration);
@@ -64,8 +70,25 @@ export async function nodeCommandLine(
   return printAndSucceed(printedConfiguration(configuration.found));
 }
 
+/**
+ * Reads the configuration, and retries for `seconds` while the machine lacks the node's address. The systemd unit does
+ * not restart a node with an invalid configuration, but DHCP, DNS or a VPN may only be late.
+ */
+async function waitForAddress(read: () => Promise<NodeConfiguration>, seconds: number): Promise<NodeConfiguration> {
+  for (let waited = 0; ; waited += 1) {
+    const configuration = await read();
+    const problem = configuration.problems.find((text) => MISSING_ADDRESS.test(text));
+    if (problem === undefined || !(waited < seconds)) return configuration;
+    if (waited === 0) printWarning(`waiting ${seconds} s for the network: ${problem}`);
+    await delay(systemTimers, 1000);
+  }
+}
+
+/** Matches the errors that an unassigned address or an unresolved name of this machine causes. */
+const MISSING_ADDRESS = /an address of this machine|has no address|is not among --peers|is a wildcard that/;
+
 function printWarning(warning: string): void {
-  printErrorLine(`${NODE_PROGRAM}: warning: ${warning}`);
+  printErrorLine(`${journalPrefixes(process.stderr.fd).warn ?? ''}${NODE_PROGRAM}: warning: ${warning}`);
 }
 
 const EXAMPLES: readonly (readonly [line: string, what: string])[] = [

@@ -1,6 +1,7 @@
 /** The main function of `keyval-node`: parses the command line, runs the node and reports failures. */
 
 import { ExitCode } from '../../errors.ts';
+import { journalPrefixes } from '../../io/process/journal.ts';
 import { createLog } from '../../io/process/log.ts';
 import { exactArguments } from '../shared/argument-bytes.ts';
 import { reportFailure, toInternalError, toKeyvalError } from '../shared/failure.ts';
@@ -17,7 +18,7 @@ export async function program(argv: readonly string[]): Promise<number> {
     const configuration = await nodeCommandLine(exactArguments(argv));
     return typeof configuration === 'number' ? configuration : await serve(configuration);
   } catch (failure) {
-    const exitCode = reportFailure('keyval-node', failure);
+    const exitCode = reportFailure(`${journalPrefixes(process.stderr.fd).error ?? ''}keyval-node`, failure);
     await reportStartFailure(toKeyvalError(failure));
     return exitCode;
   }

@@ -8,16 +8,17 @@ import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
 import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { machineMemoryBytes } from '../../io/process/machine-memory.ts';
+import { npmParents } from '../../io/process/npm-parent.ts';
 import { SystemMemory } from '../../io/process/process-memory.ts';
+import { startTuning } from '../../io/process/tuned-restart.ts';
 import { processBytesFor } from '../../node/memory-limits.ts';
 import { withProcessDefaults } from '../../server/check-options.ts';
 import { DEFAULT_STORE_MODE } from '../../server/node-options.ts';
-import { signalExitCode } from '../shared/failure.ts';
-import { signalsToHandle } from '../shared/parent-process.ts';
-import { onLauncherGone, reportReady } from './launcher.ts';
+import { onStopSignal } from '../shared/stop-signals.ts';
+import { earlyKillAdvice, onLauncherGone, reportReady } from './launcher.ts';
 import { EXPOSED_SECRET, type NodeConfiguration } from './node-configuration.ts';
 import { UNKNOWN_VARIABLE } from './unknown-variables.ts';
-import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
+import { limitYoungGeneration, tuneV8During, v8Flags } from './v8-flags.ts';
 
 /**
  * Runs a node until it is stopped or fails, and returns the exit code.
@@ -65,7 +66,10 @@ function logStart(node: RunningNode, options: NodeOptions): void {
     members,
     partitions: partitions.total,
     runtime: process.version,
+    tuning: { ...startTuning(), v8Flags: v8Flags(process.versions.v8, process.execArgv) },
   });
+  const advice = earlyKillAdvice(process.env, npmParents());
+  if (advice !== null) log.write('warn', 'the launcher may kill this node before it has stopped', { advice });
   const { store, storeMode: mode = DEFAULT_STORE_MODE } = options;
   if (store === undefined)
     log.write('info', 'keys live in memory: stopping all nodes loses them', { keptIn: 'memory' });
@@ -89,19 +93,4 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   }
   const absent = peers.filter(({ state }) => state !== 'up').map((peer) => peer.address);
   log.write('info', 'waiting', { for: absent.length > 0 ? absent : 'the cluster' });
-}
-
-/**
- * Calls `stop` on the first SIGTERM, SIGINT or SIGHUP, to request a graceful shutdown. A second signal exits
- * immediately with 128 plus the signal number.
- */
-function onStopSignal(stop: (signal: string) => void): void {
-  let isStopping = false;
-  for (const signal of signalsToHandle(['SIGTERM', 'SIGINT', 'SIGHUP'])) {
-    process.on(signal, () => {
-      if (isStopping) process.exit(signalExitCode(signal));
-      isStopping = true;
-      stop(signal);
-    });
-  }
 }

@@ -6,6 +6,7 @@ import { outlivesHangUp } from '../../io/process/nohup.ts';
 import { npmParents, watchParents } from '../../io/process/npm-parent.ts';
 
 let isHangUpIgnored = false;
+let onExit = (): void => void process.kill(process.pid, 'SIGTERM');
 
 /**
  * Starts watching the parent npm processes and detects `nohup`. Call it first at startup, while the parents are still
@@ -13,11 +14,16 @@ let isHangUpIgnored = false;
  */
 export function watchParentProcess(): void {
   const parents = npmParents();
-  const stopWatching = watchParents(parents, () => process.kill(process.pid, 'SIGTERM'));
+  const stopWatching = watchParents(parents, () => onExit());
   isHangUpIgnored = outlivesHangUp(parents);
   // Without a handler, Node.js would exit on SIGHUP. The same hang-up also kills npm, so the handler stops watching the
   // parents.
   if (isHangUpIgnored) process.on('SIGHUP', stopWatching);
+}
+
+/** Calls `handler` instead of sending SIGTERM when npm exits, which may be a result of an earlier signal. */
+export function onParentExit(handler: () => void): void {
+  onExit = handler;
 }
 
 /** Returns true if this process was started under `nohup`. */

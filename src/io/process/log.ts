@@ -8,6 +8,7 @@ import { constants, fstatSync, openSync } from 'node:fs';
 import { type DestinationStream, type Logger, pino } from 'pino';
 import type { Log, LogLevel } from '../../base/ports.ts';
 import { printable } from '../../base/printable.ts';
+import { journalPrefixes } from './journal.ts';
 
 let sharedOutput: DestinationStream | null = null;
 
@@ -91,13 +92,15 @@ function loggerOf(level: LogLevel | 'silent'): Logger {
   sharedOutput ??= openLogOutput((lines, since) => {
     loggerOf('warn').warn({ lines, since }, 'log lines dropped: standard output did not take them');
   });
+  const prefixes = journalPrefixes(STANDARD_OUTPUT);
+  const prefixOf = (line: string): string => prefixes[/^{"level":"(\w+)"/.exec(line)?.[1] ?? ''] ?? '';
   return pino(
     {
       level,
       base: { pid: process.pid },
       timestamp: pino.stdTimeFunctions.isoTime,
       // Escape DEL, C1 controls and bidirectional marks. JSON allows them unescaped, but they can disturb a terminal.
-      hooks: { streamWrite: (line) => printable(line, 'lines') },
+      hooks: { streamWrite: (line) => prefixOf(line) + printable(line, 'lines') },
       formatters: { level: (label) => ({ level: label }) },
     },
     sharedOutput,

@@ -2,6 +2,7 @@
 import { existsSync, fstatSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { inheritedDescriptors, rememberInheritedDescriptors } from './inherited-descriptors.ts';
+import { textOf } from './proc-files.ts';
 
 /**
  * The environment variables that make glibc's `malloc` return large buffers to the operating system (H9). A launcher that
@@ -34,21 +35,53 @@ export function threadPoolFlags(nodeOptions = '', cores: number = availableParal
 /** Matches a path of a file descriptor, as from `<(command)`, and the replacement for bytes that are not valid UTF-8. */
 const NOT_REPEATABLE = /\/(?:dev|proc\/\w+)\/fd\/|\ufffd/;
 
+/** Why `restartWithTuning` returned. */
+let skipReason = '';
+
 /**
- * Replaces this process with the same program and the settings above, keeping its process ID and standard streams.
- * Returns instead if the allocator is already configured, or if the new program would lose something that it may need.
+ * Replaces this process, at most once, with the same program and the settings above, keeping its process ID and standard
+ * streams. Returns instead if the allocator is already configured, or if the new program would lose something.
  */
 export function restartWithTuning(): void {
-  const { env, argv, argv0, execArgv, execPath, platform, versions } = process;
-  if (platform !== 'linux' || 'bun' in versions || 'deno' in versions || process.permission !== undefined) return;
-  if (env.MALLOC_MMAP_THRESHOLD_ !== undefined || env.GLIBC_TUNABLES?.includes('glibc.malloc.')) return;
-  const nodeOptions = `${execArgv} ${env.NODE_OPTIONS}`;
-  if (process.send !== undefined || nodeOptions.includes('--inspect')) return;
-  const args = [argv0, ...threadPoolFlags(nodeOptions), ...execArgv, ...argv.slice(1)];
-  if (!existsSync(argv[1] ?? '') || NOT_REPEATABLE.test(`${args} ${Object.entries(env)}`)) return;
+  const { env, argv, argv0, execArgv, execPath } = process;
+  const args = [argv0, ...threadPoolFlags(nodeOptions()), ...execArgv, ...argv.slice(1)];
+  skipReason = blockingReason(args);
+  // The allocator's variables cannot mark the restart, because glibc removes them if `node` has a file capability.
+  if (skipReason === '') process.execve?.(execPath, args, { ...ALLOCATOR_VARIABLES, ...env, KEYVAL_RESTARTED: '1' });
+  delete env.KEYVAL_RESTARTED;
+}
+
+/** Returns why the process must not be replaced with `args`, or an empty string if it may be. */
+function blockingReason(args: readonly string[]): string {
+  const { env, argv, platform, versions } = process;
+  if (platform !== 'linux' || 'bun' in versions || 'deno' in versions) return 'this is not Node.js on Linux';
+  if (hasAllocatorVariables()) return 'the C library ignores its variables';
+  if (env.KEYVAL_RESTARTED !== undefined) return 'the C library removed its variables';
+  if (process.permission !== undefined || nodeOptions().includes('--inspect'))
+    return '--permission or --inspect is set';
+  if (process.send !== undefined) return 'the process has an IPC channel';
+  if (!existsSync(argv[1] ?? '') || NOT_REPEATABLE.test(`${args} ${Object.entries(env)}`))
+    return 'the command cannot be repeated';
   rememberInheritedDescriptors();
-  if (!inheritedDescriptors().some(isFileOrSocket))
-    process.execve?.(execPath, args, { ...ALLOCATOR_VARIABLES, ...env });
+  return inheritedDescriptors().some(isFileOrSocket) ? 'the process inherited an open file' : '';
+}
+
+/** Describes the active settings for the log. */
+export function startTuning(): { allocator: string; v8Threads: number } {
+  // Only glibc reads the variables, and not in a program that gained privileges, which cannot read its own auxv.
+  const isRead = /\/libc[.-](?:so\.6|2)/.test(textOf('/proc/self/maps')) && textOf('/proc/self/auxv') !== '';
+  return {
+    allocator: isRead && hasAllocatorVariables() ? 'tuned' : `default, because ${skipReason}`,
+    v8Threads: Number(/--v8.pool.size[=, ](\d+)/.exec(nodeOptions())?.[1] ?? V8_THREADS),
+  };
+}
+
+function hasAllocatorVariables({ env }: NodeJS.Process = process): boolean {
+  return env.MALLOC_MMAP_THRESHOLD_ !== undefined || env.GLIBC_TUNABLES?.includes('glibc.malloc.') === true;
+}
+
+function nodeOptions(): string {
+  return `${process.execArgv} ${process.env.NODE_OPTIONS}`;
 }
 
 /**

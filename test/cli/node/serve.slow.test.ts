@@ -73,12 +73,14 @@ for (const [second, code] of [
   ['SIGTERM', 143],
   ['SIGINT', 130],
 ] as const) {
-  test(`${second} during a graceful shutdown ends the node immediately with exit code ${code}`, async (t) => {
+  test(`${second} during a graceful shutdown ends the node with exit code ${code}`, async (t) => {
     const nodes = await pair(t, second === 'SIGTERM' ? 21403 : 21404);
     const put = await putUnderWay(nodes);
     nodes.primary.child.kill('SIGTERM');
     await nodes.primary.logged('stopping');
-    nodes.primary.child.kill(second);
+    // The signals of the first second belong to the same stop.
+    const repeating = setInterval(() => nodes.primary.child.kill(second), 50);
+    t.teardown(() => clearInterval(repeating));
     t.is((await nodes.primary.ended).code, code);
     await put.close();
     const outcome = await put.done;
@@ -130,4 +132,16 @@ test('a node continues to serve after the reader of its log has closed the pipe'
   run.child.kill('SIGTERM');
   const { code, stderr } = await run.ended;
   t.deepEqual([code, stderr], [0, '']);
+});
+
+test('KEYVAL_ADDRESS_SECONDS delays exit code 2 only if the machine lacks the address', async (t) => {
+  for (const [args, isWaiting] of [
+    [['--listen', '192.0.2.1'], true],
+    [['--peers', '192.0.2.1,192.0.2.2'], true],
+    [['--max-memory', '1K'], false],
+  ] as const) {
+    const node = startKeyvalNode(t, [...args, '--insecure'], { env: { KEYVAL_ADDRESS_SECONDS: '1' } });
+    const { code, stderr } = await node.ended;
+    t.deepEqual([code, stderr.includes('waiting 1 s for the network')], [2, isWaiting], stderr);
+  }
 });

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import { threadPoolFlags } from '../../../src/io/process/tuned-restart.ts';
+import { needs } from '../../helpers/needs.ts';
 
 const source = new URL('../../../src/io/process/tuned-restart.ts', import.meta.url);
 const folder = mkdtempSync(join(tmpdir(), 'keyval-allocator-'));
@@ -16,7 +17,7 @@ writeFileSync(
 );
 test.after.always(() => rmSync(folder, { recursive: true }));
 
-const onLinux = process.platform === 'linux' ? test : test.skip;
+const onLinux = needs('linux');
 
 function run(args: string[], env: NodeJS.ProcessEnv = {}, stdio: StdioOptions = 'pipe') {
   const { pid, stdout, stderr } = spawnSync(process.execPath, [program, ...args], { env, stdio, encoding: 'utf8' });
@@ -50,3 +51,17 @@ onLinux(
     closeSync(fd);
   },
 );
+
+onLinux('the process re-executes itself only once if the C library removes the variables, and reports that', (t) => {
+  const stripped = join(folder, 'stripped.mjs');
+  writeFileSync(
+    stripped,
+    `import { restartWithTuning, startTuning } from '${source}';
+    delete process.env.MALLOC_MMAP_THRESHOLD_;
+    process.env.STARTS += 'x';
+    if (process.env.STARTS.length < 4) restartWithTuning();
+    console.log(process.env.STARTS, process.env.KEYVAL_RESTARTED, startTuning().allocator);`,
+  );
+  const { stdout } = spawnSync(process.execPath, [stripped], { env: { STARTS: '' }, encoding: 'utf8' });
+  t.is(stdout, 'xx undefined default, because the C library removed its variables\n');
+});
