@@ -1,5 +1,5 @@
 /** Reads the memory of this process from the operating system and the buffer allocator, and collects its garbage. */
-import { setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { machineMemoryBytes } from './machine-memory.ts';
 
@@ -15,17 +15,25 @@ export class SystemMemory {
   readonly availableBytes: number = machineMemoryBytes();
   #gc: NodeJS.GCFunction | null = null;
   #collections = 0;
+  /** The memory of long strings, which Node.js stores outside the heap, as of the last sample. */
+  #stringBytes = 0;
   #sample: Sample = { residentBytes: 0, bufferBytes: 0 };
 
   /** Returns the previous sample if the process has no free file descriptor, which Linux needs for a new one. */
   sample(): Sample {
     try {
-      const { rss, arrayBuffers } = process.memoryUsage();
+      const { rss, arrayBuffers, external } = process.memoryUsage();
+      this.#stringBytes = Math.max(0, external - arrayBuffers);
       this.#sample = { residentBytes: rss, bufferBytes: arrayBuffers };
     } catch {
       // The next sample tries again.
     }
     return this.#sample;
+  }
+
+  heapBytes(): number {
+    const spaces = getHeapSpaceStatistics().filter(({ space_name }) => space_name !== 'new_space');
+    return spaces.reduce((sum, space) => sum + space.space_used_size, this.#stringBytes);
   }
 
   collect(): void {
