@@ -27,6 +27,7 @@ const root = {
     'examples/**/*.{ts,js,mjs}',
     // Threads and child processes that are started by a computed path.
     'src/cli/lock/end-job.ts',
+    'test/tools/package/node-versions-client.mjs',
     'test/adapters/support/{express-app,keyv-suite}.ts',
     'test/{{http,redis}/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
     'src/io/{store,threads}/worker.ts',

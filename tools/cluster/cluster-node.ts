@@ -35,6 +35,8 @@ export interface NodeSettings {
   readonly args?: readonly string[];
   /** Returns more options for the node with this state directory, such as its own SQLite file. */
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
+  /** The Node.js executable. The default is the one that runs this process. */
+  readonly execPath?: string;
   /** The options for Node.js itself. */
   readonly execArgv?: readonly string[];
   /** Returns the command prefix for the node with this listen address, such as one that enters its network namespace. */
@@ -105,7 +107,7 @@ export class ClusterNode {
 
   /** Starts a process without waiting for it. The previous process must have ended. */
   launch({ forget = false, entry = this.#entry, args: extraArgs = [] }: LaunchOptions = {}): void {
-    const { args = [], ownArgs, wrapperOf, execArgv = [], hasState = false, isNew = true } = this.#settings;
+    const { args = [], ownArgs, wrapperOf, execPath, execArgv = [], hasState = false, isNew = true } = this.#settings;
     const { address, listen, directory, logFile } = this;
     if (forget) rmSync(directory, { recursive: true, force: true });
     if (this.#process === null) writeFileSync(logFile, '');
@@ -115,7 +117,15 @@ export class ClusterNode {
     if (address !== listen) own.push('--advertise', address);
     const env = { KEYVAL_MAX_MEMORY: `${this.#memoryLimit}`, ...(isNew && { KEYVAL_NEW: '1' }) };
     const all = [...this.peerArgs, ...own, ...args, ...extraArgs];
-    this.#process = new NodeProcess({ entry, args: all, execArgv, wrapper: wrapperOf?.(listen), logFile, env });
+    this.#process = new NodeProcess({
+      entry,
+      args: all,
+      execPath,
+      execArgv,
+      wrapper: wrapperOf?.(listen),
+      logFile,
+      env,
+    });
     if (this.#settings.watchesMemory) this.#followPeak();
   }
 

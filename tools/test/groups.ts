@@ -14,6 +14,7 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/hostile/attacks.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
   'test/tools/chaos/sick-run.slow.test.ts',
+  'test/tools/package/node-versions.slow.test.ts',
 ];
 /** A slow file can count as waiting if it and its processes use less than this share of one core. */
 const WAITING_SHARE_MAX = 0.6;
