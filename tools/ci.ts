@@ -1,15 +1,16 @@
 /**
- * `node tools/ci.ts FAST CODE SLOW CODE SMOKE CODE` summarizes a CI run. FAST, SLOW and SMOKE are files with the output
- * of `npm test`, `npm run test:slow` and the smoke test, and each CODE is the corresponding exit code. The stages after
- * a failed one are omitted. The last line printed is `N passed, N failed`. The exit code is 1 if anything failed.
+ * `node tools/ci.ts FILE CODE...` summarizes a CI run. Each FILE has the output of one of the `STAGES`, in their order,
+ * and each CODE is the corresponding exit code. The stages after a failed one are omitted. The last line printed is
+ * `N passed, N failed`. The exit code is 1 if anything failed.
  */
 import { readFileSync } from 'node:fs';
-import { failureReport, tallySmoke, tallyTests } from './ci/tally.ts';
+import { failureReport, tallyMutants, tallySmoke, tallyTests } from './ci/tally.ts';
 
 const STAGES = [
   ['npm test', tallyTests],
   ['npm run test:slow', tallyTests],
   ['smoke run', tallySmoke],
+  ['npm run mutants:slice', tallyMutants],
 ] as const;
 
 const args = process.argv.slice(2);

@@ -1,17 +1,18 @@
 /**
  * Implements `npm test` and, with `--slow`, `npm run test:slow`. Runs the stages (such as build, lint, type check and
  * tests) in order, and exits with the code of the first one that fails. Other arguments select test files by the start
- * of their paths, and skip the lint and type checks.
+ * of their paths, and skip the lint and type checks. `--shard I/N` selects one of N parts of the files.
  */
 import { globSync, mkdtempSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
-import { join, relative } from 'node:path';
+import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
 import { root } from './cluster/checkout.ts';
 import { BATCH_MARK, type Group, planRounds } from './test/groups.ts';
 import { precompile } from './test/precompile.ts';
 import { runScript } from './test/run-script.ts';
-import { describeSkips, findSkips } from './test/skips.ts';
+import { selectTests } from './test/selection.ts';
+import { describeSkips, findSkips, skippedTitle } from './test/skips.ts';
 import { describeSlowest, measuredTimes, recordedTimes, saveTimes } from './test/times.ts';
 import { ownThreadDetector, realTimeDetector } from './test/traits.ts';
 
@@ -24,17 +25,11 @@ const BATCH_PREFIX = new RegExp(`(\\S+ › )*\\S*${BATCH_MARK}`);
 /** The compiler's default number of type checkers. */
 const CHECKERS_MAX = 4;
 
-const isSlow = process.argv.includes('--slow');
-const prefixes = process.argv.slice(2).flatMap((arg) => (arg === '--slow' ? [] : relative(root, arg)));
-const suite = globSync('test/**/*.test.ts', { cwd: root, exclude: (path) => path.endsWith('node_modules') })
-  .filter((file) => file.endsWith('.slow.test.ts') === isSlow)
-  .sort();
-const files = suite.filter((file) => prefixes.length === 0 || prefixes.some((prefix) => file.startsWith(prefix)));
-const unmatched = prefixes.find((prefix) => !files.some((file) => file.startsWith(prefix)));
-if (unmatched !== undefined) {
-  console.error(`No ${isSlow ? 'slow' : 'fast'} test file starts with '${unmatched}'; pass a file or folder in test/.`);
+const selection = await selectTests(process.argv.slice(2)).catch((error: Error) => {
+  console.error(error.message);
   process.exit(2);
-}
+});
+const { isSlow, hasChecks, files, skipped } = selection ?? process.exit(0);
 
 const folder = mkdtempSync(join(tmpdir(), 'keyval-test-run-'));
 process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
@@ -55,7 +50,7 @@ const checks = [
 const stages: Stage[] = [
   // The build comes first, because knip reads .dist/, and no test may rebuild it while another reads it.
   scriptStage('Build', 'tools/build.ts'),
-  ...(isSlow || prefixes.length > 0 ? [] : checks),
+  ...(hasChecks ? checks : []),
   [isSlow ? 'Slow tests (ava)' : 'Tests (ava)', runTests],
 ];
 
@@ -89,6 +84,7 @@ async function runTests(): Promise<number> {
     usesRealTime: realTimeDetector(root),
     needsOwnThread: ownThreadDetector(root),
   };
+  for (const { title, missing } of skipped) console.log(`  - [skip] ${skippedTitle(title, missing)}`);
   const runs: Promise<GroupResult>[] = [];
   for (const groups of planRounds(files, facts)) {
     const started = groups.map(runGroup);
@@ -103,9 +99,9 @@ async function runTests(): Promise<number> {
   // CI repeats the start of the first report, so failed groups come first.
   results.sort((one, other) => other.exitCode - one.exitCode);
   for (const { report } of results) console.log(`\n${report.join('\n')}`);
-  const skips = findSkips(results.flatMap(({ progress }) => progress).join('\n'));
+  const skips = [...skipped, ...findSkips(results.flatMap(({ progress }) => progress).join('\n'))];
   if (skips.length > 0) console.log(`\n${describeSkips(skips)}`);
-  return results[0]?.exitCode ?? 1;
+  return results[0]?.exitCode ?? (skipped.length > 0 ? 0 : 1);
 }
 
 interface GroupResult {

@@ -61,6 +61,13 @@ export function tallySmoke(output: string, exitCode: number): Tally {
   return { passed, failed: isUnclear ? Math.max(failed, 1) : failed, closing: [] };
 }
 
+/** Counts the mutants of a slice. Those that a slow machine did not finish are listed, and count as neither. */
+export function tallyMutants(output: string, exitCode: number): Tally {
+  const { passed, failed } = tallySmoke(output, exitCode);
+  const closing = output.split('\n').filter((line) => line.endsWith('(unfinished at the time limit)'));
+  return { passed, failed: exitCode === 0 && closing.length > 0 ? 0 : failed, closing };
+}
+
 /** Splits the output of `npm test` into the lines of each stage, which start with its heading. */
 function stagesOf(output: string): string[][] {
   return stripVTControlCharacters(output)

@@ -78,8 +78,12 @@ interface ProcessResult {
   readonly isStuck: boolean;
 }
 
-function run({ directory }: Scratch, args: readonly string[]): Promise<ProcessResult> {
+/** Runs Node.js in the copy. If the copy's signal aborts, it kills the process and rejects with the signal's reason. */
+function run({ directory, signal }: Scratch, args: readonly string[]): Promise<ProcessResult> {
+  if (signal?.aborted) return Promise.reject(signal.reason);
   const child = spawn(process.execPath, args, { cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] });
+  const onAbort = (): void => void child.kill('SIGKILL');
+  signal?.addEventListener('abort', onAbort);
   let output = '';
   let errors = '';
   let isStuck = false;
@@ -98,7 +102,9 @@ function run({ directory }: Scratch, args: readonly string[]): Promise<ProcessRe
     child.once('error', reject);
     child.once('close', (code) => {
       clearTimeout(timer);
-      resolve({ code, output, errors, isStuck });
+      signal?.removeEventListener('abort', onAbort);
+      if (signal?.aborted) reject(signal.reason);
+      else resolve({ code, output, errors, isStuck });
     });
   });
 }

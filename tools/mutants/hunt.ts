@@ -83,7 +83,7 @@ function secondsOf(detector: string, seconds: number | undefined): number {
   return seconds ?? (DEFAULT_SECONDS[detector] as number);
 }
 
-function isTest(detector: string): boolean {
+export function isTest(detector: string): boolean {
   return detector.endsWith('.test.ts');
 }
 

@@ -6,9 +6,11 @@
  * or a seed that fails on the unmodified source.
  */
 import { decimal, flag, integer, runTool, text, usage } from '../options.ts';
+import { selectShard, shardOption } from '../shard.ts';
 import { Baseline, type Hunted, hunt } from './hunt.ts';
 import { type Mutant, readMutants, unfit } from './mutant.ts';
 import { Scratch } from './scratch.ts';
+import { chooseSlice, estimateSeconds, huntSlice, readSourceHash, SLICE_LIMIT_MS } from './slice.ts';
 
 /** The maximum width of the table column that says what detected a mutant. */
 const DETECTOR_WIDTH_MAX = 70;
@@ -64,6 +66,15 @@ async function huntAll(chosen: readonly Mutant[], options: Options): Promise<boo
   return survivors === 0;
 }
 
+function runSlice(mutants: readonly Mutant[], { jobs, seeds, seconds }: Options): Promise<boolean> {
+  if ((seeds ?? seconds) !== null) throw usage('--slice uses the limits in the patches; omit --seeds and --seconds');
+  const sourceHash = readSourceHash();
+  const slice = chooseSlice(mutants, sourceHash);
+  if (slice.length === 0) throw usage('--slice leaves out all of these mutants; run them without it');
+  print(`Testing ${slice.length} of ${mutants.length} mutants for the source tree ${sourceHash}.`);
+  return huntSlice(slice, { jobs, signal: AbortSignal.timeout(SLICE_LIMIT_MS), print });
+}
+
 function row({ mutant, detectedBy, seeds, seconds }: Hunted): string {
   const what = detectedBy?.replace(/^(?:Violation|AssertionError): /, '').replaceAll('|', '/');
   const short = what === undefined ? '**nothing**' : what.slice(0, DETECTOR_WIDTH_MAX);
@@ -87,13 +98,15 @@ await runTool(
         null,
       ),
       jobs: integer('number of mutants to test concurrently', 1),
+      shard: shardOption,
+      slice: flag('test the mutants that the git hash of src/ selects, for at most two minutes'),
       fit: flag('only check that the patches still apply to the source'),
     },
   },
-  async ({ only, fit, ...options }) => {
-    const chosen = choose(readMutants(), only);
+  async ({ only, shard, slice, fit, ...options }) => {
+    const chosen = selectShard(choose(readMutants(), only), shard, estimateSeconds);
     mustFit(chosen);
     if (fit) print(`all ${chosen.length} mutants apply to the source`);
-    return fit || (await huntAll(chosen, options)) ? 0 : 1;
+    return fit || (await (slice ? runSlice : huntAll)(chosen, options)) ? 0 : 1;
   },
 );

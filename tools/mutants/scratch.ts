@@ -13,8 +13,11 @@ export class Scratch implements Disposable {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'keyval-mutant-'));
   /** The original text of the files that the current mutant has changed. */
   readonly #originals: Map<string, string> = new Map();
+  /** Ends the processes that run in this copy. */
+  readonly signal: AbortSignal | undefined;
 
-  constructor() {
+  constructor(signal?: AbortSignal) {
+    this.signal = signal;
     for (const path of COPIED) cpSync(join(ROOT, path), join(this.directory, path), { recursive: true });
     symlinkSync(join(ROOT, 'node_modules'), join(this.directory, 'node_modules'));
   }

@@ -35,6 +35,7 @@ export type RequirementName =
   | 'ip'
   | 'lintian'
   | 'linux'
+  | 'loopback-addresses'
   | 'nginx'
   | 'openssl'
   | 'pgbouncer'
@@ -77,6 +78,10 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   ip: { isMet: () => isOnPath('ip', PATH_WITH_SBIN), debianPackage: 'iproute2' },
   lintian: program('lintian', 'lintian'),
   linux: { isMet: () => process.platform === 'linux', advice: 'run the tests on Linux', isSystemFeature: true },
+  'loopback-addresses': {
+    isMet: () => succeeds(process.execPath, '-e', "net.createServer().listen(0, '127.0.1.12').unref()"),
+    advice: 'run the tests on Linux, where all of 127.0.0.0/8 can be bound',
+  },
   nginx: { isMet: () => isOnPath('nginx', PATH_WITH_SBIN), debianPackage: 'nginx-light' },
   openssl: program('openssl', 'openssl'),
   pgbouncer: { isMet: () => isOnPath('pgbouncer', PATH_WITH_SBIN), debianPackage: 'pgbouncer' },
@@ -95,7 +100,8 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     isSystemFeature: true,
   },
   'ruby-redis': { isMet: () => succeeds('ruby', '-e', 'require "redis"'), debianPackage: 'ruby-redis' },
-  script: program('script', 'bsdutils'),
+  // The tests use the options of util-linux, which the `script` of macOS does not have.
+  script: { isMet: () => succeeds('script', '--version'), debianPackage: 'bsdutils' },
   'systemd-analyze': program('systemd-analyze', 'systemd'),
   tun: {
     isMet: () =>

@@ -1,6 +1,6 @@
 /**
- * Finds the test files that may depend on real time, and those that need a thread of their own. It reads a file and its
- * helpers, and assumes that a file has a trait when in doubt.
+ * Finds the test files that may depend on real time or on Linux, and those that need a thread of their own. It reads a
+ * file and its helpers, and assumes that a file has a trait when in doubt.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, relative, resolve } from 'node:path';
@@ -13,6 +13,10 @@ const REAL_SOURCE =
   /^src\/(io\/(?!process\/random|net\/gossip-cipher)|cli\/(?!shared\/(command-line|values))|(server|adapters)\/|(index|client|vine)\.ts)/;
 const REAL_CALL =
   /(?<!\.)\b(setTimeout|setInterval)\b|\b(t|AbortSignal)\.timeout\(|\bimport\(|\b(Date|performance)\.now\(|\bhrtime\b/;
+const LINUX_FEATURE =
+  /['`/]127\.0\.(?!0\.1\b)|\bloopbackAddresses\(|\/proc\/|\/dev\/(full|shm)|\b(setsid|prlimit|taskset)\b/;
+/** These modules name features of Linux, but also work without them. */
+const PORTABLE = /^(src\/|tools\/(cluster\/|test\/|certificates))/;
 const THREAD_STATE = new RegExp(
   [
     // A batch supports no hook except `after.always`.
@@ -43,6 +47,13 @@ export function realTimeDetector(root: string): Detector {
 export function ownThreadDetector(root: string): Detector {
   const ofProgram = (file: string): boolean | null => (/^(src|tools)\//.test(file) ? false : null);
   return detector(root, THREAD_STATE, ofProgram, () => false);
+}
+
+/** Detects the files that may use /proc, Linux's own programs, or other loopback addresses than 127.0.0.1. */
+export function linuxDetector(root: string): Detector {
+  const usesRealTime = realTimeDetector(root);
+  const ofPortable = (file: string): boolean | null => (PORTABLE.test(file) || !usesRealTime(file) ? false : null);
+  return detector(root, LINUX_FEATURE, ofPortable, () => false);
 }
 
 /** Looks for `pattern` in a file and its imports, except in those for which `ofPath` already has a result. */
