@@ -26,6 +26,11 @@ const mode = process.argv[2];
 
 if (mode === '--prepare') {
   prepare();
+} else if (process.platform === 'win32') {
+  fail(
+    "keyval's nodes, tests and tools do not run on Windows. Use WSL 2: run `wsl --install`, and then install Node.js " +
+      'and clone keyval inside WSL.',
+  );
 } else if (!canStart()) {
   installNode(existsSync(lockFile) ? 'ci' : 'install');
   installPackages();

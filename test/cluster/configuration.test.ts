@@ -2,8 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { connect, startNode } from '../../src/index.ts';
+import { reservePort } from '../../tools/reserve-port.ts';
 
-const PORT = 26_300;
 const fleeting = { data: 'none', new: true, logLevel: 'silent' } as const;
 
 async function reasonOf(
@@ -25,60 +25,61 @@ async function reasonOf(
   }
 }
 
-function hosts(port: number, ...numbers: number[]): string[] {
-  return numbers.map((number) => `127.0.0.${number}:${port}`);
+function addresses(port: number, ...numbers: number[]): string[] {
+  return numbers.map((number) => `127.0.0.1:${port + number - 1}`);
 }
 
 test('nodes with different --peers reject each other and name the differing addresses', async (t) => {
+  const port = await reservePort();
   const reason = await reasonOf(
-    { peers: hosts(PORT, 1, 2, 3), listen: `127.0.0.1:${PORT}` },
-    { peers: hosts(PORT, 1, 2, 4), listen: `127.0.0.2:${PORT}` },
+    { peers: addresses(port, 1, 2, 3), listen: `127.0.0.1:${port}` },
+    { peers: addresses(port, 1, 2, 4), listen: `127.0.0.1:${port + 1}` },
   );
   t.regex(reason, /KV_CONFIG_MISMATCH/);
-  t.regex(reason, /127\.0\.0\.3/);
-  t.regex(reason, /127\.0\.0\.4/);
+  t.true(reason.includes(`127.0.0.1:${port + 2}`), reason);
+  t.true(reason.includes(`127.0.0.1:${port + 3}`), reason);
 });
 
 test('nodes with different --partitions and --replicas reject each other and name both values', async (t) => {
-  const port = PORT + 1;
+  const port = await reservePort();
   const reason = await reasonOf(
-    { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 64, replicas: 2 },
-    { peers: hosts(port, 1, 2), listen: `127.0.0.2:${port}`, partitions: 128, replicas: 1 },
+    { peers: addresses(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 64, replicas: 2 },
+    { peers: addresses(port, 1, 2), listen: `127.0.0.1:${port + 1}`, partitions: 128, replicas: 1 },
   );
-  t.regex(reason, /--partitions is 64 on 127\.0\.0\.1:\d+ and 128 on 127\.0\.0\.2:/);
-  t.regex(reason, /--replicas is 2 on 127\.0\.0\.1:\d+ and 1 on 127\.0\.0\.2:/);
+  t.true(reason.includes(`--partitions is 64 on 127.0.0.1:${port} and 128 on 127.0.0.1:${port + 1}`), reason);
+  t.true(reason.includes(`--replicas is 2 on 127.0.0.1:${port} and 1 on 127.0.0.1:${port + 1}`), reason);
 });
 
 test('a node with explicit --partitions rejects a peer that uses the default, and names both values', async (t) => {
-  const port = PORT + 5;
+  const port = await reservePort();
   const reason = await reasonOf(
-    { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 256 },
-    { peers: hosts(port, 1, 2), listen: `127.0.0.2:${port}` },
+    { peers: addresses(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 256 },
+    { peers: addresses(port, 1, 2), listen: `127.0.0.1:${port + 1}` },
   );
-  t.regex(reason, /--partitions is 256 on 127\.0\.0\.1:\d+ and 32 on 127\.0\.0\.2:/);
+  t.true(reason.includes(`--partitions is 256 on 127.0.0.1:${port} and 32 on 127.0.0.1:${port + 1}`), reason);
 });
 
 test('a peer with a different cluster name is rejected with KV_WRONG_CLUSTER', async (t) => {
-  const port = PORT + 2;
+  const port = await reservePort();
   const reason = await reasonOf(
-    { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, cluster: 'blue' },
-    { peers: hosts(port, 1, 2), listen: `127.0.0.2:${port}`, cluster: 'green' },
+    { peers: addresses(port, 1, 2), listen: `127.0.0.1:${port}`, cluster: 'blue' },
+    { peers: addresses(port, 1, 2), listen: `127.0.0.1:${port + 1}`, cluster: 'green' },
   );
   t.regex(reason, /KV_WRONG_CLUSTER/);
   t.regex(reason, /'green'/);
 });
 
 test('a peer with a different secret is rejected with KV_UNAUTHORIZED', async (t) => {
-  const port = PORT + 3;
+  const port = await reservePort();
   const one = await startNode({
-    peers: hosts(port, 1, 2),
+    peers: addresses(port, 1, 2),
     listen: `127.0.0.1:${port}`,
     secret: 'a',
     ...fleeting,
   });
   const two = await startNode({
-    peers: hosts(port, 1, 2),
-    listen: `127.0.0.2:${port}`,
+    peers: addresses(port, 1, 2),
+    listen: `127.0.0.1:${port + 1}`,
     secret: 'b',
     ...fleeting,
   });
@@ -89,11 +90,11 @@ test('a peer with a different secret is rejected with KV_UNAUTHORIZED', async (t
 });
 
 test('a put that is sent before all peers have started completes once they have', async (t) => {
-  const port = PORT + 4;
-  const peers = hosts(port, 1, 2);
+  const port = await reservePort();
+  const peers = addresses(port, 1, 2);
   const one = await startNode({ peers, listen: peers[0] as string, ...fleeting });
   t.teardown(() => one.close());
-  const kv = await connect(peers);
+  const kv = await connect(peers, { timeoutMs: 20_000 });
   t.teardown(() => kv.close());
   const put = kv.put('key', 'value', { timeoutMs: 20_000 });
   const two = await startNode({ peers, listen: peers[1] as string, ...fleeting });
@@ -103,7 +104,7 @@ test('a put that is sent before all peers have started completes once they have'
 });
 
 test("a node's status names the mismatched option when a peer is configured differently", async (t) => {
-  const peers = hosts(PORT + 9, 1, 2);
+  const peers = addresses(await reservePort(), 1, 2);
   const nodes = await Promise.all(
     peers.map((listen, index) => startNode({ ...fleeting, peers, listen, replicas: index + 1 })),
   );

@@ -2,6 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { reservePort } from '../../tools/reserve-port.ts';
 import { httpOf } from '../helpers/http.ts';
 import { readyNode, startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
@@ -84,8 +85,9 @@ test("a user's key permissions are enforced on /vine and /kv, whether the key is
 
 test('/vine (the gossiped key-value map) responds with 400 if gossip is off, and with 503 if the node has not joined a cluster', async (t) => {
   const off = httpOf((await readyNode(t, { gossip: 'off' })).address);
-  const listen = '127.0.0.3:26905';
-  await startedNode(t, { listen, peers: [listen, '127.0.0.4:26905'] });
+  const port = await reservePort();
+  const listen = `127.0.0.1:${port}`;
+  await startedNode(t, { listen, peers: [listen, `127.0.0.1:${port + 1}`] });
   for (const line of ['PUT /vine/k', 'GET /vine/k', 'DELETE /vine/k', 'GET /vine/']) {
     const { status, json } = await off(line);
     t.is(status, 400);

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { machineTime, parseMachineTime } from '../../tools/proc.ts';
+import { needs } from '../helpers/needs.ts';
 
 test('parseMachineTime reads the busy and steal time of all CPUs from /proc/stat', (t) => {
   const text = 'cpu  100 20 3 5000 7 4 5 60 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0\n';
@@ -10,7 +11,7 @@ test('parseMachineTime reports zero steal time if the kernel omits that column',
   t.deepEqual(parseMachineTime('cpu  1 2 3 4'), { busyMs: 60, stolenMs: 0 });
 });
 
-test('machineTime returns a positive busy time that never decreases', (t) => {
+needs('linux')('machineTime returns a positive busy time that never decreases', (t) => {
   const before = machineTime();
   const after = machineTime();
   t.true(before.busyMs > 0);

@@ -166,3 +166,12 @@ test('set-up fails and mentions ignore-scripts if npm skipped the install script
   t.is(status, 1);
   t.regex(stderr, /ignore-scripts/);
 });
+
+test('on Windows, set-up installs nothing and recommends WSL', (t) => {
+  const checkout = new Checkout(t);
+  const NODE_OPTIONS = "--import=data:text/javascript,Object.defineProperty(process,'platform',{value:'win32'})";
+  const { status, stderr } = checkout.setUp('', [], { NODE_OPTIONS });
+  t.is(status, 1);
+  t.regex(stderr, /Use WSL 2/);
+  t.deepEqual(checkout.calls, []);
+});

@@ -1,10 +1,12 @@
 /** The source address of a node's outgoing connections. The tests use ports 27311 and 27312. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import type { Channel, ChannelHandler } from '../../../src/base/ports.ts';
 import { tcpTransport, tcpTransportOf } from '../../../src/io/net/tcp-transport.ts';
+import { needs } from '../../helpers/needs.ts';
 
+const test = needs('loopback-addresses');
 const TIMEOUT_MS = 10_000;
 const ignoring = (): ChannelHandler => ({
   received: () => undefined,

@@ -9,11 +9,10 @@ import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { RawClient, type RawFrame } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, partitionOf, RawSession, revisionIn } from '../../helpers/raw-session.ts';
 
-const PORT = 24_180;
 const PARTITIONS = 16;
 const OTHER = Buffer.from('somebody');
 
-const cluster = await LocalCluster.on(PORT, { partitions: PARTITIONS });
+const cluster = await LocalCluster.start({ partitions: PARTITIONS });
 const near = cluster.addresses[0] as string;
 const victim = await RawClient.login(near, { owner: bodies.OWNER });
 

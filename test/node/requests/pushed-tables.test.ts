@@ -8,7 +8,7 @@ const ROUTES = 1;
 const CLIENTS = 150;
 
 test('when a node leaves, every idle client receives the new routing table in a bounded number of messages', async (t) => {
-  const cluster = await LocalCluster.on(24_210, { partitions: PARTITIONS });
+  const cluster = await LocalCluster.start({ partitions: PARTITIONS });
   const [near = ''] = cluster.addresses;
   const clients = await Promise.all(Array.from({ length: CLIENTS }, () => RawClient.login(near, { flags: ROUTES })));
   const told = clients.map(async (client) => {

@@ -4,10 +4,13 @@
  */
 import { EventEmitter, once } from 'node:events';
 import { connect, createServer, type Server, type Socket } from 'node:net';
-import test, { type ExecutionContext } from 'ava';
+import type { ExecutionContext } from 'ava';
 import { RelayNetwork } from '../../../tools/chaos/relay.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
+import { needs } from '../../helpers/needs.ts';
 
+// The proxy identifies hosts by their source addresses.
+const test = needs('loopback-addresses');
 const A = '127.0.0.11';
 const B = '127.0.0.13';
 const NODE = '127.0.0.12';
