@@ -55,6 +55,8 @@
  *          There is no reply, and the primary may evict less, so the backup repeats the request while it needs memory.
  *   IDLE   partition u16 | epoch u32 | idleMs u32
  *          A primary reports how long its least recently used key has been idle, or 0 if no key is evictable (C38).
+ *          From version 7 on, a chunk of its use order can follow, on the bulk link and oldest key first:
+ *          isFirst u8 | (idleMs u32 | key length u16 | key) …
  *   USED   key
  *          A backup reports a key of which it has served a stale read (C37).
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …

@@ -19,6 +19,7 @@ import type { Peer } from '../peers/peer.ts';
 import { fullFollowerOf } from '../replication/followers.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { type LruSource, planLruEviction } from './lru-search.ts';
+import { OrderTransfers } from './order-transfer.ts';
 import { UseTracking } from './use-tracking.ts';
 import { VictimSearch } from './victim-search.ts';
 
@@ -34,6 +35,7 @@ export class Evictor {
   /** The number of keys that this node has evicted as a primary. */
   evictedKeys = 0;
   readonly uses: UseTracking;
+  readonly transfers: OrderTransfers;
   readonly #context: NodeContext;
   readonly #replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>;
   readonly #search: VictimSearch = new VictimSearch();
@@ -49,6 +51,7 @@ export class Evictor {
     this.#context = context;
     this.#replicator = replicator;
     this.uses = new UseTracking(context);
+    this.transfers = new OrderTransfers(context, (keys) => this.uses.orderOf(keys));
   }
 
   get isOn(): boolean {
@@ -60,6 +63,7 @@ export class Evictor {
     const { clusterMap, memory } = this.#context;
     this.#isOn = evictsKeys(clusterMap?.settings.eviction);
     this.uses.setOn(clusterMap?.settings.eviction === 'lru');
+    this.transfers.onMapChanged();
     memory.pinnedBytes = this.#isActive ? (memory.pinnedBytes ?? 0) : null;
   }
 

@@ -1,6 +1,6 @@
 /**
  * Orders the evictable keys of one replica by their last use, for `eviction=lru` (C37). The order is local to the node:
- * it is not in the log, in snapshots or in the store.
+ * it is not in the log, in snapshots or in the store, but a primary can send it to other replicas (order-transfer.ts).
  *
  * The keys form a circular, doubly linked list in one array that is indexed by slot. Recording a use and finding the
  * next victim therefore take constant time, however many other keys the table has.
@@ -49,6 +49,12 @@ export class UseOrder implements UseTracker, Victims {
   /** The link of the last victim of the current iteration, and the idle time below which the iteration ends. */
   #victim: number = ENDS;
   #victimIdleMs = 0;
+  /** The link of the last key that was sent to other replicas. */
+  #sent: number = ENDS;
+  /** The link of the last key that a primary's order has placed, the epoch of that primary, and when its order started. */
+  #placed: number = ENDS;
+  #placingEpoch = -1;
+  #placingSince = 0;
 
   /** Creates an order for `keys`. The keys that the table already has are not victims until `build` has added them. */
   constructor(keys: KeyTable, time: Time) {
@@ -103,6 +109,38 @@ export class UseOrder implements UseTracker, Victims {
       this.#moveToNewest(this.#links[ENDS + NEXT] as number);
   }
 
+  startSending(): void {
+    this.#sent = ENDS;
+  }
+
+  /** Returns the slot of the oldest key that has not been sent, or -1 if there is none. */
+  takeUnsent(): number {
+    this.#sent = this.#links[this.#sent + NEXT] as number;
+    return this.#sent / LINK - 1;
+  }
+
+  /** Returns whether a chunk of the order of the primary of `epoch` belongs to the latest transfer. */
+  acceptChunk(epoch: number, isFirst: boolean): boolean {
+    if (isFirst && epoch >= this.#placingEpoch) {
+      this.#placingEpoch = epoch;
+      this.#placingSince = this.#now;
+      this.#placed = ENDS;
+    }
+    return epoch === this.#placingEpoch;
+  }
+
+  /**
+   * Places the next key of a primary's order after the previous one and before all others, unless it has been used here
+   * since the transfer started. An incomplete transfer therefore still determines the next victims.
+   */
+  place(slot: number, idleMs: number): void {
+    const link = linkOf(slot);
+    if (this.idleMs(slot) < this.#msSince(this.#placingSince)) return;
+    this.forget(slot);
+    this.#link(link, this.#placed, this.#now - Math.floor(idleMs / TICK_MS));
+    this.#placed = link;
+  }
+
   /**
    * Continues to add the keys that the table had before this order existed, and returns how many of the `steps` it
    * used. Their reads are unknown, so they are ordered by their last write, before all keys that were used since.
@@ -114,7 +152,7 @@ export class UseOrder implements UseTracker, Victims {
       const slot = this.#found.pop();
       if (slot < 0) this.#found = null;
       else if (this.#keys.isEvictable(slot) && !this.#isLinked(linkOf(slot)))
-        this.#link(linkOf(slot), ENDS, this.#createdAt);
+        this.#link(linkOf(slot), this.#placed, this.#createdAt);
     }
     return steps - left;
   }
@@ -185,6 +223,8 @@ export class UseOrder implements UseTracker, Victims {
     links[previous + NEXT] = next;
     links[next + PREVIOUS] = previous;
     links[link + NEXT] = UNLINKED;
+    if (link === this.#sent) this.#sent = previous;
+    if (link === this.#placed) this.#placed = previous;
   }
 
   /** Grows the array by an eighth instead of doubling it, because its spare capacity displaces cached keys. */

@@ -153,6 +153,11 @@ export class PeerHandler implements FrameHandler {
     }
     if (opcode === op.IDLE) {
       if (bodyEnd - rest < 4) return this.#check(false, connection);
+      if (bodyEnd - rest > 4)
+        return this.#check(
+          dataPlane.evictor.transfers.onChunk(partition, epoch, buffer, rest + 4, bodyEnd),
+          connection,
+        );
       return dataPlane.evictor.uses.onIdleReport(peer, partition, epoch, readU32(buffer, rest));
     }
     if (opcode === op.WISH) {

@@ -161,3 +161,25 @@ scenario('the eviction policy can be changed while the cache is full', cacheWith
   t.deepEqual(await keysOf(c, 'hot/'), []);
   t.true(c.seats.every((seat) => stateOf(seat).keys.uses === null));
 });
+
+for (const isKilled of [false, true]) {
+  const event = isKilled ? 'a restart of the backups and a failover' : 'a rolling restart of all nodes';
+  scenario(`after ${event}, the keys that were read before it are not evicted first`, LRU, async (t, c) => {
+    const hot = await putKeys(c.client, 'hot/', 20);
+    await churn(c, 0.6, 'cache/', () => c.client.getMany(hot));
+    for (const seat of isKilled ? c.backups : [c.primary, ...c.backups]) {
+      await c.stop([seat]);
+      await c.start([seat]);
+    }
+    await c.sleep(100);
+    if (isKilled) c.kill([c.primary]);
+    await flood(c, LIMIT / 3, { prefix: 'later/', loops: 2 });
+    t.true(evictedKeys(c) > 20);
+    t.deepEqual(await keysOf(c, 'hot/'), hot);
+  });
+}
+
+scenario('a node can be removed from a full cache without force', { ...LRU, nodes: 4 }, async (t, c) => {
+  await flood(c, 2 * LIMIT);
+  await t.notThrowsAsync(c.client.admin().removeMember(c.backups[0].address));
+});
