@@ -76,6 +76,8 @@ export interface ProcessMemory {
   readonly availableBytes: number;
   /** Returns the resident size of the process, and the size of all buffers that are allocated and not yet collected. */
   sample(): { readonly residentBytes: number; readonly bufferBytes: number };
+  /** Returns the size of the strings and objects that only a full garbage collection can free. */
+  heapBytes(): number;
   /** Runs a full garbage collection. */
   collect(): void;
 }

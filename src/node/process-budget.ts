@@ -5,7 +5,7 @@
  * buffer allocator and the operating system. Those counts also include garbage, buffers that no component reports, and
  * freed memory that `malloc` has not returned. As the process approaches its size, the budget takes three steps:
  *
- * 1. It collects garbage buffers earlier than V8 would, and avoids worker threads, whose garbage it cannot collect.
+ * 1. It collects garbage earlier than V8 would, and avoids worker threads, whose garbage it cannot collect.
  * 2. It limits the buffers that wait for slow receivers (`bufferBytesMax`).
  * 3. It withholds a part of the memory limit, so that a cache evicts keys and new values reuse their memory.
  */
@@ -72,6 +72,8 @@ export class ProcessBudget {
   #collectionMs = 0;
   /** The least memory in uncounted buffers since the last collection. Anything above it may be garbage. */
   #liveBytes = 0;
+  /** The same for the JavaScript heap, which holds the values of Redis commands and JSON bodies. */
+  #liveHeapBytes = 0;
 
   constructor(process: ProcessMemory, clock: Pick<Clock, 'monotonicMs'>, memory: CountedMemory) {
     this.#process = process;
@@ -113,7 +115,10 @@ export class ProcessBudget {
     this.#liveBytes = Math.min(this.#liveBytes, uncountedBytes);
     this.isCrowded = isNear && this.#liveBytes > limits.buffers;
     this.bufferBytesMax = isNear ? limits.buffers * (this.isCrowded ? CROWDED_SHARE : 1) : Number.POSITIVE_INFINITY;
-    const hasGarbage = uncountedBytes - this.#liveBytes > Math.max(GARBAGE_BYTES_MIN, limit * GARBAGE_SHARE);
+    const heapBytes = isNear ? this.#process.heapBytes() : this.#liveHeapBytes;
+    this.#liveHeapBytes = Math.min(this.#liveHeapBytes, heapBytes);
+    const garbageBytes = uncountedBytes - this.#liveBytes + heapBytes - this.#liveHeapBytes;
+    const hasGarbage = garbageBytes > Math.max(GARBAGE_BYTES_MIN, limit * GARBAGE_SHARE);
     this.isUrgent = residentBytes > sizeBytes - URGENT_BYTES;
     const work = this.isUrgent ? WORK_PER_COLLECTION.urgent : WORK_PER_COLLECTION.usual;
     if (isNear && hasGarbage && nowMs >= this.#collectedAtMs + work * this.#collectionMs) this.#collect(uncountedBytes);
@@ -135,6 +140,7 @@ export class ProcessBudget {
     this.#collectionMs = this.#collectedAtMs - startMs;
     // Buffers are freed in the background, so the following samples find out how much of this is live.
     this.#liveBytes = uncountedBytes;
+    this.#liveHeapBytes = this.#process.heapBytes();
   }
 }
 

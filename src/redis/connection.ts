@@ -2,7 +2,7 @@
 import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 import { User } from '../node/access/user.ts';
-import { LOGIN_FRAME_LENGTH_MAX } from '../protocol/limits.ts';
+import { INLINE_VALUE_BYTES_MAX, LOGIN_FRAME_LENGTH_MAX } from '../protocol/limits.ts';
 import type { Block } from './commands/blocks.ts';
 import { dispatch } from './dispatch.ts';
 import { Backlog } from './execution/backlog.ts';
@@ -51,6 +51,8 @@ export class Connection implements ChannelHandler {
   lockWaitCount = 0;
   /** The memory that the gateway has counted for this connection. */
   countedBytes = 0;
+  /** The most that the replies of its reads in flight can add to that memory. */
+  expectedBytes = 0;
   readonly #channel: Channel;
   readonly #output: Output;
   readonly #aborter: AbortController = new AbortController();
@@ -85,7 +87,7 @@ export class Connection implements ChannelHandler {
     this.scheduler = new Scheduler(gateway.executor, gateway.settings.order === 'strict');
     this.#channel = channel;
     this.#backlog = new Backlog(gateway.node.context.ports.clock);
-    this.#output = new Output(channel, gateway.node.context.ports.turn, () => this.#process());
+    this.#output = new Output(channel, gateway.node.context.ports.turn, () => this.resume());
   }
 
   get isLoggedIn(): boolean {
@@ -134,17 +136,19 @@ export class Connection implements ChannelHandler {
     const bytes = Buffer.from(chunk.buffer, chunk.byteOffset, chunk.length);
     this.#input.push(bytes);
     this.#inputBytes += bytes.length + CHUNK_OVERHEAD_BYTES;
-    this.#process();
+    this.resume();
     this.#backlog.onWaiting();
     // The channel reuses its buffer.
     if (this.#input.at(-1) === bytes) this.#input[this.#input.length - 1] = Buffer.from(bytes);
   }
 
   /** Starts as many commands as the limits allow. Call it whenever one of those limits may have been lifted. */
-  #process(): void {
+  resume(): void {
     if (this.#isProcessing) return;
     this.#isProcessing = true;
-    while (this.#startNext());
+    if (this.#output.pendingCount + this.#output.bytes === 0 && this.#parser.heldBytes < INLINE_VALUE_BYTES_MAX)
+      this.gateway.buffers.endTurn(this);
+    while (this.#startNext()) this.#countMemory();
     this.#isProcessing = false;
     const isFull = this.#inputBytes > (this.lockWaitCount > 0 ? READ_AHEAD_BYTES : 0);
     if (isFull !== this.#isPaused) this.#setPaused(isFull);
@@ -157,14 +161,19 @@ export class Connection implements ChannelHandler {
 
   #startNext(): boolean {
     if (this.scheduler.size >= PENDING_MAX) return false;
-    const unit = this.#unsubmitted.pop();
-    if (unit !== undefined) {
-      this.scheduler.add(unit);
+    const { buffers } = this.gateway;
+    const expectedBytes = this.scheduler.valueCount * INLINE_VALUE_BYTES_MAX;
+    if (this.#unsubmitted.length > 0) {
+      if (expectedBytes >= Math.max(QUEUED_BYTES_MAX, buffers.shareBytes)) return false;
+      if (!buffers.mayContinue(this, this.#heldBytes + expectedBytes)) return false;
+      this.scheduler.add(this.#unsubmitted.pop() as Unit);
       return true;
     }
     const [bytes] = this.#input;
     if (bytes === undefined || this.#isHeld || this.#busyMs >= SLICE_MS) return false;
-    if (this.#output.pendingCount >= PENDING_MAX || this.#heldBytes + this.#output.bytes >= QUEUED_BYTES_MAX)
+    const queuedBytes = this.#heldBytes + this.#output.bytes;
+    if (this.#output.pendingCount >= PENDING_MAX || queuedBytes >= QUEUED_BYTES_MAX) return false;
+    if (queuedBytes + expectedBytes >= buffers.shareBytes || !buffers.mayContinue(this, this.#parser.heldBytes))
       return false;
     const { clock, timers } = this.gateway.node.context.ports;
     const startMs = clock.monotonicMs();
@@ -177,7 +186,7 @@ export class Connection implements ChannelHandler {
 
   #startSlice(): void {
     this.#busyMs = 0;
-    this.#process();
+    this.resume();
   }
 
   #parse(bytes: Buffer): string[] | null {
@@ -208,7 +217,7 @@ export class Connection implements ChannelHandler {
         .catch((error: unknown) => this.#reject(error))
         .then(() => {
           this.#isHeld = false;
-          this.#process();
+          this.resume();
         });
     } catch (error) {
       this.#reject(error);
@@ -275,14 +284,14 @@ export class Connection implements ChannelHandler {
   /** Counts more memory for a reserved reply, and returns `bytes`. */
   hold(bytes: number): number {
     this.#heldBytes += bytes;
-    this.#process();
+    this.resume();
     return bytes;
   }
 
   completeReply(pending: PendingReply, reply: Reply, heldBytes: number): void {
     this.#heldBytes -= heldBytes;
     this.#output.complete(pending, this.#encode(reply, pending.protocol));
-    this.#process();
+    this.resume();
   }
 
   /** Replies with the result of `work`, without delaying the execution of later commands. */
@@ -306,9 +315,12 @@ export class Connection implements ChannelHandler {
    */
   async withLargeValue<T>(reply: PendingReply | null, bytes: number, read: () => Promise<T>): Promise<T> {
     const output = this.#output;
+    const { buffers } = this.gateway;
     const mayRead = (): boolean =>
       !this.#isReadingLargeValue &&
-      (reply !== null && output.isNext(reply) ? output.unsentBytes : output.bytes) < QUEUED_BYTES_MAX;
+      (reply !== null && output.isNext(reply) ? output.unsentBytes : output.bytes) <
+        Math.min(QUEUED_BYTES_MAX, buffers.shareBytes) &&
+      buffers.mayContinue(this, bytes);
     while (!mayRead()) await this.#until(mayRead);
     this.#isReadingLargeValue = true;
     this.hold(bytes);
@@ -330,7 +342,7 @@ export class Connection implements ChannelHandler {
     const bytes = this.isClosed
       ? Math.min(this.countedBytes, this.#heldBytes)
       : this.#inputBytes + this.#parser.heldBytes + this.#heldBytes + this.#output.bytes + (this.block?.bytes ?? 0);
-    if (bytes !== this.countedBytes) this.gateway.countMemory(this, bytes);
+    this.gateway.buffers.count(this, bytes, this.scheduler.valueCount * INLINE_VALUE_BYTES_MAX);
   }
 
   // ---- closing
@@ -354,7 +366,7 @@ export class Connection implements ChannelHandler {
     this.#hasInputEnded = true;
     this.#aborter.abort(new KeyvalError('KV_STOPPING', 'the connection is closing'));
     this.gateway.onInputEnded(this);
-    this.#process();
+    this.resume();
   }
 
   #closeIfDone(): void {
@@ -369,7 +381,7 @@ export class Connection implements ChannelHandler {
   destroy(): void {
     this.#channel.destroy();
     this.#close();
-    this.gateway.countMemory(this, 0);
+    this.gateway.buffers.count(this, 0, 0);
     this.endInput();
   }
 

@@ -1,4 +1,4 @@
-/** Serves the Redis protocol on a node. It admits connections, bounds their memory, and holds what they share. */
+/** Serves the Redis protocol on a node. It admits connections and holds what they share. */
 import { isLoopback } from '../base/address.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
 import { Shares } from '../base/shares.ts';
@@ -11,6 +11,7 @@ import type { RedisStats } from '../node/connection/request-stats.ts';
 import type { Node } from '../node/node.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
 import { delay } from '../waiting.ts';
+import { Buffers } from './buffers.ts';
 import { Connection } from './connection.ts';
 import { Cursors } from './cursors.ts';
 import { OutageError, replyOfError } from './errors.ts';
@@ -31,8 +32,6 @@ export interface RedisSettings {
 
 const CONNECTIONS_MAX = 10_000;
 const UNAUTHENTICATED_MAX = 1024;
-/** The memory of all connections' commands and replies. However little the process has left, the largest value fits. */
-const BUFFER_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
 /** The interval between checks. Timeouts are counted in checks, so that a stall of the node is not blamed on clients. */
 const CHECK_MS = 250;
 /** How long a connection whose input has ended may take to receive its replies and close. */
@@ -50,6 +49,7 @@ export class RedisGateway {
   readonly broker: Broker;
   readonly cursors: Cursors;
   readonly listings: Listings;
+  readonly buffers: Buffers;
   readonly stats: RedisStats;
   /** The number of connections so far, which is also the ID of the latest. */
   acceptedCount = 0;
@@ -61,7 +61,6 @@ export class RedisGateway {
   /** For each connection that has logged in, the user against whose share it counts. */
   readonly #admitted: Map<Connection, number> = new Map();
   readonly #shares: Shares = new Shares();
-  #bufferedBytes = 0;
   #timer: TimerHandle | null = null;
   #isClosing = false;
 
@@ -70,6 +69,7 @@ export class RedisGateway {
     this.settings = settings;
     this.clients = clients;
     this.stats = node.requestStats.redis;
+    this.buffers = new Buffers(node.context, this.#connections);
     this.keys = new NativeKeys(node, clients);
     this.transactions = new Transactions(node.context, this.keys);
     this.broker = new Broker(node.context, clients);
@@ -174,26 +174,6 @@ export class RedisGateway {
     this.#admitted.delete(connection);
   }
 
-  /** Records a connection's memory. Above the limit, the open connection with the most is closed. */
-  countMemory(connection: Connection, bytes: number): void {
-    const hasGrown = bytes > connection.countedBytes;
-    this.#bufferedBytes += bytes - connection.countedBytes;
-    connection.countedBytes = bytes;
-    if (!hasGrown || this.#bufferedBytes <= BUFFER_BYTES.min) return;
-    if (this.#bufferedBytes <= Math.min(BUFFER_BYTES.max, this.node.context.memory.bufferBytesMax)) return;
-    const largest = this.#connections
-      .values()
-      .filter(({ isClosed }) => !isClosed)
-      .reduce((one, other) => (other.countedBytes > one.countedBytes ? other : one));
-    const fields = { from: largest.remoteAddress, bytes: largest.countedBytes };
-    this.node.context.log.write(
-      'warn',
-      'Redis connection closed: its commands and replies use too much memory',
-      fields,
-    );
-    largest.destroy();
-  }
-
   closeRevoked(connection: Connection): void {
     connection.fail(new ReplyError('NOAUTH the user was removed, or its password has changed'));
   }
@@ -207,7 +187,7 @@ export class RedisGateway {
   remove(connection: Connection): void {
     for (const table of [this.#connections, this.#unauthenticated, this.#closing]) table.delete(connection);
     this.#release(connection);
-    this.countMemory(connection, 0);
+    this.buffers.count(connection, 0, 0);
     this.stats.connections = this.#connections.size;
     if (this.#connections.size > 0) return;
     this.#timer?.cancel();
@@ -216,6 +196,7 @@ export class RedisGateway {
 
   #check(): void {
     this.#timer = this.node.context.ports.timers.after(CHECK_MS, () => this.#check());
+    this.buffers.rotate();
     for (const timeouts of [this.#unauthenticated, this.#closing]) {
       for (const [connection, leftMs] of timeouts) {
         if (leftMs > 0) timeouts.set(connection, leftMs - CHECK_MS);

@@ -36,11 +36,11 @@ export class Output implements Flushable {
   #first: PendingReply | null = null;
   #last: PendingReply | null = null;
   #waitingBytes = 0;
-  /** The replies that are sent next. They are separate from `#sending`, because appending would copy that string. */
-  #ready = '';
+  /** The replies that are sent next. They are not joined, because writing the result would copy all of them. */
+  #ready: string[] = [];
+  #readyBytes = 0;
   /** The latest replies, which follow `#ready` and have not been compacted. */
   #latest = '';
-  #sending = '';
   /** The buffer that the channel has not finished writing. */
   #inFlight: Uint8Array | null = null;
   #isMarked = false;
@@ -54,7 +54,7 @@ export class Output implements Flushable {
 
   /** The size of the replies that only the client's reading delays. */
   get unsentBytes(): number {
-    return this.#latest.length + this.#ready.length + this.#sending.length + (this.#inFlight?.length ?? 0);
+    return this.#latest.length + this.#readyBytes + (this.#inFlight?.length ?? 0);
   }
 
   /** The size of all known replies that have not been sent. */
@@ -96,13 +96,20 @@ export class Output implements Flushable {
 
   #append(text: string): void {
     if (this.#isDiscarding) return;
+    if (text.length >= CHUNK_BYTES) this.#endChunk();
     this.#latest += text;
-    if (this.#inFlight !== null && this.#latest.length >= CHUNK_BYTES)
-      [this.#ready, this.#latest] = [this.#ready + compact(this.#latest), ''];
+    if (this.#latest.length >= CHUNK_BYTES) this.#endChunk();
     this.#turn.work += 1;
     if (this.#isMarked) return;
     this.#isMarked = true;
     this.#turn.mark(this);
+  }
+
+  #endChunk(): void {
+    if (this.#latest === '') return;
+    this.#ready.push(this.#inFlight === null ? this.#latest : compact(this.#latest));
+    this.#readyBytes += this.#latest.length;
+    this.#latest = '';
   }
 
   flush(): void {
@@ -118,10 +125,18 @@ export class Output implements Flushable {
 
   #write(): void {
     while (this.#inFlight === null && this.unsentBytes > 0) {
-      if (this.#sending === '') [this.#sending, this.#ready, this.#latest] = [this.#ready + this.#latest, '', ''];
-      const buffer = takeBuffer(Math.min(this.#sending.length, SLICE_BYTES));
-      const slice = Buffer.from(buffer.buffer, 0, Math.min(this.#sending.length, SLICE_BYTES));
-      this.#sending = this.#sending.slice(slice.write(this.#sending, 'latin1'));
+      this.#endChunk();
+      const length = Math.min(this.#readyBytes, SLICE_BYTES);
+      const buffer = takeBuffer(length);
+      const slice = Buffer.from(buffer.buffer, 0, length);
+      for (let at = 0; at < length; ) {
+        const text = this.#ready[0] as string;
+        const written = slice.write(text, at, 'latin1');
+        if (written < text.length) this.#ready[0] = text.slice(written);
+        else this.#ready.shift();
+        at += written;
+      }
+      this.#readyBytes -= length;
       if (this.#channel.write(slice)) returnBuffer(buffer);
       else this.#inFlight = buffer;
     }
@@ -131,9 +146,9 @@ export class Output implements Flushable {
   /** Drops all current and future replies, because the connection has closed. */
   discard(): void {
     this.#isDiscarding = true;
-    this.#ready = '';
+    this.#ready = [];
+    this.#readyBytes = 0;
     this.#latest = '';
-    this.#sending = '';
     this.#inFlight = null;
     this.#waitingBytes = 0;
     for (let reply = this.#first; reply !== null; reply = reply.next) reply.text &&= '';

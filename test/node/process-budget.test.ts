@@ -13,6 +13,7 @@ class Process {
   readonly budget: ProcessBudget;
   collections = 0;
   garbage = 0;
+  heap = 0;
   uncounted = 0;
   resident = 0;
   #nowMs = 0;
@@ -27,6 +28,10 @@ class Process {
   sample(): { residentBytes: number; bufferBytes: number } {
     const bufferBytes = this.memory.usedBytes + (this.garbage + this.uncounted) * MIB;
     return { residentBytes: this.resident * MIB, bufferBytes };
+  }
+
+  heapBytes(): number {
+    return this.heap * MIB;
   }
 
   collect(): void {
@@ -133,4 +138,12 @@ test('near the process memory budget, large allocations trigger an immediate mem
   t.deepEqual([process.collections, process.budget.isExhausted], [0, false]);
   process.memory.reserveForCopy(2 * MIB);
   t.deepEqual([process.collections, process.budget.isExhausted], [1, true]);
+});
+
+test('growth of the JavaScript heap forces one collection near the memory budget, even if the heap stays large', (t) => {
+  const process = new Process(256);
+  process.heap = 50;
+  process.runAt(400);
+  process.runAt(400);
+  t.is(process.collections, 1);
 });

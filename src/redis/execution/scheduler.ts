@@ -32,6 +32,8 @@ export class Scheduler {
   #sequence = 0;
   /** The number of units that an outage has failed after they had started. */
   outages = 0;
+  /** The number of values that the unfinished units can return. */
+  valueCount = 0;
 
   constructor(runner: Runner, isStrict: boolean) {
     this.#runner = runner;
@@ -86,7 +88,8 @@ export class Scheduler {
     );
   }
 
-  #count({ effect }: Unit, change: number): void {
+  #count({ effect, valueCount }: Unit, change: number): void {
+    this.valueCount += change * valueCount;
     if (effect === 'read') return;
     this.#writes.set(effect, (this.#writes.get(effect) ?? 0) + change);
     this.#writeCount += change;

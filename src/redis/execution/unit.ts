@@ -15,6 +15,8 @@ export class Unit {
   /** The keys to read, without duplicates. */
   readonly keys: readonly string[];
   readonly onEnded: (outcome: Outcome) => void;
+  /** The number of calls whose reply can contain a value. */
+  readonly valueCount: number = 0;
   /** False if the calls may take effect one after another, in case they do not fit into a transaction. */
   isAtomic = true;
   /** The keys that must not have changed. A key has null if its WATCH has failed. */
@@ -53,6 +55,8 @@ export class Unit {
     this.calls = calls;
     this.keys = keys;
     this.onEnded = onEnded;
+    for (const { command, script } of calls)
+      if (script !== null || command.name.startsWith('get')) this.valueCount += 1;
   }
 }
 

@@ -1,0 +1,83 @@
+/**
+ * Bounds the memory of the commands and replies of all Redis connections (H9). Above a soft limit, each connection is
+ * slowed down to a small share, and commands that need more take turns. Above a hard limit, connections are closed.
+ */
+import type { NodeContext } from '../node/context.ts';
+import type { Connection } from './connection.ts';
+
+/** The range of the hard limit. However little the process has left, the largest value fits. */
+const HARD_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
+/** The part of the soft limit that the busy connections divide among themselves once it is exceeded. */
+const SHARED_PART = 1 / 4;
+const SHARE_BYTES_MIN: number = 64 * 1024;
+
+export class Buffers {
+  readonly #context: Pick<NodeContext, 'memory' | 'log'>;
+  readonly #connections: ReadonlySet<Connection>;
+  readonly #softBytes: number;
+  /** The connections whose current command needs more than their share. Only the first one continues. */
+  readonly #oversized: Set<Connection> = new Set();
+  #bytes = 0;
+  #expectedBytes = 0;
+  #busyCount = 0;
+
+  constructor(context: Pick<NodeContext, 'memory' | 'log'>, connections: ReadonlySet<Connection>) {
+    this.#context = context;
+    this.#connections = connections;
+    this.#softBytes = Math.min(HARD_BYTES.max / 2, context.memory.limits.buffers);
+  }
+
+  /** The memory at which a connection starts no further command. It is infinite below the soft limit. */
+  get shareBytes(): number {
+    if (this.#bytes + this.#expectedBytes < this.#softBytes) return Number.POSITIVE_INFINITY;
+    return Math.max(SHARE_BYTES_MIN, (this.#softBytes * SHARED_PART) / this.#busyCount);
+  }
+
+  /** Returns whether a command that needs `bytes` may continue. If not, its connection is resumed later. */
+  mayContinue(connection: Connection, bytes: number): boolean {
+    if (bytes < this.shareBytes || connection.isClosed) return true;
+    return this.#oversized.add(connection).values().next().value === connection;
+  }
+
+  /** Ends the current turn. Call it periodically, so that a stalled client cannot block the others. */
+  rotate(): void {
+    const waiting = [...this.#oversized];
+    this.#oversized.clear();
+    for (const connection of [...waiting.slice(1), ...waiting.slice(0, 1)]) connection.resume();
+  }
+
+  /** Records the memory that a connection uses, and the most that the replies of its reads in flight can add. */
+  count(connection: Connection, bytes: number, expectedBytes: number): void {
+    const growth = bytes - connection.countedBytes;
+    this.#bytes += growth;
+    this.#expectedBytes += expectedBytes - connection.expectedBytes;
+    this.#busyCount += Math.sign(bytes) - Math.sign(connection.countedBytes);
+    connection.countedBytes = bytes;
+    connection.expectedBytes = expectedBytes;
+    if (growth > 0) this.#onGrowth(growth);
+  }
+
+  /** Ends the turn of a connection that has freed its memory. */
+  endTurn(connection: Connection): void {
+    if (this.#oversized.size > 0 && this.#oversized.delete(connection))
+      queueMicrotask(() => this.#oversized.values().next().value?.resume());
+  }
+
+  /** Closes the open connection with the most memory if the hard limit is exceeded. */
+  #onGrowth(bytes: number): void {
+    const { memory, log } = this.#context;
+    memory.budget?.onAllocated(bytes);
+    const hardBytes = Math.max(HARD_BYTES.min, Math.min(HARD_BYTES.max, memory.bufferBytesMax));
+    // A process that has almost reached its size retains less, apart from one large command.
+    const othersBytesMax = memory.budget?.isUrgent ? 2 * this.#softBytes : hardBytes;
+    if (this.#bytes <= Math.min(hardBytes, othersBytesMax)) return;
+    const largest = this.#connections
+      .values()
+      .filter(({ isClosed }) => !isClosed)
+      .reduce((one, other) => (other.countedBytes > one.countedBytes ? other : one));
+    if (this.#bytes <= Math.min(hardBytes, othersBytesMax + largest.countedBytes)) return;
+    const fields = { from: largest.remoteAddress, bytes: largest.countedBytes };
+    log.write('warn', 'Redis connection closed: its commands and replies use too much memory', fields);
+    largest.destroy();
+  }
+}
