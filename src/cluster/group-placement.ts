@@ -8,11 +8,12 @@
  */
 
 import { compareRanks, pushAll } from '../base/arrays.ts';
+import { replicaCountsByZone, zoneOf } from '../base/zone-shares.ts';
 import { balancePrimaries } from './balance.ts';
 import type { MapMember } from './cluster-map.ts';
 import { type Copyset, copysetsOf } from './copysets.ts';
 import { dataMembers, type Membership } from './electorate.ts';
-import { copysetsByZone, replicaCountsByZone, zoneOf, zonesIn } from './zones.ts';
+import { copysetsByZone, zonesIn } from './zones.ts';
 
 type Target = readonly number[];
 

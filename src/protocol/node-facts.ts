@@ -54,6 +54,8 @@ export interface MemoryFacts {
   readonly eviction?: string;
   /** The number of keys that the node has evicted as a primary since it started. */
   readonly evictedKeys?: number;
+  /** With eviction, the part of the used memory that evicting keys cannot free. */
+  readonly unevictableBytes?: number;
   /** The number of partitions that are assigned to the node but do not fit in its memory. */
   readonly partitionsWithoutMemory?: number;
 }

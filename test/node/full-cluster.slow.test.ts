@@ -247,3 +247,43 @@ scenario(
     t.deepEqual(nodeOf(upgraded).obstacles(), []);
   },
 );
+
+scenario(
+  'H10: a removal or an additional replica that would fill the nodes needs force',
+  { ...FULL, nodes: 4 },
+  async (t, c) => {
+    await fill(c, 0.85);
+    const admin = c.client.admin();
+    const { address } = c.backups[0];
+    await t.throwsAsync(admin.removeMember(address), { ...OUT_OF_MEMORY, message: /--force/ });
+    await t.throwsAsync(admin.changeSettings({ replicas: 4 }), OUT_OF_MEMORY);
+    await admin.changeSettings({ eviction: 'lru', replicas: 3 });
+    await c.sleep(1000);
+    await t.throwsAsync(admin.removeMember(address), OUT_OF_MEMORY, 'keys without a TTL cannot be evicted');
+    t.true(await isAccepted(c.client.put('again', VALUE)));
+    await admin.removeMember(address, { force: true });
+  },
+);
+
+scenario(
+  'H10: a failed node can be removed from a nearly full cluster without force',
+  { ...FULL, nodes: 4 },
+  async (t, c) => {
+    await fill(c, 0.85);
+    const [lost] = c.backups;
+    c.kill([lost]);
+    await c.sleep(5000);
+    await t.notThrowsAsync(c.client.admin().removeMember(lost.address, { isLost: true }));
+  },
+);
+
+scenario('H6: a new node whose memory limit is too low for its share does not stop writes', FULL, async (t, c) => {
+  await fill(c, 0.8);
+  const added = c.sim.addSeat('');
+  c.kill([added]);
+  added.memoryBytesMax = LIMIT / 2;
+  void c.start([added]).catch(() => undefined);
+  await c.sleep(30_000);
+  t.true(nodeOf(added).dataPlane.catchUp.receiver.partitionsWithoutMemory > 0);
+  for (let key = 0; key < 20; key += 1) t.true(await isAccepted(c.client.put(`small ${key}`, 'x')));
+});

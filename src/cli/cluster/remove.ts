@@ -18,10 +18,10 @@ const POLL_INTERVAL_MS = 200;
 
 export const removeAction: Action = {
   name: 'remove',
-  synopsis: 'remove ADDRESS [--lost [--yes]] [--keep]',
+  synopsis: 'remove ADDRESS [--lost [--yes]] [--keep] [--force]',
   summary:
     "copy a node's replicas to other nodes, then remove the node from the cluster. Waits until that is done or --timeout expires. --lost removes a permanently failed node immediately, and also needs --yes if the node holds the only copy of some data. --keep cancels a removal",
-  options: ['lost', 'keep', 'yes'],
+  options: ['lost', 'keep', 'yes', 'force'],
   takesOperand: true,
   check(values, operand) {
     if (operand === '') throw usage('missing ADDRESS; usage: keyval cluster remove ADDRESS');
@@ -33,8 +33,9 @@ export const removeAction: Action = {
 
 export const replaceAction: Action = {
   name: 'replace',
-  synopsis: 'replace OLD NEW',
+  synopsis: 'replace OLD NEW [--force]',
   summary: 'move the replicas of the member at OLD to the member at NEW, then remove OLD from the cluster',
+  options: ['force'],
   takesOperand: true,
   takesSecond: true,
   check(_, operand, second) {
@@ -51,8 +52,9 @@ function removalOf(values: Values): RemovalOptions {
 async function remove({ client, values, format, operand }: ActionContext, options: RemovalOptions): Promise<number> {
   const admin = client.admin();
   const address = toMemberAddress(operand);
-  if (!options.stays) await warnOfShortages(client, address, options.to);
-  await admin.removeMember(address, options);
+  const info = options.stays ? null : await admin.memoryInfo().catch(() => null);
+  await admin.removeMember(address, { ...options, force: values.flag('force') });
+  if (info !== null) warnOfShortages(info, address, options.to);
   if (options.stays) return await end(true, `${address} stays in the cluster`, 0);
   const left = await waitForRemoval(admin, address, values.durationMs('timeout') ?? Number.POSITIVE_INFINITY);
   if (left === 0) return await end(true, `${address} was removed and can be stopped`, 0);

@@ -146,16 +146,17 @@ const summaries = clusterSettings.map(({ name, rule, summary }) => `  ${name} ($
 
 export const settingsAction: Action = {
   name: 'settings',
-  synopsis: 'settings [NAME=VALUE]',
+  synopsis: 'settings [NAME=VALUE] [--force]',
   summary: `show the cluster-wide settings, or change one. The value auto restores the default, which may depend on the number of members. The settings are:\n\n${summaries}`,
+  options: ['force'],
   takesOperand: true,
   check(_, operand) {
     if (operand !== '') parseSettingChange(operand);
   },
-  async run({ client, format, operand }) {
+  async run({ client, values, format, operand }) {
     const admin = client.admin();
     const before = await summary();
-    if (operand !== '') await admin.changeSettings(parseSettingChange(operand));
+    if (operand !== '') await admin.changeSettings(parseSettingChange(operand), { force: values.flag('force') });
     const after = operand === '' ? before : await summary();
     const { settings, clusterVersion = 1 } = after;
     const warning = warningText(before, after, startsEmptying(before, after) && (await hasStore()));

@@ -32,6 +32,7 @@ const options: OptionTable = {
   to: valueOption('(transfer) address of the new primary; by default an in-sync replica is chosen'),
   lost: flag('(partitions) list only partitions that lost all replicas; (remove) the node is permanently down'),
   keep: flag('(remove) cancel a removal that is in progress'),
+  force: flag('(remove, replace, settings) continue even if nodes would stay full and reject writes'),
   'accept-loss': flag('(load) accept the loss of writes that the best stored copy lacks'),
   yes: flag('(recover, remove --lost) confirm the operation, even if it loses data'),
 };

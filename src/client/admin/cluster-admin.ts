@@ -25,6 +25,7 @@ import { validateOptions } from '../input/request-options.ts';
 import { combineSignals } from '../requests/aborts.ts';
 import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+import { nodeStatus } from './cluster-status.ts';
 import {
   type BreakOptions,
   type BrokenLock,
@@ -33,6 +34,7 @@ import {
   type LockState,
   type LocksOptions,
 } from './lock-admin.ts';
+import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
@@ -66,6 +68,11 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   slowNodes: text,
 });
 
+const forceTable: OptionTable<Pick<RemovalOptions, 'force'>> = new OptionTable('changeSettings', { force: flag });
+
+/** A node that does not report its memory within this time is left out of the forecast. */
+const MEMORY_TIMEOUT_MS = 3000;
+
 /** The options of {@link ClusterAdmin.removeMember}. */
 export interface RemovalOptions {
   /**
@@ -85,6 +92,8 @@ export interface RemovalOptions {
   readonly mayLose?: boolean;
   /** If true, cancels a pending removal of the member. The default is false. */
   readonly stays?: boolean;
+  /** If true, continues even if nodes would stay full and reject writes. The default is false. */
+  readonly force?: boolean;
 }
 
 const removalTable: OptionTable<RemovalOptions> = new OptionTable('removeMember', {
@@ -92,6 +101,7 @@ const removalTable: OptionTable<RemovalOptions> = new OptionTable('removeMember'
   isLost: flag,
   mayLose: flag,
   stays: flag,
+  force: flag,
 });
 
 /** The options of {@link ClusterAdmin.loadFromStore}. */
@@ -227,14 +237,19 @@ export class ClusterAdmin {
   /**
    * Changes cluster-wide settings and resolves when they are in effect. Settings that `change` omits keep their values.
    * @throws KeyvalError KV_USAGE if a setting is invalid; KV_VERSION if a member is too old to support it; KV_AMBIGUOUS
-   *   if the change was proposed but not confirmed before the timeout.
+   *   if the change was proposed but not confirmed before the timeout; KV_OUT_OF_MEMORY if more replicas would fill a
+   *   node, unless `force` is set.
    * @example
    * ```ts
    * await kv.admin().changeSettings({ replicas: 3 });
    * ```
    */
-  async changeSettings(change: SettingsChange): Promise<void> {
+  async changeSettings(change: SettingsChange, options: Pick<RemovalOptions, 'force'> = {}): Promise<void> {
     validateOptions(settingsTable, change);
+    validateOptions(forceTable, options);
+    const { replicas = 0 } = change;
+    if (Number.isInteger(replicas) && replicas > 1 && !options.force)
+      requireCapacity(await this.memoryInfo(), { replicas });
     const { ttlDowntime, eviction, storeMergeMs, slowNodes } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',
@@ -269,7 +284,8 @@ export class ClusterAdmin {
    * cluster map. The call resolves when the cluster has recorded the request; {@link ClusterAdmin.members} shows the
    * progress.
    * @throws KeyvalError KV_USAGE if the member cannot be removed; KV_VERSION if a member is too old to support
-   *   removals; KV_AMBIGUOUS if the removal was proposed but not confirmed before the timeout.
+   *   removals; KV_AMBIGUOUS if the removal was proposed but not confirmed before the timeout; KV_OUT_OF_MEMORY if the
+   *   member is running and the others would stay full without it, unless `force` is set.
    * @example
    * ```ts
    * await kv.admin().removeMember('10.0.0.3:6234', { to: '10.0.0.4:6234' });
@@ -278,9 +294,27 @@ export class ClusterAdmin {
   async removeMember(address: string, options: RemovalOptions = {}): Promise<void> {
     validateOptions(removalTable, options);
     const { members } = await this.members();
-    const incarnation = members.find((member) => member.address === address)?.incarnation;
-    const removal: RemovalChange = { address, ...(incarnation === undefined ? {} : { incarnation }), ...options };
+    const { force, ...change } = options;
+    const { incarnation, role, health, leavesWith } = members.find((member) => member.address === address) ?? {};
+    const isServing = role === 'data' && health !== 'down' && leavesWith == null;
+    if (isServing && !force && !change.stays && !change.isLost)
+      requireCapacity(await this.memoryInfo(), { removed: address });
+    const removal: RemovalChange = { address, ...(incarnation === undefined ? {} : { incarnation }), ...change };
     await this.#proposeAndWait({ command: 'remove', ...removal }, 'the removal was');
+  }
+
+  /** @internal Returns the placement of the replicas, and the memory of the nodes that reply in time. */
+  async memoryInfo(): Promise<MemoryInfo> {
+    const [{ members }, partitions] = await Promise.all([this.members(), this.partitions()]);
+    const [dispatcher, bounds] = [this.#dispatcher, this.#bounds()];
+    const deadlineMs = Math.min(bounds.deadlineMs, dispatcher.ports.clock.monotonicMs() + MEMORY_TIMEOUT_MS);
+    const nodes = await Promise.all(
+      nodesOf(dispatcher).map((link) => nodeStatus(dispatcher, link, { ...bounds, deadlineMs })),
+    );
+    const memory = new Map(
+      nodes.flatMap((node) => (node.state === 'up' ? [[node.address, node.memory] as const] : [])),
+    );
+    return { members, partitions, memory };
   }
 
   /**

@@ -77,6 +77,7 @@ function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes:
     rejectedRequests: memoryReport.rejectedRequests,
     eviction: context.clusterMap?.settings.eviction ?? 'none',
     evictedKeys: dataPlane.evictor.evictedKeys,
+    ...(context.memory.pinnedBytes !== null && { unevictableBytes: Math.round(context.memory.pinnedBytes) }),
     partitionsWithoutMemory: dataPlane.catchUp.receiver.partitionsWithoutMemory,
   };
 }

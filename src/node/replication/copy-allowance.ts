@@ -76,10 +76,25 @@ export class CopyAllowance {
     if (clusterMap === null || entry === undefined) return memory.limits.takeover;
     const isNeeded = entry.isr.length < minOf(clusterMap, entry) || electorateOf(entry).includes(members.self);
     if (isNeeded) return memory.limits.emergency;
+    if (this.#isOptionalMove(clusterMap, entry)) return memory.limits.takeover;
     const isWithinShare = this.#assigned <= this.#share && entry.target.includes(members.self);
     if (!isWithinShare && this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare)
       return memory.limits.takeover;
     return isPrimaryFull ? memory.limits.emergency : memory.limits.recovery;
+  }
+
+  /**
+   * Returns true if the partition moves here only to balance a healthy cluster, as after a join. A node whose limit is
+   * too low for its share must then leave the partition where it is. A node that swaps partitions needs the reserve.
+   */
+  #isOptionalMove(clusterMap: ClusterMap, entry: MapPartition): boolean {
+    const { peers, members } = this.#context;
+    return (
+      entry.isr.length >= clusterMap.settings.replicas &&
+      dataMembers(clusterMap).every(({ drainTo }) => drainTo === null) &&
+      !peers.some(({ memoryFull, healthy }) => memoryFull && healthy) &&
+      !clusterMap.partitions.some(({ isr, target }) => isr.includes(members.self) && !target.includes(members.self))
+    );
   }
 
   /** Counts the partitions, other than `except`, that this node holds and that remain assigned to it. */

@@ -307,7 +307,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   [['remove', 'a:1', '--yes'], '--yes requires --lost'],
   [
     ['remove', 'a:1', 'b:1'],
-    "unexpected argument 'b:1'; usage: keyval cluster remove ADDRESS [--lost [--yes]] [--keep]",
+    "unexpected argument 'b:1'; usage: keyval cluster remove ADDRESS [--lost [--yes]] [--keep] [--force]",
   ],
   [['replace', 'a:1'], 'missing OLD or NEW; usage: keyval cluster replace OLD NEW'],
   [['settings', 'replace-after=1'], "replace-after must be a duration of at least 1s, or auto, got '1'"],
