@@ -15,9 +15,10 @@ const steps = {
   async write() {
     const require = createRequire(import.meta.url);
     for (const name of ['client', 'testing', 'vine']) require(`keyval/${name}`);
-    const watch = await kv.watch({ prefix: 'fenced' });
+    const mirror = await kv.mirror('fenced');
     await kv.lock('fenced', (lock) => kv.put('fenced', 'value', { fence: lock }));
-    for await (const { key } of watch) if (key === 'fenced') break;
+    await mirror.sync();
+    assert.equal(mirror.get('fenced'), 'value');
     await kv.put('large', LARGE);
   },
 
