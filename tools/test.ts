@@ -3,7 +3,7 @@
  * tests) in order, and exits with the code of the first one that fails. Other arguments select test files by the start
  * of their paths, and skip the lint and type checks. `--shard I/N` selects one of N parts of the files.
  */
-import { globSync, mkdtempSync, rmSync } from 'node:fs';
+import { globSync, mkdtempSync, realpathSync, rmSync } from 'node:fs';
 import { availableParallelism, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { stripVTControlCharacters } from 'node:util';
@@ -31,6 +31,8 @@ const selection = await selectTests(process.argv.slice(2)).catch((error: Error) 
 });
 const { isSlow, hasChecks, files, skipped } = selection ?? process.exit(0);
 
+// On macOS, the temporary directory is behind a symbolic link, and tests compare its paths with resolved ones.
+process.env.TMPDIR = realpathSync(tmpdir());
 const folder = mkdtempSync(join(tmpdir(), 'keyval-test-run-'));
 process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 3 }));
 process.env.NODE_COMPILE_CACHE = join(folder, 'compiled');
