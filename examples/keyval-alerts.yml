@@ -61,6 +61,16 @@ groups:
         for: 30m
         labels: { severity: warning }
         annotations: { summary: 'Watches keep falling behind and listing their keys again. Speed up their readers or watch narrower prefixes.' }
+      - alert: KeyvalDiskNearlyFull
+        expr: keyval_disk_low == 1
+        for: 1m
+        labels: { severity: warning }
+        annotations: { summary: 'The {{ $labels.use }} disk of {{ $labels.instance }} is running out of space, inodes or quota. Free some space.' }
+      - alert: KeyvalDiskFillsUp
+        expr: predict_linear(keyval_disk_free_bytes[1h], 4 * 3600) < 0 and keyval_disk_free_bytes / keyval_disk_size_bytes < 0.4
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: 'At the current rate, the {{ $labels.use }} disk of {{ $labels.instance }} will be full within 4 hours.' }
       - alert: KeyvalStoreLags
         expr: keyval_store_lag_seconds > 30 or keyval_store_failing == 1
         for: 1m

@@ -182,6 +182,7 @@ export interface Crypto {
 export type DiskStep =
   /** Atomically creates the file or replaces an existing one. */
   | { readonly kind: 'create'; readonly name: string; readonly bytes: Uint8Array }
+  /** Appends to an existing file. The last byte must not be zero. */
   | { readonly kind: 'append'; readonly name: string; readonly bytes: Uint8Array }
   /** Truncates the file to `length` bytes. */
   | { readonly kind: 'cut'; readonly name: string; readonly length: number }
@@ -208,6 +209,8 @@ export interface Disk {
    * performed, the last of them only partially.
    */
   write(steps: readonly DiskStep[], done: (error: Error | null) => void): void;
+  /** Makes a write fail instead of waiting for free disk space, so that the node can stop. */
+  stopWaiting?(): void;
 }
 
 /** Notifies listeners when the process exits. */

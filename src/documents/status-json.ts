@@ -19,6 +19,7 @@ export const WARNING_SEVERITIES = {
   'memory-high': 'warning',
   'memory-lacking': 'warning',
   'memory-blocks-upgrade': 'warning',
+  'disk-low': 'warning',
   'store-lag': 'warning',
   'store-rejects-rows': 'warning',
   'store-unused': 'warning',

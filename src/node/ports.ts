@@ -10,6 +10,7 @@ import type { RescueFolder } from '../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../durable/store-port.ts';
 import type { KeyvalError } from '../errors.ts';
 import type { HelloFields } from '../protocol/login.ts';
+import type { DiskFacts } from '../protocol/node-facts.ts';
 
 export interface NodePorts {
   readonly clock: Clock;
@@ -28,6 +29,8 @@ export interface NodePorts {
   readonly multicast?: Multicast;
   /** The state directory, which holds the node's identity and Raft state. Null if the node persists nothing. */
   readonly disk: Disk | null;
+  /** Returns the latest measurements of free disk space. */
+  diskFacts?(): readonly DiskFacts[];
   /** The durable store for keys. The node opens the store, and the code that created the store closes it. */
   readonly store?: Store;
   /**

@@ -211,6 +211,20 @@ export interface CounterFacts {
   readonly lockWaits: HistogramFacts;
 }
 
+/** The free space on a disk that a node writes to. */
+export interface DiskFacts {
+  /** Whether this is the disk of the state directory or of the SQLite store. Both can be the same disk. */
+  readonly use: 'state' | 'store';
+  /** The space that an ordinary user can still write. */
+  readonly freeBytes: number;
+  /** The used space plus `freeBytes`. */
+  readonly totalBytes: number;
+  /** The number of files that can still be created, or null if there is no limit. */
+  readonly freeInodes: number | null;
+  /** True if space or inodes are running out, or a quota is used up. */
+  readonly isLow: boolean;
+}
+
 /** An open-file limit (`ulimit -n`) that allows fewer connections than --max-connections. */
 export interface FileLimitFacts {
   /** The number of client connections that fit within the limit. */

@@ -13,6 +13,7 @@ import { type ClientSettings, type ConnectOptions, clientSettings, DEFAULT_LEASE
 import { Flows } from '../client/locks/flows.ts';
 import { type KeyvalError, usage } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
+import type { DiskMonitor } from '../io/fs/disk-monitor.ts';
 import type { StateDirectory } from '../io/fs/state-directory.ts';
 import type { Acceptor } from '../io/net/acceptor.ts';
 import { connectInMemory } from '../io/net/memory-channel.ts';
@@ -59,6 +60,8 @@ export class RunningNode implements AsyncDisposable {
   gateways: readonly { close(): Promise<void> }[] = [];
   /** @internal */
   gossip: NodeGossip | null = null;
+  /** @internal */
+  disks: DiskMonitor | null = null;
   readonly #node: Node;
   readonly #acceptor: Acceptor;
   readonly #turn: Turn;
@@ -240,6 +243,7 @@ export class RunningNode implements AsyncDisposable {
     await this.#node.context.ports.workers.close();
     await this.#node.context.ports.liveness?.close();
     await this.#store?.close();
+    await this.disks?.close();
     await this.#directory?.close();
   }
 

@@ -11,6 +11,7 @@ import { isWeakSecret, WEAK_SECRET, WEAK_SECRET_ADVICE } from '../base/weak-secr
 import { bulkWriterOf } from '../client/bulk/put-rows.ts';
 import type { KeyvalError } from '../errors.ts';
 import { HeldElsewhere } from '../io/fs/directory-lock.ts';
+import { DiskMonitor } from '../io/fs/disk-monitor.ts';
 import { warnOfFileMounts } from '../io/fs/file-mounts.ts';
 import { StateDirectory } from '../io/fs/state-directory.ts';
 import { type Acceptor, listen } from '../io/net/acceptor.ts';
@@ -26,7 +27,7 @@ import { machineMemoryBytes } from '../io/process/machine-memory.ts';
 import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
 import { processFacts } from '../io/process/process-memory.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
-import { nodeStore } from '../io/store/node-store.ts';
+import { type NodeStore, nodeStore } from '../io/store/node-store.ts';
 import { LivenessThread } from '../io/threads/liveness-thread.ts';
 import { ThreadPool } from '../io/threads/worker-pool.ts';
 import { NodeTls } from '../io/tls/node-tls.ts';
@@ -126,7 +127,7 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
     logOpenFiles(files, checked.settings, log);
     warnOfFileMounts([checked.users, checked.tls?.cert, checked.tls?.key, checked.tls?.ca], log);
     tls?.logCertificate();
-    const { node, running } = run(checked, acceptor, opened.directory, log, tls);
+    const { node, running, stored } = run(checked, acceptor, opened.directory, log, tls);
     opened.users?.attachTo(node.context.access);
     running.users = opened.users;
     early.node = node;
@@ -136,6 +137,7 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
     early.http = startHttp(node, checked.http, openClient, early.gossip?.map ?? null);
     early.redis = startRedis(node, checked.redis, openClient);
     running.gateways = [early.http, early.redis];
+    running.disks = new DiskMonitor(opened.directory, stored, log);
     return running;
   } catch (error) {
     acceptor.close();
@@ -169,8 +171,9 @@ function run(
   directory: StateDirectory | null,
   log: Log,
   tls: NodeTls | null,
-): { readonly node: Node; readonly running: RunningNode } {
-  const stored = checked.store && nodeStore({ ...checked.store, version }, directory?.path ?? null, log);
+): { readonly node: Node; readonly running: RunningNode; readonly stored: NodeStore | null } {
+  const stored =
+    checked.store && nodeStore({ ...checked.store, version }, directory?.path ?? null, log, directory?.reserve);
   const turn = new Turn(systemTimers.atTurnEnd, { soon: afterRead, busyAt: BUSY_TURN, lingers: 2 });
   const workers = new ThreadPool({
     threadsMax: checked.workerThreads,
@@ -198,6 +201,7 @@ function run(
     lookUps: lookUpsOf(checked.dnsServers),
     multicast: multicastOf(checked.listen.host),
     disk: directory,
+    diskFacts: () => running.disks?.facts ?? [],
     ...stored?.ports,
     ...(tls && { certificate: tls }),
     openBulkWriter: () => bulkWriter(running),
@@ -206,7 +210,7 @@ function run(
   });
   const running: RunningNode = new RunningNode(node, acceptor, turn, directory, stored, tls);
   node.start();
-  return { node, running };
+  return { node, running, stored };
 }
 
 function logStartup({ settings }: CheckedNodeOptions, directory: StateDirectory | null, log: Log): void {

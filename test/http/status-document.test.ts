@@ -95,6 +95,11 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
   ['degraded', 'store-unused', { facts: { store: { ...STORE, mode: 'off' } } }],
   ['degraded', 'option-mismatch', { facts: { mismatches: [{ option: '--users', peer: 'a', effect: 'e', fix: 'f' }] } }],
   ['degraded', 'certificate-expiring', { facts: { certificate: { expiresAtMs: 1, expiresSoon: true } } }],
+  [
+    'degraded',
+    'disk-low',
+    { facts: { disks: [{ use: 'state', freeBytes: 0, totalBytes: 1, freeInodes: 0, isLow: true }] } },
+  ],
   ['healthy', 'file-limit-low', { facts: { lowFileLimit: { connections: 900, maxConnections: 10_000 } } }],
   ['healthy', 'critical-zone', { summary: { criticalZones: ['east'] } }],
   ['critical', 'writes-rejected', { facts: { partitions: { total: 3, primary: 1, backup: 2, serving: 0 } } }],

@@ -7,6 +7,7 @@ import {
   countPartitions,
   fileLimitText,
   heldKeysOf,
+  lowDiskText,
   memoryProblems,
   NO_COMMANDER,
   NO_STORE_WARNING,
@@ -114,6 +115,10 @@ export function statusText(
     up
       .flatMap((node) => fileLimitText(node) ?? [])
       .map((text) => `${text}; raise ulimit -n`)
+      .join('\n'),
+    up
+      .flatMap((node) => lowDiskText(node) ?? [])
+      .map((text) => `${text}; free some space`)
       .join('\n'),
     up.flatMap(storeOf).join('\n') || NO_STORE_WARNING,
   ];

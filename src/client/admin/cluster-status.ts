@@ -6,6 +6,7 @@ import type {
   CertificateFacts,
   ConnectionFacts,
   CounterFacts,
+  DiskFacts,
   FileLimitFacts,
   GossipFacts,
   HotKeyFacts,
@@ -69,6 +70,8 @@ export interface NodeFacts {
   readonly certificate?: CertificateFacts;
   /** Present if the node's open-file limit is too low. Nodes before protocol version 6 omit it. */
   readonly lowFileLimit?: FileLimitFacts;
+  /** The free space on the node's disks. Absent if it uses none, and on nodes before protocol version 7. */
+  readonly disks?: readonly DiskFacts[];
   /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;
   /** The number of keys in the partitions of which this node is the primary. */

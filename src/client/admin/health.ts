@@ -115,6 +115,17 @@ export function fileLimitText({ endpoint, lowFileLimit }: UpNode): string | null
   return `the open-file limit of ${endpoint} allows only ${counted(connections, 'connection')}, but --max-connections is ${maxConnections}`;
 }
 
+/** Describes a node's disks that are low on space, or returns null if there are none. */
+export function lowDiskText({ endpoint, disks = [] }: UpNode): string | null {
+  const texts = disks
+    .filter(({ isLow }) => isLow)
+    .map(({ use, freeBytes, freeInodes }) => {
+      const inodes = freeInodes === null ? '' : ` and ${counted(freeInodes, 'inode')}`;
+      return `${Math.floor(freeBytes / 2 ** 20)} MiB${inodes} free for ${use === 'state' ? '--data' : '--store'}`;
+    });
+  return texts.length === 0 ? null : `${endpoint} is running out of disk space or quota (${texts.join(', ')})`;
+}
+
 export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryProblem[] {
   const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
   const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;

@@ -5,6 +5,7 @@ import {
   acceptsWrites,
   criticalZoneText,
   fileLimitText,
+  lowDiskText,
   type MemoryProblem,
   memoryProblems,
   NO_STORE_WARNING,
@@ -149,6 +150,7 @@ function nodeWarnings({ address, state, facts }: SurveyedMember, survey: Survey)
     ...memoryProblems(facts).map(({ code, text }) => warning(code, address, `${text}.`, MEMORY_ACTIONS[code])),
     ...storeWarnings(facts),
     ...certificateWarnings(facts, survey.unixMs),
+    ...diskWarnings(facts),
     ...fileLimitWarnings(facts),
   ];
 }
@@ -209,6 +211,12 @@ function certificateWarnings({ endpoint, certificate }: UpNode, unixMs: number):
   const message = `The TLS certificate of ${endpoint} ${expiresAtMs > unixMs ? 'expires' : 'expired'} at ${new Date(expiresAtMs).toISOString()}.`;
   const action = 'Replace the certificate and key files. The node loads them without a restart.';
   return [warning('certificate-expiring', endpoint, message, action)];
+}
+
+function diskWarnings(facts: UpNode): WarningDocument[] {
+  const text = lowDiskText(facts);
+  const action = "Free some space, or enlarge the disk or the quota. Do not delete the node's own files.";
+  return text === null ? [] : [warning('disk-low', facts.endpoint, `${text}.`, action)];
 }
 
 function fileLimitWarnings(facts: UpNode): WarningDocument[] {

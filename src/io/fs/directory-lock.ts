@@ -15,6 +15,7 @@ import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { KeyvalError } from '../../errors.ts';
 import { attempt, processExists, STAT, statFieldsOf, textOf } from '../process/proc-files.ts';
+import { isOutOfSpace } from './file-errors.ts';
 import { takeKernelLock } from './kernel-lock.ts';
 
 const LOCK_FILE = 'lock';
@@ -64,6 +65,7 @@ export class DirectoryLock {
   readonly #kernelLock: DatabaseSync | null;
   readonly #text: string;
   #isHeld = true;
+  #hasFile = false;
 
   private constructor(directory: string, text: string, kernelLock: DatabaseSync | null, unsupportedReason: string) {
     this.#directory = directory;
@@ -79,24 +81,42 @@ export class DirectoryLock {
   static take(path: string): DirectoryLock {
     const directory = realpathSync(path);
     if (heldHere.has(directory)) throw heldByThisProcess(path);
-    attempts += 1;
-    const ownFile = join(directory, `${LOCK_FILE}-${process.pid}-${attempts}`);
+    const ownFile = uniqueFileIn(directory);
     let kernelLock: DatabaseSync | null = null;
     try {
-      // Write a file first, so that an unwritable directory fails with a clear operating system error.
-      writeFileSync(ownFile, '', { mode: 0o600 });
+      checkWritable(ownFile);
       const outcome = takeKernelLock(join(directory, KERNEL_LOCK_FILE), `${ownFile}.db`);
       if (outcome.kind === 'held') throw heldByOtherProcess(path, holderIn(join(directory, LOCK_FILE)));
       if (outcome.kind === 'taken') kernelLock = outcome.lock;
       const text = ownText(kernelLock !== null);
-      writeFileSync(ownFile, text);
-      takeFile(path, ownFile, join(directory, LOCK_FILE), kernelLock !== null);
       const lock = new DirectoryLock(directory, text, kernelLock, outcome.kind === 'taken' ? '' : outcome.why);
+      lock.writeFile(path);
       heldHere.set(directory, lock);
       return lock;
     } catch (cause) {
       kernelLock?.close();
       throw cause;
+    } finally {
+      rmSync(ownFile, { force: true });
+    }
+  }
+
+  /**
+   * Writes the `lock` file unless that has been done. On a full disk the kernel lock suffices, until a later call.
+   * @throws KeyvalError KV_USAGE if the file names a live holder, or the system's error.
+   */
+  writeFile(path: string): void {
+    if (this.#hasFile) return;
+    const [ownFile, file] = [uniqueFileIn(this.#directory), join(this.#directory, LOCK_FILE)];
+    try {
+      writeFileSync(ownFile, this.#text, { mode: 0o600 });
+      takeFile(path, ownFile, file, this.#kernelLock !== null);
+      this.#hasFile = true;
+    } catch (cause) {
+      if (this.#kernelLock === null || !isOutOfSpace(cause)) throw cause;
+      const text = holderIn(file) ?? '';
+      const [, , host = ''] = fieldsOf(text);
+      if (host === '') rejectIfAlive(path, text);
     } finally {
       rmSync(ownFile, { force: true });
     }
@@ -109,6 +129,20 @@ export class DirectoryLock {
     if (textOf(file) === this.#text) rmSync(file, { force: true });
     this.#kernelLock?.close();
     heldHere.delete(this.#directory);
+  }
+}
+
+function uniqueFileIn(directory: string): string {
+  attempts += 1;
+  return join(directory, `${LOCK_FILE}-${process.pid}-${attempts}`);
+}
+
+/** Creates a file, so that an unwritable directory fails with a clear operating system error instead of SQLite's. */
+function checkWritable(file: string): void {
+  try {
+    writeFileSync(file, '', { mode: 0o600 });
+  } catch (cause) {
+    if (!isOutOfSpace(cause)) throw cause;
   }
 }
 

@@ -4,7 +4,7 @@
  * do not match. A snapshot of a block device or of a file system preserves both, and is not detected.
  */
 
-import { fstatSync, readFileSync, renameSync, rmSync, statSync, writeSync } from 'node:fs';
+import { existsSync, fstatSync, readFileSync, renameSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { syncFileNow } from './sync-file.ts';
 
@@ -14,6 +14,11 @@ const FILE = 'lock-origin';
  * instead, which shifts slightly when the file is written and renamed.
  */
 const BIRTH_TOLERANCE_MS = 100;
+
+/** Returns true if a node has opened the directory before. */
+export function hasOrigin(directory: string): boolean {
+  return existsSync(join(directory, FILE));
+}
 
 /** Returns true if the directory was marked by `markOrigin` and has been copied since. */
 export function isCopy(directory: string): boolean {

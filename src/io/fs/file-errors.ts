@@ -1,4 +1,5 @@
 /** Translates file system error codes into readable explanations for error messages. */
+import { constants } from 'node:os';
 import { KeyvalError } from '../../errors.ts';
 
 const errorTexts: Readonly<Record<string, string>> = {
@@ -17,7 +18,7 @@ const errorTexts: Readonly<Record<string, string>> = {
 
 /** Describes a file system error as a clause that starts with `path`, such as "PATH does not exist". */
 export function describeFileError(path: string, cause: unknown): string {
-  const code = (cause as NodeJS.ErrnoException | null)?.code;
+  const code = errorCodeOf(cause);
   const known = code === undefined ? undefined : errorTexts[code];
   if (known !== undefined) return `${path} ${known}`;
   return `${path}: ${cause instanceof Error ? cause.message : String(cause)}`;
@@ -26,4 +27,16 @@ export function describeFileError(path: string, cause: unknown): string {
 /** Creates the KV_USAGE error for a file that cannot be used. `what` names the option or the failed action. */
 export function unusableFile(what: string, why: string, cause?: unknown): KeyvalError {
   return new KeyvalError('KV_USAGE', `${what}: ${why}`, { cause });
+}
+
+/** Returns true if an operation failed because the disk or the user's quota has no free blocks or inodes. */
+export function isOutOfSpace(cause: unknown): boolean {
+  const code = errorCodeOf(cause);
+  return code === 'ENOSPC' || code === 'EDQUOT';
+}
+
+/** Returns the code of a system error. Node.js reports EDQUOT as an unknown error, with only its number. */
+export function errorCodeOf(cause: unknown): string | undefined {
+  const { code, errno } = (cause ?? {}) as NodeJS.ErrnoException;
+  return errno === -constants.errno.EDQUOT ? 'EDQUOT' : code;
 }

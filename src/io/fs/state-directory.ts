@@ -1,6 +1,7 @@
 /**
  * Implements the `Disk` interface on a node's state directory (`--data`). Every change is made durable with fsync, and
- * new files appear atomically. This module does not interpret the files' contents.
+ * new files appear atomically. This module does not interpret the files' contents. On a full disk, a write uses
+ * the reserve (disk-reserve.ts). If that is used up, the write waits for space, and Raft treats the disk as stalled.
  */
 
 import {
@@ -13,14 +14,20 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
-import { type FileHandle, open, rename, rm, truncate } from 'node:fs/promises';
+import { type FileHandle, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Disk, DiskStep } from '../../base/ports.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { LEASE_MS_MAX } from '../../protocol/limits.ts';
+import { delay } from '../../waiting.ts';
+import { systemTimers } from '../process/clock.ts';
+import { attempt } from '../process/proc-files.ts';
 import { DirectoryLock } from './directory-lock.ts';
-import { isCopy, markOrigin } from './directory-origin.ts';
-import { PRIVATE_FILE, syncFile, syncFileNow } from './sync-file.ts';
+import { hasOrigin, isCopy, markOrigin } from './directory-origin.ts';
+import { DiskReserve } from './disk-reserve.ts';
+import { errorCodeOf, isOutOfSpace } from './file-errors.ts';
+import { PADDING_BYTES_MIN, pad, unpad } from './padding.ts';
+import { syncFile, syncFileNow, writeAt } from './sync-file.ts';
 
 /** The error code for a disk that is full, read-only or failing, which requires operator action. */
 const UNUSABLE: Code = 'KV_STATE';
@@ -29,31 +36,56 @@ const UNUSABLE: Code = 'KV_STATE';
 const COPY_MS = 1.25 * LEASE_MS_MAX;
 
 const PRIVATE_DIRECTORY = 0o700;
+const RETRY_MS = 100;
+
+interface OpenFile {
+  readonly name: string;
+  readonly handle: FileHandle;
+  /** The length of the contents, without padding or the remains of a failed append. */
+  length: number;
+  /** The length up to which the contents can overwrite padding, or 0 if the file has none. */
+  capacity: number;
+}
 
 export class StateDirectory implements Disk {
   readonly path: string;
   readonly wasCopied: boolean;
+  readonly reserve: DiskReserve;
   readonly #lock: DirectoryLock;
-  readonly #markTimer: NodeJS.Timeout | undefined;
+  /** When to mark the directory as the original. Infinite once that has been done. */
+  #markAtMs = 0;
+  #waitsForSpace = true;
   /** The most recently appended file, which stays open for the next append. */
-  #appending: { readonly name: string; readonly handle: FileHandle } | null = null;
+  #appending: OpenFile | null = null;
 
   private constructor(path: string, lock: DirectoryLock) {
     this.path = path;
     this.#lock = lock;
+    this.reserve = new DiskReserve(path);
     this.wasCopied = isCopy(path);
     // Treat the directory as a copy, even across restarts, until every lease that the original node may have granted
     // has expired.
-    if (this.wasCopied) this.#markTimer = setTimeout(() => this.#markLate(), COPY_MS).unref();
-    else markOrigin(path);
+    if (this.wasCopied) this.#markAtMs = performance.now() + COPY_MS;
+    try {
+      probe(path);
+      this.#markIfDue();
+    } catch (cause) {
+      // Only a new node, which has no reserve, needs free space to start.
+      if (!isOutOfSpace(cause) || !hasOrigin(path)) throw cause;
+    }
   }
 
-  #markLate(): void {
-    try {
-      markOrigin(this.path);
-    } catch {
-      // The directory then still counts as a copy at the next start, which is safe.
-    }
+  #markIfDue(): void {
+    if (performance.now() < this.#markAtMs) return;
+    markOrigin(this.path);
+    this.#markAtMs = Infinity;
+  }
+
+  /** Enlarges the reserve, and writes the files that were postponed at the start. Call it periodically. */
+  async maintain(diskBytes: number, hasStore: boolean): Promise<void> {
+    await this.reserve.grow(diskBytes, hasStore);
+    attempt(() => this.#lock.writeFile(this.path));
+    attempt(() => this.#markIfDue());
   }
 
   /**
@@ -61,11 +93,12 @@ export class StateDirectory implements Disk {
    * @throws KeyvalError KV_USAGE if another node holds the directory, or KV_STATE if it cannot be written.
    */
   static open(path: string): StateDirectory {
+    if (process.platform === 'win32')
+      throw new KeyvalError(UNUSABLE, `the state directory ${path} cannot be synced on Windows; run the node in WSL 2`);
     try {
       makeDirectory(path);
       const lock = DirectoryLock.take(path);
       try {
-        probe(path);
         syncParents(realpathSync(path));
         return new StateDirectory(path, lock);
       } catch (cause) {
@@ -92,7 +125,9 @@ export class StateDirectory implements Disk {
 
   read(name: string): Uint8Array | null {
     try {
-      return new Uint8Array(readFileSync(join(this.path, name)));
+      const contents = unpad(readFileSync(join(this.path, name)));
+      this.reserve.cover(contents.length);
+      return new Uint8Array(contents);
     } catch (cause) {
       if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
       throw unusable(join(this.path, name), cause);
@@ -115,35 +150,86 @@ export class StateDirectory implements Disk {
     );
   }
 
+  stopWaiting(): void {
+    this.#waitsForSpace = false;
+  }
+
   async #writeAll(steps: readonly DiskStep[]): Promise<void> {
     for (const step of steps) {
-      if (step.kind === 'append') await this.#append(step.name, step.bytes);
-      else await this.#change(step);
+      const isRenamed = await this.#retry(() => this.#perform(step).catch((cause) => this.#useReserve(step, cause)));
+      if (isRenamed) await this.#retry(() => syncFile(this.path, 'r'));
     }
   }
 
-  async #append(name: string, bytes: Uint8Array): Promise<void> {
-    if (this.#appending?.name !== name) {
-      await this.#closeAppending();
-      this.#appending = { name, handle: await open(join(this.path, name), 'a', PRIVATE_FILE) };
+  async #retry<T>(write: () => Promise<T>): Promise<T> {
+    for (;;) {
+      try {
+        return await write();
+      } catch (cause) {
+        if (!isOutOfSpace(cause) || !this.#waitsForSpace) throw cause;
+      }
+      await delay(systemTimers, RETRY_MS);
     }
-    const { handle } = this.#appending as { handle: FileHandle };
-    await writeAll(handle, bytes);
-    await handle.datasync();
   }
 
-  async #change(step: Exclude<DiskStep, { kind: 'append' }>): Promise<void> {
+  /** Performs a step, and returns true if the directory must be synced. A failed step can be repeated. */
+  async #perform(step: DiskStep): Promise<boolean> {
+    if (step.kind === 'append' || step.kind === 'cut') {
+      const file = await this.#openAppending(step.name);
+      await (step.kind === 'append' ? this.#append(file, step.bytes) : cut(file, step.length));
+      return false;
+    }
     const path = join(this.path, step.name);
     if (this.#appending?.name === step.name) await this.#closeAppending();
-    if (step.kind === 'cut') {
-      await truncate(path, step.length);
-      return syncFile(path, 'r+');
-    }
     if (step.kind === 'create') {
-      await syncFile(`${path}.part`, 'w', (file) => writeAll(file, step.bytes));
+      this.reserve.cover(step.bytes.length);
+      await syncFile(`${path}.part`, 'w', (file) => writeAt(file, step.bytes, 0));
       await rename(`${path}.part`, path);
     } else await rm(path, { force: true });
-    await syncFile(this.path, 'r');
+    return true;
+  }
+
+  async #append(file: OpenFile, bytes: Uint8Array): Promise<void> {
+    const length = file.length + bytes.length;
+    this.reserve.cover(length);
+    if (file.capacity > 0 && (length > file.capacity || this.reserve.isComplete)) {
+      file.capacity = 0;
+      await cut(file, file.length);
+    }
+    await writeAt(file.handle, bytes, file.length);
+    await file.handle.datasync();
+    file.length = length;
+  }
+
+  /** Performs a step that has failed with `cause` by replacing its file with a spare. Throws if that cannot help. */
+  async #useReserve(step: DiskStep, cause: unknown): Promise<true> {
+    if (!isOutOfSpace(cause) || !('bytes' in step)) throw cause;
+    const path = join(this.path, step.name);
+    await rm(`${path}.part`, { force: true });
+    const isReplaced = await this.reserve.replace(path, async (spare, spareBytes) => {
+      let { bytes } = step;
+      if (step.kind === 'append') {
+        const { length } = await this.#openAppending(step.name);
+        bytes = pad(Buffer.concat([(await readFile(path)).subarray(0, length), bytes]), spareBytes);
+      }
+      await writeAt(spare, bytes, 0);
+      await spare.truncate(bytes.length);
+    });
+    if (!isReplaced) throw cause;
+    // Closing can report the failed write again, which must not repeat the step.
+    await this.#closeAppending().catch(() => undefined);
+    return true;
+  }
+
+  async #openAppending(name: string): Promise<OpenFile> {
+    if (this.#appending?.name === name) return this.#appending;
+    await this.#closeAppending();
+    const path = join(this.path, name);
+    const bytes = await readFile(path);
+    const { length } = unpad(bytes);
+    const capacity = length < bytes.length ? bytes.length - PADDING_BYTES_MIN : 0;
+    this.#appending = { name, handle: await open(path, 'r+'), length, capacity };
+    return this.#appending;
   }
 
   async #closeAppending(): Promise<void> {
@@ -154,7 +240,6 @@ export class StateDirectory implements Disk {
 
   /** Releases the directory lock. No write may be in progress. */
   async close(): Promise<void> {
-    clearTimeout(this.#markTimer);
     await this.#closeAppending();
     this.#lock.release();
   }
@@ -173,8 +258,12 @@ function makeDirectory(path: string, mayLackParent = true): void {
   }
 }
 
-async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<void> {
-  for (let at = 0; at < bytes.length; ) at += (await handle.write(bytes, at, bytes.length - at)).bytesWritten;
+/** Shortens the contents of a file. A padded file retains its disk blocks. */
+async function cut(file: OpenFile, length: number): Promise<void> {
+  if (file.capacity > 0) await writeAt(file.handle, new Uint8Array(file.length - length), length);
+  else await file.handle.truncate(length);
+  await file.handle.sync();
+  file.length = length;
 }
 
 /**
@@ -225,7 +314,6 @@ const advice: Readonly<Record<string, string>> = {
 
 function unusable(path: string, cause: unknown): KeyvalError {
   if (cause instanceof KeyvalError) return cause;
-  const { code, message } = cause as NodeJS.ErrnoException;
-  const why = advice[code ?? ''] ?? message;
+  const why = advice[errorCodeOf(cause) ?? ''] ?? (cause as Error).message;
   return new KeyvalError(UNUSABLE, `the state directory ${path} cannot be used: ${why}`, { cause });
 }

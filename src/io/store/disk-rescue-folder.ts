@@ -3,18 +3,33 @@
  * the durable store.
  */
 
-import { open, readdir, rm, writeFile } from 'node:fs/promises';
+import { open, readdir, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { Log } from '../../base/ports.ts';
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { describeFileError } from '../fs/file-errors.ts';
-import { syncFile } from '../fs/sync-file.ts';
+import { delay } from '../../waiting.ts';
+import type { DiskReserve } from '../fs/disk-reserve.ts';
+import { describeFileError, isOutOfSpace } from '../fs/file-errors.ts';
+import { OVERWRITE, syncFile, writeAt } from '../fs/sync-file.ts';
+import { systemTimers } from '../process/clock.ts';
+
+/** A rescue file waits for disk space for 60 s, which fits in a stop timeout of 120 s. */
+const RETRIES_MAX = 240;
+const RETRY_MS = 250;
+
+type Chunks = Iterable<Uint8Array> | AsyncIterable<Uint8Array>;
 
 export class DiskRescueFolder implements RescueFolder {
   readonly #path: string;
+  readonly #reserve: DiskReserve | undefined;
+  readonly #log: Log | undefined;
+  #retries = 0;
 
-  constructor(path: string) {
+  constructor(path: string, reserve?: DiskReserve, log?: Log) {
     this.#path = path;
+    this.#reserve = reserve;
+    this.#log = log;
   }
 
   pathOf(name: string): string {
@@ -43,15 +58,55 @@ export class DiskRescueFolder implements RescueFolder {
     }
   }
 
-  async write(name: string, chunks: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> {
+  async write(name: string, chunks: Chunks): Promise<void> {
     const path = this.pathOf(name);
     try {
-      await syncFile(path, 'w', (file) => writeFile(file, chunks));
+      if (!name.endsWith(RESCUE_SUFFIX)) await syncFile(path, 'w', (file) => writeFile(file, chunks));
+      else if (this.#reserve === undefined) await this.#writeRescue(`${path}.part`, path, chunks);
+      else await this.#reserve.withRescueSpare((spare) => this.#writeRescue(spare, path, chunks));
     } catch (cause) {
       await rm(path, { force: true }).catch(() => undefined);
       fail(path, cause);
     }
     await syncFile(this.#path, 'r').catch((cause) => fail(this.#path, cause));
+  }
+
+  /** Overwrites `draft` and renames it to `path`, so that a node that is killed while it waits leaves no damaged file. */
+  async #writeRescue(draft: string, path: string, chunks: Chunks): Promise<void> {
+    try {
+      await this.#retry(() => syncFile(draft, OVERWRITE));
+      await syncFile(draft, 'r+', async (file) => {
+        let length = 0;
+        for await (const chunk of chunks) {
+          // A copy-on-write file system needs the rest of the spare to be freed.
+          await this.#retry(
+            () => writeAt(file, chunk, length),
+            () => file.truncate(length),
+          );
+          length += chunk.length;
+        }
+        await file.truncate(length);
+      });
+      await this.#retry(() => rename(draft, path));
+    } finally {
+      await rm(draft, { force: true });
+    }
+  }
+
+  async #retry(write: () => Promise<void>, onFull?: () => Promise<void>): Promise<void> {
+    for (; ; this.#retries += 1) {
+      try {
+        return await write();
+      } catch (cause) {
+        if (!isOutOfSpace(cause) || this.#retries >= RETRIES_MAX) throw cause;
+      }
+      if (this.#retries === 0) {
+        const message = `free some space for ${this.#path} now, or the writes that only this node has are lost`;
+        this.#log?.write('error', 'rescue file waits for disk space', { message, forMs: RETRIES_MAX * RETRY_MS });
+      }
+      await onFull?.();
+      await delay(systemTimers, RETRY_MS);
+    }
   }
 
   remove(name: string): Promise<void> {

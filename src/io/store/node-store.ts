@@ -6,6 +6,7 @@ import { dirname, resolve } from 'node:path';
 import type { Log } from '../../base/ports.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../../durable/store-port.ts';
+import type { DiskReserve } from '../fs/disk-reserve.ts';
 import { DiskRescueFolder } from './disk-rescue-folder.ts';
 import { JournaledStore } from './journaled-store.ts';
 import { defaultLimits, type StoreSettings, type WarningHandler } from './messages.ts';
@@ -15,6 +16,8 @@ import { StoreProxy } from './store-proxy.ts';
 
 export interface NodeStore {
   readonly ports: { readonly store: Store; readonly rescueFolder: RescueFolder; readonly progressFile?: ProgressFile };
+  /** The folder of a SQLite store, or null for PostgreSQL. */
+  readonly folder: string | null;
   close(): Promise<void>;
 }
 
@@ -27,15 +30,22 @@ export function nodeStore(
   options: Pick<StoreSettings, 'location' | 'adopt' | 'version'>,
   directory: string | null,
   log: Log,
+  reserve?: DiskReserve,
 ): NodeStore {
   const warn: WarningHandler = (message, event) => log.write('warn', event, { message });
   const location = validateLocation(options.location, 'write', warn);
-  const rescueFolder = directory ?? (location.kind === 'local' ? dirname(location.path) : resolve());
+  const folder = location.kind === 'local' ? dirname(location.path) : null;
+  const rescueFolder = directory ?? folder ?? resolve();
   const settings = { ...options, location, rescueFolder, isReadOnly: false, limits: defaultLimits };
   const store = location.kind === 'local' ? new JournaledStore(settings, warn) : new StoreProxy(settings, warn);
   const progressFile = directory === null ? null : new DiskProgressFile(directory);
   return {
-    ports: { store, rescueFolder: new DiskRescueFolder(rescueFolder), ...(progressFile && { progressFile }) },
+    ports: {
+      store,
+      rescueFolder: new DiskRescueFolder(rescueFolder, reserve, log),
+      ...(progressFile && { progressFile }),
+    },
+    folder,
     close: async () => void (await Promise.all([store.close(), progressFile?.close()])),
   };
 }

@@ -35,7 +35,7 @@ const CORRUPTION_CODES: readonly number[] = [Code.io, Code.corrupt, Code.noDatab
 const advice: Readonly<Record<number, string>> = {
   [Code.busy]: '; another program is writing to the file',
   [Code.readOnly]: '; this user must be able to write the file and its folder',
-  [Code.cannotOpen]: '; check the permissions of the file and its folder',
+  [Code.cannotOpen]: '; check the permissions of the file and its folder, and that its disk has free inodes',
 };
 
 export class Sqlite implements Database {

@@ -7,6 +7,12 @@ import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { clusterSummary } from './cluster-facts.ts';
 
+const DISK_GAUGES = [
+  ['keyval_disk_free_bytes', 'Free space on the disk of the state directory or the SQLite store.', 'freeBytes'],
+  ['keyval_disk_size_bytes', 'Size of the disk of the state directory or the SQLite store.', 'totalBytes'],
+  ['keyval_disk_low', '1 if the disk is running out of space or inodes, or a quota is used up.', 'isLow'],
+] as const;
+
 /** The error codes that have their own series. All other codes are counted as `other`. */
 const CODES: readonly Code[] = [
   'KV_NO_QUORUM',
@@ -89,6 +95,9 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
     'Unix time at which the current TLS certificate expires, or 0 without TLS.',
     (ports.certificate?.expiresAtMs ?? 0) / 1000,
   );
+  const disks = ports.diskFacts?.() ?? [];
+  for (const [name, help, field] of DISK_GAUGES)
+    out.gauge(name, help, ['use', Object.fromEntries(disks.map((disk) => [disk.use, Number(disk[field])]))]);
 }
 
 function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogins }: Node): void {

@@ -20,6 +20,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const { certificate } = ports;
   const usage = ports.processFacts();
   const store = node.dataPlane.durability.status();
+  const disks = ports.diskFacts?.() ?? [];
   const gossip = node.gossip?.facts();
   const hot = hotFacts(node.dataPlane.hotKeys, user);
   const mismatches = context.agreement.mismatches();
@@ -41,6 +42,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
     ...(hot.length === 0 ? {} : { hot }),
     ...(mismatches.length === 0 ? {} : { mismatches }),
+    ...(disks.length === 0 ? {} : { disks }),
     ...(gossip && { gossip }),
     ...(certificate && { certificate: { expiresAtMs: certificate.expiresAtMs, expiresSoon: certificate.expiresSoon } }),
     ...(connectionsFit < connectionsMax && {

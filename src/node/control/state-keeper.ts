@@ -220,6 +220,7 @@ class WatchedDisk implements Disk {
   /** Ignores all further writes. Resolves when no write is in progress. */
   stop(): Promise<void> {
     this.#isStopped = true;
+    this.#disk.stopWaiting?.();
     if (!this.isWriting) return Promise.resolve();
     return new Promise((resolve) => {
       this.#idle = resolve;

@@ -22,6 +22,7 @@ import type { DiskStep } from '../../../src/base/ports.ts';
 import { StateDirectory } from '../../../src/io/fs/state-directory.ts';
 import { DurableLog } from '../../../src/raft/durable-log.ts';
 import { type Identity, readIdentity } from '../../../src/raft/identity.ts';
+import { needs } from '../../helpers/needs.ts';
 import { entry } from '../../raft/support/messages.ts';
 
 function folder(t: ExecutionContext): string {
@@ -156,25 +157,27 @@ test('a state directory cannot be opened while another thread of this process ha
   await disk.close();
 });
 
-test("the state directory's PID file stays compatible with older releases that use no kernel lock", async (t) => {
-  if (process.platform !== 'linux') return t.pass('only Linux tells when a process began');
-  const path = folder(t);
-  const stat = readFileSync(`/proc/${process.ppid}/stat`, 'utf8');
-  const begin = stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19];
-  writeFileSync(join(path, 'lock'), `${process.ppid} ${begin}\n`);
-  t.throws(() => StateDirectory.open(path), {
-    code: 'KV_USAGE',
-    message: new RegExp(`held by process ${process.ppid};`),
-  });
-  t.is(readFileSync(join(path, 'lock'), 'utf8'), `${process.ppid} ${begin}\n`, 'it is left as it is');
-  // With a host name, the holder used the kernel lock. That lock is free, so the holder is dead and its PID reused.
-  writeFileSync(join(path, 'lock'), `${process.ppid} ${begin} ${hostname()}\n`);
-  const disk = StateDirectory.open(path);
-  const [pid, begun] = readFileSync(join(path, 'lock'), 'utf8').split(' ');
-  const own = readFileSync('/proc/self/stat', 'utf8');
-  t.deepEqual([Number(pid), begun], [process.pid, own.slice(own.lastIndexOf(')') + 2).split(' ')[19]]);
-  await disk.close();
-});
+needs('linux')(
+  "the state directory's PID file stays compatible with older releases that use no kernel lock",
+  async (t) => {
+    const path = folder(t);
+    const stat = readFileSync(`/proc/${process.ppid}/stat`, 'utf8');
+    const begin = stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19];
+    writeFileSync(join(path, 'lock'), `${process.ppid} ${begin}\n`);
+    t.throws(() => StateDirectory.open(path), {
+      code: 'KV_USAGE',
+      message: new RegExp(`held by process ${process.ppid};`),
+    });
+    t.is(readFileSync(join(path, 'lock'), 'utf8'), `${process.ppid} ${begin}\n`, 'it is left as it is');
+    // With a host name, the holder used the kernel lock. That lock is free, so the holder is dead and its PID reused.
+    writeFileSync(join(path, 'lock'), `${process.ppid} ${begin} ${hostname()}\n`);
+    const disk = StateDirectory.open(path);
+    const [pid, begun] = readFileSync(join(path, 'lock'), 'utf8').split(' ');
+    const own = readFileSync('/proc/self/stat', 'utf8');
+    t.deepEqual([Number(pid), begun], [process.pid, own.slice(own.lastIndexOf(')') + 2).split(' ')[19]]);
+    await disk.close();
+  },
+);
 
 test('without kernel file locks, the PID file still keeps a second process out of the directory', async (t) => {
   // SQLite cannot open a path of this length.
@@ -228,8 +231,7 @@ test('a process cannot open the same state directory twice', async (t) => {
   await StateDirectory.open(path).close();
 });
 
-test('a stale lock file is replaced if its PID now belongs to an unrelated process', async (t) => {
-  if (process.platform !== 'linux') return t.pass('only Linux tells when a process began');
+needs('linux')('a stale lock file is replaced if its PID now belongs to an unrelated process', async (t) => {
   const path = folder(t);
   writeFileSync(join(path, 'lock'), `${process.ppid} 1\n`);
   await t.notThrowsAsync(StateDirectory.open(path).close());
@@ -243,16 +245,19 @@ test('a lock file is replaced if it is empty, malformed or left by an earlier pr
   }
 });
 
-test('a write to a full disk fails with KV_STATE and advises freeing space', async (t) => {
-  if (process.platform !== 'linux') return t.pass('there is no /dev/full');
-  const path = folder(t);
-  const disk = StateDirectory.open(path);
-  symlinkSync('/dev/full', join(path, 'log'));
-  const failure = await written(disk, { kind: 'append', name: 'log', bytes: bytes('x') });
-  t.like(failure, { name: 'KeyvalError', code: 'KV_STATE' });
-  t.regex(failure?.message ?? '', /the disk is full; free some space/);
-  await disk.close();
-});
+needs('linux')(
+  'a write to a full disk fails with KV_STATE and advises freeing space if the node is stopping',
+  async (t) => {
+    const path = folder(t);
+    const disk = StateDirectory.open(path);
+    disk.stopWaiting();
+    symlinkSync('/dev/full', join(path, 'log.part'));
+    const failure = await written(disk, { kind: 'create', name: 'log', bytes: bytes('x') });
+    t.like(failure, { name: 'KeyvalError', code: 'KV_STATE' });
+    t.regex(failure?.message ?? '', /the disk is full; free some space/);
+    await disk.close();
+  },
+);
 
 test('opening a directory that cannot be used fails with KV_STATE and states the reason', (t) => {
   const path = folder(t);

@@ -1,0 +1,85 @@
+/** Measures the free space on the disks of the state directory and the SQLite store, and refills the reserve. */
+
+import type { StatsFs } from 'node:fs';
+import { statfs } from 'node:fs/promises';
+import type { Log } from '../../base/ports.ts';
+import type { DiskFacts } from '../../protocol/node-facts.ts';
+import type { StateDirectory } from './state-directory.ts';
+
+const POLL_MS = 5000;
+const LOW_FRACTION = 0.15;
+/** A disk below `LOW_FRACTION` is reported immediately under the first limits, and after `LASTING_MS` under the second. */
+const URGENT = { bytes: 256 * 1024 ** 2, inodes: 1000 };
+const LASTING = { bytes: 20 * 1024 ** 3, inodes: 100_000 };
+const LASTING_MS = 600_000;
+
+export class DiskGauge {
+  facts: DiskFacts | null = null;
+  readonly use: DiskFacts['use'];
+  readonly path: string;
+  #lowSinceMs: number | null = null;
+
+  constructor(use: DiskFacts['use'], path: string) {
+    this.use = use;
+    this.path = path;
+  }
+
+  /** Records a measurement. `isShort` is true if writes fail for lack of space, which is the only sign of a user quota. */
+  update({ bsize, blocks, bfree, bavail, files, ffree }: StatsFs, isShort: boolean, nowMs: number): DiskFacts {
+    // Like `df`, this omits the blocks that are reserved for root.
+    const [freeBytes, totalBytes] = [bavail * bsize, (blocks - bfree + bavail) * bsize];
+    const isBelow = ({ bytes, inodes }: typeof URGENT): boolean =>
+      freeBytes < Math.min(bytes, LOW_FRACTION * totalBytes) || ffree < Math.min(inodes, LOW_FRACTION * files);
+    this.#lowSinceMs = isBelow(LASTING) ? (this.#lowSinceMs ?? nowMs) : null;
+    const isLow = isShort || isBelow(URGENT) || nowMs - (this.#lowSinceMs ?? nowMs) >= LASTING_MS;
+    this.facts = { use: this.use, freeBytes, totalBytes, freeInodes: files > 0 ? ffree : null, isLow };
+    return this.facts;
+  }
+}
+
+export class DiskMonitor {
+  readonly #gauges: DiskGauge[] = [];
+  readonly #directory: StateDirectory | null;
+  readonly #hasStore: boolean;
+  readonly #log: Log;
+  readonly #timer: NodeJS.Timeout;
+  #polling: Promise<void>;
+
+  constructor(directory: StateDirectory | null, store: { readonly folder: string | null } | null, log: Log) {
+    this.#directory = directory;
+    this.#hasStore = store !== null;
+    this.#log = log;
+    if (directory !== null) this.#gauges.push(new DiskGauge('state', directory.path));
+    if (store?.folder) this.#gauges.push(new DiskGauge('store', store.folder));
+    this.#timer = setTimeout(() => {
+      this.#polling = this.#polling.then(() => this.#poll());
+    }, POLL_MS).unref();
+    this.#polling = this.#poll();
+  }
+
+  get facts(): DiskFacts[] {
+    return this.#gauges.flatMap(({ facts }) => facts ?? []);
+  }
+
+  async #poll(): Promise<void> {
+    const [stats] = await Promise.all(this.#gauges.map((gauge) => this.#measure(gauge)));
+    await this.#directory?.maintain(stats?.blocks ? stats.blocks * stats.bsize : Infinity, this.#hasStore);
+    this.#timer.refresh();
+  }
+
+  async #measure(gauge: DiskGauge): Promise<StatsFs | null> {
+    const stats = await statfs(gauge.path).catch(() => null);
+    if (stats === null) return null;
+    const isShort = gauge.use === 'state' && this.#directory?.reserve.isShort === true;
+    const wasLow = gauge.facts?.isLow ?? false;
+    const { isLow, ...fields } = gauge.update(stats, isShort, performance.now());
+    if (isLow && !wasLow) this.#log.write('warn', 'disk space is low', { path: gauge.path, ...fields });
+    if (wasLow && !isLow) this.#log.write('info', 'disk has space again', { path: gauge.path, ...fields });
+    return stats;
+  }
+
+  async close(): Promise<void> {
+    clearTimeout(this.#timer);
+    await this.#polling;
+  }
+}
