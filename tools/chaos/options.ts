@@ -19,7 +19,7 @@ export const scenarioNames = [
 ] as const;
 export type ScenarioName = (typeof scenarioNames)[number];
 /** These scenarios have their own options. */
-const SEPARATE_SCENARIOS: readonly string[] = ['durability', 'full-cluster', 'lock-jobs', 'sick'];
+const SEPARATE_SCENARIOS: readonly string[] = ['durability', 'full-cluster', 'full-disk', 'lock-jobs', 'sick'];
 
 export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly scenario: readonly ScenarioName[];
@@ -66,6 +66,7 @@ Ctrl-C and SIGTERM stop them early and print the results so far.
 Scenarios that run alone, without proxies. Name one as the first argument, and add --help for its options:
   durability     kills or stops all nodes under load, and checks the data in their durable store
   full-cluster   restarts, replaces and backs up nodes at their memory limit, or overfills a cache
+  full-disk      fills the disks of the nodes under load, with a failover or a restart
   lock-jobs      interrupts jobs that run under keyval lock; two jobs must never overlap
   sick           makes a node, its disk or the network slow or unreliable; the cluster must keep serving
 
