@@ -127,4 +127,11 @@ export type {
   StatusAnswer,
   TransferAnswer,
 } from './protocol/cluster-facts.ts';
-export type { ConnectionFacts, GossipFacts, HotKeyFacts, SpreadMs, WorkerFacts } from './protocol/node-facts.ts';
+export type {
+  ConnectionFacts,
+  DiskFacts,
+  GossipFacts,
+  HotKeyFacts,
+  SpreadMs,
+  WorkerFacts,
+} from './protocol/node-facts.ts';

@@ -220,7 +220,7 @@ export class RunningNode implements AsyncDisposable {
    * promise.
    *
    * The promise also resolves if some writes did not reach the durable store. The node saves those writes in a rescue
-   * file and sets `closeError`.
+   * file, for which it waits up to 60 s on a full disk, and sets `closeError`.
    *
    * @example
    * await node.close();

@@ -16,11 +16,10 @@ import {
 } from 'node:fs';
 import { type FileHandle, open, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import type { Disk, DiskStep } from '../../base/ports.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { LEASE_MS_MAX } from '../../protocol/limits.ts';
-import { delay } from '../../waiting.ts';
-import { systemTimers } from '../process/clock.ts';
 import { attempt } from '../process/proc-files.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { hasOrigin, isCopy, markOrigin } from './directory-origin.ts';
@@ -168,7 +167,7 @@ export class StateDirectory implements Disk {
       } catch (cause) {
         if (!isOutOfSpace(cause) || !this.#waitsForSpace) throw cause;
       }
-      await delay(systemTimers, RETRY_MS);
+      await setTimeout(RETRY_MS);
     }
   }
 

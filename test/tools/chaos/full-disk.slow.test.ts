@@ -8,7 +8,7 @@ needs('user-namespaces', 'ip')(
   'nodes on full disks fail over, restart and lose no lock or write, in both store modes',
   async (t) => {
     t.timeout(400_000);
-    const args = ['tools/chaos/chaos.ts', 'full-disk', '--seconds', '1'];
+    const args = ['tools/chaos/chaos.ts', 'full-disk', '--seconds', '1', '--lease-ms', '60000'];
     const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: root });
     t.regex(stdout, /full-disk: passed/);
   },

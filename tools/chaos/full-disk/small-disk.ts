@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { isOutOfSpace } from '../../../src/io/fs/file-errors.ts';
 
 const CHUNK: Uint8Array = new Uint8Array(1024 * 1024);
-const REFILL_MS = 5;
+const REFILL_MS = 20;
 
 export class SmallDisk implements Disposable {
   readonly path: string;

@@ -30,6 +30,7 @@ export interface TrialOptions {
   readonly mode: StoreSetup['mode'];
   readonly fault: (typeof FAULTS)[number];
   readonly seconds: number;
+  readonly leaseMs: number;
   readonly addresses: readonly string[];
   readonly entry: string;
 }
@@ -60,10 +61,18 @@ async function fillAndFree(
   cluster: ProcessCluster,
   store: TestStore,
   disks: readonly SmallDisk[],
-  { mode, fault, seconds }: TrialOptions,
+  { mode, fault, seconds, leaseMs }: TrialOptions,
 ): Promise<string> {
-  await using kv = await cluster.connect({ timeoutMs: 30_000 });
+  // Filling the disks blocks this thread, which must not make the client give up its locks.
+  await using kv = await cluster.connect({
+    timeoutMs: 30_000,
+    connectTimeoutMs: 30_000,
+    hangBudgetMs: 60_000,
+    leaseMs,
+  });
   const locks = await Promise.all(Array.from({ length: LOCKS }, (_, index) => kv.lock(`held/${index}`)));
+  const anyLost = AbortSignal.any(locks.map(({ signal }) => signal));
+  anyLost.onabort = () => console.log(`${new Date().toISOString()} ${mode}: ${anyLost.reason}`);
   await using writes = startWrites(kv);
   await waitFor('writes succeed', () => writes.acknowledged.length > 20);
 
@@ -88,7 +97,7 @@ async function fillAndFree(
   await writes[Symbol.asyncDispose]();
   const lostLocks = locks.filter(({ signal }) => signal.aborted).length;
   if (fault === 'failover') {
-    assert.equal(lostLocks, 0, 'locks were lost');
+    assert.equal(lostLocks, 0, `locks were lost: ${anyLost.reason}`);
     await Promise.all(locks.map((lock) => lock.release()));
     if (mode === 'behind') assert.equal(writes.failed.length, 0, `writes failed: ${writes.failed[0]}`);
   }

@@ -13,7 +13,7 @@ import type { Outcome } from '../report.ts';
 const ENTRY_VARIABLE = 'CHAOS_FULL_DISK_ENTRY';
 const PORT = 7000;
 
-interface Options extends Pick<TrialOptions, 'fault' | 'seconds'> {
+interface Options extends Pick<TrialOptions, 'fault' | 'seconds' | 'leaseMs'> {
   readonly storeModes: readonly TrialOptions['mode'][];
   readonly nodes: number;
 }
@@ -30,18 +30,20 @@ export const fullDiskTool: Tool<Options> = {
       FAULTS,
       'failover',
     ),
+    leaseMs: integer('the lease of the locks', 10_000, 1000, 60_000),
     nodes: integer('nodes in each cluster', 3, 1, 3),
   },
 };
 
-export async function runFullDisk({ storeModes, seconds, fault, nodes }: Options): Promise<Outcome> {
+export async function runFullDisk({ storeModes, nodes, ...trial }: Options): Promise<Outcome> {
+  const { fault, seconds } = trial;
   if (nodes < 3 && fault !== 'restart')
     throw usage(`--fault ${fault} needs 3 nodes, got ${nodes}; use --fault restart`);
   const entry = process.env[ENTRY_VARIABLE] ?? process.exit(await rerunInNamespaces());
   configureNetwork(['link set lo up']);
   const results = await Promise.allSettled(
     storeModes.map((mode, index) =>
-      runTrial({ mode, fault, seconds, entry, addresses: loopbackAddresses(nodes, PORT + index) }),
+      runTrial({ ...trial, mode, entry, addresses: loopbackAddresses(nodes, PORT + index) }),
     ),
   );
   return {
