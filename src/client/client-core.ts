@@ -425,7 +425,7 @@ export class ClientCore<V> {
     const untilMs = clock.monotonicMs() + ms;
     const leftMs = (): number => Math.max(0, untilMs - clock.monotonicMs());
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
-    await this.#locks.close(this.drain.locks, ms / 2);
+    await this.#locks.close(this.drain.locks, ms / 2, this.drain.isInterrupted);
     const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));
     await Promise.all([withTimeout(leaving, { timers, ms: leftMs() }), this.#renewal?.close()]);
     this.#removeExitListener?.();

@@ -78,6 +78,8 @@ export class RunningCall implements Disposable {
 export class Drain {
   /** In the state `ended`, the client accepts no more calls. */
   state: 'open' | 'draining' | 'ended' = 'open';
+  /** True if an outage ended the drain while callbacks still held locks and had time left. */
+  isInterrupted = false;
   readonly #calls: Bag<RunningCall> = new Bag();
   #idle: PromiseWithResolvers<void> = Promise.withResolvers();
 
@@ -198,6 +200,7 @@ export class Drain {
       if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.state = 'ended';
     }
     grace.cancel();
+    this.isInterrupted = held().length > 0 && leftMs() > 0;
     return majority.isSilent;
   }
 }
@@ -221,14 +224,15 @@ class MajorityWatch {
     this.#quietMs.clear();
   }
 
-  /** Probes the quiet members, and returns true if most members have failed. Call it every `CHECK_MS`. */
+  /** Probes the quiet members, and returns true if most have failed and no other serves a partition. Call it every `CHECK_MS`. */
   checkIfLost(uploadMs: number): boolean {
-    const { router, ports } = this.#dispatcher;
+    const { router, ports, availability } = this.#dispatcher;
     const failed = router.links.filter((link) => this.#checkLink(link, uploadMs));
     this.#checkedAtMs = ports.clock.monotonicMs();
     // One frozen node silences all the links that it relays.
     const nodes = new Set(failed.map(({ up, relayedBy, endpoint }) => (up && relayedBy) || endpoint));
-    const isLost = nodes.size > router.links.length / 2;
+    const isServing = router.links.some((link) => !failed.includes(link) && availability.isServing(link));
+    const isLost = nodes.size > router.links.length / 2 && !isServing;
     this.isSilent = isLost && failed.some(({ up }) => up);
     return isLost;
   }

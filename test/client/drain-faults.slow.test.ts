@@ -102,3 +102,32 @@ scenario('close() releases its locks at any moment of a hand-over', network(5), 
     t.true((await c.client.tryLock(`job${afterMs}`)) !== null, `${afterMs} ms after the start`);
   }
 });
+
+/** Closes a client whose callback needs 2.5 s after `impair`. Returns the callback's result and the order of events. */
+async function closeDuringCallback(c: StoredCluster, impair: (host: string) => void): Promise<string[]> {
+  const { client: kv, process } = await connected(c);
+  const events: string[] = [];
+  const job = timed(c, () => kv.lock('job', () => c.sleep(2500).then(() => events.push('finished'))));
+  await c.sleep(50);
+  const next = c.client.lock('job', () => events.push('next'));
+  impair(process.host);
+  const [{ code }] = await Promise.all([job, next, kv.close()]);
+  return [code, ...events];
+}
+
+for (const isReset of [false, true])
+  scenario(`close() waits for a callback if it reaches only the primary (reset: ${isReset})`, {}, async (t, c) => {
+    const events = await closeDuringCallback(c, (host) => {
+      for (const seat of c.backups) c.sim.network.cut(host, seat.host);
+      if (isReset) for (const seat of c.backups) c.sim.network.reset(host, seat.host);
+    });
+    t.deepEqual(events, ['ok', 'finished', 'next']);
+  });
+
+scenario('close() does not hand over the lock of a running callback after a brief silence', {}, async (t, c) => {
+  const events = await closeDuringCallback(c, (host) => {
+    for (const seat of c.seats) c.sim.network.cut(seat.host, host);
+    void c.sleep(1200).then(() => c.seats.map((seat) => c.sim.network.heal(seat.host, host)));
+  });
+  t.deepEqual(events, ['KV_LOCK_LOST', 'finished', 'next']);
+});

@@ -523,13 +523,15 @@ export class Locks<V> implements LockHost<V> {
   /**
    * Marks all held locks as lost. The end-of-session message that follows frees them without a lock-delay, so the locks
    * of `running` callbacks are first reported as lost. Where that takes longer than `ms`, the session is left to expire.
+   * The same applies if the drain `isInterrupted`, because a brief outage must not hand over those locks.
    */
-  async close(running: readonly HeldLock[], ms: number): Promise<void> {
-    const delayed = new Set(running.filter((held) => held.owner === this && held.delayMs > 0 && held.state === 'held'));
+  async close(running: readonly HeldLock[], ms: number, isInterrupted: boolean): Promise<void> {
+    const own = running.filter((held) => held.owner === this && held.state === 'held');
+    const delayed = new Set(own.filter((held) => held.delayMs > 0 || isInterrupted));
     for (const partition of this.#held.partitions()) this.lost(partition, 'closed', CLOSED_TEXT);
     this.#leaseTimer?.cancel();
     if (delayed.size === 0) return;
-    const reports = [...delayed].map(async (held) => {
+    const reports = (isInterrupted ? [] : [...delayed]).map(async (held) => {
       await (await this.#releases.send(held, WriteFlag.givenBack)).done;
       delayed.delete(held);
     });

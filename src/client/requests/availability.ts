@@ -197,6 +197,11 @@ export class Availability {
     return this.#isOutage(this.#unreachableSinceMs, nowMs);
   }
 
+  /** Returns true if the node served a partition at its last probe. */
+  isServing(link: NodeLink): boolean {
+    return [...(this.#probes.get(link)?.served ?? [])].some((id) => this.#parts.router.linkOf(id) === link);
+  }
+
   /** Returns true if no node is known to serve the partition of `operation`, and that is due to an outage. */
   isBlocked(operation: Pick<Operation, 'partition' | 'link' | 'isStale'>): boolean {
     const { partition } = operation;

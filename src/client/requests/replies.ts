@@ -8,11 +8,8 @@ import { decodeFail } from '../../protocol/login.ts';
 import * as op from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
-import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import * as decoders from '../connection/reply-decoders.ts';
-import { isEarlyWrite } from '../connection/reply-decoders.ts';
-import type { Router } from '../connection/router.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
 import { Pipelining } from '../order/key-lists.ts';
 import { pagedReadEnds } from '../order/paged-read.ts';
@@ -22,30 +19,20 @@ import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import { acknowledgeLater } from './retained-replies.ts';
 import type { Retries } from './retries.ts';
-import type { Session } from './session.ts';
 
 export class Replies {
   readonly #parts: RequestParts;
-  readonly #router: Router;
-  readonly #session: Session;
   readonly #endings: Endings;
   readonly #retries: Retries;
-  readonly #fragments: FragmentedReplies;
   readonly #decode: Codec<unknown>;
   readonly #cache: CachedReads | null;
-  readonly #retryOnOtherNode: (operation: Operation) => void;
 
   constructor(parts: RequestParts, retries: Retries) {
-    const { router, session, endings, fragments, decode, cache, retryOnOtherNode } = parts;
     this.#parts = parts;
-    this.#router = router;
-    this.#session = session;
-    this.#endings = endings;
+    this.#endings = parts.endings;
     this.#retries = retries;
-    this.#fragments = fragments;
-    this.#decode = decode;
-    this.#cache = cache;
-    this.#retryOnOtherNode = retryOnOtherNode;
+    this.#decode = parts.decode;
+    this.#cache = parts.cache;
   }
 
   /** Handles `frame`, which is a reply to `operation`. */
@@ -95,7 +82,7 @@ export class Replies {
     if (operation.isLogged) acknowledgeLater(this.#parts, operation, frame.bodyEnd - frame.bodyStart);
     try {
       if (operation.shape === decoders.Shape.outline) return this.#onOutline(link, operation, frame);
-      if (decoders.isFragmented(frame)) return this.#fragments.begin(link, operation, decoders.bodyOf(frame));
+      if (decoders.isFragmented(frame)) return this.#parts.fragments.begin(link, operation, decoders.bodyOf(frame));
       if (isEarlyRead(operation)) return this.#onEarly(link, operation);
       this.#resolveRead(link, operation, decoders.readGot(frame, operation.shape, operation.codec ?? this.#decode));
     } catch (error) {
@@ -114,7 +101,7 @@ export class Replies {
     if (cached === null || !this.#cache?.accepts(cached, buffer, bodyStart, bodyEnd)) {
       link.pending.remove(operation);
       operation.flags = ReadsFlag.lease;
-      return this.#retryOnOtherNode(operation);
+      return this.#parts.retryOnOtherNode(operation);
     }
     try {
       this.#resolve(
@@ -139,7 +126,7 @@ export class Replies {
 
   #onFragment(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     if (operation.sink?.take(link, frame)) return this.#resolve(link, operation, null);
-    const assembled = this.#fragments.add(link, operation, frame);
+    const assembled = this.#parts.fragments.add(link, operation, frame);
     if (assembled === null) return;
     if (isEarlyRead(operation)) return this.#onEarly(link, operation);
     try {
@@ -164,11 +151,11 @@ export class Replies {
     read.isLogged = false;
     read.attempts = 0;
     for (let use = read.keyUse; use !== null; use = use.sibling) use.pipelining = Pipelining.declined;
-    this.#retryOnOtherNode(read);
+    this.#parts.retryOnOtherNode(read);
   }
 
   #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    if (isEarlyWrite(operation, frame)) return this.#onEarly(link, operation);
+    if (decoders.isEarlyWrite(operation, frame)) return this.#onEarly(link, operation);
     if (operation.isLogged) return this.#onDeclined(link, operation);
     try {
       this.#resolve(link, operation, decoders.readDone(frame, operation.shape));
@@ -185,16 +172,16 @@ export class Replies {
   #onQueued(operation: Operation): void {
     operation.queued = true;
     operation.deadlineMs = operation.queuedUntilMs;
-    this.#session.at(operation.partition).acknowledge(operation.sequence);
+    this.#parts.session.at(operation.partition).acknowledge(operation.sequence);
     operation.progress?.onQueued?.();
   }
 
   #onMoved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     link.pending.remove(operation);
-    if (operation.cached !== null && operation.chosenReplica === link) return this.#retryOnOtherNode(operation);
+    if (operation.cached !== null && operation.chosenReplica === link) return this.#parts.retryOnOtherNode(operation);
     if (operation.isLogged && !decoders.movedUnknown(frame)) operation.attempts -= 1;
     operation.hasMissedReplica = true;
-    this.#router.moved(operation.partition, link, decoders.readMoved(frame));
+    this.#parts.router.moved(operation.partition, link, decoders.readMoved(frame));
     this.#retries.moved(operation, link, decoders.movedUnknown(frame));
   }
 
