@@ -17,6 +17,7 @@ import { type ReplyTarget, replyDone, replyEarly, replyFail } from '../connectio
 import { rejectionText } from '../connection/texts.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { keyHashOf, LOGGED_READ } from '../durable/held-replies.ts';
+import { exceedsBatchBacklog } from './admission.ts';
 import { replyOutcome } from './outcome.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import type { PrimaryHost } from './primary-host.ts';
@@ -77,6 +78,7 @@ export class LoggedReads {
     const canAppend =
       !isBeyondWindow(sequence, lowestUnanswered) &&
       !partition.isBackedUp &&
+      !exceedsBatchBacklog(kind, end - start, partition.log, partition.applied) &&
       partition.hasMemoryForRecord(attachment, sequence, lowestUnanswered);
     const reservedBytes = canAppend ? this.#bytesToReserve(kind, attachment, bytes, start, end) : 0;
     // Only a log entry can keep another attempt, and the writes behind that one, from being accepted later.
