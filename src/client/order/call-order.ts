@@ -248,8 +248,10 @@ export class CallOrder {
   hasSmallWrite(key: Key): boolean {
     let use = this.#lists.lastOf(hashOfKey(key));
     for (let left = RECENT_USES; use && use.access !== Access.write && left > 0; left -= 1) use = use.previous;
-    const payload = use?.access === Access.write ? use.operation?.payload : null;
-    return (payload?.length ?? Number.POSITIVE_INFINITY) <= LOGGED_VALUE_BYTES_MAX && !use?.operation?.isLarge;
+    const write = use?.access === Access.write ? use.operation : null;
+    // A conditional write may leave a large value in place.
+    if (!write?.payload || write.row.keys !== null || (write.flags & WriteFlag.ifRevision) !== 0) return false;
+    return write.payload.length <= LOGGED_VALUE_BYTES_MAX && !write.isLarge;
   }
 
   #isWritten(hash: number): boolean {

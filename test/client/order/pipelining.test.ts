@@ -207,3 +207,12 @@ test('a release names its fenced write, and is repeated behind it if the node mu
   t.deepEqual(opcodesOf(again), ['PUTK', 'ULKK']);
   t.deepEqual(again.map(distanceOf), [0, 1]);
 });
+
+test('a digest is pipelined as a read only behind a write that certainly stores a small value', async (t) => {
+  const world = await attached(7);
+  ignore(world.client.put('small', 'value'));
+  ignore(world.client.cas('unknown', 1n, 'value'));
+  for (const key of ['small', 'unknown']) ignore(world.client.digest(key));
+  t.deepEqual(opcodesOf(await sent(world)), ['PUTK', 'CASK', 'GETL']);
+  t.false(world.client.dispatcher.order.hasSmallWrite('unknown'));
+});
