@@ -1,5 +1,5 @@
 /**
- * Runs the tarball's nodes, client and CLI on the versions of Node.js that `engines` allows besides the checkout's own.
+ * Runs the published nodes, client and CLI on the versions of Node.js that `engines` allows besides the checkout's own.
  * They are installed from the npm registry into .cache/.
  */
 import { execFile, spawn } from 'node:child_process';
