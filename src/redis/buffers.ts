@@ -10,6 +10,8 @@ const HARD_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
 /** The part of the soft limit that the busy connections divide among themselves once it is exceeded. */
 const SHARED_PART = 1 / 4;
 const SHARE_BYTES_MIN: number = 64 * 1024;
+/** Near the size of the process, a turn lasts up to this many calls of `rotate` while its memory is in use. */
+const TURN_CHECKS_MAX = 12;
 
 export class Buffers {
   readonly #context: Pick<NodeContext, 'memory' | 'log'>;
@@ -20,6 +22,7 @@ export class Buffers {
   #bytes = 0;
   #expectedBytes = 0;
   #busyCount = 0;
+  #turnChecks = 0;
 
   constructor(context: Pick<NodeContext, 'memory' | 'log'>, connections: ReadonlySet<Connection>) {
     this.#context = context;
@@ -42,11 +45,15 @@ export class Buffers {
   /** Ends the current turn. Call it periodically, so that a stalled client cannot block the others. */
   rotate(): void {
     const waiting = [...this.#oversized];
+    const isNear = Number.isFinite(this.#context.memory.bufferBytesMax);
+    const isInUse = (waiting[0]?.countedBytes ?? 0) >= this.shareBytes;
+    if (isNear && isInUse && ++this.#turnChecks < TURN_CHECKS_MAX) return;
+    this.#turnChecks = 0;
     this.#oversized.clear();
     for (const connection of [...waiting.slice(1), ...waiting.slice(0, 1)]) connection.resume();
   }
 
-  /** Records the memory that a connection uses, and the most that the replies of its reads in flight can add. */
+  /** Records the memory that a connection uses, and the most that its commands in flight can add. */
   count(connection: Connection, bytes: number, expectedBytes: number): void {
     const growth = bytes - connection.countedBytes;
     this.#bytes += growth;

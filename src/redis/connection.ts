@@ -27,6 +27,10 @@ const CHUNK_OVERHEAD_BYTES = 256;
 /** After its commands have taken this long to start, a connection lets the node serve other events. */
 const SLICE_MS = 2;
 const SHORT_CHUNK_BYTES = 8192;
+/** A client that has sent this much without a gap may be unable to read until the node has received the rest. */
+const LONG_PIPELINE_BYTES: number = 128 * 1024;
+/** The further copies of a value that exist while its command runs: one in the client library and one in a frame. */
+const COPIES = 2;
 const ANONYMOUS = new User('(not logged in)');
 
 export class Connection implements ChannelHandler {
@@ -51,7 +55,7 @@ export class Connection implements ChannelHandler {
   lockWaitCount = 0;
   /** The memory that the gateway has counted for this connection. */
   countedBytes = 0;
-  /** The most that the replies of its reads in flight can add to that memory. */
+  /** The most that its commands in flight can add to that memory. */
   expectedBytes = 0;
   readonly #channel: Channel;
   readonly #output: Output;
@@ -60,6 +64,8 @@ export class Connection implements ChannelHandler {
   /** The received chunks that have not been parsed completely. */
   #input: Buffer[] = [];
   #inputBytes = 0;
+  /** The bytes that have arrived since the client last had no backlog of commands or replies. */
+  #pipelineBytes = 0;
   /** The units of a split request that have not been added to the scheduler yet, in reverse order. */
   #unsubmitted: Unit[] = [];
   /** The memory of the commands that have started and have no reply yet. */
@@ -130,6 +136,8 @@ export class Connection implements ChannelHandler {
   received(chunk: Uint8Array): void {
     if (this.#hasInputEnded) return;
     this.#backlog.onReceived();
+    this.#pipelineBytes =
+      chunk.length < SHORT_CHUNK_BYTES && this.#output.bytes === 0 ? 0 : this.#pipelineBytes + chunk.length;
     // A short chunk is the socket's last in this event-loop turn, so each turn starts at most one extra slice.
     if (chunk.length < SHORT_CHUNK_BYTES && this.#busyMs < SLICE_MS) this.#busyMs = 0;
     if (this.scheduler.hasFailures) this.#forgetFailures();
@@ -173,7 +181,8 @@ export class Connection implements ChannelHandler {
     if (bytes === undefined || this.#isHeld || this.#busyMs >= SLICE_MS) return false;
     const queuedBytes = this.#heldBytes + this.#output.bytes;
     if (this.#output.pendingCount >= PENDING_MAX || queuedBytes >= QUEUED_BYTES_MAX) return false;
-    if (queuedBytes + expectedBytes >= buffers.shareBytes || !buffers.mayContinue(this, this.#parser.heldBytes))
+    const sharedBytes = queuedBytes - (this.#pipelineBytes < LONG_PIPELINE_BYTES ? 0 : this.#output.unsentBytes);
+    if (sharedBytes + expectedBytes >= buffers.shareBytes || !buffers.mayContinue(this, this.#parser.heldBytes))
       return false;
     const { clock, timers } = this.gateway.node.context.ports;
     const startMs = clock.monotonicMs();
@@ -342,7 +351,8 @@ export class Connection implements ChannelHandler {
     const bytes = this.isClosed
       ? Math.min(this.countedBytes, this.#heldBytes)
       : this.#inputBytes + this.#parser.heldBytes + this.#heldBytes + this.#output.bytes + (this.block?.bytes ?? 0);
-    this.gateway.buffers.count(this, bytes, this.scheduler.valueCount * INLINE_VALUE_BYTES_MAX);
+    const copyBytes = COPIES * (this.#parser.heldBytes + this.#heldBytes);
+    this.gateway.buffers.count(this, bytes, copyBytes + this.scheduler.valueCount * INLINE_VALUE_BYTES_MAX);
   }
 
   // ---- closing

@@ -138,3 +138,22 @@ test.serial('a node with few file descriptors limits Redis clients, with and wit
   for (let count = 0; count < 400; count += 1) await (await redisClient(t, address)).call('PING');
   t.is(await clients[0]?.call('PING'), '+PONG');
 });
+
+test.serial(
+  'Redis clients whose unread replies would exceed the memory limit are slowed down, not disconnected',
+  async (t) => {
+    const { address } = await readyNode(t, { maxMemoryBytes: 64 * MIB });
+    const other = await redisClient(t, address);
+    await other.call('SET', 'k', 'x'.repeat(60_000));
+    const clients = await Promise.all(Array.from({ length: 20 }, () => redisClient(t, address)));
+    for (const { socket } of clients) socket.pause().write(encodeCommand(['MGET', 'k']).repeat(1000));
+    let [previous, latest] = [0, 0];
+    const read = async (): Promise<void> => {
+      [previous, latest] = [latest, await metric(address, COMMANDS)];
+    };
+    await poll(read, () => latest > 20 && latest === previous, { intervalMs: 100 });
+    t.is(await other.call('STRLEN', 'k'), 60_000);
+    t.is(await metric(address, 'keyval_redis_connections'), 21);
+    for (const { socket } of clients) socket.resetAndDestroy();
+  },
+);

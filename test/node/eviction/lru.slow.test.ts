@@ -3,6 +3,7 @@
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { metricsText } from '../../../src/node/admin/metrics-text.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf, stateOf } from '../support/coordination.ts';
 import { LOCAL_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
@@ -183,3 +184,22 @@ scenario('a node can be removed from a full cache without force', { ...LRU, node
   await flood(c, 2 * LIMIT);
   await t.notThrowsAsync(c.client.admin().removeMember(c.backups[0].address));
 });
+
+scenario(
+  'nodes with protocol version 6 receive no use order during a rolling restart',
+  {
+    ...LRU,
+    clusterMap: {
+      ...defaultSettings,
+      ...LRU.clusterMap,
+      own: { ...defaultSettings.own, eviction: 'lru', protocolVersion: 6 },
+    },
+  },
+  async (t, c) => {
+    await putKeys(c.client, 'hot/', 20);
+    let chunks = 0;
+    for (const seat of c.backups) nodeOf(seat).dataPlane.evictor.transfers.onChunk = (): boolean => ++chunks > 0;
+    await c.roll(null, [c.primary]);
+    t.is(chunks, 0);
+  },
+);
