@@ -36,6 +36,7 @@ const root = {
     'tools/{ci,smoke,ci/missing-packages,counts/run,mutants/seeds,package/wait-ready,upgrade/program}.ts',
     'tools/test/{ava.config,batch,resolver,stopwatch}.ts',
     'tools/transports/*.ts',
+    'tools/launchers/systemd-checks.ts',
   ],
   project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/apps/**'],
   // The first three are loaded through a path in node_modules.
