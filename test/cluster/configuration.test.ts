@@ -94,7 +94,7 @@ test('a put that is sent before all peers have started completes once they have'
   const peers = addresses(port, 1, 2);
   const one = await startNode({ peers, listen: peers[0] as string, ...fleeting });
   t.teardown(() => one.close());
-  const kv = await connect(peers, { timeoutMs: 20_000 });
+  const kv = await connect(peers, { connectTimeoutMs: 20_000 });
   t.teardown(() => kv.close());
   const put = kv.put('key', 'value', { timeoutMs: 20_000 });
   const two = await startNode({ peers, listen: peers[1] as string, ...fleeting });
