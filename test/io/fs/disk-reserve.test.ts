@@ -53,6 +53,15 @@ function append(log: DurableLog, index: number, bytes = 100, snapshot: Snapshot 
   return new Promise((resolve) => log.persist({ ...ready, messages: [], committed: [] }, resolve));
 }
 
+/** Waits until the quota has rejected more than `count` attempts, or the write has ended. */
+async function untilRejections(count: number, written: Promise<unknown>): Promise<void> {
+  let hasEnded = false;
+  void written.then(() => {
+    hasEnded = true;
+  });
+  await until(() => hasEnded || quota.rejections > count);
+}
+
 function storedIndexes(disk: StateDirectory): number[] {
   return DurableLog.open(disk, IDENTITY).state.entries.map(({ index }) => index);
 }
@@ -107,7 +116,7 @@ test.serial('a write that exceeds the reserve waits for space and is stored once
   const { disk, log } = await openOverQuota(t);
   await append(log, 1);
   const written = append(log, 2, 50_000);
-  await until(() => quota.rejections > 8);
+  await untilRejections(8, written);
   quota.isUsedUp = false;
   t.is(await written, null);
   t.deepEqual(scanFile(disk), [3, 'clean']);
@@ -116,7 +125,7 @@ test.serial('a write that exceeds the reserve waits for space and is stored once
 test.serial('a write that waits for space fails with KV_STATE when the node stops', async (t) => {
   const { disk, log } = await openOverQuota(t);
   const written = append(log, 1, 50_000);
-  await until(() => quota.rejections > 2);
+  await untilRejections(2, written);
   disk.stopWaiting();
   t.like(await written, { code: 'KV_STATE' });
   t.regex(`${await written}`, /the disk quota is used up; free some space/);
