@@ -72,7 +72,9 @@ function runSlice(mutants: readonly Mutant[], { jobs, seeds, seconds }: Options)
   const slice = chooseSlice(mutants, sourceHash);
   if (slice.length === 0) throw usage('--slice leaves out all of these mutants; run them without it');
   print(`Testing ${slice.length} of ${mutants.length} mutants for the source tree ${sourceHash}.`);
-  return huntSlice(slice, { jobs, signal: AbortSignal.timeout(SLICE_LIMIT_MS), print });
+  // The limit includes the start of this process.
+  const signal = AbortSignal.timeout(Math.max(0, SLICE_LIMIT_MS - Math.ceil(performance.now())));
+  return huntSlice(slice, { jobs, signal, print });
 }
 
 function row({ mutant, detectedBy, seeds, seconds }: Hunted): string {
