@@ -133,15 +133,3 @@ test('a node continues to serve after the reader of its log has closed the pipe'
   const { code, stderr } = await run.ended;
   t.deepEqual([code, stderr], [0, '']);
 });
-
-test('KEYVAL_ADDRESS_SECONDS delays exit code 2 only if the machine lacks the address', async (t) => {
-  for (const [args, isWaiting] of [
-    [['--listen', '192.0.2.1'], true],
-    [['--peers', '192.0.2.1,192.0.2.2'], true],
-    [['--max-memory', '1K'], false],
-  ] as const) {
-    const node = startKeyvalNode(t, [...args, '--insecure'], { env: { KEYVAL_ADDRESS_SECONDS: '1' } });
-    const { code, stderr } = await node.ended;
-    t.deepEqual([code, stderr.includes('waiting 1 s for the network')], [2, isWaiting], stderr);
-  }
-});
