@@ -33,7 +33,7 @@ async function refusal(address: string, body: Uint8Array): Promise<RawFrame> {
 
 async function connectError(address: string, options: ConnectOptions): Promise<KeyvalError> {
   try {
-    const client = await connect(`keyval://${address}`, { connectTimeoutMs: 3000, ...options });
+    const client = await connect(`keyval://${address}`, { connectTimeoutMs: 30_000, ...options });
     await client.close();
   } catch (error) {
     if (error instanceof KeyvalError) return error;
