@@ -103,7 +103,9 @@ async function fillAndFree(
   }
   await untilStored(kv);
   await waitFor('every SQLite file has every acknowledged write', async () =>
-    (await store.rows(cluster)).every((rows) => new Set(rows).isSupersetOf(new Set(writes.acknowledged))),
+    (await store.rows(cluster))
+      .map((rows) => new Set(rows))
+      .every((rows) => writes.acknowledged.every((row) => rows.has(row))),
   );
   assert.deepEqual(
     cluster.nodes.flatMap(({ complaints }) => complaints),
