@@ -31,6 +31,10 @@ const GARBAGE_BYTES_MIN = 12 * MIB;
  */
 const WORK_PER_COLLECTION = { usual: 4, urgent: 1 / 2 } as const;
 const URGENT_BYTES = 48 * MIB;
+/** A value that passes through the Redis gateway exists in the node, in its internal client and as a string. */
+const COPIES = 3;
+/** The regular samples are frequent enough for smaller values. */
+const COPIED_BYTES_MIN = 8 * MIB;
 /** While all buffers together exceed their reserve, each kind of buffer may use this share of it. */
 const CROWDED_SHARE = 1 / 4;
 /** The distance from the process size at which the most is withheld. It covers the growth between two samples. */
@@ -98,12 +102,27 @@ export class ProcessBudget {
     this.#sampleAtMs = Math.min(sampleAtMs, this.#sampleAtMs);
   }
 
+  /** Collects garbage now if the copies of a large value would otherwise exceed the process size between two samples. */
+  beforeCopies(valueBytes: number): void {
+    if (valueBytes < COPIED_BYTES_MIN) return;
+    const { usedBytes, fragmentedBytes } = this.#memory;
+    const { residentBytes, bufferBytes } = this.#process.sample();
+    if (residentBytes + COPIES * valueBytes <= this.#sizeBytes) return;
+    // The second collection waits until the buffers of the first have been freed.
+    this.#process.collect();
+    this.#collect(bufferBytes - usedBytes - fragmentedBytes);
+  }
+
+  get #sizeBytes(): number {
+    return Math.min(this.#process.availableBytes, processBytesFor(this.#memory.limits.writes)) - MARGIN_BYTES;
+  }
+
   #sample(nowMs: number): void {
     const { usedBytes, fragmentedBytes, pinnedBytes, limits } = this.#memory;
     const { residentBytes, bufferBytes } = this.#process.sample();
     const { availableBytes } = this.#process;
     const limit = limits.writes;
-    const sizeBytes = Math.min(availableBytes, processBytesFor(limit)) - MARGIN_BYTES;
+    const sizeBytes = this.#sizeBytes;
     const cacheRampBytes = Math.max(RAMP_BYTES, limit * CACHE_RAMP_SHARE);
     const roomBytes = sizeBytes - cacheRampBytes - NEAR_BYTES - residentBytes;
     const isNear = roomBytes < 0;

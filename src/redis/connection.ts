@@ -60,7 +60,7 @@ export class Connection implements ChannelHandler {
   readonly #channel: Channel;
   readonly #output: Output;
   readonly #aborter: AbortController = new AbortController();
-  #parser: CommandParser = new CommandParser();
+  #parser: CommandParser = new CommandParser((bytes) => this.gateway.node.context.memory.budget?.beforeCopies(bytes));
   /** The received chunks that have not been parsed completely. */
   #input: Buffer[] = [];
   #inputBytes = 0;
@@ -299,7 +299,8 @@ export class Connection implements ChannelHandler {
 
   completeReply(pending: PendingReply, reply: Reply, heldBytes: number): void {
     this.#heldBytes -= heldBytes;
-    this.#output.complete(pending, this.#encode(reply, pending.protocol));
+    if (typeof reply === 'string' && reply.length > INLINE_VALUE_BYTES_MAX) this.#output.completeLarge(pending, reply);
+    else this.#output.complete(pending, this.#encode(reply, pending.protocol));
     this.resume();
   }
 
@@ -335,10 +336,14 @@ export class Connection implements ChannelHandler {
     this.hold(bytes);
     try {
       if (this.#state === 'closed') throw new KeyvalError('KV_CLOSED', 'the connection has closed');
+      this.gateway.node.context.memory.budget?.beforeCopies(bytes);
       return await read();
     } finally {
-      this.#isReadingLargeValue = false;
-      this.hold(-bytes);
+      // The value is counted again only when the caller has added it to a reply.
+      this.gateway.node.context.ports.timers.soon(() => {
+        this.#isReadingLargeValue = false;
+        this.hold(-bytes);
+      });
     }
   }
 

@@ -94,6 +94,17 @@ export class Output implements Flushable {
     if (this.#first === null) this.#last = null;
   }
 
+  /** Completes a reply with a bulk string. Its header and end are separate entries, so that the value is not copied. */
+  completeLarge(reply: PendingReply, value: string): void {
+    const [body, end] = [new PendingReply(reply.protocol), new PendingReply(reply.protocol)];
+    [reply.next, body.next, end.next] = [body, end, reply.next];
+    if (this.#last === reply) this.#last = end;
+    this.pendingCount += 2;
+    this.complete(reply, `$${value.length}\r\n`);
+    this.complete(body, value);
+    this.complete(end, '\r\n');
+  }
+
   #append(text: string): void {
     if (this.#isDiscarding) return;
     if (text.length >= CHUNK_BYTES) this.#endChunk();

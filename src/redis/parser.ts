@@ -1,6 +1,6 @@
 /**
  * Parses a stream of RESP commands, which are arrays of bulk strings. There are no inline commands (X17). Memory is
- * allocated as data arrives, never for a declared length.
+ * used as data arrives, never for a declared length.
  */
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { latin1Of, ReplyError } from './reply.ts';
@@ -20,6 +20,8 @@ const ZERO = 0x30;
 const DIGITS_MAX = 10;
 /** Counted for each argument, so that many empty ones also reach the limit. It is the length of `$0\r\n\r\n`. */
 const FRAMING_BYTES = 6;
+/** The rest of a longer argument goes into a buffer, because V8 is slow to return the memory of many small strings. */
+const JOINED_BYTES_MAX: number = 1024 * 1024;
 
 export class CommandParser {
   /** The size limit of the commands that are parsed from now on. */
@@ -36,6 +38,14 @@ export class CommandParser {
   #length = 0;
   #digits = 0;
   #body = '';
+  /** The system provides the pages of this buffer only when they are written. */
+  #largeBody: Buffer | null = null;
+  readonly #onLargeBody: ((bytes: number) => void) | undefined;
+
+  /** @param onLargeBody Is called before the parser allocates the memory for a large argument. */
+  constructor(onLargeBody?: (bytes: number) => void) {
+    this.#onLargeBody = onLargeBody;
+  }
 
   /**
    * Consumes `bytes` from `offset` on, and returns the next command, or null if all bytes are consumed first.
@@ -120,12 +130,20 @@ export class CommandParser {
   #takeBody(bytes: Buffer): void {
     const start = this.offset;
     const length = Math.min(this.#length, bytes.length - start);
+    if (this.#largeBody === null && this.#body.length >= JOINED_BYTES_MAX) {
+      this.#onLargeBody?.(this.#body.length + this.#length);
+      this.#largeBody = Buffer.allocUnsafeSlow(this.#body.length + this.#length);
+      this.#largeBody.write(this.#body, 'latin1');
+    }
+    const large = this.#largeBody;
     this.offset += length;
+    if (large === null) this.#body += latin1Of(bytes, start, this.offset);
+    else bytes.copy(large, large.length - this.#length, start, this.offset);
     this.#length -= length;
     this.heldBytes += length + STRING_OVERHEAD_BYTES;
-    this.#body += latin1Of(bytes, start, this.offset);
     if (this.#length > 0) return;
-    this.#args.push(this.#body);
+    this.#args.push(large === null ? this.#body : latin1Of(large, 0, large.length));
+    this.#largeBody = null;
     this.#body = '';
     this.#expecting = Expecting.bodyReturn;
   }

@@ -147,3 +147,13 @@ test('growth of the JavaScript heap forces one collection near the memory budget
   process.runAt(400);
   t.is(process.collections, 1);
 });
+
+test('garbage is collected before a large value is copied, but only if the copies would not fit', (t) => {
+  const process = new Process(128);
+  process.resident = 300;
+  process.garbage = 50;
+  process.budget.beforeCopies(20 * MIB);
+  t.is(process.garbage, 50);
+  process.budget.beforeCopies(30 * MIB);
+  t.is(process.garbage, 0);
+});

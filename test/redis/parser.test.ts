@@ -53,3 +53,13 @@ test('the RESP parser rejects nesting, inline commands and invalid lengths as so
   ] as const)
     t.deepEqual(parse(text), { commands: [], error: `ERR Protocol error: ${problem}` });
 });
+
+test('the RESP parser returns arguments of several megabytes intact, however they are split', (t) => {
+  const value = Array.from({ length: 400_000 }, (_, at) => `\xff${at}`).join('');
+  const command = ['MSET', 'a', value, 'b', value.slice(7), 'c', ''];
+  const text = encodeCommand(command);
+  for (const step of [65_521, 1_500_000]) {
+    const cuts = Array.from({ length: text.length / step }, (_, at) => (at + 1) * step);
+    t.true(parse(text, cuts).commands[0]?.join(' ') === command.join(' '));
+  }
+});

@@ -45,7 +45,11 @@ export class NativeKeys {
    */
   get client(): Client<string> {
     if (this.#client !== null) return this.#client;
-    this.#client = this.#clients.open(codec, `${this.#node.context.settings.address} (Redis)`);
+    const encode = (value: string): Buffer => {
+      this.#node.context.memory.budget?.beforeCopies(value.length);
+      return bytesOf(value);
+    };
+    this.#client = this.#clients.open({ ...codec, encode }, `${this.#node.context.settings.address} (Redis)`);
     this.#client.dispatcher.session.ordersAmbiguousWrites = true;
     return this.#client;
   }
