@@ -10,7 +10,7 @@ const HARD_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
 /** The part of the soft limit that the busy connections divide among themselves once it is exceeded. */
 const SHARED_PART = 1 / 4;
 const SHARE_BYTES_MIN: number = 64 * 1024;
-/** Near the size of the process or with a very large value, a turn lasts up to this many calls of `rotate`. */
+/** Near the size of the process, a turn lasts up to this many calls of `rotate` while its memory is in use. */
 const TURN_CHECKS_MAX = 12;
 
 export class Buffers {
@@ -45,9 +45,8 @@ export class Buffers {
   /** Ends the current turn. Call it periodically, so that a stalled client cannot block the others. */
   rotate(): void {
     const waiting = [...this.#oversized];
-    const turnBytes = waiting[0]?.countedBytes ?? 0;
-    const isNear = Number.isFinite(this.#context.memory.bufferBytesMax) || turnBytes > this.#softBytes * SHARED_PART;
-    const isInUse = turnBytes >= this.shareBytes;
+    const isNear = Number.isFinite(this.#context.memory.bufferBytesMax);
+    const isInUse = (waiting[0]?.countedBytes ?? 0) >= this.shareBytes;
     if (isNear && isInUse && ++this.#turnChecks < TURN_CHECKS_MAX) return;
     this.#turnChecks = 0;
     this.#oversized.clear();
