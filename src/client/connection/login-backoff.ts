@@ -25,6 +25,7 @@ export class LoginBackoff {
   readonly #rejections: Rejections;
   readonly #credentials: string;
   readonly #key: string;
+  readonly #policy: typeof PASSWORD_POLICY | typeof SECRET_POLICY;
 
   /** @throws KeyvalError KV_UNAUTHORIZED if the client must not reply to this challenge yet. */
   constructor(
@@ -38,10 +39,18 @@ export class LoginBackoff {
     this.#clock = ports.clock;
     this.#rejections = byProcess.get(ports.clock) ?? new Map();
     byProcess.set(ports.clock, this.#rejections);
-    const { rejectionsMin, pauseMs } = user ? PASSWORD_POLICY : SECRET_POLICY;
+    this.#policy = user ? PASSWORD_POLICY : SECRET_POLICY;
+    const error = this.recentRejection();
+    if (error !== null) throw error;
+  }
+
+  /** Returns the error to report instead of sending the credentials, or null if the client may send them. */
+  recentRejection(): KeyvalError | null {
+    const { rejectionsMin, pauseMs } = this.#policy;
     const last = this.#rejections.get(this.#key);
-    if (last !== undefined && last.count >= rejectionsMin && ports.clock.monotonicMs() < last.atMs + pauseMs)
-      throw new KeyvalError(last.error.code, last.error.message);
+    if (last === undefined || last.count < rejectionsMin || this.#clock.monotonicMs() >= last.atMs + pauseMs)
+      return null;
+    return new KeyvalError(last.error.code, last.error.message);
   }
 
   /** Also ends the backoff for the nodes that this endpoint relays to, which may have loaded the user meanwhile. */

@@ -203,6 +203,9 @@ export class NodeConnection implements ChannelHandler {
     password.reply([(this.#caller as Caller).helloBody, Uint8Array.from(buffer.subarray(bodyStart, bodyEnd))]).then(
       (proof) => {
         if (proof === null || this.#events === null) return;
+        // The node may have rejected this password for another client while scrypt was running.
+        const error = this.#backoff?.recentRejection();
+        if (error) return this.#fail({ error, kind: 'refused' });
         const { frames } = this.queue;
         frames.begin(PROV, 0);
         frames.bytes(proof, 0, proof.length);

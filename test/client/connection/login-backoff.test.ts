@@ -15,8 +15,8 @@ async function setPassword(c: StoredCluster, password: string): Promise<void> {
 }
 
 /** Connects a new client in the process of the default client, and returns 'ok' or the error code. */
-async function logIn(c: StoredCluster, options: ConnectOptions): Promise<string> {
-  const client = new Client(clientSettings([c.primary.address], options, 'worker'), c.client.dispatcher.ports);
+async function logIn(c: StoredCluster, options: ConnectOptions, ports = c.client.dispatcher.ports): Promise<string> {
+  const client = new Client(clientSettings([c.primary.address], options, 'worker'), ports);
   try {
     await waitForFirstConnection(client, {}, undefined);
     await client.close();
@@ -44,6 +44,24 @@ for (const [name, optionsOf] of Object.entries(CREDENTIALS))
       }
     },
   );
+
+scenario('concurrent logins with an outdated password do not lock out the current one', { secret }, async (t, c) => {
+  await setPassword(c, 'current');
+  const { ports } = c.client.dispatcher;
+  let hashCount = 0;
+  const crypto: typeof ports.crypto = {
+    ...ports.crypto,
+    // Models a pool of four threads.
+    async scrypt(password, salt) {
+      hashCount += 1;
+      await c.sleep(50 * Math.ceil(hashCount / 4));
+      return ports.crypto.scrypt(password, salt);
+    },
+  };
+  const logins = Array.from({ length: 20 }, () => logIn(c, CREDENTIALS.password('outdated'), { ...ports, crypto }));
+  t.deepEqual(new Set(await Promise.all(logins)), new Set(['KV_UNAUTHORIZED']));
+  t.is(await logIn(c, CREDENTIALS.password('current')), 'ok');
+});
 
 scenario('a rejected password is tried again as soon as the node has a new one', { secret }, async (t, c) => {
   await setPassword(c, 'current');
