@@ -34,16 +34,28 @@ export function npmParents(): readonly number[] {
   const { ppid, env, platform } = process;
   // npm sets this variable for everything it runs, so without it there is no need to inspect the parents.
   if (env.npm_config_user_agent === undefined || platform === 'win32') return [];
+  const chain = npmChainFrom(ppid);
+  if (chain.length > 0) return chain;
   const parent = processAt(ppid);
   if (parent === null) return [];
-  if (NPM.test(parent.command)) return [ppid];
-  if (ppid !== INIT) {
-    const [, script] = SHELL_WITH_SCRIPT.exec(parent.command) ?? [];
-    if (script === undefined || isInBackground(script)) return [];
-    if (NPM.test(processAt(parent.parent)?.command ?? '')) return [ppid, parent.parent];
-    if (parent.parent !== INIT) return [];
-  }
-  return isRunBy(env.npm_lifecycle_script ?? '') ? [GONE] : [];
+  const isOrphaned = ppid === INIT || (isForegroundShell(parent) && parent.parent === INIT);
+  return isOrphaned && isRunBy(env.npm_lifecycle_script ?? '') ? [GONE] : [];
+}
+
+/** Returns the process IDs from `pid` up to the outermost npm, because one npm script may run another. */
+function npmChainFrom(pid: number): readonly number[] {
+  const summary = processAt(pid);
+  if (summary === null) return [];
+  // The command line of a shell can contain the path of npm.
+  if (NPM.test(summary.command) && !SHELL_WITH_SCRIPT.test(summary.command))
+    return [pid, ...npmChainFrom(summary.parent)];
+  const isNpmScript = isForegroundShell(summary) && NPM.test(processAt(summary.parent)?.command ?? '');
+  return isNpmScript ? [pid, ...npmChainFrom(summary.parent)] : [];
+}
+
+function isForegroundShell({ command }: ProcessSummary): boolean {
+  const [, script] = SHELL_WITH_SCRIPT.exec(command) ?? [];
+  return script !== undefined && !isInBackground(script);
 }
 
 function isInBackground(script: string): boolean {

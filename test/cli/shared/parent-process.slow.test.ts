@@ -59,7 +59,7 @@ class Started {
 function npmRun(t: ExecutionContext, script: string): Started {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-npm-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
-  writeFileSync(join(folder, 'package.json'), JSON.stringify({ scripts: { it: script } }));
+  writeFileSync(join(folder, 'package.json'), JSON.stringify({ scripts: { it: script, inner: node } }));
   return new Started(t, ['npm', '--prefix', folder, 'run', 'it']);
 }
 
@@ -73,6 +73,13 @@ for (const signal of ['SIGTERM', 'SIGKILL'] as const) {
     t.is(await npm.logged('any'), null);
   });
 }
+
+test.serial('a node started by a nested npm script shuts down when the outer npm receives SIGTERM', async (t) => {
+  const npm = npmRun(t, 'npm run inner; exit');
+  await npm.logged('serving');
+  npm.child.kill('SIGTERM');
+  t.truthy(await npm.logged('stopped'));
+});
 
 test.serial('a node that an npm script starts in the background keeps running after npm exits', async (t) => {
   const npm = npmRun(t, `${node} 2>&1 & read -r line </dev/null; sleep 1`);
