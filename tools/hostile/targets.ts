@@ -11,6 +11,7 @@ import { PASSWORD, usersText } from '../../test/helpers/users.ts';
 import type { Certificates } from '../certificates.ts';
 import { Load } from '../chaos/load.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
+import { buildEntry } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import type { AttackContext } from './attack.ts';
 import { TENANT } from './attacks/users.ts';
@@ -53,6 +54,8 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
   await writeFile(secretFile, SECRET);
   const usersFile = join(folder, 'users.json');
   await writeFile(usersFile, usersText([TENANT, { name: 'honest', read: [''], write: [''], lock: [''] }]));
+  // A node that runs from the source stalls to compile each module that an attack uses first.
+  const entry = await buildEntry();
   await using started = new AsyncDisposableStack();
   const start = async (name: string, nodes: number, at: number, args: readonly string[]): Promise<ProcessCluster> =>
     started.use(
@@ -60,6 +63,7 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
         addresses: loopbackAddresses(nodes, at),
         folder: join(folder, name),
         args,
+        entry,
         execArgv,
         hasState: true,
         watchesMemory: true,
