@@ -24,7 +24,7 @@ const STOP_MS = 40_000;
 /** Returns how to reconfigure a launcher that would not wait for a graceful stop, or null. */
 export function earlyKillAdvice(env: NodeJS.ProcessEnv, npmParents: readonly number[]): string | null {
   // A signal ends the shell between npm and the node. npm then exits, and the end of process 1 kills all others.
-  if (npmParents[1] === 1) return "npm is process 1: write 'exec keyval-node' in its script";
+  if (npmParents.includes(1, 1)) return "npm is process 1: write 'exec keyval-node' in its script";
   if (env.pm_id === undefined || Number(env.kill_timeout ?? env.PM2_KILL_TIMEOUT) >= STOP_MS) return null;
   return 'pass --kill-timeout 120000 to pm2 start';
 }
