@@ -28,7 +28,7 @@ const OTHER_USES = [
   // `keyval lock` sets these for its job.
   /^KEYVAL_(?:FENCE|LOCK_KEY|LOCK_JOB|LOCK_ENV_\d*|PERIOD|SLOT)=/,
   // Launchers, the Debian package, the tools and the tests use these.
-  /^KEYVAL_(?:ADDRESS_SECONDS|EXIT_WITH_PARENT|READY_SECONDS|SKIP_BUILD|LOADGEN_SKIP_LOCK|RUN|URL)=/,
+  /^KEYVAL_(?:ADDRESS_SECONDS|EXIT_WITH_PARENT|READY_SECONDS|RESTARTED|SKIP_BUILD|LOADGEN_SKIP_LOCK|RUN|URL)=/,
   // Kubernetes and Docker links inject these for a service named keyval or keyval-something.
   /^KEYVAL_(?:[^=]*_)?(?:SERVICE_(?:HOST=|PORT[_=])|PORT_\d+_(?:TCP|UDP|SCTP)[_=]|PORT=\w+:\/\/|NAME=\/|ENV_)/,
 ];
