@@ -4,6 +4,9 @@
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { constants, setPriority } from 'node:os';
+import { attempt } from '../src/io/process/proc-files.ts';
 
 type Answer = { readonly answer: unknown } | { readonly failure: string };
 
@@ -14,14 +17,20 @@ export interface ChildOptions {
   readonly env?: NodeJS.ProcessEnv;
   /** A command prefix, such as `unshare --net`, that runs Node.js. */
   readonly wrapper?: readonly string[];
+  /** Gives the child only the CPU time that other processes leave. */
+  readonly isLowPriority?: boolean;
 }
 
 export class Child implements AsyncDisposable {
   readonly #process: ChildProcess;
 
-  constructor(entry: URL, { args = [], execArgv = [], env = process.env, wrapper = [] }: ChildOptions = {}) {
+  constructor(
+    entry: URL,
+    { args = [], execArgv = [], env = process.env, wrapper = [], isLowPriority = false }: ChildOptions = {},
+  ) {
     const [execPath, ...before] = [...wrapper, process.execPath, ...execArgv];
-    this.#process = fork(entry, [...args], { execPath, execArgv: before, env });
+    this.#process = fork(entry, [...args], { execPath, execArgv: before, env, detached: isLowPriority });
+    if (isLowPriority && this.#process.pid !== undefined) lowerPriority(this.#process.pid);
   }
 
   ask<T>(question: unknown): Promise<T> {
@@ -37,6 +46,13 @@ export class Child implements AsyncDisposable {
     if (connected) this.#process.disconnect();
     await ended;
   }
+}
+
+/** Lowers the priority of a session leader. With autogroups, Linux compares processes only within their session. */
+function lowerPriority(pid: number): void {
+  const { PRIORITY_LOW } = constants.priority;
+  setPriority(pid, PRIORITY_LOW);
+  attempt(() => writeFileSync(`/proc/${pid}/autogroup`, `${PRIORITY_LOW}`));
 }
 
 /**

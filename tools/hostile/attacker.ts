@@ -2,7 +2,6 @@
  * The child process that runs the attacks of `npm run hostile`. It is a separate, low-priority process, so that its own
  * CPU usage is not mistaken for a slowdown of the node.
  */
-import { constants, setPriority } from 'node:os';
 import { Prng } from '../../src/base/prng.ts';
 import { answerQuestions } from '../child.ts';
 import { type AttackContext, type Findings, Tally } from './attack.ts';
@@ -32,5 +31,4 @@ async function carryOut(order: AttackOrder): Promise<AttackOutcome> {
   return { findings: tally.findings, cpuMs: (user + system) / 1000 };
 }
 
-setPriority(constants.priority.PRIORITY_LOW);
 answerQuestions(carryOut);

@@ -247,6 +247,6 @@ type Memory = Exclude<keyof ProcessUsage, 'cpuMs'>;
 
 /** Runs an attack in a new process, so that none of its connections or timers affect the next attack. */
 async function runInChild(order: AttackOrder): Promise<AttackOutcome> {
-  await using attacker = new Child(new URL('./attacker.ts', import.meta.url));
+  await using attacker = new Child(new URL('./attacker.ts', import.meta.url), { isLowPriority: true });
   return await attacker.ask<AttackOutcome>(order);
 }
