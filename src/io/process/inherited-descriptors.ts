@@ -3,7 +3,7 @@
  * child process only gets them if they are passed explicitly.
  */
 
-import { constants, fstatSync, lstatSync, readdirSync } from 'node:fs';
+import { constants, fstatSync, lstatSync, readdirSync, realpathSync } from 'node:fs';
 import { attempt } from './proc-files.ts';
 import { descriptorsOf } from './process-table.ts';
 
@@ -31,8 +31,10 @@ function fromProc(): number[] {
   const pipes = [...open].filter(([, target]) => target.startsWith('pipe:') && !shared.has(target));
   const written = new Set(pipes.flatMap(([fd, target]) => (isWritable(fd) ? target : [])));
   const read = new Set(pipes.flatMap(([fd, target]) => (isWritable(fd) ? [] : target)));
+  // Node.js reads this file on another thread while the program starts.
+  const certificates = attempt(() => realpathSync(process.env.NODE_EXTRA_CA_CERTS as string));
   const isInternal = (target: string): boolean =>
-    target.startsWith('anon_inode:') || (written.has(target) && read.has(target));
+    target === certificates || target.startsWith('anon_inode:') || (written.has(target) && read.has(target));
   return [...open].flatMap(([fd, target]) => (isInternal(target) ? [] : fd));
 }
 

@@ -2,7 +2,7 @@
 import { existsSync, fstatSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { inheritedDescriptors, rememberInheritedDescriptors } from './inherited-descriptors.ts';
-import { textOf } from './proc-files.ts';
+import { attempt, textOf } from './proc-files.ts';
 
 /**
  * The environment variables that make glibc's `malloc` return large buffers to the operating system (H9). A launcher that
@@ -89,6 +89,6 @@ function nodeOptions(): string {
  * which does no harm to the pipes and devices that shells and CI runners leave open.
  */
 function isFileOrSocket(fd: number): boolean {
-  const stats = fstatSync(fd);
-  return !stats.isFIFO() && !stats.isCharacterDevice();
+  const stats = attempt(() => fstatSync(fd));
+  return stats !== null && !stats.isFIFO() && !stats.isCharacterDevice();
 }
