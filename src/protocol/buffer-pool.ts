@@ -1,7 +1,7 @@
 /**
- * A pool of send buffers. A connection borrows a buffer only while it has data to send, so idle connections hold no
- * memory and busy connections reuse a few buffers that stay in the CPU cache. Buffer sizes are powers of two, and the
- * pool retains a bounded number of each size.
+ * A pool of buffers for sending frames and for reassembling them. A connection borrows a send buffer only while it has
+ * data to send, so busy connections reuse a few buffers that stay in the CPU cache. A new large buffer would also cost
+ * a page fault for every 4 KiB. Buffer sizes are powers of two, and the pool retains a bounded number of each size.
  */
 import { assert } from '../base/assert.ts';
 import { viewOf } from '../base/bytes.ts';
@@ -14,6 +14,8 @@ export const POOLED_BYTES_MIN = 512;
 const POOLED_BYTES_MAX: number = 1024 * 1024;
 /** The maximum total bytes of free buffers that the pool retains for each buffer size. */
 const FREE_BYTES_MAX: number = 1024 * 1024;
+/** The pool retains this many of the largest buffers too: one for a request, and one for each backup's copy of it. */
+const FREE_BUFFERS_MIN = 3;
 
 const SMALLEST_SHIFT: number = Math.log2(POOLED_BYTES_MIN);
 const freeBuffers: Uint8Array[][] = [];
@@ -49,5 +51,5 @@ export function returnBuffer(buffer: Uint8Array): void {
   );
   if (length > POOLED_BYTES_MAX) return;
   const same = freeBuffers[sizeClass(length)] as Uint8Array[];
-  if (same.length * length < FREE_BYTES_MAX) same.push(buffer);
+  if (same.length < FREE_BUFFERS_MIN || same.length * length < FREE_BYTES_MAX) same.push(buffer);
 }

@@ -9,12 +9,13 @@
  * read in place. A frame that spans chunks is assembled in `#carry`, which grows only as data arrives, so a peer cannot
  * consume memory by merely announcing a large frame. The length is validated as soon as its four bytes have arrived.
  */
+import { returnBuffer, takeBuffer } from './buffer-pool.ts';
 import { FRAME_HEADER_BYTES, FRAME_LENGTH_MAX, FRAME_LENGTH_MIN } from './limits.ts';
 
 export const DecodeStatus = { needMore: 0, frame: 1, badLength: 2 } as const;
 
 const CARRY_BYTES_MIN = 1024;
-/** The largest reassembly buffer that is reused. A larger one is released after its frame has been handled. */
+/** The largest reassembly buffer that a decoder retains. A larger one returns to the pool after its frame. */
 const CARRY_REUSED_BYTES_MAX = 256 * 1024;
 const LENGTH_BYTES = 4;
 const EMPTY: Uint8Array = new Uint8Array(0);
@@ -163,7 +164,7 @@ export class FrameDecoder {
   }
 
   #bufferRemainder(chunk: Uint8Array, at: number, available: number): number {
-    if (this.#carry.length > CARRY_REUSED_BYTES_MAX) this.#carry = EMPTY;
+    if (this.#carry.length > CARRY_REUSED_BYTES_MAX) this.#replaceCarry(EMPTY);
     if (available > 0) this.#carryMore(chunk, at, available);
     return this.#releaseChunk();
   }
@@ -180,12 +181,17 @@ export class FrameDecoder {
   #carryMore(chunk: Uint8Array, at: number, bytes: number): void {
     const wanted = this.#carried + bytes;
     if (wanted > this.#carry.length) {
-      const larger = new Uint8Array(Math.max(CARRY_BYTES_MIN, 2 ** Math.ceil(Math.log2(wanted))));
+      const larger = takeBuffer(Math.max(CARRY_BYTES_MIN, wanted));
       larger.set(this.#carry.subarray(0, this.#carried));
-      this.#carry = larger;
+      this.#replaceCarry(larger);
     }
     this.#carry.set(chunk.subarray(at, at + bytes), this.#carried);
     this.#carried = wanted;
+  }
+
+  #replaceCarry(carry: Uint8Array): void {
+    if (this.#carry !== EMPTY) returnBuffer(this.#carry);
+    this.#carry = carry;
   }
 }
 

@@ -21,8 +21,8 @@ const BYTES_MIN = 2048;
 const RETAINED_BYTES_MAX: number = 16 * 1024;
 /** It then also shrinks its metadata to this many entries. */
 const RETAINED_ENTRIES_MAX = 2048;
-/** A data buffer larger than this is released as soon as the log becomes empty. */
-const BYTES_REUSED_MAX: number = 512 * 1024;
+/** A data buffer larger than this is released as soon as the log becomes empty. The largest transactions fit. */
+const BYTES_REUSED_MAX: number = 4 * 1024 * 1024;
 /** The size of a log entry's header: kind u8 | timeMs u48. */
 export const ENTRY_HEAD_BYTES = 7;
 

@@ -15,11 +15,11 @@ test.serial('the pool reuses a returned buffer, but does not hand it out twice',
   t.not(takeBuffer(100_000), buffer);
 });
 
-test.serial('the pool retains at most one 1 MiB buffer and never retains a larger one', (t) => {
+test.serial('the pool retains at most three 1 MiB buffers and never retains a larger one', (t) => {
   const many = Array.from({ length: 100 }, () => takeBuffer(1024 * 1024));
   for (const buffer of many) returnBuffer(buffer);
   const again = Array.from({ length: 100 }, () => takeBuffer(1024 * 1024));
-  t.is(again.filter((buffer) => many.includes(buffer)).length, 1);
+  t.is(again.filter((buffer) => many.includes(buffer)).length, 3);
   const huge = takeBuffer(2 * 1024 * 1024);
   returnBuffer(huge);
   t.not(takeBuffer(2 * 1024 * 1024), huge);

@@ -200,3 +200,21 @@ test('frames nested in a batch frame are decoded individually, wherever the stre
     t.deepEqual(ids, [1, 2, 3, 4, 5], `cut at ${cut}`);
   }
 });
+
+test('decoders reuse the buffer of a large frame, but only after that frame has been handled', (t) => {
+  const decodeLarge = (fill: number): FrameDecoder => {
+    const decoder = new FrameDecoder();
+    const bytes = frame('PING', 1, new Uint8Array(900 * KIB).fill(fill));
+    for (const chunk of [bytes.subarray(0, KIB), bytes.subarray(KIB)]) {
+      decoder.push(chunk);
+      decoder.next();
+    }
+    return decoder;
+  };
+  const first = decodeLarge(1);
+  const { buffer } = first;
+  decodeLarge(2);
+  t.true(buffer.subarray(first.bodyStart, first.bodyEnd).every((byte) => byte === 1));
+  t.is(first.next(), DecodeStatus.needMore);
+  t.true(decodeLarge(3).buffer === buffer);
+});
