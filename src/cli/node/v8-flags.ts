@@ -1,20 +1,20 @@
 /**
- * Tunes the garbage collector and the optimizing compiler of a `keyval-node` process. A program that embeds a node is
- * not affected.
+ * Tunes the garbage collector of a `keyval-node` process. A program that embeds a node is not affected.
  *
  * The V8 version in Node.js 24 lets up to 128 MiB of short-lived buffers (large values, TLS, HTTP bodies) accumulate
  * before a scavenge. It counts them against the old generation, whose limit grows by only about 10 MiB at a time, so it
  * marks the entire heap several times per second.
  *
  * This V8 version rereads these flags whenever it uses them, so they are safe to change at run time. Other versions are
- * not tuned.
+ * not tuned. The limits for inlining keep their defaults: with higher ones, each new kind of request costs so much
+ * compilation that it delays other clients.
  */
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { systemTimers } from '../../io/process/clock.ts';
 
 const AFFECTED_V8 = '13.6.';
 
-const GC_FLAGS: Readonly<Record<string, number>> = {
+const FLAGS: Readonly<Record<string, number>> = {
   // V8 derives its limit for new buffers from this value, so 4 triggers a scavenge after 16 MiB of them. The young
   // generation of this thread already exists and keeps its size.
   '--scavenger-max-new-space-capacity-mb': 4,
@@ -22,20 +22,11 @@ const GC_FLAGS: Readonly<Record<string, number>> = {
   '--heap-growing-percent': 100,
 };
 
-const FLAGS: Readonly<Record<string, number>> = {
-  ...GC_FLAGS,
-  // A request passes through hundreds of small functions, and by default V8 stops inlining after 920 bytes of bytecode.
-  '--max-inlined-bytecode-size': 2000,
-  '--max-inlined-bytecode-size-cumulative': 16_000,
-  '--max-inlined-bytecode-size-absolute': 60_000,
-};
-
 /**
  * V8 also counts the growing key table against the old generation. While a node loads its keys, the heap may therefore
- * grow further, which saves a full collection for about every 20 MiB of keys. The limits for inlining keep their
- * defaults meanwhile, because compiling the load with higher ones costs more than it saves.
+ * grow further, which saves a full collection for about every 20 MiB of keys.
  */
-const LOADING_FLAGS: Readonly<Record<string, number>> = { ...GC_FLAGS, '--heap-growing-percent': 400 };
+const LOADING_FLAGS: Readonly<Record<string, number>> = { ...FLAGS, '--heap-growing-percent': 400 };
 /** A node that is not ready yet is loading keys if it has this much memory outside the JavaScript heap. */
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;

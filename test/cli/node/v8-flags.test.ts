@@ -6,11 +6,7 @@ const source = new URL('../../../src/cli/node/v8-flags.ts', import.meta.url);
 
 test('v8Flags returns tuning flags only for the supported V8 version, and omits those that the user has set', (t) => {
   for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(v8Flags(version, []), []);
-  t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0', '--max-inlined-bytecode-size-absolute=9']), [
-    '--scavenger-max-new-space-capacity-mb=4',
-    '--max-inlined-bytecode-size=2000',
-    '--max-inlined-bytecode-size-cumulative=16000',
-  ]);
+  t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0']), ['--scavenger-max-new-space-capacity-mb=4']);
 });
 
 const whereSet = v8Flags(process.versions.v8, []).length > 0 ? test : test.skip;
