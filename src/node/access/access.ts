@@ -21,7 +21,7 @@ import {
   USER_NAME_FORM,
 } from '../../protocol/password-proofs.ts';
 import type { RotationSettings } from '../settings.ts';
-import { Guesses, remember, sourceOf } from './guesses.ts';
+import { Guesses, type LoginAttempt, sourceOf } from './guesses.ts';
 import { HashQueue } from './hash-queue.ts';
 import { parseHash } from './hash-text.ts';
 import { Permissions, RIGHTS } from './permissions.ts';
@@ -91,8 +91,6 @@ export class Access {
   readonly #queue: HashQueue = new HashQueue();
   /** The password checks in progress. Concurrent logins with the same source and credentials share one check. */
   readonly #checks: Map<string, Promise<User>> = new Map();
-  /** The source and keyed digest of each password or secret that was wrong for the current users. */
-  #rejected: Map<string, true> = new Map();
   #accounts: ReadonlyMap<string, Account> = new Map();
   #byCertificate: ReadonlyMap<string, User> = new Map();
   #seed: Uint8Array = NO_PROOF;
@@ -174,7 +172,7 @@ export class Access {
       account.user.revoke();
     }
     this.#accounts = accounts;
-    this.#rejected = new Map();
+    this.#guesses.forgetRejected();
     this.#byCertificate = byCertificate;
     this.#seed = utf8.encode(seed);
     this.hasUsers = true;
@@ -238,11 +236,11 @@ export class Access {
    */
   byProof(name: string, transcript: Transcript, proof: Uint8Array, from: string): { user: User; proof: Uint8Array } {
     if (!USER_NAME_FORM.test(name)) throw wrongLogin();
-    const refund = this.#guesses.charge(sourceOf(from), name);
+    const attempt = this.#guesses.charge(sourceOf(from), name);
     const account = this.#accounts.get(name);
     const hash = this.#hashOf(name);
     if (!isClientProof(this.#crypto, hash, transcript, proof) || account === undefined) throw wrongLogin();
-    refund();
+    attempt.onAccepted();
     return { user: account.user, proof: nodeProof(this.#crypto, hash, transcript) };
   }
 
@@ -289,33 +287,20 @@ export class Access {
     return { ...ofSecret, users: fingerprint('users', this.usersDigest), 'session-key-file': ofSessionKey };
   }
 
-  /**
-   * Returns true if the source has sent these wrong credentials before. They are not a new guess, so they do not count.
-   * @throws KeyvalError KV_OVERLOADED beyond the rate limit, where the result would reveal other clients' passwords.
-   */
-  #isRepeat(source: string, name: string, key: string): boolean {
-    this.#guesses.checkLimit(source, name);
-    if (!this.#rejected.has(key)) return false;
-    remember(this.#rejected, key, true);
-    return true;
-  }
-
   #bySecret(secret: string, from: string): User {
-    const source = sourceOf(from);
     const given = this.#digest('secret', normalizeSecret(utf8.encode(secret)));
-    const key = `${source} ${hexOf(given)}`;
-    if (this.#isRepeat(source, SUPERUSER.name, key)) throw wrongSecret();
-    const refund = this.#guesses.charge(source, SUPERUSER.name);
+    const attempt = this.#guesses.charge(sourceOf(from), SUPERUSER.name, hexOf(given));
+    if (attempt.isRepeat) throw wrongSecret();
     const matches = (known: Uint8Array | null): boolean =>
       known !== null && this.#crypto.equal(given, this.#digest('secret', known));
     if (!matches(this.#secret)) {
       if (!matches(this.#acceptSecret)) {
-        remember(this.#rejected, key, true);
+        attempt.onRejected();
         throw wrongSecret();
       }
       this.onAcceptedSecret?.(from, 'HTTP or Redis');
     }
-    refund();
+    attempt.onAccepted();
     return SUPERUSER;
   }
 
@@ -323,29 +308,34 @@ export class Access {
     if (!this.hasUsers || !USER_NAME_FORM.test(name)) throw wrongLogin();
     const digest = this.#digest(`password ${name} `, utf8.encode(password));
     const key = `${source} ${hexOf(digest)}`;
-    if (this.#isRepeat(source, name, key)) throw wrongLogin();
+    const attempt = this.#guesses.charge(source, name, hexOf(digest));
+    if (attempt.isRepeat) throw wrongLogin();
     let check = this.#checks.get(key);
     if (check === undefined) {
-      check = this.#check(name, password, digest, source, key).finally(() => this.#checks.delete(key));
+      check = this.#check(name, password, digest, source, attempt).finally(() => this.#checks.delete(key));
       this.#checks.set(key, check);
-    }
+    } else attempt.refund();
     return check;
   }
 
-  async #check(name: string, password: string, digest: Uint8Array, source: string, key: string): Promise<User> {
+  async #check(
+    name: string,
+    password: string,
+    digest: Uint8Array,
+    source: string,
+    attempt: LoginAttempt,
+  ): Promise<User> {
     const crypto = this.#crypto;
-    const rejected = this.#rejected; // The users may be replaced during the check.
-    const refund = this.#guesses.charge(source, name);
     const account = this.#accounts.get(name);
     const { salt, storedKey } = this.#hashOf(name);
     const matchesHash = async (): Promise<boolean> =>
       crypto.equal((await hashPassword(crypto, password, salt)).storedKey, storedKey);
     const isKnown = crypto.equal(digest, account?.knownDigest ?? NO_PROOF);
     const isRight = isKnown || (await this.#queue.run(source, this.#guesses.isFamiliar(source, name), matchesHash));
-    if (!isRight) remember(rejected, key, true);
+    if (!isRight) attempt.onRejected();
     if (!isRight || !account?.user.isValid) throw wrongLogin();
     account.knownDigest = digest;
-    refund();
+    attempt.onAccepted();
     return account.user;
   }
 

@@ -31,11 +31,22 @@ export function sourceOf(from: string): string {
   return [...head, ...zeros, ...tail].slice(0, 4).join(':');
 }
 
+/** A login that counts as failed unless it is accepted or refunded. */
+export interface LoginAttempt {
+  /** True if the source has sent these wrong credentials before. They are not a new guess, so they were not counted. */
+  readonly isRepeat: boolean;
+  refund(): void;
+  onAccepted(): void;
+  onRejected(): void;
+}
+
 export class Guesses {
   readonly #clock: Clock;
   readonly #names: Budgets = new Budgets(GUESSES_PER_NAME, NAME_REFILL_MS);
   readonly #sources: Budgets = new Budgets(GUESSES_PER_SOURCE, SOURCE_REFILL_MS);
   readonly #familiar: Map<string, true> = new Map();
+  /** The source and keyed digest of each password or secret that was wrong for the current users. */
+  #rejected: Map<string, true> = new Map();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -46,29 +57,36 @@ export class Guesses {
     return this.#familiar.has(`${source} ${name}`);
   }
 
-  /** @throws KeyvalError KV_OVERLOADED if the rate limit is exceeded. */
-  checkLimit(source: string, name: string): void {
-    const nowMs = this.#clock.monotonicMs();
-    const isSourceSpent = !this.isFamiliar(source, name) && this.#sources.isSpent(source, nowMs);
-    if (isSourceSpent || this.#names.isSpent(`${source} ${name}`, nowMs)) throw tooManyGuesses();
+  /** Forgets which credentials were wrong. Call it when the users change. */
+  forgetRejected(): void {
+    this.#rejected = new Map();
   }
 
   /**
-   * Counts a login attempt as failed before it is verified. Returns a function that refunds the attempt if it succeeds.
-   * @throws KeyvalError KV_OVERLOADED if the rate limit is exceeded.
+   * Counts a login attempt as failed before it is verified. `digest` identifies credentials that were sent directly.
+   * @throws KeyvalError KV_OVERLOADED beyond the rate limit, even for a repeat, which would otherwise reveal the
+   *   passwords that other clients have tried.
    */
-  charge(source: string, name: string): () => void {
+  charge(source: string, name: string, digest?: string): LoginAttempt {
     const nowMs = this.#clock.monotonicMs();
     const pair = `${source} ${name}`;
     const isSpared = this.#familiar.has(pair);
-    this.checkLimit(source, name);
-    this.#names.spend(pair, 1, nowMs);
-    if (!isSpared) this.#sources.spend(source, 1, nowMs);
-    return () => {
-      this.#names.spend(pair, -1, nowMs);
-      if (!isSpared) this.#sources.spend(source, -1, nowMs);
+    if ((!isSpared && this.#sources.isSpent(source, nowMs)) || this.#names.isSpent(pair, nowMs)) throw tooManyGuesses();
+    const spend = (count: number): void => {
+      this.#names.spend(pair, count, nowMs);
+      if (!isSpared) this.#sources.spend(source, count, nowMs);
+    };
+    const rejected = this.#rejected; // The users may be replaced during the attempt.
+    const key = `${source} ${digest}`;
+    const onRejected = (): void => remember(rejected, key, true);
+    const onAccepted = (): void => {
+      spend(-1);
       remember(this.#familiar, pair, true);
     };
+    const isRepeat = digest !== undefined && rejected.has(key);
+    if (isRepeat) onRejected();
+    else spend(1);
+    return { isRepeat, refund: () => spend(-1), onAccepted, onRejected };
   }
 }
 
