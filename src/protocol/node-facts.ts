@@ -159,9 +159,9 @@ export interface OptionMismatch {
   readonly ours?: string;
   /** The value on the other node. Absent whenever `ours` is. */
   readonly theirs?: string;
-  /** What can happen while the nodes differ. */
+  /** The possible consequence of the difference. */
   readonly effect: string;
-  /** What the operator should do. */
+  /** The action that resolves the difference. */
   readonly fix: string;
 }
 
@@ -195,7 +195,7 @@ export interface HistogramFacts {
   readonly counts: readonly number[];
 }
 
-/** What a node has counted since it started. Status queries, scans and lease renewals do not count as requests. */
+/** A node's counters since it started. Status queries, scans and lease renewals do not count as requests. */
 export interface CounterFacts {
   /** The number of read requests that clients sent to the node. */
   readonly reads: number;
