@@ -12,6 +12,7 @@ import { delaySyncs, flap, freeze, hostPairsOf, impair } from '../../src/testing
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../tools/simulate/scenario/wholeness.ts';
 import { transferLeadership } from '../../tools/simulate/sick/sick-run.ts';
+import { setAside } from '../node/support/conditions.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
 
 const memberOf = (cluster: StoredCluster, seat: Seat) => memberAt(cluster.map, seat.address);
@@ -20,13 +21,6 @@ const isInSync = (cluster: StoredCluster, seat: Seat) =>
 
 function delay({ sim }: StoredCluster, seat: Seat, roundTripMs: number) {
   return impair(sim.network, hostPairsOf(sim, seat.host), { roundTripMs });
-}
-
-/** Delays a node until it is out of sync, and returns the function that ends the delay. */
-async function setAside(cluster: StoredCluster, seat: Seat, roundTripMs = 100) {
-  const heal = delay(cluster, seat, roundTripMs);
-  await cluster.until(() => memberOf(cluster, seat)?.aside !== undefined && !isInSync(cluster, seat));
-  return heal;
 }
 
 async function makeCommander(cluster: StoredCluster, seat: Seat) {

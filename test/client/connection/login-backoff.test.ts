@@ -5,6 +5,7 @@ import { type ConnectOptions, clientSettings } from '../../../src/client/input/o
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';
+import { ROUND_TRIP_10_MS, setAside } from '../../node/support/conditions.ts';
 import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 const secret = Buffer.from('current');
@@ -15,8 +16,20 @@ async function setPassword(c: StoredCluster, password: string): Promise<void> {
 }
 
 /** Connects a new client in the process of the default client, and returns 'ok' or the error code. */
-async function logIn(c: StoredCluster, options: ConnectOptions, ports = c.client.dispatcher.ports): Promise<string> {
-  const client = new Client(clientSettings([c.primary.address], options, 'worker'), ports);
+async function logIn(
+  c: StoredCluster,
+  options: ConnectOptions,
+  ports = c.client.dispatcher.ports,
+  seats = [c.primary],
+): Promise<string> {
+  const client = new Client(
+    clientSettings(
+      seats.map(({ address }) => address),
+      options,
+      'worker',
+    ),
+    ports,
+  );
   try {
     await waitForFirstConnection(client, {}, undefined);
     await client.close();
@@ -69,3 +82,18 @@ scenario('a rejected password is tried again as soon as the node has a new one',
   await setPassword(c, 'next');
   t.is(await logIn(c, CREDENTIALS.password('next')), 'ok');
 });
+
+for (const isSick of [false, true])
+  scenario(
+    `with a 10 ms round trip${isSick ? ' and a sick node' : ''}, an outdated password locks the current one out of no node`,
+    { secret, ...ROUND_TRIP_10_MS },
+    async (t, c) => {
+      await setPassword(c, 'current');
+      const { ports } = c.client.dispatcher;
+      const seats = [...c.backups, c.primary];
+      if (isSick) await setAside(c, c.backups[0], 200);
+      for (let count = 0; count < 30; count += 1)
+        t.is(await logIn(c, CREDENTIALS.password('outdated'), ports, seats), 'KV_UNAUTHORIZED');
+      for (const seat of seats) t.is(await logIn(c, CREDENTIALS.password('current'), ports, [seat]), 'ok');
+    },
+  );

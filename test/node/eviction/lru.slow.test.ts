@@ -5,6 +5,7 @@ import type { Client } from '../../../src/client/client.ts';
 import { metricsText } from '../../../src/node/admin/metrics-text.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { ROUND_TRIP_10_MS, setAside } from '../support/conditions.ts';
 import { nodeOf, stateOf } from '../support/coordination.ts';
 import { LOCAL_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 import { cacheWith, evictedKeys, flood, HOUR_MS, keysOf, LIMIT, withoutLimits } from './support.ts';
@@ -203,3 +204,19 @@ scenario(
     t.is(chunks, 0);
   },
 );
+
+for (const isSick of [false, true])
+  scenario(
+    `a rolling restart with a 10 ms round trip${isSick ? ' and a sick node' : ''} retains the use order`,
+    { ...LRU, ...ROUND_TRIP_10_MS },
+    async (t, c) => {
+      const seats = [c.primary, ...c.backups];
+      if (isSick) await setAside(c, seats.pop() as Seat, 200);
+      const hot = await putKeys(c.client, 'hot/', 20);
+      await churn(c, 0.6, 'cache/', () => c.client.getMany(hot));
+      await c.roll(null, seats);
+      await flood(c, LIMIT / 3, { prefix: 'later/', loops: 2 });
+      t.true(evictedKeys(c) > 20);
+      t.deepEqual(await keysOf(c, 'hot/'), hot);
+    },
+  );
