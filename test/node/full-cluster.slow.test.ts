@@ -5,6 +5,7 @@ import { metricsText } from '../../src/node/admin/metrics-text.ts';
 import { nodeStatus } from '../../src/node/admin/status.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
+import { ROUND_TRIP_10_MS, setAside } from './support/conditions.ts';
 import { BEHIND, LOCAL_BEHIND, type StoredCluster, scenario } from './support/stored-cluster.ts';
 
 const LIMIT = 2 ** 21;
@@ -287,3 +288,55 @@ scenario('H6: a new node whose memory limit is too low for its share does not st
   t.true(nodeOf(added).dataPlane.catchUp.receiver.partitionsWithoutMemory > 0);
   for (let key = 0; key < 20; key += 1) t.true(await isAccepted(c.client.put(`small ${key}`, 'x')));
 });
+
+for (const nodes of [1, 2, 3])
+  scenario(
+    `H6: a small node that supplies a missing replica to a cluster of ${nodes} does not stop writes`,
+    { ...FULL, nodes },
+    async (t, c) => {
+      await fill(c, 0.8);
+      if (nodes === 3) {
+        const [lost] = c.backups;
+        c.sim.removeSeat(lost);
+        await c.sleep(5000);
+        await c.client.admin().at(c.primary.address).removeMember(lost.address, { isLost: true });
+      }
+      const added = c.sim.addSeat('');
+      added.memoryBytesMax = LIMIT / 2;
+      for (const event of ['join', 'restart']) {
+        c.kill([added]);
+        c.boot([added]);
+        await c.until(() => (added.node?.dataPlane.catchUp.receiver.partitionsWithoutMemory ?? 0) > 0);
+        await c.sleep(20_000);
+        for (let key = 0; key < 20; key += 1) t.true(await isAccepted(c.client.put(`small ${key}`, 'x')), event);
+      }
+    },
+  );
+
+scenario('H6: a small node that is full gets all of its partitions back after a restart', FULL, async (t, c) => {
+  const [small] = c.backups;
+  small.memoryBytesMax = LIMIT / 2;
+  await c.roll(null, [small]);
+  await fill(c, 0.56);
+  await t.throwsAsync(c.client.put('more', VALUE), OUT_OF_MEMORY);
+  await c.roll(null, [small]);
+  t.true(c.map.partitions.every(({ isr }) => isr.length === 3));
+});
+
+for (const share of [0.6, 0.85])
+  scenario(
+    `H10: a 10 ms round trip and a sick node do not change whether a removal needs force at ${100 * share} % usage`,
+    { ...FULL, ...ROUND_TRIP_10_MS, nodes: 4 },
+    async (t, c) => {
+      await fill(c, share);
+      const admin = c.client.admin();
+      const [sick, healthy] = c.backups;
+      const isFitting = share < 0.75;
+      if (!isFitting) await t.throwsAsync(admin.removeMember(sick.address), OUT_OF_MEMORY);
+      await setAside(c, sick, 200);
+      if (!isFitting) await t.throwsAsync(admin.removeMember(healthy.address), OUT_OF_MEMORY);
+      t.is(await isAccepted(admin.removeMember(sick.address)), isFitting);
+      await c.sleep(10_000);
+      t.true(await isAccepted(c.client.put('again', VALUE)));
+    },
+  );

@@ -54,6 +54,7 @@ export class OptionAgreement {
       ...plainOptionsOf(this.#context),
       ...access.fingerprints(incarnation),
       ...heartbeat,
+      'max-memory': `${this.#context.memory.limits.writes}`,
     });
     control.frames.end();
   }
@@ -63,6 +64,7 @@ export class OptionAgreement {
     const options = decodeOptions(body);
     const { incarnation } = peer;
     if (options === null || incarnation === null) return false;
+    peer.memoryLimitBytes = Number(options['max-memory'] ?? 0);
     const logAtMs = this.#announcementOf(peer)?.logAtMs ?? new Map();
     const differing = this.#compare(options, incarnation);
     this.#announcements.set(peer, { incarnation, options, receivedAtMs: this.#context.nowMs, differing, logAtMs });

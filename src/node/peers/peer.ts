@@ -60,6 +60,8 @@ export class Peer {
   reason = 'not connected yet';
   /** True if the peer has reached its memory limit. */
   memoryFull = false;
+  /** The peer's --max-memory, which is infinite without a limit, or 0 if the peer has not announced it. */
+  memoryLimitBytes = 0;
   /** The memory that the peer would have free after evicting every evictable key, if it has reported that. */
   capacityBytes: number = Number.POSITIVE_INFINITY;
   /**

@@ -9,6 +9,7 @@ import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
+import type { Peer } from '../peers/peer.ts';
 
 /**
  * The node's partitions count as having grown once their total size has increased by this fraction of the memory limit.
@@ -69,7 +70,7 @@ export class CopyAllowance {
   }
 
   /** Returns the memory usage in bytes up to which this node may receive a snapshot of `partition`. */
-  limitFor(partition: number, isPrimaryFull: boolean): number {
+  limitFor(partition: number, primary: Peer): number {
     this.observe();
     const { clusterMap, members, memory } = this.#context;
     const entry = clusterMap?.partitions[partition];
@@ -80,7 +81,23 @@ export class CopyAllowance {
     const isWithinShare = this.#assigned <= this.#share && entry.target.includes(members.self);
     if (!isWithinShare && this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare)
       return memory.limits.takeover;
-    return isPrimaryFull ? memory.limits.emergency : memory.limits.recovery;
+    if (primary.memoryFull) return memory.limits.emergency;
+    if (!this.#isUndersized(clusterMap, partition, primary)) return memory.limits.recovery;
+    const evictableBytes = Math.max(0, memory.usedBytes - (memory.pinnedBytes ?? memory.usedBytes));
+    return Math.min(memory.limits.recovery, memory.limits.takeover + evictableBytes);
+  }
+
+  /**
+   * Returns true if this node has a lower limit than the primary, and no reason to assume that its share fits. A
+   * restarted node assumes that until its partitions prove too large. A removal has checked the memory itself (H10).
+   */
+  #isUndersized(clusterMap: ClusterMap, partition: number, primary: Peer): boolean {
+    const { members, memory, replicas } = this.#context;
+    const isSmaller = memory.limits.writes < primary.memoryLimitBytes;
+    if (!isSmaller || isRemoving(clusterMap) || replicas[partition]?.core.isEmpty === false) return false;
+    if (clusterMap.members[members.self]?.former === '') return true;
+    const held = this.#countHeld(clusterMap.partitions, partition);
+    return held > 0 && (memory.usedBytes / held) * this.#assigned > memory.limits.recovery;
   }
 
   /**
@@ -91,7 +108,7 @@ export class CopyAllowance {
     const { peers, members } = this.#context;
     return (
       entry.isr.length >= clusterMap.settings.replicas &&
-      dataMembers(clusterMap).every(({ drainTo }) => drainTo === null) &&
+      !isRemoving(clusterMap) &&
       !peers.some(({ memoryFull, healthy }) => memoryFull && healthy) &&
       !clusterMap.partitions.some(({ isr, target }) => isr.includes(members.self) && !target.includes(members.self))
     );
@@ -105,6 +122,10 @@ export class CopyAllowance {
       if (id !== except && target.includes(members.self) && replicas[id]?.core.isEmpty === false) held += 1;
     return held;
   }
+}
+
+function isRemoving(clusterMap: ClusterMap): boolean {
+  return dataMembers(clusterMap).some(({ drainTo }) => drainTo !== null);
 }
 
 /** Returns the largest number of partitions that one member is assigned or holds in sync. */

@@ -208,7 +208,7 @@ export class SnapshotReceiver {
       () => backup.replica.newState(),
       () => this.#bases?.take(backup.id) ?? null,
     );
-    const limitBytes = this.#allowance.limitFor(backup.id, peer.memoryFull);
+    const limitBytes = this.#allowance.limitFor(backup.id, peer);
     const loading: Loading = { number, peer, backup, loader, limitBytes, heardAtMs: this.#context.nowMs };
     this.#loading.set(backup.id, loading);
     return loading;
