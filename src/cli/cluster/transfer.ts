@@ -73,7 +73,7 @@ export interface Outcome {
 export async function handOver(admin: ClusterAdmin, { what, to }: Transfer, waitMs: number): Promise<Outcome[]> {
   const { started, rejected } =
     'partition' in what
-      ? { started: [await admin.transfer(what.partition, to)], rejected: [] }
+      ? { started: [await admin.startTransfer(what.partition, to)], rejected: [] }
       : await startAllTransfers(admin, what.allFrom, to);
   const late = new Set(await waitForTransfers(admin, started, waitMs));
   const ended = started.map((one): Outcome => {
@@ -95,7 +95,7 @@ async function startAllTransfers(admin: ClusterAdmin, from: string, to: string |
   const rejected: Outcome[] = stuck.map((one) => ({ ...one, from, moved: false }));
   for (const move of moves) {
     try {
-      started.push(await admin.transfer(move.partition, move.to));
+      started.push(await admin.startTransfer(move.partition, move.to));
     } catch (error) {
       // Since the plan was made, the partition may have moved or the target node may have lost its replica.
       if (!(error instanceof KeyvalError)) throw error;

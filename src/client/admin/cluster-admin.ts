@@ -217,17 +217,36 @@ export class ClusterAdmin {
   }
 
   /**
-   * Starts moving the primary role of a partition to the replica at the address `to`, or to one that the current
-   * primary chooses. It resolves when the handover has started; {@link ClusterAdmin.partitions} shows when it is
-   * complete.
+   * Moves the primary role of a partition to the replica at the address `to`, or to one that the current primary
+   * chooses. It resolves when that replica is the primary.
    * @throws KeyvalError KV_USAGE if the partition or the target is invalid; KV_NO_QUORUM if the handover is not
-   *   possible now.
+   *   possible now; KV_AMBIGUOUS if it started but was not confirmed before the timeout.
    * @example
    * ```ts
    * const { from, to } = await kv.admin().transfer(3, '10.0.0.2:6234');
    * ```
    */
-  transfer(partition: number, to?: string): Promise<TransferAnswer> {
+  async transfer(partition: number, to?: string): Promise<TransferAnswer> {
+    const { clock, timers } = this.#dispatcher.ports;
+    const { deadlineMs } = this.#bounds();
+    const started = await this.startTransfer(partition, to);
+    const query: ClusterRequest = { command: 'partitions', from: partition, limit: 1 };
+    let pauseMs = 2;
+    do {
+      pauseMs = Math.min(2 * pauseMs, POLL_MS);
+      await delay(timers, pauseMs);
+      const [current] = (await this.#requestAny<PartitionsAnswer>(this.#anyLink(), query)).answer.partitions;
+      if (current?.primary === started.to) return started;
+      // Recording the new preferred primary cancels the first attempt, and the commander retries only after seconds.
+      // A repeat is rejected if the handover is in progress or complete, which the next query shows.
+      if (current?.target[0] === started.to) await this.startTransfer(partition, started.to).catch(() => undefined);
+    } while (clock.monotonicMs() < deadlineMs);
+    const text = `partition ${partition} did not move to ${started.to} before the deadline, but may still move; check its primary with partitions()`;
+    throw new KeyvalError('KV_AMBIGUOUS', text);
+  }
+
+  /** @internal Works like `transfer`, but resolves as soon as the handover has started. */
+  startTransfer(partition: number, to?: string): Promise<TransferAnswer> {
     const { router } = this.#dispatcher;
     const primary = router.known ? router.linkOf(partition) : null;
     const target = to === undefined ? {} : { to };

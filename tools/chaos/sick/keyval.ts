@@ -78,7 +78,7 @@ export class KeyvalSystem implements System {
     for (const { partition, primary, target } of partitions) {
       if (!target.includes(sick) || (primary === sick) === isPrimary) continue;
       const to = isPrimary ? sick : this.endpoints.find((address) => address !== sick && target.includes(address));
-      await this.#kv.admin().transfer(partition, to);
+      await this.#kv.admin().startTransfer(partition, to);
     }
     await this.#untilSettled();
     return this.endpoints.indexOf(sick);
