@@ -17,9 +17,9 @@ export function partitionOf({ context }: Node, key: Uint8Array): number {
  * Reads a key synchronously from this node's memory. A large value is omitted: only its size is returned.
  *
  * Returns null if the key does not exist, and undefined if this node is not the key's primary or the read would have to
- * wait.
+ * wait. With `scratch`, the value is that buffer, of which the first `size` bytes are valid.
  */
-export function tryReadSync(node: Node, key: Uint8Array): Found | undefined {
+export function tryReadSync(node: Node, key: Uint8Array, scratch?: Buffer): Found | undefined {
   const primary = node.context.primaries[partitionOf(node, key)];
   if (!primary || node.context.stopping) return undefined;
   const slot = primary.reads.slotNow(key);
@@ -29,7 +29,7 @@ export function tryReadSync(node: Node, key: Uint8Array): Found | undefined {
   if (slot < 0) return null;
   const { keys } = primary.state;
   const size = keys.valueLength(slot);
-  const value = size > INLINE_VALUE_BYTES_MAX ? null : Buffer.allocUnsafe(size);
+  const value = size > INLINE_VALUE_BYTES_MAX ? null : (scratch ?? Buffer.allocUnsafe(size));
   if (value !== null) keys.copyValue(slot, value, 0);
   const dueMs = keys.deadlineMs(slot);
   const ttlMs = dueMs === 0 ? null : Math.max(1, dueMs - primary.logTimeMs());

@@ -1,7 +1,7 @@
 /**
  * Keeps the whole process within the size that its memory limit promises (H9).
  *
- * `NodeMemory` knows what the node holds on purpose. This class reads what the process has actually allocated, from the
+ * `NodeMemory` counts the memory that the node holds on purpose. This class reads the actual allocations from the
  * buffer allocator and the operating system. Those counts also include garbage, buffers that no component reports, and
  * freed memory that `malloc` has not returned. As the process approaches its size, the budget takes three steps:
  *
@@ -31,10 +31,8 @@ const GARBAGE_BYTES_MIN = 12 * MIB;
  */
 const WORK_PER_COLLECTION = { usual: 4, urgent: 1 / 2 } as const;
 const URGENT_BYTES = 48 * MIB;
-/** A value that passes through the Redis gateway exists in the node, in its internal client and as a string. */
-const COPIES = 3;
-/** The regular samples are frequent enough for smaller values. */
-const COPIED_BYTES_MIN = 8 * MIB;
+/** An allocation of this size could exceed the process size before the next sample. */
+const LARGE_BYTES = 8 * MIB;
 /** While all buffers together exceed their reserve, each kind of buffer may use this share of it. */
 const CROWDED_SHARE = 1 / 4;
 /** The distance from the process size at which the most is withheld. It covers the growth between two samples. */
@@ -46,7 +44,7 @@ const RAMP_BYTES = 24 * MIB;
 const HEADROOM_SHARE = 1 / 4;
 const HEADROOM_BYTES_MIN = 16 * MIB;
 
-/** What the budget needs to know about the memory that the node counts itself. */
+/** The node's own count of its memory. */
 export interface CountedMemory {
   readonly usedBytes: number;
   readonly fragmentedBytes: number;
@@ -92,8 +90,9 @@ export class ProcessBudget {
     return true;
   }
 
-  /** Records that the node is about to allocate `bytes`, which may make a sample due. */
+  /** Records that the node is about to allocate `bytes`, which may make a collection or a sample due. */
   onAllocated(bytes: number): void {
+    if (bytes >= LARGE_BYTES) this.#collectBefore(bytes);
     this.#sampleInBytes -= bytes;
     if (this.#sampleInBytes > 0) return;
     // The periodic sample stays due, because its caller also acts on the result.
@@ -102,12 +101,11 @@ export class ProcessBudget {
     this.#sampleAtMs = Math.min(sampleAtMs, this.#sampleAtMs);
   }
 
-  /** Collects garbage now if the copies of a large value would otherwise exceed the process size between two samples. */
-  beforeCopies(valueBytes: number): void {
-    if (valueBytes < COPIED_BYTES_MIN) return;
+  /** Collects garbage now if an allocation would bring the process close to its size. */
+  #collectBefore(bytes: number): void {
     const { usedBytes, fragmentedBytes } = this.#memory;
     const { residentBytes, bufferBytes } = this.#process.sample();
-    if (residentBytes + COPIES * valueBytes <= this.#sizeBytes) return;
+    if (residentBytes + bytes <= this.#sizeBytes - URGENT_BYTES) return;
     // The second collection waits until the buffers of the first have been freed.
     this.#process.collect();
     this.#collect(bufferBytes - usedBytes - fragmentedBytes);

@@ -10,7 +10,7 @@ const HARD_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
 /** The part of the soft limit that the busy connections divide among themselves once it is exceeded. */
 const SHARED_PART = 1 / 4;
 const SHARE_BYTES_MIN: number = 64 * 1024;
-/** Near the size of the process, a turn lasts up to this many calls of `rotate` while its memory is in use. */
+/** A turn lasts up to this many calls of `rotate` while it makes progress, or while the process is near its size. */
 const TURN_CHECKS_MAX = 12;
 
 export class Buffers {
@@ -23,6 +23,8 @@ export class Buffers {
   #expectedBytes = 0;
   #busyCount = 0;
   #turnChecks = 0;
+  /** The memory of the connection that had the turn at the last call of `rotate`. */
+  #turnBytes = 0;
 
   constructor(context: Pick<NodeContext, 'memory' | 'log'>, connections: ReadonlySet<Connection>) {
     this.#context = context;
@@ -30,10 +32,13 @@ export class Buffers {
     this.#softBytes = Math.min(HARD_BYTES.max / 2, context.memory.limits.buffers);
   }
 
-  /** The memory at which a connection starts no further command. It is infinite below the soft limit. */
+  /** The memory at which a connection starts no further command. It is infinite while memory is plentiful. */
   get shareBytes(): number {
-    if (this.#bytes + this.#expectedBytes < this.#softBytes) return Number.POSITIVE_INFINITY;
-    return Math.max(SHARE_BYTES_MIN, (this.#softBytes * SHARED_PART) / this.#busyCount);
+    const sharedBytes = this.#softBytes * SHARED_PART;
+    // Queued replies survive collections, so the heap grows by a multiple of their size.
+    const isScarce = this.#bytes >= sharedBytes && Number.isFinite(this.#context.memory.bufferBytesMax);
+    if (!isScarce && this.#bytes + this.#expectedBytes < this.#softBytes) return Number.POSITIVE_INFINITY;
+    return Math.max(SHARE_BYTES_MIN, sharedBytes / this.#busyCount);
   }
 
   /** Returns whether a command that needs `bytes` may continue. If not, its connection is resumed later. */
@@ -46,8 +51,11 @@ export class Buffers {
   rotate(): void {
     const waiting = [...this.#oversized];
     const isNear = Number.isFinite(this.#context.memory.bufferBytesMax);
-    const isInUse = (waiting[0]?.countedBytes ?? 0) >= this.shareBytes;
-    if (isNear && isInUse && ++this.#turnChecks < TURN_CHECKS_MAX) return;
+    const bytes = waiting[0]?.countedBytes ?? 0;
+    // An interrupted command retains its memory, so each early rotation adds a partial value to the process.
+    const isActive = bytes !== this.#turnBytes || (waiting[0]?.scheduler.size ?? 0) > 0;
+    this.#turnBytes = bytes;
+    if ((isNear || isActive) && bytes >= this.shareBytes && ++this.#turnChecks < TURN_CHECKS_MAX) return;
     this.#turnChecks = 0;
     this.#oversized.clear();
     for (const connection of [...waiting.slice(1), ...waiting.slice(0, 1)]) connection.resume();
@@ -66,8 +74,9 @@ export class Buffers {
 
   /** Ends the turn of a connection that has freed its memory. */
   endTurn(connection: Connection): void {
-    if (this.#oversized.size > 0 && this.#oversized.delete(connection))
-      queueMicrotask(() => this.#oversized.values().next().value?.resume());
+    if (this.#oversized.size === 0) return;
+    if (this.#oversized.values().next().value === connection) this.#turnChecks = 0;
+    if (this.#oversized.delete(connection)) queueMicrotask(() => this.#oversized.values().next().value?.resume());
   }
 
   /** Closes the open connection with the most memory if the hard limit is exceeded. */

@@ -12,7 +12,7 @@ import type { Unit } from './execution/unit.ts';
 import type { RedisGateway } from './gateway.ts';
 import { Output, type PendingReply } from './output.ts';
 import { COMMAND_BYTES_MAX, CommandParser } from './parser.ts';
-import { encodeReply, type Protocol, type Reply, ReplyError } from './reply.ts';
+import { encodeParts, encodeReply, type Parts, type Protocol, type Reply, ReplyError } from './reply.ts';
 
 /** A connection starts no command while it has this many units or replies pending, or this many bytes queued. */
 const PENDING_MAX = 1024;
@@ -60,7 +60,7 @@ export class Connection implements ChannelHandler {
   readonly #channel: Channel;
   readonly #output: Output;
   readonly #aborter: AbortController = new AbortController();
-  #parser: CommandParser = new CommandParser((bytes) => this.gateway.node.context.memory.budget?.beforeCopies(bytes));
+  #parser: CommandParser = new CommandParser((bytes) => this.gateway.node.context.memory.budget?.onAllocated(bytes));
   /** The received chunks that have not been parsed completely. */
   #input: Buffer[] = [];
   #inputBytes = 0;
@@ -299,8 +299,7 @@ export class Connection implements ChannelHandler {
 
   completeReply(pending: PendingReply, reply: Reply, heldBytes: number): void {
     this.#heldBytes -= heldBytes;
-    if (typeof reply === 'string' && reply.length > INLINE_VALUE_BYTES_MAX) this.#output.completeLarge(pending, reply);
-    else this.#output.complete(pending, this.#encode(reply, pending.protocol));
+    this.#output.complete(pending, this.#encode(reply, pending.protocol));
     this.resume();
   }
 
@@ -310,10 +309,10 @@ export class Connection implements ChannelHandler {
     void work.catch(this.gateway.toReply).then((reply) => this.completeReply(pending, reply, bytes));
   }
 
-  #encode(reply: Reply, protocol: Protocol): string {
+  #encode(reply: Reply, protocol: Protocol): Parts {
     if (reply instanceof ReplyError) this.gateway.stats.countError(reply.message);
     try {
-      return encodeReply(reply, protocol);
+      return encodeParts(reply, protocol);
     } catch {
       return encodeReply(new ReplyError('ERR the command has run, but its reply is too large to send'), protocol);
     }
@@ -336,7 +335,6 @@ export class Connection implements ChannelHandler {
     this.hold(bytes);
     try {
       if (this.#state === 'closed') throw new KeyvalError('KV_CLOSED', 'the connection has closed');
-      this.gateway.node.context.memory.budget?.beforeCopies(bytes);
       return await read();
     } finally {
       // The value is counted again only when the caller has added it to a reply.

@@ -2,16 +2,23 @@
 import type { Channel } from '../base/ports.ts';
 import type { Flushable, Turn } from '../base/turn.ts';
 import { returnBuffer, takeBuffer } from '../protocol/buffer-pool.ts';
-import type { Protocol } from './reply.ts';
+import type { Parts, Protocol } from './reply.ts';
 
 const SLICE_BYTES: number = 256 * 1024;
 
 /** Replies that wait for a slow client are compacted in chunks of this size. */
 const CHUNK_BYTES: number = 16 * 1024;
 
+const scratch: Buffer = Buffer.allocUnsafeSlow(SLICE_BYTES);
+
 /** Copies a short text. One that was built from many small strings otherwise takes ten times its length in memory. */
 function compact(text: string): string {
-  return text.length < 64 || text.length > SLICE_BYTES ? text : Buffer.from(text, 'latin1').toString('latin1');
+  if (text.length < 64 || text.length > SLICE_BYTES) return text;
+  return scratch.toString('latin1', 0, scratch.write(text, 'latin1'));
+}
+
+function lengthOf(text: Parts): number {
+  return typeof text === 'string' ? text.length : text.reduce((sum, part) => sum + part.length, 0);
 }
 
 /** The position of a reply that is not known yet. */
@@ -19,7 +26,7 @@ export class PendingReply {
   /** The protocol that was in use when the command arrived. */
   readonly protocol: Protocol;
   /** The encoded reply, once it is known. */
-  text: string | null = null;
+  text: Parts | null = null;
   next: PendingReply | null = null;
 
   constructor(protocol: Protocol) {
@@ -67,9 +74,9 @@ export class Output implements Flushable {
   }
 
   /** Adds an encoded reply after all earlier ones. */
-  add(text: string): void {
+  add(text: Parts): void {
     if (this.#first === null) this.#append(text);
-    else this.complete(this.reserve(2), compact(text));
+    else this.complete(this.reserve(2), typeof text === 'string' ? compact(text) : text.map(compact));
   }
 
   /** Reserves the position of a reply. The caller must pass it to `complete` exactly once. */
@@ -82,30 +89,24 @@ export class Output implements Flushable {
     return reply;
   }
 
-  complete(reply: PendingReply, text: string): void {
+  complete(reply: PendingReply, text: Parts): void {
     reply.text = this.#isDiscarding ? '' : text;
-    this.#waitingBytes += reply.text.length;
+    this.#waitingBytes += lengthOf(reply.text);
     for (let first = this.#first; first !== null && first.text !== null; first = this.#first) {
       this.#first = first.next;
       this.pendingCount -= 1;
-      this.#waitingBytes -= first.text.length;
+      this.#waitingBytes -= lengthOf(first.text);
       this.#append(first.text);
     }
     if (this.#first === null) this.#last = null;
   }
 
-  /** Completes a reply with a bulk string. Its header and end are separate entries, so that the value is not copied. */
-  completeLarge(reply: PendingReply, value: string): void {
-    const [body, end] = [new PendingReply(reply.protocol), new PendingReply(reply.protocol)];
-    [reply.next, body.next, end.next] = [body, end, reply.next];
-    if (this.#last === reply) this.#last = end;
-    this.pendingCount += 2;
-    this.complete(reply, `$${value.length}\r\n`);
-    this.complete(body, value);
-    this.complete(end, '\r\n');
+  #append(text: Parts): void {
+    if (typeof text === 'string') this.#appendPart(text);
+    else for (const part of text) this.#appendPart(part);
   }
 
-  #append(text: string): void {
+  #appendPart(text: string): void {
     if (this.#isDiscarding) return;
     if (text.length >= CHUNK_BYTES) this.#endChunk();
     this.#latest += text;

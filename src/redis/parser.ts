@@ -42,7 +42,7 @@ export class CommandParser {
   #largeBody: Buffer | null = null;
   readonly #onLargeBody: ((bytes: number) => void) | undefined;
 
-  /** @param onLargeBody Is called before the parser allocates the memory for a large argument. */
+  /** @param onLargeBody Is called before the parser allocates the buffer or the string for a large argument. */
   constructor(onLargeBody?: (bytes: number) => void) {
     this.#onLargeBody = onLargeBody;
   }
@@ -142,6 +142,7 @@ export class CommandParser {
     this.#length -= length;
     this.heldBytes += length + STRING_OVERHEAD_BYTES;
     if (this.#length > 0) return;
+    if (large !== null) this.#onLargeBody?.(large.length);
     this.#args.push(large === null ? this.#body : latin1Of(large, 0, large.length));
     this.#largeBody = null;
     this.#body = '';

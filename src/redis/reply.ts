@@ -57,6 +57,24 @@ export function encodeReply(reply: Reply, protocol: Protocol): string {
   return `${head}\r\n${entries.map((entry) => encodeAll(entry, protocol)).join('')}`;
 }
 
+/** An encoded reply, as one string or as several that are sent in order. */
+export type Parts = string | readonly string[];
+
+const SEPARATE_BYTES_MIN: number = 16 * 1024;
+
+/** Like `encodeReply`, but a long value remains a separate string, because writing a concatenation would copy it. */
+export function encodeParts(reply: Reply, protocol: Protocol): Parts {
+  if (!hasLongValue(reply)) return encodeReply(reply, protocol);
+  if (typeof reply === 'string') return [`$${reply.length}\r\n`, reply, '\r\n'];
+  const items = reply as readonly Reply[];
+  return [`*${items.length}\r\n`, ...items.flatMap((item) => encodeParts(item, protocol))];
+}
+
+function hasLongValue(reply: Reply): boolean {
+  if (typeof reply === 'string') return reply.length >= SEPARATE_BYTES_MIN;
+  return Array.isArray(reply) && reply.some(hasLongValue);
+}
+
 /** Encodes a message that the client has not requested. In RESP2, it is an ordinary array. */
 export function encodePush(items: readonly Reply[], protocol: Protocol): string {
   return `${protocol === 2 ? '*' : '>'}${items.length}\r\n${encodeAll(items, protocol)}`;

@@ -148,12 +148,12 @@ test('growth of the JavaScript heap forces one collection near the memory budget
   t.is(process.collections, 1);
 });
 
-test('garbage is collected before a large value is copied, but only if the copies would not fit', (t) => {
+test('garbage is collected before a large value is allocated, but only if the process would come close to its size', (t) => {
   const process = new Process(128);
-  process.resident = 300;
+  process.resident = 270;
   process.garbage = 50;
-  process.budget.beforeCopies(20 * MIB);
+  process.budget.onAllocated(20 * MIB);
   t.is(process.garbage, 50);
-  process.budget.beforeCopies(30 * MIB);
+  process.budget.onAllocated(60 * MIB);
   t.is(process.garbage, 0);
 });

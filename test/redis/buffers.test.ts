@@ -13,7 +13,14 @@ function setUp(): { buffers: Buffers; first: Connection; second: Connection; con
   const continued: number[] = [];
   const connectionOf = (id: number): Connection => {
     const resume = (): void => void (buffers.mayContinue(connection, 16 * MIB) && continued.push(id));
-    const connection = { id, countedBytes: 0, expectedBytes: 0, isClosed: false, resume } as Connection;
+    const connection = {
+      id,
+      countedBytes: 0,
+      expectedBytes: 0,
+      isClosed: false,
+      scheduler: { size: 0 },
+      resume,
+    } as Connection;
     return connection;
   };
   return { buffers, first: connectionOf(1), second: connectionOf(2), continued };
@@ -37,8 +44,20 @@ test('above the soft limit, large Redis commands take turns, a stalled one loses
   t.deepEqual(continued, [1]);
   t.true(buffers.mayContinue(second, 1000));
   buffers.rotate();
+  t.deepEqual(continued, [1], 'the first command has grown since the last rotation');
+  buffers.rotate();
   t.deepEqual(continued, [1, 2]);
   buffers.endTurn(second);
   await Promise.resolve();
   t.deepEqual(continued, [1, 2, 1]);
+});
+
+test('near the process size, Redis connections are limited to a share from a quarter of the soft limit', (t) => {
+  const memory = { limits: { buffers: 32 * MIB }, bufferBytesMax: 32 * MIB };
+  const buffers = new Buffers({ memory } as NodeContext, new Set());
+  const { first, second } = setUp();
+  buffers.count(first, 4 * MIB, 16 * MIB);
+  t.is(buffers.shareBytes, Number.POSITIVE_INFINITY);
+  buffers.count(second, 4 * MIB, 0);
+  t.is(buffers.shareBytes, 4 * MIB);
 });

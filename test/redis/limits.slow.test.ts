@@ -157,3 +157,13 @@ test.serial(
     for (const { socket } of clients) socket.resetAndDestroy();
   },
 );
+
+test.serial('large values retain their bytes and their order in conditional writes and nested replies', async (t) => {
+  const client = await redisClient(t, (await readyNode(t)).address);
+  const [large, medium] = ['abcdefg'.repeat(300_000), 'xyz'.repeat(10_000)];
+  t.is(await client.call('SETNX', 'large', large), 1);
+  t.is(await client.call('SETNX', 'large', `other${large}`), 0);
+  await client.call('SET', 'medium', medium);
+  t.deepEqual(await client.call('MGET', 'medium', 'none', 'large'), [medium, null, large]);
+  t.deepEqual((await inTurn(client, 'MULTI', 'MGET medium', 'STRLEN medium', 'EXEC')).at(-1), [[medium], 30_000]);
+});

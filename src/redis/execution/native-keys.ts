@@ -1,17 +1,18 @@
 /** Sends the commands that have a native request (X1), with keys and values in the gateway's representation. */
 import type { Client } from '../../client/client.ts';
-import { type Entry, type Outline, Shape } from '../../client/connection/reply-decoders.ts';
+import { type Content, type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Codec } from '../../client/input/codecs.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
 import type { KeyvalError } from '../../errors.ts';
-import type { Clients } from '../../gateway/clients.ts';
-import { tryReadSync } from '../../gateway/local-reads.ts';
+import { BUFFERED_BYTES_MAX, type Clients } from '../../gateway/clients.ts';
+import { storedValue, tryReadSync } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { OmitFlag } from '../../protocol/client-codec.ts';
-import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { latin1Of, OK, type Reply } from '../reply.ts';
+import { putLarge } from './large-writes.ts';
 import type { Change } from './overlay.ts';
 
 const NOT_ASCII = /[\x80-\xff]/;
@@ -27,6 +28,7 @@ export function keyOf(key: string): Key {
 
 export const codec: Codec<string> = { encode: bytesOf, decode: latin1Of };
 const keyBytes: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
+const valueBytes: Buffer = Buffer.allocUnsafeSlow(INLINE_VALUE_BYTES_MAX);
 const toOk = (): Reply => OK;
 
 export class NativeKeys {
@@ -45,11 +47,7 @@ export class NativeKeys {
    */
   get client(): Client<string> {
     if (this.#client !== null) return this.#client;
-    const encode = (value: string): Buffer => {
-      this.#node.context.memory.budget?.beforeCopies(value.length);
-      return bytesOf(value);
-    };
-    this.#client = this.#clients.open({ ...codec, encode }, `${this.#node.context.settings.address} (Redis)`);
+    this.#client = this.#clients.open(codec, `${this.#node.context.settings.address} (Redis)`);
     this.#client.dispatcher.session.ordersAmbiguousWrites = true;
     return this.#client;
   }
@@ -61,7 +59,7 @@ export class NativeKeys {
   /** Returns a key's value if this node can serve it immediately, and undefined otherwise. */
   tryGet(key: string): string | null | undefined {
     for (let at = 0; at < key.length; at += 1) keyBytes[at] = key.charCodeAt(at);
-    const found = tryReadSync(this.#node, keyBytes.subarray(0, key.length));
+    const found = tryReadSync(this.#node, keyBytes.subarray(0, key.length), valueBytes);
     if (found === null) return null;
     return found?.value ? latin1Of(found.value, 0, found.size) : undefined;
   }
@@ -70,11 +68,22 @@ export class NativeKeys {
   async get(key: string, call: Call): Promise<string | null> {
     const found = await this.read(key);
     if (found === null || found.value !== null) return found?.value ?? null;
-    return (await this.getLarge(key, found.size, call))?.value ?? null;
+    const { bytes } = await this.getLarge(key, found, call);
+    return bytes && latin1Of(bytes, 0, bytes.length);
   }
 
-  getLarge(key: string, size: number, { connection, reply }: Call): Promise<Entry<string> | null> {
-    return connection.withLargeValue(reply, size, () => this.client.getEntry(keyOf(key)));
+  /** Reads the outlined value or a later one. The bytes may belong to this node's replica, and must not be modified. */
+  getLarge(key: string, { size, revision }: Outline<string>, { connection, reply }: Call): Promise<Content> {
+    return connection.withLargeValue(reply, size, async () => {
+      const bytes = size > INLINE_VALUE_BYTES_MAX ? storedValue(this.#node, bytesOf(key), revision) : null;
+      if (bytes !== null) return { bytes, revision };
+      const fetched = await sendCustomRead<Content>(this.client, keyOf(key), (operation) => {
+        operation.shape = Shape.content;
+      });
+      // The caller's string is a second copy.
+      this.#node.context.memory.budget?.onAllocated(size);
+      return fetched;
+    });
   }
 
   /** Reads a key, and omits its value if that is large. */
@@ -96,11 +105,17 @@ export class NativeKeys {
 
   /** `ttlMs` is 0 for a key that does not expire. */
   put(key: string, value: string, ttlMs: number): Promise<Reply> {
-    return this.client.put(keyOf(key), value, ttlMs === 0 ? undefined : { ttlMs }).then(toOk);
+    return this.#put(key, value, ttlMs === 0 ? undefined : { ttlMs }).then(toOk);
+  }
+
+  #put(key: string, value: string, options: { ttlMs?: number; ifRevision?: bigint } | undefined): Promise<bigint> {
+    if (value.length > BUFFERED_BYTES_MAX) return putLarge(this.client, keyOf(key), value, options);
+    return this.client.put(keyOf(key), value, options);
   }
 
   /** Writes a key unless it exists, and returns whether it was written. */
   async create(key: string, value: string, ttlMs: number): Promise<boolean> {
+    if (value.length > BUFFERED_BYTES_MAX) return (await this.commit(key, { value, ttlMs }, 0n)) !== null;
     return (await this.client.cas(keyOf(key), 0n, value, ttlMs === 0 ? undefined : { ttlMs })).ok;
   }
 
@@ -109,7 +124,7 @@ export class NativeKeys {
     const { client } = this;
     try {
       if (typeof value === 'string')
-        return await client.put(keyOf(key), value, ttlMs === 0 ? { ifRevision } : { ifRevision, ttlMs });
+        return await this.#put(key, value, ttlMs === 0 ? { ifRevision } : { ifRevision, ttlMs });
       await (value === null
         ? client.delete(keyOf(key), { ifRevision })
         : client.expire(keyOf(key), ttlMs || Number.POSITIVE_INFINITY, { ifRevision }));

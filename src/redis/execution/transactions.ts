@@ -10,7 +10,7 @@ import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
 import { type Reply, ReplyError } from '../reply.ts';
-import { bytesOf, keyOf, type NativeKeys } from './native-keys.ts';
+import { keyOf, type NativeKeys } from './native-keys.ts';
 import { ABSENT, type Message, NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
 import { Pacer } from './pacer.ts';
 import { Predictions } from './predictions.ts';
@@ -195,11 +195,12 @@ export class Transactions {
     const { client } = this.#keys;
     const { clock } = this.#context.ports;
     for (const untilMs = clock.monotonicMs() + client.timeoutMs; clock.monotonicMs() < untilMs; ) {
-      const found = await this.#keys.getLarge(key, (await this.#keys.outline(key))?.size ?? 0, call);
+      const outline = await this.#keys.outline(key);
+      const found = outline && (await this.#keys.getLarge(key, outline, call));
       const entry =
-        found === null
+        found === null || found.bytes === null
           ? ABSENT
-          : { ...ABSENT, ...found, ttlMs: NO_TTL, value: bytesOf(found.value), size: found.value.length };
+          : { ...ABSENT, revision: found.revision, ttlMs: NO_TTL, value: found.bytes, size: found.bytes.length };
       const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, VALUE_BYTES_MAX);
       const reply = executeCall(call, overlay);
       if (overlay.changes.size === 0 && overlay.used.get(key) !== true) return reply;
