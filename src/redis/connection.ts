@@ -337,10 +337,11 @@ export class Connection implements ChannelHandler {
       if (this.#state === 'closed') throw new KeyvalError('KV_CLOSED', 'the connection has closed');
       return await read();
     } finally {
-      // The value is counted again only when the caller has added it to a reply.
+      // The caller counts the value again when it adds it to a reply. The next read waits until then.
+      this.#heldBytes -= bytes;
       this.gateway.node.context.ports.timers.soon(() => {
         this.#isReadingLargeValue = false;
-        this.hold(-bytes);
+        this.resume();
       });
     }
   }

@@ -109,8 +109,10 @@ export class NativeKeys {
   }
 
   #put(key: string, value: string, options: { ttlMs?: number; ifRevision?: bigint } | undefined): Promise<bigint> {
-    if (value.length > BUFFERED_BYTES_MAX) return putLarge(this.client, keyOf(key), value, options);
-    return this.client.put(keyOf(key), value, options);
+    if (value.length <= BUFFERED_BYTES_MAX) return this.client.put(keyOf(key), value, options);
+    // If this node is a backup of the key, it receives its copy without asking for memory.
+    this.#node.context.memory.budget?.onAllocated(value.length);
+    return putLarge(this.client, keyOf(key), value, options);
   }
 
   /** Writes a key unless it exists, and returns whether it was written. */
