@@ -12,6 +12,8 @@ const SHARED_PART = 1 / 4;
 const SHARE_BYTES_MIN: number = 64 * 1024;
 /** A turn lasts up to this many calls of `rotate` while it makes progress, or while the process is near its size. */
 const TURN_CHECKS_MAX = 12;
+/** A call counts only this much while the connection waits for the cluster instead of its client. */
+const RUNNING_WEIGHT = 1 / 4;
 
 export class Buffers {
   readonly #context: Pick<NodeContext, 'memory' | 'log'>;
@@ -52,10 +54,12 @@ export class Buffers {
     const waiting = [...this.#oversized];
     const isNear = Number.isFinite(this.#context.memory.bufferBytesMax);
     const bytes = waiting[0]?.countedBytes ?? 0;
+    const isRunning = waiting[0]?.outputBytes === 0 && waiting[0].scheduler.size > 0;
     // An interrupted command retains its memory, so each early rotation adds a partial value to the process.
-    const isActive = bytes !== this.#turnBytes || (waiting[0]?.scheduler.size ?? 0) > 0;
+    const isActive = bytes !== this.#turnBytes || isRunning;
     this.#turnBytes = bytes;
-    if ((isNear || isActive) && bytes >= this.shareBytes && ++this.#turnChecks < TURN_CHECKS_MAX) return;
+    this.#turnChecks += isRunning ? RUNNING_WEIGHT : 1;
+    if ((isNear || isActive) && bytes >= this.shareBytes && this.#turnChecks < TURN_CHECKS_MAX) return;
     this.#turnChecks = 0;
     this.#oversized.clear();
     for (const connection of [...waiting.slice(1), ...waiting.slice(0, 1)]) connection.resume();

@@ -18,7 +18,7 @@ function setUp(): { buffers: Buffers; first: Connection; second: Connection; con
       countedBytes: 0,
       expectedBytes: 0,
       isClosed: false,
-      scheduler: { size: 0 },
+
       resume,
     } as Connection;
     return connection;
@@ -60,4 +60,15 @@ test('near the process size, Redis connections are limited to a share from a qua
   t.is(buffers.shareBytes, Number.POSITIVE_INFINITY);
   buffers.count(second, 4 * MIB, 0);
   t.is(buffers.shareBytes, 4 * MIB);
+});
+
+test('a large Redis command that waits for the cluster retains its turn, but only for a limited time', (t) => {
+  const { buffers, first, second, continued } = setUp();
+  buffers.count(Object.assign(first, { outputBytes: 0, scheduler: { size: 1 } }), 32 * MIB, 0);
+  first.resume();
+  second.resume();
+  for (let check = 1; check < 48; check += 1) buffers.rotate();
+  t.deepEqual(continued, [1]);
+  buffers.rotate();
+  t.deepEqual(continued, [1, 2]);
 });
