@@ -88,7 +88,7 @@ export class Node implements ControlHost, PeerHost {
     this.connections = new Connections(
       context,
       this.uploads,
-      () => this.forwarder.isCongested || isCongested(context.primaries),
+      () => this.forwarder.isCongested || isCongested(context.primaries, context.peers),
     );
     this.dataPlane = new DataPlane(context, this.connections, {
       handleAgain: (to, opcode, messageId, body) =>

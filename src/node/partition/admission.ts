@@ -20,6 +20,7 @@ import {
 } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { selfContainedKey } from '../../state/operations/ephemeral.ts';
+import type { Peer } from '../peers/peer.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import type { SessionShares } from './session-shares.ts';
 
@@ -39,6 +40,8 @@ export const PENDING_ROWS_BYTES_MAX: number = 1024 * 1024;
  */
 export const CONGESTED_ENTRIES = 256;
 export const CONGESTED_BYTES: number = 4 * 1024 * 1024;
+/** This much for each millisecond of its round trip keeps a link busy. More would only delay other clients' writes. */
+const CONGESTED_BYTES_PER_MS: number = 768 * 1024;
 /** The maximum number of queued lock requests in a partition, per session and in total. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
@@ -60,7 +63,7 @@ export function exceedsBatchBacklog(kind: number, bytes: number, log: Replicatio
  * ignored, because they may wait a long time for a backup. Entries that expire keys are not counted, so that expiry
  * does not slow down clients.
  */
-export function isCongested(partitions: readonly (PartitionPrimary | null)[]): boolean {
+export function isCongested(partitions: readonly (PartitionPrimary | null)[], peers: readonly Peer[]): boolean {
   let entries = 0;
   let bytes = 0;
   for (let id = 0; id < partitions.length; id += 1) {
@@ -69,7 +72,9 @@ export function isCongested(partitions: readonly (PartitionPrimary | null)[]): b
     entries += partition.log.next - partition.applied - partition.expiring;
     bytes += partition.log.bytesFrom(partition.applied);
   }
-  return entries > CONGESTED_ENTRIES || bytes > CONGESTED_BYTES;
+  let roundTripMs = 1;
+  for (const peer of peers) roundTripMs = Math.max(roundTripMs, peer.roundTrips.floorMs);
+  return entries > CONGESTED_ENTRIES || bytes > Math.min(CONGESTED_BYTES, roundTripMs * CONGESTED_BYTES_PER_MS);
 }
 
 export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {

@@ -27,7 +27,7 @@ export const POLL_REPLY_BYTES: number = 256 * 1024;
 /** How long a poll waits for a partition to start, regain its lease or register a feed before it reports that. */
 const PATIENCE_MS = 1000;
 /** The work units for appending a feed's registration and for indexing the feed on every replica, apart from its range. */
-const REGISTRATION_UNITS = 12;
+const REGISTRATION_UNITS = 32;
 /** 2^32 divided by the golden ratio. Every evenly spaced selection of its multiples is spread evenly over 32 bits. */
 const ROTATION_STEP = 0x9e37_79b9;
 

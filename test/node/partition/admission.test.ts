@@ -1,9 +1,9 @@
-// L12: the limits on lock waiters in a partition, for one session and in total.
+// The limits on lock waiters in a partition (L12), and on the uncommitted entries of a node.
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { LockTable } from '../../../src/lock/lock-table.ts';
-import { hasTooManyWaits, WAITS_MAX, WAITS_PER_SESSION_MAX } from '../../../src/node/partition/admission.ts';
+import { hasTooManyWaits, isCongested, WAITS_MAX, WAITS_PER_SESSION_MAX } from '../../../src/node/partition/admission.ts';
 
 const KEY = Buffer.from('hot');
 const HOLDER = 0;
@@ -41,4 +41,13 @@ test('L12: a partition limits the total number of queued lock requests', (t) => 
   t.true(hasTooManyWaits(locks, sessions + 1), 'a session without waits is also rejected');
   locks.cancel(locks.firstWait(1), 1, WAITS_MAX + 2, 0);
   t.false(hasTooManyWaits(locks, sessions + 1));
+});
+
+test('a node allows more uncommitted bytes on a long link than on a LAN, up to 4 MiB', (t) => {
+  const isCongestedAt = (bytes: number, floorMs: number): boolean => {
+    const primary = { log: { next: 2, bytesFrom: () => bytes }, applied: 1, expiring: 0, writable: true };
+    return isCongested([primary] as never, [{ roundTrips: { floorMs } }] as never);
+  };
+  t.deepEqual([isCongestedAt(500_000, 0.1), isCongestedAt(1_000_000, 0.1)], [false, true]);
+  t.deepEqual([isCongestedAt(4_000_000, 10), isCongestedAt(5_000_000, 80)], [false, true]);
 });
