@@ -284,6 +284,11 @@ scenario('H6: a new node whose memory limit is too low for its share does not st
   c.kill([added]);
   added.memoryBytesMax = LIMIT / 2;
   void c.start([added]).catch(() => undefined);
+  // Older primaries do not announce their memory limit.
+  for (let ms = 0; ms < 3000; ms += 1) {
+    for (const peer of added.node?.context.peers ?? []) peer.memoryLimitBytes = 0;
+    await c.sleep(1);
+  }
   await c.sleep(30_000);
   t.true(nodeOf(added).dataPlane.catchUp.receiver.partitionsWithoutMemory > 0);
   for (let key = 0; key < 20; key += 1) t.true(await isAccepted(c.client.put(`small ${key}`, 'x')));
