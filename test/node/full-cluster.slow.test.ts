@@ -304,7 +304,7 @@ for (const nodes of [1, 2, 3])
         const [lost] = c.backups;
         c.sim.removeSeat(lost);
         await c.sleep(5000);
-        await c.client.admin().at(c.primary.address).removeMember(lost.address, { isLost: true });
+        await c.client.admin().removeMember(lost.address, { isLost: true });
       }
       const added = c.sim.addSeat('');
       added.memoryBytesMax = LIMIT / 2;

@@ -120,6 +120,8 @@ const storeLoadTable: OptionTable<StoreLoadOptions> = new OptionTable('loadFromS
  * map.
  */
 const POLL_MS = 50;
+/** The longest time that `transfer` waits for a handover that has started. */
+const HANDOVER_WAIT_MS = 1000;
 
 /**
  * Inspects and manages the members, partitions, settings and locks of a cluster. Get an instance from `Client.admin()`.
@@ -218,31 +220,36 @@ export class ClusterAdmin {
 
   /**
    * Moves the primary role of a partition to the replica at the address `to`, or to one that the current primary
-   * chooses. It resolves when that replica is the primary.
+   * chooses. It resolves when that replica is the primary, or after a second if the handover is still in progress.
+   * {@link ClusterAdmin.partitions} then shows when it is complete.
    * @throws KeyvalError KV_USAGE if the partition or the target is invalid; KV_NO_QUORUM if the handover is not
-   *   possible now; KV_AMBIGUOUS if it started but was not confirmed before the timeout.
+   *   possible now.
    * @example
    * ```ts
    * const { from, to } = await kv.admin().transfer(3, '10.0.0.2:6234');
    * ```
    */
   async transfer(partition: number, to?: string): Promise<TransferAnswer> {
-    const { clock, timers } = this.#dispatcher.ports;
-    const { deadlineMs } = this.#bounds();
     const started = await this.startTransfer(partition, to);
+    // The handover continues even if its progress cannot be queried.
+    await this.#waitForPrimary(partition, started.to).catch(() => undefined);
+    return started;
+  }
+
+  async #waitForPrimary(partition: number, to: string): Promise<void> {
+    const { clock, timers } = this.#dispatcher.ports;
+    const bounds = { ...this.#bounds(), deadlineMs: clock.monotonicMs() + HANDOVER_WAIT_MS };
     const query: ClusterRequest = { command: 'partitions', from: partition, limit: 1 };
     let pauseMs = 2;
     do {
       pauseMs = Math.min(2 * pauseMs, POLL_MS);
       await delay(timers, pauseMs);
-      const [current] = (await this.#requestAny<PartitionsAnswer>(this.#anyLink(), query)).answer.partitions;
-      if (current?.primary === started.to) return started;
+      const [current] = (await this.#requestAny<PartitionsAnswer>(this.#anyLink(), query, bounds)).answer.partitions;
+      if (current?.primary === to) return;
       // Recording the new preferred primary cancels the first attempt, and the commander retries only after seconds.
       // A repeat is rejected if the handover is in progress or complete, which the next query shows.
-      if (current?.target[0] === started.to) await this.startTransfer(partition, started.to).catch(() => undefined);
-    } while (clock.monotonicMs() < deadlineMs);
-    const text = `partition ${partition} did not move to ${started.to} before the deadline, but may still move; check its primary with partitions()`;
-    throw new KeyvalError('KV_AMBIGUOUS', text);
+      if (current?.target[0] === to) await this.startTransfer(partition, to).catch(() => undefined);
+    } while (clock.monotonicMs() < bounds.deadlineMs);
   }
 
   /** @internal Works like `transfer`, but resolves as soon as the handover has started. */
@@ -374,7 +381,9 @@ export class ClusterAdmin {
     const { ports } = this.#dispatcher;
     const { deadlineMs } = this.#bounds();
     for (;;) {
-      const answer = await this.#request<SettingsAnswer>(this.#anyLink(), request);
+      // An idle connection to a lost machine still looks healthy, so a query first finds a node that replies.
+      const link = this.#chosen ?? (await this.#requestAny(this.#anyLink(), { command: 'members' })).by;
+      const answer = await this.#request<SettingsAnswer>(link, request);
       if (answer.isDone) return answer;
       if (ports.clock.monotonicMs() > deadlineMs) {
         throw new KeyvalError(
@@ -510,9 +519,12 @@ export class ClusterAdmin {
    * Sends a read-only request to `first`, and also to all other nodes if `first` is slow to reply. Returns the first
    * successful reply. Only an error from `first` fails the call.
    */
-  async #requestAny<T>(first: NodeLink, request: ClusterRequest): Promise<NodeReply<T>> {
+  async #requestAny<T>(
+    first: NodeLink,
+    request: ClusterRequest,
+    { signal, ...limits }: Bounds = this.#bounds(),
+  ): Promise<NodeReply<T>> {
     const over = new AbortController();
-    const { signal, ...limits } = this.#bounds();
     const bounds = { ...limits, signal: combineSignals(signal, over.signal) };
     const { promise, resolve, reject } = Promise.withResolvers<NodeReply<T>>();
     const query = async (by: NodeLink): Promise<void> =>

@@ -19,9 +19,9 @@ scenario('a transfer to a new preferred primary does not wait for the commander'
   }
 });
 
-scenario('a transfer that cannot be committed ends with KV_AMBIGUOUS', {}, async (t, c) => {
+scenario('a transfer that has started resolves even if it cannot be committed yet', {}, async (t, c) => {
   const [target] = c.backups;
   await c.client.put('a', '');
   for (const seat of c.backups) c.cutOff(seat);
-  await t.throwsAsync(c.client.admin({ timeoutMs: 3000 }).transfer(0, target.address), { code: 'KV_AMBIGUOUS' });
+  t.like(await c.client.admin().transfer(0, target.address), { to: target.address });
 });
