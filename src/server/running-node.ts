@@ -112,14 +112,10 @@ export class RunningNode implements AsyncDisposable {
     if (this.#failure !== null) throw this.#failure;
   }
 
-  /**
-   * @internal Makes the node control the size of its process, which must run nothing else. Returns the node's memory
-   * limit, which is infinite if it has none.
-   */
-  ownProcess(process: ProcessMemory): number {
+  /** @internal Makes the node control the size of its process, which must run nothing else. */
+  ownProcess(process: ProcessMemory): void {
     const { memory, ports } = this.#node.context;
     memory.ownProcess(process, ports.clock);
-    return memory.limits.writes;
   }
 
   /** @internal Resolves when `/readyz` first reports that the node is ready. */

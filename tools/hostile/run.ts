@@ -197,8 +197,7 @@ class AttackRunner implements AsyncDisposable {
 
   /**
    * Returns how much the nodes' memory has grown after an attack. If the growth is more than allowed, it makes the
-   * nodes collect garbage and measures again, because V8 may indefinitely retain the garbage of earlier attacks and a
-   * young generation of up to 128 MiB.
+   * nodes collect garbage and measures again, because V8 may indefinitely retain the garbage of earlier attacks.
    */
   async #settledGrowth(notes: string[]): Promise<number> {
     await pause(QUIET_STEP_MS);

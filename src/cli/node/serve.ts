@@ -33,8 +33,8 @@ export async function serve({ options, exposedSecrets, unknownVariables }: NodeC
   for (const unknown of unknownVariables) node.log.write('warn', UNKNOWN_VARIABLE, { ...unknown });
   logStart(node, options);
   tuneV8During(node.ready());
-  const limitBytes = node.ownProcess(new SystemMemory());
-  limitYoungGeneration(limitBytes);
+  node.ownProcess(new SystemMemory());
+  limitYoungGeneration();
   void node.serving().then(() => node.log.write('info', 'serving', { address: node.address }));
   void node.ready().then(
     () => reportReady(node.address),

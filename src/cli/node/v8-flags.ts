@@ -31,10 +31,8 @@ const LOADING_FLAGS: Readonly<Record<string, number>> = { ...FLAGS, '--heap-grow
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;
 
-/** Below this memory limit, a young generation of 128 MiB would take too much of the process's size. */
-const SMALL_LIMIT_BYTES = 1024 * 1024 * 1024;
-/** The young generation of such a node stops growing once each of its two halves has reached 16 MiB. */
-const SEMI_SPACE_BYTES = 12 * 1024 * 1024;
+/** The young generation stops growing once each of its two halves has reached 8 MiB. */
+const SEMI_SPACE_BYTES = 6 * 1024 * 1024;
 const SEMI_SPACE_CHECK_MS = 250;
 
 /**
@@ -71,12 +69,13 @@ export function tuneV8During(startUp: Promise<void>): void {
 }
 
 /**
- * Limits the young generation of a node whose --max-memory is small. Its maximum size cannot be changed at run time, so
- * this function turns its growth off, and on again if V8 has shrunk it.
+ * Limits the young generation. At its default of 128 MiB, it takes much of a small node's size, and a collection pauses
+ * the node for over 100 ms while thousands of clients connect. Its maximum size cannot be changed at run time, so this
+ * function turns its growth off, and on again if V8 has shrunk it.
  */
-export function limitYoungGeneration(limitBytes: number): void {
+export function limitYoungGeneration(): void {
   const isSetByUser = /semi.space/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
-  if (limitBytes >= SMALL_LIMIT_BYTES || isSetByUser || !process.versions.v8.startsWith(AFFECTED_V8)) return;
+  if (isSetByUser || !process.versions.v8.startsWith(AFFECTED_V8)) return;
   let mayGrow = true;
   const check = (): void => {
     const space = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
