@@ -18,7 +18,7 @@ import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LOGIN_FRAME_LENGTH_MAX, TRANSFER_BYTES_PER_MS_MIN } from '../../protocol/limits.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { User } from '../access/user.ts';
-import { type FairShare, type Sharer, unitsOf } from './fair-share.ts';
+import { type FairShare, type Sharer, unitsOf, unitsOfTime } from './fair-share.ts';
 import type { ForbiddenWrites } from './forbidden-writes.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
 import { beginGot, replyFail } from './reply.ts';
@@ -46,6 +46,11 @@ export const GOODBYE_MS = 5000;
 export const NO_OWNER = '-';
 /** The time within which a client must finish sending a frame that it has started. */
 export const FRAME_MS = 30_000;
+/**
+ * The first frames of a connection are charged by their measured time. A new client may bring new kinds of requests,
+ * which take a hundred times their estimate until V8 has compiled their code.
+ */
+const TIMED_FRAMES = 64;
 
 export interface FrameHandler {
   /** Handles one frame, which can be read from `connection.decoder` only until this method returns. */
@@ -247,7 +252,8 @@ export class Connection implements ChannelHandler, Sharer {
       const { length } = queue.frames;
       const bytes = decoder.bodyEnd - decoder.bodyStart;
       this.framesIn += 1;
-      this.handler.frame(this);
+      if (this.framesIn > TIMED_FRAMES) this.handler.frame(this);
+      else this.#handleTimed();
       spent += unitsOf(bytes + Math.max(0, queue.frames.length - length)) + this.units;
       this.units = 0;
       if (this.full) {
@@ -263,6 +269,12 @@ export class Connection implements ChannelHandler, Sharer {
     if (decoder.heldBytes === 0) this.#frameSinceMs = 0;
     else if (this.#frameSinceMs === 0 || this.framesIn !== this.#framesBefore) this.#startFrameTimeout();
     return spent;
+  }
+
+  #handleTimed(): void {
+    const startMs = this.#now();
+    this.handler.frame(this);
+    this.units = Math.max(this.units, unitsOfTime(this.#now() - startMs));
   }
 
   #startFrameTimeout(): void {

@@ -73,6 +73,11 @@ export function unitsOfBulk(bytes: number): number {
   return bytes >>> BULK_SHIFT;
 }
 
+/** Returns the work units that correspond to a measured duration. */
+export function unitsOfTime(ms: number): number {
+  return Math.floor((ms * TURN_UNITS) / ROUND_MS);
+}
+
 export class FairShare {
   readonly #atTurnEnd: (run: () => void) => void;
   readonly #run: () => void;

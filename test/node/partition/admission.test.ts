@@ -3,7 +3,12 @@ import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { LockTable } from '../../../src/lock/lock-table.ts';
-import { hasTooManyWaits, isCongested, WAITS_MAX, WAITS_PER_SESSION_MAX } from '../../../src/node/partition/admission.ts';
+import {
+  hasTooManyWaits,
+  isCongested,
+  WAITS_MAX,
+  WAITS_PER_SESSION_MAX,
+} from '../../../src/node/partition/admission.ts';
 
 const KEY = Buffer.from('hot');
 const HOLDER = 0;
