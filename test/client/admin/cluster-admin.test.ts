@@ -32,6 +32,13 @@ test('the admin API lists members and partitions even if the first node of the c
   t.deepEqual([members.length, partitions.length], [3, 4]);
 });
 
+test('the admin API changes a setting even if the first node of the cluster is unresponsive', async (t) => {
+  const { world, cluster, admin } = await startCluster(t);
+  cluster.seats[0]?.process?.pause();
+  await world.run(5000, () => false);
+  await Promise.all([t.notThrowsAsync(admin.changeSettings({ replaceAfterMs: 60_000 })), world.run(3000, () => false)]);
+});
+
 const requests = {
   loadFromStore: ['KV_AMBIGUOUS', (admin: ClusterAdmin) => admin.loadFromStore()],
   raiseEpochs: ['KV_AMBIGUOUS', (admin: ClusterAdmin) => admin.raiseEpochs(5)],
@@ -45,6 +52,6 @@ for (const [name, [code, request]] of Object.entries(requests)) {
     const admin = cluster.addClient({}).client.admin({ timeoutMs: 300 });
     await world.run(1000, () => false);
     for (const seat of cluster.seats) seat.process?.pause();
-    await Promise.all([t.throwsAsync(request(admin), { code }), world.run(3000, () => false)]);
+    await Promise.all([t.throwsAsync(request(admin.at('n1:7001')), { code }), world.run(3000, () => false)]);
   });
 }

@@ -1,5 +1,6 @@
 import { setImmediate as turnOfLoop } from 'node:timers/promises';
 import test from 'ava';
+import { Turn } from '../../../src/base/turn.ts';
 import {
   Connection,
   FRAME_MS,
