@@ -21,6 +21,7 @@ const columns: readonly (readonly [head: string, of: (row: Row) => string | numb
   ['nodes CPU %', ({ nodeCpuMs, wallMs }) => percent(nodeCpuMs, wallMs)],
   ['attacker CPU %', ({ attackerCpuMs, wallMs }) => percent(attackerCpuMs, wallMs)],
   ['others CPU %', ({ othersCpuMs, wallMs }) => percent(othersCpuMs, wallMs)],
+  ['stolen CPU %', ({ stolenMs, wallMs }) => percent(stolenMs, wallMs)],
   ['honest op/s', ({ honest, wallMs }) => Math.round((honest.operations / wallMs) * 1000)],
   ['p50 ms', ({ honest }) => honest.p50Ms.toFixed(1)],
   ['p99 ms', ({ honest }) => honest.p99Ms.toFixed(1)],

@@ -98,6 +98,8 @@ export interface Row {
   readonly attackerCpuMs: number;
   /** The CPU time of unrelated processes. If it is high, the measured latencies are unreliable. */
   readonly othersCpuMs: number;
+  /** The time for which a hypervisor withheld the cores from this machine. */
+  readonly stolenMs: number;
   readonly honest: Figures;
   readonly wallMs: number;
   /** A description of each failed check. */
@@ -179,7 +181,7 @@ class AttackRunner implements AsyncDisposable {
     if (growthBytes > GROWTH_BYTES) this.#baseBytes = this.#ownBytes('residentBytes');
     const { cluster, lone } = this.#targets;
     const crashes = this.#nodes.filter(({ isUp }) => !isUp).length;
-    const othersCpuMs = Math.max(0, after.machineMs - before.machineMs - knownMs);
+    const othersCpuMs = Math.max(0, after.busyMs - before.busyMs - knownMs);
     const row = { attack: attack.name, findings, crashes, peakBytes, growthBytes, nodeCpuMs, attackerCpuMs };
     const failures = [
       ...findings.texts,
@@ -192,7 +194,7 @@ class AttackRunner implements AsyncDisposable {
       ...cluster.complaints,
       ...lone.complaints,
     ];
-    return { ...row, othersCpuMs, honest, wallMs, failures };
+    return { ...row, othersCpuMs, stolenMs: after.stolenMs - before.stolenMs, honest, wallMs, failures };
   }
 
   /**
@@ -231,10 +233,10 @@ class AttackRunner implements AsyncDisposable {
     return this.#pids.map((pid, index) => processUsage(pid)[what] - (this.#watches[index]?.storedBytes ?? 0));
   }
 
-  #cpu(): { readonly nodesMs: number; readonly ownMs: number; readonly machineMs: number } {
+  #cpu(): Record<'nodesMs' | 'ownMs' | 'busyMs' | 'stolenMs', number> {
     const { user, system } = process.cpuUsage();
     const nodesMs = this.#pids.reduce((sum, pid) => sum + processUsage(pid).cpuMs, 0);
-    return { nodesMs, ownMs: (user + system) / 1000, machineMs: machineTime().busyMs };
+    return { nodesMs, ownMs: (user + system) / 1000, ...machineTime() };
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
