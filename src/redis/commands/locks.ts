@@ -97,11 +97,11 @@ function unlock(connection: Connection, args: Args): Reply | undefined {
     return queued;
   }
   const reply = connection.reserveReply(sizeOf(args));
-  connection.scheduler.add(
-    taskUnit(slotOf(connection, key), 'unlock', run, (outcome) =>
-      connection.completeReply(reply, firstReplyOf(outcome), sizeOf(args)),
-    ),
+  const unit = taskUnit(slotOf(connection, key), 'unlock', run, (outcome) =>
+    connection.completeReply(reply, firstReplyOf(outcome), sizeOf(args)),
   );
+  unit.releasedLock = key;
+  connection.scheduler.add(unit);
   return undefined;
 }
 

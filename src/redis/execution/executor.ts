@@ -1,17 +1,13 @@
 /** Executes the units of all connections: as native requests, in the batches of their slots (X4), or alone. */
 import { KeyvalError } from '../../errors.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
 import { type Reply, ReplyError } from '../reply.ts';
+import { type Batch, Batches } from './batches.ts';
 import type { NativeKeys } from './native-keys.ts';
 import type { Runner, Scheduler } from './scheduler.ts';
 import type { Transactions } from './transactions.ts';
 import { type Outcome, Unit } from './unit.ts';
-
-const BATCH_UNITS_MAX = 256;
-/** Half of a transaction's limit, so that a batch's writes and messages together rarely exceed it. */
-const BATCH_KEYS_MAX: number = ATOMIC_OPERATIONS_MAX / 2;
 
 const toOutcome = (reply: Reply): Outcome => [reply];
 
@@ -19,8 +15,8 @@ export class Executor implements Runner {
   readonly #keys: NativeKeys;
   readonly #transactions: Transactions;
   readonly #toReply: (error: unknown) => ReplyError;
-  /** The units that wait for a batch, by slot. A slot has an entry while its batches run. */
-  readonly #queues: Map<string, Unit[]> = new Map();
+  /** A slot has an entry while it has queued or batched units. */
+  readonly #slots: Map<string, Batches> = new Map();
 
   constructor(keys: NativeKeys, transactions: Transactions, toReply: (error: unknown) => ReplyError) {
     this.#keys = keys;
@@ -88,37 +84,36 @@ export class Executor implements Runner {
   }
 
   enqueue(unit: Unit): void {
-    const queue = this.#queues.get(unit.slot);
-    if (queue !== undefined) return void queue.push(unit);
-    const created = [unit];
-    this.#queues.set(unit.slot, created);
-    void this.#runBatches(unit.slot, created);
+    const { slot } = unit;
+    const batches = this.#slots.get(slot) ?? new Batches();
+    this.#slots.set(slot, batches);
+    // The units that are enqueued together, such as those of one network packet, share the first batch.
+    if (batches.add(unit)) void Promise.resolve().then(() => this.#startBatches(slot));
   }
 
-  async #runBatches(slot: string, queue: Unit[]): Promise<void> {
-    // The units that are enqueued together, such as those of one network packet, share the first batch.
-    await undefined;
-    while (queue.length > 0) {
-      const { units, keys } = takeBatch(queue);
-      if (units.length === 0) continue;
-      let outcomes: readonly Outcome[];
-      try {
-        outcomes = await this.#transactions.run(units, keys);
-      } catch (error) {
-        const reply = this.#toReply(error);
-        if (!(reply instanceof OutageError)) {
-          returnAll(units, queue);
-          continue;
-        }
-        outcomes = units.map(() => reply);
-      }
-      for (const unit of units.splice(outcomes.length).reverse()) {
-        unit.state = 'queued';
-        queue.unshift(unit);
-      }
+  #startBatches(slot: string): void {
+    const batches = this.#slots.get(slot);
+    if (batches === undefined) return;
+    for (const batch of batches.take()) void this.#runBatch(slot, batches, batch);
+    if (batches.isEmpty) this.#slots.delete(slot);
+  }
+
+  async #runBatch(slot: string, batches: Batches, batch: Batch): Promise<void> {
+    const { units, keys } = batch;
+    let outcomes: readonly Outcome[] | null;
+    try {
+      outcomes = await this.#transactions.run(units, [...keys]);
+    } catch (error) {
+      const reply = this.#toReply(error);
+      outcomes = reply instanceof OutageError ? units.map(() => reply) : null;
+    }
+    if (outcomes === null) returnAll(batch);
+    else {
+      batches.requeue(batch, outcomes.length);
       for (const [at, unit] of units.entries()) (unit.scheduler as Scheduler).end(unit, outcomes[at] as Outcome);
     }
-    this.#queues.delete(slot);
+    batches.release(batch);
+    this.#startBatches(slot);
   }
 }
 
@@ -126,29 +121,13 @@ export function partlyDoneError({ message }: ReplyError): OutageError {
   return new OutageError(true, `the command was split, and only some parts may have taken effect: ${message}`);
 }
 
-/** Removes the next batch from a queue. It skips the units that have failed while they waited (X9). */
-function takeBatch(queue: Unit[]): { units: Unit[]; keys: string[] } {
-  const units: Unit[] = [];
-  const keys = new Set<string>();
-  let taken = 0;
-  for (; taken < queue.length && units.length < BATCH_UNITS_MAX; taken += 1) {
-    const unit = queue[taken] as Unit;
-    if (unit.state !== 'queued') continue;
-    if (units.length > 0 && keys.size + unit.keys.length > BATCH_KEYS_MAX) break;
-    unit.state = 'batched';
-    units.push(unit);
-    for (const key of unit.keys) keys.add(key);
-  }
-  queue.splice(0, taken);
-  return { units, keys: [...keys] };
-}
-
 /**
- * Makes the units of a rejected batch run singly, so that one cannot fail the others. The rest of the queue goes back to
- * the schedulers too, because it may have to wait for them.
+ * Makes the units of a rejected batch run singly, so that one cannot fail the others. The later units of their
+ * connections go back to the schedulers too, because they may have to wait for them.
  */
-function returnAll(batch: readonly Unit[], queue: Unit[]): void {
-  const units = [...batch, ...queue.splice(0).filter(({ state }) => state === 'queued')];
+function returnAll({ units: batch, queues }: Batch): void {
+  const later = queues.flatMap((queue) => queue.units.splice(0));
+  const units = [...batch, ...later.filter(({ state }) => state === 'queued')];
   for (const unit of batch) unit.isAlone = true;
   for (const unit of units) unit.state = 'waiting';
   for (const unit of units) (unit.scheduler as Scheduler).takeBack(unit);

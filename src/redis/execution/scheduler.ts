@@ -99,14 +99,23 @@ export class Scheduler {
   #start(first: Unit | null): void {
     for (let unit = first; unit?.state === 'waiting' && unit.blockers === 0; unit = unit.next) {
       const { previous, next } = unit;
-      if (previous !== null && (unit.isAlone || !isInBatches(previous) || previous.slot !== unit.slot)) return;
+      const mustWait = previous !== null && !this.#mayOverlap(unit);
+      if (mustWait && (unit.isAlone || !isInBatches(previous) || previous.slot !== unit.slot)) return;
       let running: Promise<Outcome> | undefined;
       if (unit.isAlone) running = this.#runner.runAlone(unit);
       else if (previous === null && (next === null || next.slot !== unit.slot)) running = this.#runner.send(unit);
       unit.state = running === undefined ? 'queued' : 'running';
       if (running === undefined) this.#runner.enqueue(unit);
-      else return void running.then(this.end.bind(this, unit));
+      else void running.then(this.end.bind(this, unit));
     }
+  }
+
+  /** Consecutive KV.UNLOCKs of different locks run concurrently, so that the callers of a connection do not queue up. */
+  #mayOverlap({ previous, releasedLock }: Unit): boolean {
+    if (this.#isStrict || releasedLock === null) return false;
+    for (let other = previous; other !== null; other = other.previous)
+      if (other.state !== 'running' || other.releasedLock === null || other.releasedLock === releasedLock) return false;
+    return true;
   }
 
   /** Restarts a unit that its slot's queue has returned. The queue must first reset the state of all such units. */

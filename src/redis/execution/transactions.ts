@@ -22,16 +22,16 @@ const BATCH_MS_MAX = 5;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
 const CALLS_PER_CLOCK_CHECK = 32;
-/** After a conflict, the transactions of a slot ask for a turn before their first read for this long (X5). */
+/** After a conflict, the transactions of its keys ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
-const CONTENDED_SLOTS_MAX = 1024;
+const CONTENDED_KEYS_MAX = 1024;
 
 export class Transactions {
   readonly #context: NodeContext;
   readonly #keys: NativeKeys;
   readonly #pacer: Pacer;
   readonly #predictions: Predictions = new Predictions();
-  /** The monotonic time until which each slot counts as contended. */
+  /** The monotonic time until which each key counts as contended. */
   readonly #contended: Map<string, number> = new Map();
 
   constructor(context: NodeContext, keys: NativeKeys) {
@@ -79,7 +79,7 @@ export class Transactions {
     const change = overlay.plainChangeOf(key);
     if (change === null) return null;
     const revision = await this.#keys.commit(key, change, this.#predictions.entryOf(key).revision);
-    if (revision === null) this.#markContended((units[0] as Unit).slot);
+    if (revision === null) this.#markContended([key]);
     else this.#predictions.onCommitted(key, change, revision);
     return revision === null ? null : outcomes;
   }
@@ -88,10 +88,11 @@ export class Transactions {
     const { slot, fence } = units[0] as Unit;
     const parts = this.#keys.client.transactionParts(fence === null ? undefined : { fence });
     const { deadlineMs } = parts;
+    const isBlind = keys.length > 1 && units.every(onlyWrites);
     let attempts = 0;
     const runOnce = async (attempt: Attempt): Promise<Outcome[]> => {
-      if (attempts++ > 0) this.#markContended(slot);
-      await attempt.readEntries(keys);
+      if (attempts++ > 0) this.#markContended(keys);
+      if (!isBlind) await attempt.readEntries(keys);
       for (let pause = this.#pause(units, deadlineMs); pause !== null; pause = this.#pause(units, deadlineMs))
         await pause;
       const overlay = new Overlay(attempt, this.#keys.unixMs);
@@ -115,7 +116,7 @@ export class Transactions {
       if (overlay.messages.length > 0) await this.#publishElsewhere(overlay.messages, slot);
       return outcomes;
     };
-    return repeat(parts, ADVICE, runOnce, this.#isContended(units) ? keys : undefined);
+    return repeat(parts, ADVICE, runOnce, !isBlind && this.#isContended(units) ? keys : undefined);
   }
 
   /** Records whether a prediction would have saved the read of a transaction that has committed, and its result. */
@@ -128,13 +129,15 @@ export class Transactions {
   }
 
   #isContended(units: readonly Unit[]): boolean {
-    const untilMs = this.#contended.get((units[0] as Unit).slot);
-    return untilMs !== undefined && untilMs > this.#context.ports.clock.monotonicMs();
+    const nowMs = this.#context.ports.clock.monotonicMs();
+    const isContended = (key: string): boolean => (this.#contended.get(key) ?? nowMs) > nowMs;
+    return units.some(({ effect, keys }) => effect !== 'read' && keys.some(isContended));
   }
 
-  #markContended(slot: string): void {
-    if (this.#contended.size >= CONTENDED_SLOTS_MAX) this.#contended.clear();
-    this.#contended.set(slot, this.#context.ports.clock.monotonicMs() + CONTENDED_MS);
+  #markContended(keys: readonly string[]): void {
+    if (this.#contended.size >= CONTENDED_KEYS_MAX) this.#contended.clear();
+    const untilMs = this.#context.ports.clock.monotonicMs() + CONTENDED_MS;
+    for (const key of keys) this.#contended.set(key, untilMs);
   }
 
   /**
@@ -219,6 +222,16 @@ export class Transactions {
 function isPlain(units: readonly Unit[], keys: readonly string[]): boolean {
   const { fence, calls } = units[0] as Unit;
   return keys.length === 1 && fence === null && calls.length > 0 && units.every(({ observed }) => observed === null);
+}
+
+/** Returns true if a unit depends on no key's state, so that its batch needs no read. */
+function onlyWrites({ calls, effect, watched, observed, fence }: Unit): boolean {
+  return effect === 'write' && watched === null && observed === null && fence === null && calls.every(isPlainSet);
+}
+
+function isPlainSet({ command: { name }, args }: Call): boolean {
+  if (name !== 'set') return name === 'setex' || name === 'psetex';
+  return args.length === 3 || (args.length === 5 && /^[ep]x$/i.test(args[3] as string));
 }
 
 function firstCallOf(units: readonly Unit[]): Call {

@@ -31,6 +31,8 @@ export class Unit {
   task: (() => Promise<Reply>) | null = null;
   /** True if the unit must not be part of a batch. */
   isAlone = false;
+  /** The lock that the unit releases, if it is a KV.UNLOCK outside a block. */
+  releasedLock: string | null = null;
 
   // The scheduler maintains the remaining fields.
   scheduler: Scheduler | null = null;

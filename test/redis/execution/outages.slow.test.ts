@@ -3,6 +3,7 @@ import { defaultSettings } from '../../../src/node/settings.ts';
 import type { RedisSettings } from '../../../src/redis/gateway.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { runLoops } from '../../../tools/load.ts';
+import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 import { inTurn, pipelined } from '../support/clients.ts';
 import { codesOf, keyAt, SimGateway } from '../support/simulated.ts';
@@ -134,3 +135,49 @@ scenario(
     t.is(await redis.call('GET', 'n'), null);
   },
 );
+
+scenario(
+  "while a store stalls one connection's writes, others read stored keys and take locks in the same partition",
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const gateway = new SimGateway(c);
+    const [writer, waiter, other] = [await gateway.connect(), await gateway.connect(), await gateway.connect()];
+    await writer.call('MSET', 'x', 1, 'y', 2, 'w', 3);
+    await other.call('KV.LOCK', 'first');
+    const heal = c.suffer('down');
+    const written = pipelined(writer, 'SET w 4', 'SET v 5');
+    t.true(await c.waits(written));
+    const unsettled = waiter.call('MGET', 'w', 'x');
+    const replies = pipelined(other, 'MGET x y', 'KV.LOCK job');
+    t.false(await c.waits(replies));
+    const [values, grant] = await replies;
+    t.deepEqual([values, Array.isArray(grant)], [['1', '2'], true]);
+    heal();
+    t.deepEqual(await Promise.all([written, unsettled]), [
+      ['+OK', '+OK'],
+      ['4', '1'],
+    ]);
+  },
+);
+
+scenario('pipelined SETs skip their read, unless one of them has a condition', {}, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const redis = await gateway.connect();
+  let reads = 0;
+  gateway.beforeSending('MGET', () => reads++);
+  await pipelined(redis, 'SET a 1', 'SET b 2 ex 60', 'SETEX c 60 3', 'MSET a 4 d 5');
+  t.deepEqual([reads, await c.content()], [0, { a: '4', b: '2', c: '3', d: '5' }]);
+  t.deepEqual(await pipelined(redis, 'SET a 1', 'SET b 1', 'SET c 1 NX'), ['+OK', '+OK', null]);
+  t.is(reads, 1);
+});
+
+scenario('consecutive KV.UNLOCKs of different locks share their round trips', ROUND_TRIP_10_MS, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const unlocks: string[] = [];
+  for (let key = 0; key < 50; key += 1)
+    unlocks.push(`KV.UNLOCK ${key} ${((await redis.call('KV.LOCK', key)) as string[])[1]}`);
+  const replies = pipelined(redis, ...unlocks, unlocks[0] as string, 'KV.LOCK 49');
+  t.truthy(await Promise.race([replies, c.sleep(400)]), 'they take fewer than 50 simulated round trips');
+  t.deepEqual((await replies).slice(0, -1), [...unlocks.map(() => 1), 0]);
+  t.true(Array.isArray((await replies).at(-1)));
+});

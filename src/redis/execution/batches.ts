@@ -1,0 +1,114 @@
+/** Decides which queued units of one slot share a batch, and which batches may be in flight together (X4). */
+import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
+import type { Scheduler } from './scheduler.ts';
+import type { Unit } from './unit.ts';
+
+const BATCH_UNITS_MAX = 256;
+/** Half of every cluster version's limit, so that a batch's writes and messages together rarely exceed it. */
+const BATCH_KEYS_MAX: number = ATOMIC_OPERATIONS_MAX / 2;
+
+export interface Batch {
+  readonly units: Unit[];
+  readonly keys: Set<string>;
+  /** The queues of the connections that have units in the batch. */
+  readonly queues: Queue[];
+  readonly isReadOnly: boolean;
+}
+
+/** The units of one connection that wait for a batch. A queue is ready, blocked, or part of one batch in flight. */
+interface Queue {
+  readonly scheduler: Scheduler | null;
+  readonly units: Unit[];
+}
+
+export class Batches {
+  readonly #queues: Map<Scheduler | null, Queue> = new Map();
+  #ready: Queue[] = [];
+  /** The queues whose first unit waits for a key, oldest first. */
+  readonly #blocked: Queue[] = [];
+  /** The batch that may write each key. */
+  readonly #owners: Map<string, Batch> = new Map();
+  /** The keys of the blocked units. Later units leave them free, so that a unit with many keys cannot starve. */
+  readonly #reserved: Set<string> = new Set();
+
+  get isEmpty(): boolean {
+    return this.#queues.size === 0;
+  }
+
+  /** Queues a unit. Returns true if the caller must call `take`. */
+  add(unit: Unit): boolean {
+    const { scheduler } = unit;
+    if (this.#queues.get(scheduler)?.units.push(unit)) return false;
+    const queue = { scheduler, units: [unit] };
+    this.#queues.set(scheduler, queue);
+    return this.#ready.push(queue) === 1;
+  }
+
+  /** Returns the batches that can start now. It skips the units that have failed while they waited (X9). */
+  take(): Set<Batch> {
+    const batches = new Set<Batch>();
+    for (const queue of this.#ready.splice(0)) {
+      const first = queue.units.find(({ state }) => state === 'queued');
+      if (first === undefined) {
+        this.#queues.delete(queue.scheduler);
+        continue;
+      }
+      const isReadOnly = first.effect === 'read';
+      const owner = isReadOnly ? undefined : first.keys.map((key) => this.#owners.get(key)).find(Boolean);
+      const batch: Batch = owner ?? { units: [], keys: new Set(), queues: [], isReadOnly };
+      if ((owner === undefined || batches.has(owner)) && this.#fits(first, batch)) {
+        this.#fill(batch, queue);
+        batches.add(batch);
+      } else {
+        this.#blocked.push(queue);
+        for (const key of first.keys) this.#reserved.add(key);
+      }
+    }
+    return batches;
+  }
+
+  #fits({ keys, effect }: Unit, batch: Batch): boolean {
+    const { length } = batch.units;
+    if (length >= BATCH_UNITS_MAX || (length > 0 && batch.keys.size + keys.length > BATCH_KEYS_MAX)) return false;
+    if (batch.isReadOnly) return effect === 'read';
+    return keys.every((key) => batch.keys.has(key) || !(this.#owners.has(key) || this.#reserved.has(key)));
+  }
+
+  #fill(batch: Batch, queue: Queue): void {
+    let taken = 0;
+    for (; taken < queue.units.length; taken += 1) {
+      const unit = queue.units[taken] as Unit;
+      if (unit.state !== 'queued') continue;
+      if (!this.#fits(unit, batch)) break;
+      unit.state = 'batched';
+      batch.units.push(unit);
+      for (const key of unit.keys) {
+        batch.keys.add(key);
+        if (!batch.isReadOnly) this.#owners.set(key, batch);
+      }
+    }
+    queue.units.splice(0, taken);
+    batch.queues.push(queue);
+  }
+
+  /** Moves the units of a batch that have not run, which start at the index `from`, back to their queues. */
+  requeue({ units }: Batch, from: number): void {
+    for (const unit of units.splice(from).reverse()) {
+      unit.state = 'queued';
+      this.#queues.get(unit.scheduler)?.units.unshift(unit);
+    }
+  }
+
+  /** Frees the connections and keys of a batch that has ended. The caller must then call `take`. */
+  release({ units, keys, queues, isReadOnly }: Batch): void {
+    // A batch can end before it has served its last connections, so those come first in the next one.
+    const served = new Set(units.map(({ scheduler }) => scheduler));
+    const unserved: Queue[] = [];
+    for (const queue of queues) (served.has(queue.scheduler) ? this.#ready : unserved).push(queue);
+    if (isReadOnly) return;
+    for (const key of keys) this.#owners.delete(key);
+    const isAwaited = keys.values().some((key) => this.#reserved.has(key));
+    this.#ready = unserved.concat(isAwaited ? this.#blocked.splice(0) : [], this.#ready);
+    if (isAwaited) this.#reserved.clear();
+  }
+}
