@@ -42,8 +42,10 @@ export class Connection implements ChannelHandler {
   user: User = ANONYMOUS;
   protocol: Protocol = 2;
   name = '';
-  /** The argument of the last SELECT. */
-  database = '0';
+  /** The prefix of the selected database's keys and locks. It changes only while the connection has no units (X18). */
+  prefix = '';
+  /** True if the last SELECT named a database that does not exist. */
+  hasInvalidDatabase = false;
   /** The commands since MULTI, or null outside a block. */
   block: Block | null = null;
   /** True from a KV.FENCE outside MULTI until RESET. Meanwhile, only a fenced block may write (X20). */
@@ -126,8 +128,9 @@ export class Connection implements ChannelHandler {
 
   /** Returns the connection to its initial state. */
   reset(): void {
-    Object.assign(this, { user: ANONYMOUS, protocol: 2, name: '', database: '0', block: null, watched: null });
+    Object.assign(this, { user: ANONYMOUS, protocol: 2, name: '', prefix: '', block: null, watched: null });
     this.hasStrayFence = false;
+    this.hasInvalidDatabase = false;
     this.gateway.onReset(this);
   }
 

@@ -46,10 +46,8 @@ function checkState(connection: Connection, command: Command): void {
     throw new ReplyError(
       `ERR Can't execute '${command.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
     );
-  if (connection.database !== '0' && (own === null || own.usesDatabase))
-    throw new ReplyError(
-      `ERR keyval has only database 0, but the connection has selected ${connection.database}; use a key prefix instead`,
-    );
+  if (connection.hasInvalidDatabase && (own === null || own.usesDatabase))
+    throw new ReplyError('ERR the selected database does not exist; select one from 0 to 15');
   if (connection.hasStrayFence && !connection.block?.fence && mayWrite(command))
     throw new ReplyError(
       'ERR this connection has sent KV.FENCE outside MULTI, so it rejects unfenced writes; send MULTI before KV.FENCE, and send RESET or reconnect to allow other writes',
@@ -66,9 +64,9 @@ function startCall(connection: Connection, command: DataCommand, args: Args): Pr
   if (
     command === get &&
     connection.watched === null &&
-    connection.scheduler.isFree(slotOf(connection, args[1] as string))
+    connection.scheduler.isFree(slotOf(connection, call.args[1] as string))
   ) {
-    const value = connection.gateway.keys.tryGet(args[1] as string);
+    const value = connection.gateway.keys.tryGet(call.args[1] as string);
     if (value !== undefined) return connection.reply(value);
   }
   const preparing = command.prepare?.(call);

@@ -2,6 +2,7 @@
 
 import { keyAfter } from '../base/byte-order.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
+import { databasePrefixOf } from '../base/redis-databases.ts';
 import { skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import { KeyvalError } from '../errors.ts';
@@ -29,7 +30,10 @@ type Entries = AsyncIterable<{ readonly keyBytes: Uint8Array }>;
 export interface Walk {
   readonly connection: Connection;
   readonly right: Right;
+  /** It includes the prefix of the database. */
   readonly prefix: string;
+  /** True if the walk includes the keys of other databases than the connection's. */
+  readonly spansDatabases?: boolean;
 }
 
 export class Listings {
@@ -69,8 +73,9 @@ export class Listings {
   }
 
   /** Yields all keys of a walk in batches. */
-  all(walk: Walk): AsyncGenerator<string[]> {
-    return this.#batches(walk, this.#keys.client.scan({ prefix: bytesOf(walk.prefix), values: false }));
+  async *all(walk: Walk): AsyncGenerator<string[]> {
+    const entries = this.#keys.client.scan({ prefix: bytesOf(walk.prefix), values: false });
+    for await (const batch of this.#batches(walk, entries)) yield batch.filter((key) => includes(walk, key));
   }
 
   /** Returns up to `count` keys after a position, and the position of the next page if there is one. */
@@ -81,7 +86,7 @@ export class Listings {
     const limit = Math.min(count, PAGE.keys);
     const entries = this.#keys.client.range({
       prefix: bytesOf(prefix),
-      ...(start !== null && { from: keyAfter(bytesOf(start.after)) }),
+      ...(start !== null && { from: resumeKeyOf(walk, start) }),
       ...(end !== null && { to: keyAfter(bytesOf(end)) }),
       limit: limit + 1, // One additional key shows whether there is a next page.
       values: false,
@@ -107,13 +112,15 @@ export class Listings {
     return '';
   }
 
+  /** Returns the names in the connection's database of the keys that match. */
   async matching(walk: Walk, glob: Glob, keys: readonly string[]): Promise<string[]> {
     const { clock } = this.#ports;
     const matches: string[] = [];
     for (const key of keys) {
       for (let pause = this.#pause(); pause !== null; pause = this.#pause()) await pause.then(() => checkWalk(walk));
       const startMs = clock.monotonicMs();
-      if (glob.matches(key)) matches.push(key);
+      const name = key.slice(walk.connection.prefix.length);
+      if (includes(walk, key) && glob.matches(name)) matches.push(name);
       this.#pacer.charge(startMs);
     }
     return matches;
@@ -155,6 +162,18 @@ export class Listings {
     checkWalk(walk);
     yield batch;
   }
+}
+
+function includes({ connection, spansDatabases }: Walk, key: string): boolean {
+  return spansDatabases === true || databasePrefixOf(key) === connection.prefix;
+}
+
+/** Returns the first key of the next page. A scan that has entered another numbered database skips the rest of it. */
+function resumeKeyOf({ connection }: Walk, { after, last }: Position): Uint8Array {
+  const prefix = databasePrefixOf(after);
+  if (prefix === '' || prefix === connection.prefix) return keyAfter(bytesOf(after));
+  // The prefix ends with '/', and '0' is the next byte.
+  return bytesOf(last.startsWith(prefix) ? last : `${prefix.slice(0, -1)}0`);
 }
 
 /** Ends a walk that has lost its permission, or a listing that has lost its client. A flush outlives its client. */

@@ -1,5 +1,6 @@
 /** Checks data commands and MULTI blocks, divides them into units by slot (X6), and assembles their replies. */
 
+import { databasePrefixOf, nativeChannelOf } from '../base/redis-databases.ts';
 import type { Steps } from '../base/steps.ts';
 import type { Fence } from '../client/input/fence.ts';
 import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.ts';
@@ -23,6 +24,8 @@ const CALLS_PER_SLICE = 2048;
 
 /** A KV.UNLOCK in a MULTI block. It runs once the block's calls have taken effect, and not if they have failed (X8). */
 export interface Release {
+  /** The full name of the lock. */
+  readonly key: string;
   readonly args: Args;
   run(): Promise<Reply>;
   reply: Reply;
@@ -56,19 +59,27 @@ export function checkKey(user: User, rights: readonly Right[], key: string): voi
 export function checkCall({ connection, command, args, keys }: Call): void {
   const rights = typeof command.rights === 'function' ? command.rights(args) : command.rights;
   for (const key of keys) checkKey(connection.user, rights, key);
-  if (command.effect === 'publish') checkKey(connection.user, rights, args[1] as string);
+  if (command.effect !== 'publish') return;
+  checkKey(connection.user, rights, args[1] as string);
+  // The native name needs no permission, but it may be too long.
+  checkKey(SUPERUSER, rights, nativeChannelOf(connection.prefix, args[1] as string));
 }
 
-/** @throws KeyvalError as `checkKey` does. */
-export function callOf(connection: Connection, command: DataCommand, args: Args): Call {
-  const call = {
-    connection,
-    command,
-    args,
-    keys: command.keys?.(args) ?? [args[1] as string],
-    script: null,
-    reply: null,
-  };
+function withPrefix(prefix: string, args: Args, keyIndexes: readonly number[] = [1]): Args {
+  const prefixed = [...args];
+  for (const at of keyIndexes) prefixed[at] = prefix + args[at];
+  return prefixed;
+}
+
+/**
+ * Returns the call of a command in the connection's database.
+ * @throws KeyvalError as `checkKey` does.
+ */
+export function callOf(connection: Connection, command: DataCommand, sent: Args): Call {
+  const indexes = command.keyIndexes?.(sent);
+  const args = connection.prefix === '' ? sent : withPrefix(connection.prefix, sent, indexes);
+  const keys = indexes?.map((at) => args[at] as string) ?? [args[1] as string];
+  const call = { connection, command, args, keys, script: null, reply: null };
   checkCall(call);
   return call;
 }
@@ -84,6 +95,8 @@ export function submitCall(call: Call): void {
   call.reply = reply;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
   unit.observed = observedBy(connection, unique);
+  // A batch would publish a relayed message after its later writes, and would not report a failure (X10).
+  if (unit.effect === 'publish' && connection.prefix !== '') unit.isAlone = true;
   connection.scheduler.add(unit);
 }
 
@@ -168,7 +181,7 @@ function releaseUnit(
   onEnded: () => void,
 ): Unit {
   const run = async (): Promise<Reply> => ((await mayRun()) ? release.run() : null);
-  return taskUnit(slotOf(connection, release.args[1] as string), 'unlock', run, (outcome) => {
+  return taskUnit(slotOf(connection, release.key), 'unlock', run, (outcome) => {
     release.reply = firstReplyOf(outcome);
     onEnded();
   });
@@ -234,8 +247,9 @@ export function slotOf({ gateway }: Connection, key: string): string {
   return gateway.node.context.partitionCount === 1 ? '' : tagOf(key);
 }
 
+/** In a numbered database, calls without keys use its slot too, which keeps all commands in order. */
 function slotOfCall({ connection, command, args, keys }: Call): string {
-  return slotOf(connection, keys[0] ?? (command.effect === 'publish' ? (args[1] as string) : ''));
+  return slotOf(connection, keys[0] ?? connection.prefix + (command.effect === 'publish' ? (args[1] as string) : ''));
 }
 
 /** @throws ReplyError CROSSSLOT unless all keys are in one slot. */
@@ -246,9 +260,11 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
   if (other === undefined) return slot;
   const names = bytesOfText(`${nameOf({ key: first })} and ${nameOf({ key: other })}`);
   const splitting = couldBeSplit ? ', or start the nodes with --redis-cross-slot split to give up atomicity' : '';
-  throw new ReplyError(
-    `CROSSSLOT Keys in request don't hash to the same slot: ${names} have different hash tags; give them the same {tag}${splitting}`,
-  );
+  const problem =
+    databasePrefixOf(first) === databasePrefixOf(other)
+      ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
+      : 'are in different databases; watch and use the keys of one database';
+  throw new ReplyError(`CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`);
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if there are too many keys for a transaction. */

@@ -100,17 +100,18 @@ for (const [how, send] of [
 test('MSET and MULTI blocks across hash tags fail with CROSSSLOT, unless the node splits them', async (t) => {
   const lines = ['MSET x 1 y 2', 'MULTI', 'INCR x', 'DEL y z', 'EXEC'];
   const rejected = await pipelined(await connected(t), ...lines);
-  for (const at of [0, 4]) t.regex(`${rejected[at]}`, /^-CROSSSLOT .*'x' and 'y'.*--redis-cross-slot split/);
+  for (const at of [0, 4])
+    t.regex(`${rejected[at]}`, /^-CROSSSLOT .*'x' and 'y'.*database 1.*--redis-cross-slot split/);
   const client = await redisClient(t, (await readyNode(t, { redisCrossSlot: 'split' })).address);
   t.deepEqual((await pipelined(client, ...lines))[4], [2, 1]);
   t.regex(`${(await pipelined(client, 'WATCH x', 'MULTI', 'INCR y', 'EXEC'))[3]}`, /^-CROSSSLOT /);
 });
 
-test('data commands fail after a database other than 0 was selected', async (t) => {
-  const replies = await pipelined(await connected(t), 'SELECT 1', 'GET a', 'SELECT 0', 'GET a');
+test('data commands fail after an invalid database was selected', async (t) => {
+  const replies = await pipelined(await connected(t), 'SELECT -1', 'GET a', 'SELECT 0', 'GET a');
   t.deepEqual(
     replies.map((reply) => `${reply}`.slice(0, 26)),
-    ['-ERR DB index is out of ra', '-ERR keyval has only datab', '+OK', 'null'],
+    ['-ERR DB index is out of ra', '-ERR the selected database', '+OK', 'null'],
   );
 });
 

@@ -37,10 +37,10 @@ test('Redis commands in the body of an HTTP request do not run, whatever its met
   t.is(await (await connected(t)).call('GET', 'smuggled'), null);
 });
 
-test('data commands fail while a database other than 0 is selected, and FLUSHDB needs --redis-flush', async (t) => {
+test('data commands fail while an invalid database is selected, and FLUSHDB needs --redis-flush', async (t) => {
   const replies = await inTurn(
     await connected(t),
-    'SELECT 1',
+    'SELECT 16',
     'SET db 1',
     'KV.LOCK db',
     'SELECT 0',
@@ -49,7 +49,7 @@ test('data commands fail while a database other than 0 is selected, and FLUSHDB 
   );
   t.regex(
     replies.map(String).join('|'),
-    /^-ERR DB index[^|]*(\|-ERR keyval has only database 0[^|]*){2}\|\+OK\|null\|-.*--redis-flush/,
+    /^-ERR DB index[^|]*(\|-ERR the selected database does not exist[^|]*){2}\|\+OK\|null\|-.*--redis-flush/,
   );
 });
 

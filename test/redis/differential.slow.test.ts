@@ -5,14 +5,19 @@ import { RedisServer } from '../../tools/redis.ts';
 import { needs } from '../helpers/needs.ts';
 import { servingCluster } from '../helpers/process-cluster.ts';
 
-needs('redis')('three nodes reply to 10,000 random commands, blocks and scripts as redis-server does', async (t) => {
-  await using redis = await RedisServer.start();
-  const { endpoints } = await servingCluster(t, 27_450, { args: NODE_ARGS });
-  const report = await compareServers({ redis: `127.0.0.1:${redis.port}`, keyval: endpoints }, 1, 10_000);
-  t.deepEqual(
-    report.differences.map((difference) => differenceText(difference, 10)),
-    [],
-  );
-  t.true((report.accepted.get(STALLED) ?? 0) < (report.commands.get('eval') ?? 0) / 20);
-  t.true([...report.commands.keys()].filter((name) => commandOf(name) !== undefined).length >= 60);
-});
+needs('redis')(
+  'three nodes reply to random commands and scripts in databases 0 and 1 as redis-server does',
+  async (t) => {
+    await using redis = await RedisServer.start();
+    const { endpoints } = await servingCluster(t, 27_450, { args: NODE_ARGS });
+    const servers = { redis: `127.0.0.1:${redis.port}`, keyval: endpoints };
+    const report = await compareServers({ ...servers, database: 0 }, 1, 10_000);
+    await compareServers({ ...servers, database: 1 }, 2, report.total + 5000, report);
+    t.deepEqual(
+      report.differences.map((difference) => differenceText(difference, 10)),
+      [],
+    );
+    t.true((report.accepted.get(STALLED) ?? 0) < (report.commands.get('eval') ?? 0) / 20);
+    t.true([...report.commands.keys()].filter((name) => commandOf(name) !== undefined).length >= 60);
+  },
+);

@@ -17,6 +17,7 @@ const options: OptionTable = {
   write: valueOption('(add) prefixes of the keys that the user may write'),
   lock: valueOption('(add) prefixes of the keys that the user may lock'),
   admin: valueOption("(add) prefixes of the locks that the user may break; '*' also allows cluster administration"),
+  'redis-database': valueOption('(add) Redis databases, from 1 to 15, that the user may read, write and lock'),
   certificate: valueOption('(add) let the user log in with a client certificate that has this common name'),
 };
 

@@ -1,5 +1,7 @@
 /** The actions of `keyval user`, which add, change, remove and list the users in a users file. */
+
 import { randomUUID } from 'node:crypto';
+import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { editFile } from '../../io/fs/edited-file.ts';
 import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/fs/watched-file.ts';
@@ -27,7 +29,7 @@ const add: UserAction = {
   name: 'add',
   synopsis: 'add NAME',
   summary: 'add a user with the given permissions, who logs in with a password or with --certificate',
-  options: ['users', 'certificate', ...RIGHTS],
+  options: ['users', 'certificate', 'redis-database', ...RIGHTS],
   takesOperand: true,
   async run(job) {
     const { file, name, values } = job;
@@ -98,12 +100,21 @@ function rowOf(user: UserEntry): string[] {
  * empty prefix is rejected, because it is usually a stray comma or an unset shell variable.
  */
 function grantsOf(values: Values): Grants {
-  const granted = RIGHTS.filter((right) => values.isGiven(right)).map((right) => {
+  const databases = (values.list('redis-database') ?? []).map(parseDatabase);
+  const granted = RIGHTS.flatMap((right) => {
     const prefixes = values.list(right) ?? [];
     if (prefixes.includes('')) throw usage(`--${right} has an empty prefix; for all keys, use --${right} '*'`);
-    return [right, prefixes.map((prefix) => prefix.replace(/\*$/, ''))];
+    const all = [...prefixes.map((prefix) => prefix.replace(/\*$/, '')), ...(right === 'admin' ? [] : databases)];
+    return all.length === 0 ? [] : [[right, all]];
   });
   return Object.fromEntries(granted);
+}
+
+/** Returns the key prefix of a database in `--redis-database`. */
+function parseDatabase(text: string): string {
+  const prefix = DATABASE_PREFIXES.find((_, database) => `${database}` === text);
+  if (prefix) return prefix;
+  throw usage(`--redis-database must be from 1 to 15, got '${text}'; for database 0, use --read, --write and --lock`);
 }
 
 function usersIn(file: NamedFile): readonly UserEntry[] {

@@ -87,7 +87,7 @@ function exec(connection: Connection, args: Args): Promise<undefined> | undefine
   // The user's permissions may have been reduced since the commands were queued.
   for (const call of calls) checkCall(call);
   if (fence !== null) checkKey(connection.user, ['lock'], fence.key);
-  for (const release of releases) checkKey(connection.user, ['lock'], release.args[1] as string);
+  for (const release of releases) checkKey(connection.user, ['lock'], release.key);
   const couldBeSplit = watched === null && fence === null && calls.every(({ command }) => !command.prepare);
   const isSplittable = couldBeSplit && (calls.length === 0 || connection.gateway.settings.crossSlot === 'split');
   const merge = (replies: readonly Reply[]): Reply => {
@@ -111,9 +111,10 @@ function discard(connection: Connection): void {
 /** Reads the keys after the connection's earlier units on them. A later EXEC is in the same lane, so it follows the read. */
 function watch(connection: Connection, args: Args): undefined | Reply {
   if (connection.block !== null) return new ReplyError('ERR WATCH inside MULTI is not allowed');
-  for (const key of args.slice(1)) checkKey(connection.user, READ, key);
+  const named = args.slice(1).map((key) => connection.prefix + key);
+  for (const key of named) checkKey(connection.user, READ, key);
   const watched = connection.watched ?? new Map<string, Watched | null>();
-  const keys = [...new Set(args.slice(1))].filter((key) => !watched.has(key));
+  const keys = [...new Set(named)].filter((key) => !watched.has(key));
   if (watched.size + keys.length > ATOMIC_OPERATIONS_MAX)
     throw tooManyError(`${watched.size + keys.length} watched keys`);
   if (keys.length === 0) return OK;

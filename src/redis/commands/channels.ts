@@ -1,4 +1,5 @@
 /** PUBLISH, and the commands that subscribe and unsubscribe (X10). */
+import { nativeChannelOf } from '../../base/redis-databases.ts';
 import type { Connection } from '../connection.ts';
 import { keyOf } from '../execution/native-keys.ts';
 import { SUBSCRIPTIONS_PER_CONNECTION_MAX, tooManySubscriptionsError } from '../pubsub/broker.ts';
@@ -12,15 +13,15 @@ const publish: DataCommand = {
   arity: 3,
   rights: WRITE,
   effect: 'publish',
-  keys: () => [],
+  keyIndexes: () => [],
   run(overlay, [, channel = '', text = ''], { connection }) {
-    overlay.publish(channel, text);
+    overlay.publish(nativeChannelOf(connection.prefix, channel), text);
     return connection.gateway.broker.countReceivers(channel);
   },
   send({ client }, [, channel = '', text = ''], { connection }) {
     // A receiver may unsubscribe before the reply, so it is counted first.
     const count = connection.gateway.broker.countReceivers(channel);
-    return client.publish(keyOf(channel), text).then(() => count);
+    return client.publish(keyOf(nativeChannelOf(connection.prefix, channel)), text).then(() => count);
   },
 };
 

@@ -28,8 +28,8 @@ export interface DataCommand extends Named {
   readonly effect: Effect | ((args: Args, unixMs: number) => Effect);
   /** True if `run` can take a millisecond, so that the command is paced like a script. */
   readonly isSlow?: boolean;
-  /** Returns the keys. By default, the first argument is the only key. */
-  keys?(args: Args): readonly string[];
+  /** Returns the indexes of the keys in `args`. By default, the first argument is the only key. */
+  keyIndexes?(args: Args): readonly number[];
   /** Loads what `run` needs. The connection's later commands wait for a returned promise. */
   prepare?(call: Call): Promise<void> | void;
   /** Runs the command in a transaction (X2). It must not change the overlay if it throws a ReplyError. */
@@ -64,7 +64,7 @@ export interface ConnectionCommand extends Named {
   readonly isAllowedBeforeLogin?: boolean;
   /** True if a RESP2 connection may send the command while it has subscriptions. */
   readonly isAllowedWhileSubscribed?: boolean;
-  /** True if the command fails after a database other than 0 was selected (X18). */
+  /** True if the command fails after an invalid database was selected (X18). */
   readonly usesDatabase?: boolean;
   /** Throws the errors that make a MULTI block fail when the command is queued, such as an unknown subcommand. */
   check?(args: Args): void;
@@ -74,7 +74,7 @@ export interface ConnectionCommand extends Named {
 
 export type Command = DataCommand | MultiKeyCommand | ConnectionCommand;
 
-/** A data command that a client has sent. */
+/** A data command that a client has sent. In `args` and `keys`, each key has the prefix of its database. */
 export interface Call {
   readonly connection: Connection;
   readonly command: DataCommand;

@@ -28,7 +28,7 @@ function scanOptionsOf(args: Args): { glob: Glob; count: number; type: string } 
 
 /** Returns the walk over the keys that can match. The user needs `read` for the pattern's literal prefix. */
 function listingOf(connection: Connection, { prefix }: Glob): Walk {
-  return { connection, right: 'read', prefix: prefix.slice(0, KEY_BYTES_MAX) };
+  return { connection, right: 'read', prefix: (connection.prefix + prefix).slice(0, KEY_BYTES_MAX) };
 }
 
 async function positionOf({ gateway, user }: Connection, cursor: string): Promise<Position | null> {
@@ -82,7 +82,7 @@ function keys(connection: Connection, args: Args): Promise<Reply> {
 
 function countKeys(connection: Connection): Promise<Reply> {
   const { listings } = connection.gateway;
-  const walk: Walk = { connection, right: 'read', prefix: '' };
+  const walk: Walk = { connection, right: 'read', prefix: connection.prefix };
   return listings.run(walk, async () => {
     let count = 0;
     for await (const batch of listings.all(walk)) count += batch.length;
@@ -94,11 +94,13 @@ function countKeys(connection: Connection): Promise<Reply> {
 async function flush(connection: Connection, args: Args): Promise<Reply> {
   const { listings, settings } = connection.gateway;
   if (args.length > 2 || !['sync', 'async'].includes(optionOf(args[1] ?? 'sync'))) throw syntaxError();
-  if (!settings.allowsFlush)
+  const spansDatabases = optionOf(args[0]) === 'flushall';
+  const prefix = spansDatabases ? '' : connection.prefix;
+  if (prefix === '' && !settings.allowsFlush)
     throw new ReplyError(
-      `ERR ${optionOf(args[0]).toUpperCase()} is disabled, because it would also delete lock keys; start the nodes with --redis-flush to allow it`,
+      `ERR ${optionOf(args[0]).toUpperCase()} is disabled, because it would also delete lock keys; use FLUSHDB in a database from 1 to 15, or start the nodes with --redis-flush to allow it`,
     );
-  const walk: Walk = { connection, right: 'write', prefix: '' };
+  const walk: Walk = { connection, right: 'write', prefix, spansDatabases };
   await listings.run(walk, () => listings.deleteAll(walk));
   return OK;
 }

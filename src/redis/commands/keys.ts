@@ -114,7 +114,7 @@ const renaming = {
   arity: 3,
   rights: READ_WRITE,
   effect: 'delete',
-  keys: (args: Args) => args.slice(1),
+  keyIndexes: () => [1, 2],
 } as const;
 
 export const keyCommands: readonly Command[] = [

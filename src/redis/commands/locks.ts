@@ -72,7 +72,7 @@ async function acquire(call: LockCall, request: HandleRequest): Promise<Reply> {
 
 /** Starts after the connection's earlier units in the slot, but does not delay later ones while it waits (X7). */
 function lock(connection: Connection, args: Args): undefined {
-  const key = args[1] as string;
+  const key = connection.prefix + args[1];
   const [call, request] = [lockCallOf(connection, key), requestOf(connection, args)];
   const { promise, resolve, reject } = Promise.withResolvers<Reply>();
   const waits = request.waitMs > 0 ? 1 : 0;
@@ -87,11 +87,11 @@ function lock(connection: Connection, args: Args): undefined {
 }
 
 function unlock(connection: Connection, args: Args): Reply | undefined {
-  const [, key = '', handle = ''] = args;
+  const [key, handle] = [connection.prefix + args[1], args[2] as string];
   const call = lockCallOf(connection, key);
   const run = (): Promise<Reply> => releaseHandle(call, handle).then(Number);
   if (connection.block !== null) {
-    const release: Release = { args, run, reply: null };
+    const release: Release = { key, args, run, reply: null };
     const queued = queueWithoutCalls(connection.block, args, () => release.reply);
     connection.block.releases.push(release);
     return queued;
@@ -108,13 +108,13 @@ function unlock(connection: Connection, args: Args): Reply | undefined {
 /** Waits for no other unit, because a delay could cost the lease. */
 function renew(connection: Connection, args: Args): undefined {
   connection.replyLater(
-    renewHandle(lockCallOf(connection, args[1] as string), args[2] as string).then(Number),
+    renewHandle(lockCallOf(connection, connection.prefix + args[1]), args[2] as string).then(Number),
     sizeOf(args),
   );
 }
 
-function fence({ block, user }: Connection, args: Args): Reply {
-  const [, key = '', token = ''] = args;
+function fence({ block, user, prefix }: Connection, args: Args): Reply {
+  const [key, token] = [prefix + args[1], args[2] as string];
   if (block === null) throw new ReplyError('ERR KV.FENCE must be used after MULTI');
   checkKey(user, ['lock'], key);
   if (block.fence !== null) throw new ReplyError('ERR a MULTI block may have only one KV.FENCE');

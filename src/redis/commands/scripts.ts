@@ -28,9 +28,9 @@ import { helpOf } from './server.ts';
 type FindCommand = (name: string) => Command | undefined;
 
 /** Returns no keys if their number is invalid, which `runScript` reports. */
-function keysOf(args: Args): readonly string[] {
+function keyIndexesOf(args: Args): readonly number[] {
   const count = Number(tryInteger(args[2] as string) ?? 0);
-  return count > 0 && count <= args.length - 3 ? args.slice(3, 3 + count) : [];
+  return count > 0 && count <= args.length - 3 ? args.slice(3, 3 + count).map((_, at) => 3 + at) : [];
 }
 
 /** @throws ReplyError if the script is too large. */
@@ -84,7 +84,7 @@ function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Repl
     return (scripts.engine as LuaEngine).run({
       user: connection.user.name,
       script,
-      keys,
+      keys: keys.map((key) => key.slice(connection.prefix.length)),
       args: args.slice(3 + keys.length),
       call: (called) => callFromScript(overlay, call, findCommand(called[0] ?? ''), called),
       restart,
@@ -126,7 +126,7 @@ function checkedCall(script: Call, command: DataCommand, args: Args): Call {
   const undeclared = call.keys.find((key) => !script.keys.includes(key));
   if (undeclared === undefined) return call;
   throw new ReplyError(
-    `ERR Script attempted to access the undeclared key ${bytesOfText(nameOf({ key: undeclared }))}; pass every key in KEYS`,
+    `ERR Script attempted to access the undeclared key ${bytesOfText(nameOf({ key: undeclared.slice(script.connection.prefix.length) }))}; pass every key in KEYS`,
   );
 }
 
@@ -159,7 +159,7 @@ export function scriptCommands(findCommand: FindCommand): Command[] {
     arity: -3,
     rights: isReadOnly ? READ : READ_WRITE,
     effect: isReadOnly ? 'read' : 'script',
-    keys: keysOf,
+    keyIndexes: keyIndexesOf,
     prepare,
     run: (overlay, _, call) => runScript(overlay, call, findCommand),
   });

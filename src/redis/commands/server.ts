@@ -1,4 +1,5 @@
 /** The commands that describe the server. Every node presents itself as one standalone Redis. */
+import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { ALL_KEYS } from '../../node/access/user.ts';
 import { version } from '../../version.ts';
 import type { Connection } from '../connection.ts';
@@ -72,7 +73,7 @@ function config(connection: Connection, args: Args): Reply {
   const { maxmemory, policy } = memorySettingsOf(connection);
   const values = {
     appendonly: 'no',
-    databases: '1',
+    databases: `${DATABASE_PREFIXES.length}`,
     maxmemory: `${maxmemory}`,
     'maxmemory-policy': policy,
     'notify-keyspace-events': '',
@@ -87,11 +88,11 @@ function config(connection: Connection, args: Args): Reply {
 function describe(command: Command): Reply {
   const { name, arity } = command;
   if (command.form === 'connection') return [name, arity, [], 0, 0, 0];
-  const { effect, keys, prepare } = command.form === 'data' ? command : command.part;
+  const { effect, keyIndexes, prepare } = command.form === 'data' ? command : command.part;
   const flags = [new Status(effect === 'read' ? 'readonly' : 'write')];
   if (prepare !== undefined) return [name, arity, [...flags, new Status('movablekeys')], 0, 0, 0];
   if (effect === 'publish') return [name, arity, [new Status('pubsub')], 0, 0, 0];
-  const hasSeveral = command.form === 'multi-key' || keys !== undefined;
+  const hasSeveral = command.form === 'multi-key' || keyIndexes !== undefined;
   return [name, arity, flags, 1, hasSeveral ? -1 : 1, name.startsWith('mset') ? 2 : 1];
 }
 

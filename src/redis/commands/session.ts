@@ -1,4 +1,5 @@
 /** The commands that log in and change the state of a connection. */
+import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Credentials } from '../../node/access/access.ts';
 import type { Connection } from '../connection.ts';
@@ -118,14 +119,19 @@ export const sessionCommands: readonly Command[] = [
     name: 'select',
     arity: 2,
     scope: 'control',
+    isBarrier: true,
     serve(connection, args) {
+      const prefix = DATABASE_PREFIXES[Number(integerOf(args[1] as string))];
       if (connection.block !== null) {
-        if (args[1] === '0' && connection.database === '0') return queueWithoutCalls(connection.block, args);
-        throw new ReplyError('ERR a MULTI block cannot change the database; keyval has only database 0');
+        if (prefix === connection.prefix && !connection.hasInvalidDatabase)
+          return queueWithoutCalls(connection.block, args);
+        throw new ReplyError('ERR a MULTI block cannot change the database; send SELECT before MULTI');
       }
       // Some clients ignore the error, so their data commands must fail too (X18).
-      connection.database = `${integerOf(args[1] as string)}`;
-      return connection.database === '0' ? OK : new ReplyError('ERR DB index is out of range');
+      connection.hasInvalidDatabase = prefix === undefined;
+      if (prefix === undefined) return new ReplyError('ERR DB index is out of range');
+      connection.prefix = prefix;
+      return OK;
     },
   },
   {

@@ -245,7 +245,7 @@ export const stringCommands: readonly Command[] = [
     arity: -3,
     rights: WRITE,
     effect: 'write',
-    keys: (args) => args.filter((_, at) => at % 2 === 1),
+    keyIndexes: (args) => [...args.keys()].filter((at) => at % 2 === 1),
     run: (overlay, args) => createAll(overlay, pairsOf('msetnx', args)),
   },
 ];

@@ -1,8 +1,10 @@
 /** Registers the subscriptions of a node's Redis connections, and bounds their number and memory. */
+import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { Shares } from '../../base/shares.ts';
 import type { Client } from '../../client/client.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Clients } from '../../gateway/clients.ts';
+import { SUPERUSER } from '../../node/access/access.ts';
 import { forbiddenText } from '../../node/access/user.ts';
 import type { NodeContext } from '../../node/context.ts';
 import { READ } from '../commands/command.ts';
@@ -13,7 +15,7 @@ import { ReplyError } from '../reply.ts';
 import { checkKey } from '../requests.ts';
 import { FanOut } from './fan-out.ts';
 import { type Kind, Subscriber } from './subscriber.ts';
-import { type Audience, flatCopyOf, type Subscription, Topic } from './topic.ts';
+import { type Audience, flatCopyOf, type Open, Relay, type Subscription, Topic } from './topic.ts';
 
 export const SUBSCRIPTIONS_PER_CONNECTION_MAX = 10_000;
 /** The limits of a node. Those on distinct channels and patterns keep its client below the limit on polls. */
@@ -41,6 +43,8 @@ export class Broker {
   };
   /** It has its own connections, so that a burst of messages does not delay commands. */
   #client: Client<string> | null = null;
+  /** Null while the node has no subscriptions. */
+  #relay: Relay | null = null;
 
   constructor(context: NodeContext, clients: Clients) {
     this.#context = context;
@@ -68,6 +72,7 @@ export class Broker {
       connection.signal.throwIfAborted();
       for (const name of names) if (!own.has(name)) added.push(this.#add(subscriber, kind, name));
       await startAll(added, connection.signal);
+      await this.#relay?.start();
     } catch (error) {
       for (const subscription of added) this.#remove(subscription);
       throw connection.signal.reason ?? error;
@@ -154,17 +159,34 @@ export class Broker {
     const audience: Audience = { name, glob, topic, share, subscriptions: new Set(), confirmedCount: 0 };
     if (glob !== null) this.#prefixTopics.set(topic.name, topic);
     topic.audiences.add(audience);
+    this.#relay ??= this.#createRelay();
+    this.#relay.audiences.add(audience);
     this.#audiences[kind].set(name, audience);
     this.#shares[kind].add(share, 1);
     return audience;
   }
 
   #createTopic(kind: Kind, name: string, share: number): Topic {
-    return new Topic(name, this.#fanOut, async (signal) => {
+    return new Topic(name, this.#fanOut, this.#openerOf(kind, name, share));
+  }
+
+  #createRelay(): Relay {
+    const open = this.#openerOf('pattern', RELAY_PREFIX, this.#context.access.shareOf(SUPERUSER));
+    return new Relay(this.#fanOut, open, (channel) => this.#topicsOf(channel));
+  }
+
+  *#topicsOf(channel: string): Iterable<Topic> {
+    const audience = this.#audiences.channel.get(channel);
+    if (audience !== undefined) yield audience.topic;
+    for (const topic of this.#prefixTopics.values()) if (channel.startsWith(topic.name)) yield topic;
+  }
+
+  #openerOf(kind: Kind, name: string, share: number): Open {
+    return async (signal) => {
       this.#client ??= this.#clients.open(codec, `${this.#context.settings.address} (Redis)`);
       const range = kind === 'channel' ? { channel: bytesOf(name) } : { prefix: bytesOf(name) };
       return this.#client.subscribeFor(share, { ...range, signal });
-    });
+    };
   }
 
   #remove(subscription: Subscription): void {
@@ -178,6 +200,11 @@ export class Broker {
     if (subscriptions.size > 0) return;
     this.#audiences[kind].delete(name);
     this.#shares[kind].add(audience.share, -1);
+    this.#relay?.audiences.delete(audience);
+    if (this.#relay?.audiences.size === 0) {
+      this.#relay.close();
+      this.#relay = null;
+    }
     topic.audiences.delete(audience);
     if (topic.audiences.size > 0) return;
     if (glob !== null) this.#prefixTopics.delete(topic.name);

@@ -1,4 +1,5 @@
 /** One native subscription, to a channel or a prefix, which all Redis subscribers of a node share. */
+import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import type { Subscription as NativeSubscription } from '../../client/watch/subscription.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import type { Glob } from '../glob.ts';
@@ -27,7 +28,7 @@ export interface Subscription {
   after: number;
 }
 
-type Open = (signal: AbortSignal) => Promise<NativeSubscription<string>>;
+export type Open = (signal: AbortSignal) => Promise<NativeSubscription<string>>;
 
 export class Topic {
   /** The channel or the prefix. */
@@ -74,13 +75,23 @@ export class Topic {
         if (update.type === 'gap') throw new Error(`it has missed messages (${update.reason})`);
         if (update.type !== 'message') continue;
         const channel = latin1Of(update.channelBytes, 0, update.channelBytes.length);
-        await this.#fanOut.run(this.#deliver(++this.messageCount, channel, update.value));
+        await this.#fanOut.run(this.route(channel, update.value));
       }
     } catch (error) {
       reason = (error as Error).message;
     }
     for (const { subscriptions } of this.audiences)
       for (const { subscriber } of subscriptions) subscriber.disconnect(reason);
+  }
+
+  /** Delivers a native message. A short prefix also matches relayed messages, which only the relay delivers. */
+  protected route(channel: string, text: string): Delivery {
+    return channel.startsWith(RELAY_PREFIX) ? [].values() : this.deliver(channel, text);
+  }
+
+  /** Returns the delivery of a message to the subscriptions that have been confirmed by now. */
+  deliver(channel: string, text: string): Delivery {
+    return this.#deliver(++this.messageCount, channel, text);
   }
 
   *#deliver(number: number, channel: string, text: string): Delivery {
@@ -97,6 +108,24 @@ export class Topic {
         yield encoded[protocol].length;
       }
     }
+  }
+}
+
+/**
+ * A node's subscription to the messages from numbered databases. One stream keeps them in order across channels. It has
+ * the audiences of all topics, because any of them may miss a message if it breaks.
+ */
+export class Relay extends Topic {
+  readonly #topicsOf: (channel: string) => Iterable<Topic>;
+
+  constructor(fanOut: FanOut, open: Open, topicsOf: (channel: string) => Iterable<Topic>) {
+    super(RELAY_PREFIX, fanOut, open);
+    this.#topicsOf = topicsOf;
+  }
+
+  protected override route(nativeChannel: string, text: string): Delivery {
+    const channel = nativeChannel.slice(RELAY_PREFIX.length);
+    return [...this.#topicsOf(channel)].values().flatMap((topic) => topic.deliver(channel, text));
   }
 }
 

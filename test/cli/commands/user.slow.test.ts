@@ -25,6 +25,13 @@ test.serial(
     t.is(statSync(users).mode & 0o777, 0o640);
     t.regex((await user('add bert --certificate b')).stderr, /has no permissions/);
     t.is((await user('rm bert')).code, 0);
+    for (const database of ['0', '16', '1,'])
+      t.regex((await user(`add app --certificate a --redis-database ${database}`)).stderr, /must be from 1 to 15/);
+    await user('add app --certificate a --redis-database 1 --read news');
+    const own = ['redis/{db1}/'];
+    const app = { name: 'app', certificate: 'a', read: ['news', ...own], write: own, lock: own };
+    t.deepEqual(JSON.parse(readFileSync(users, 'utf8')).users[1], app);
+    await user('rm app');
     t.regex((await user('ls')).stdout, /^NAME.*\nanna +password +"" +"a\/" "b\/" "c\/" +- +-\n$/);
 
     const { address } = await readyNode(t, { secret: 's', users });

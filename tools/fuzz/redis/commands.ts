@@ -70,7 +70,10 @@ export const SESSION: readonly Args[] = patterns(`
 /** Draws the commands of one round, which has its own keys and channel. */
 export class CommandSource {
   readonly tag: string;
-  /** The keys that share the round's hash tag. */
+  readonly database: string;
+  /** The start of `keys` and `channel`. It is a hash tag only in database 0. */
+  readonly prefix: string;
+  /** The keys that atomic commands use together. */
   readonly keys: Args;
   /** These keys, and some in other slots. */
   readonly allKeys: Args;
@@ -80,12 +83,17 @@ export class CommandSource {
   readonly #random: Prng;
   readonly #usedHours = new Set<number>();
 
-  constructor(random: Prng, tag: string) {
+  constructor(random: Prng, tag: string, database: number) {
     this.#random = random;
     this.tag = tag;
-    this.keys = [`{${tag}}a`, `{${tag}}\xff\0\r\n`, `{${tag}}A`, `{${tag}}\xc3\xa9 *`].slice(0, 1 + random.below(4));
+    this.database = `${database}`;
+    this.prefix = database === 0 ? `{${tag}}` : `${tag}/`;
+    this.keys = [`${this.prefix}a`, `${this.prefix}\xff\0\r\n`, `${this.prefix}A`, `${this.prefix}\xc3\xa9 *`].slice(
+      0,
+      1 + random.below(4),
+    );
     this.allKeys = [...this.keys, ...[`${tag}:b`, `${tag}:{}\x80`].slice(0, random.below(3))];
-    this.channel = `{${tag}}\xfe`;
+    this.channel = `${this.prefix}\xfe`;
   }
 
   below(count: number): number {

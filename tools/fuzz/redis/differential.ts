@@ -6,7 +6,7 @@ import { type Args, CommandSource } from './commands.ts';
 import { acceptedDifferences, nameOf, STALLED } from './compare.ts';
 import { planRound } from './round.ts';
 
-/** The options that keyval's nodes need. */
+/** The options that keyval's nodes need for database 0. */
 export const NODE_ARGS: Args = ['--redis-flush', '--redis-cross-slot', 'split'];
 /** This many rounds run concurrently. Then the entire databases are compared and flushed. */
 const ROUNDS_PER_WAVE = 48;
@@ -17,6 +17,7 @@ const LAST_MESSAGE = 'the round has ended';
 export interface Servers {
   readonly redis: string;
   readonly keyval: readonly string[];
+  readonly database: number;
 }
 
 export interface Difference {
@@ -70,7 +71,10 @@ class Conversation implements Disposable {
     };
     const { redis, keyval } = this.#servers;
     const pair = [await open(redis), await open(keyval[node % keyval.length] as string)] as const;
-    await this.send(pair, [['hello', protocol]]);
+    await this.send(pair, [
+      ['hello', protocol],
+      ['select', `${this.#servers.database}`],
+    ]);
     return pair;
   }
 
@@ -108,14 +112,14 @@ function onBoth<T>([redis, keyval]: Pair, action: (client: RespClient) => Promis
 
 /** Returns whether the servers still have the same data. */
 async function playRound(servers: Servers, report: Report, seed: number, round: number): Promise<boolean> {
-  const source = new CommandSource(new Prng(seed).fork(`${round}`), `<${round}>`);
+  const source = new CommandSource(new Prng(seed).fork(`${round}`), `<${round}>`, servers.database);
   using conversation = new Conversation(servers, report, source.tag);
   const connect = (node: number): Promise<Pair> => conversation.connect(node, source.pick(['2', '3']));
   const own = await connect(round);
   const other = await connect(round + 1);
   // PUBLISH counts only the subscribers of its own node.
   const subscriber = await connect(round);
-  const subscribe = source.chance(0.5) ? ['subscribe', source.channel] : ['psubscribe', `{${source.tag}}*`];
+  const subscribe = source.chance(0.5) ? ['subscribe', source.channel] : ['psubscribe', `${source.prefix}*`];
   await conversation.send(subscriber, [subscribe]);
   for (const { isOther, commands, pauseMs } of planRound(source)) {
     await conversation.send(isOther ? other : own, commands);
@@ -155,7 +159,7 @@ async function compareAndFlush(servers: Servers, report: Report, wave: number, h
   const pair = await conversation.connect(wave, '2');
   for (const options of [[], ['count', '7', 'match', '*[aA]'], ['type', wave % 2 === 0 ? 'string' : 'hash']])
     conversation.compare(['scan', '0', ...options], ...(await onBoth(pair, (client) => scanAll(client, options))));
-  const flush = wave % 2 === 0 ? ['flushdb'] : ['flushall', 'sync'];
+  const flush = wave % 2 === 0 || servers.database > 0 ? ['flushdb'] : ['flushall', 'sync'];
   await conversation.send(pair, [['keys', '*'], ['dbsize'], flush, ['dbsize'], ['script', 'flush']]);
 }
 

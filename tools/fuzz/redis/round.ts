@@ -37,7 +37,7 @@ function anyCommand(source: CommandSource): Args {
 }
 
 function block(source: CommandSource): Args[] {
-  const misplaced = [['multi'], ['watch', source.keys[0] as string], ['select', '0'], ['exec', 'now']];
+  const misplaced = [['multi'], ['watch', source.keys[0] as string], ['select', source.database], ['exec', 'now']];
   const queued = atomically(source, () =>
     source.several(0, 6, () => (source.chance(0.02) ? source.pick(misplaced) : anyCommand(source))),
   );
@@ -84,8 +84,8 @@ function connectionCommand(source: CommandSource): Args {
   const glob = source.several(1, 3, () => source.pick(['*', '?', 'a', '[a-z]', '[^a]', '\\*', '\xff', '[', '\\']));
   return source.pick([
     ['hello', source.pick(['2', '3', '3', '4', 'x']), ...source.pick([[], ['setname', 'me'], ['bogus']])],
-    ['select', source.pick(['0', 'x'])],
-    ['keys', `{${source.tag}}${glob.join('')}`],
+    ['select', source.pick([source.database, 'x'])],
+    ['keys', `${source.prefix}${glob.join('')}`],
     ['keys', `*${source.tag}*`],
     source.pick([['reset'], ['exec'], ['discard'], ['script', 'bogus'], ['script', 'load'], ['cluster', 'info']]),
     source.pick([

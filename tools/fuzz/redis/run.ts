@@ -17,6 +17,7 @@ await runTool(
     options: {
       seed: seed('random seed for the commands'),
       commands: integer('number of commands to compare', 100_000),
+      database: integer('Redis database; from 1 on, keys have no hash tags and nodes no flags', 0, 0, 15),
       nodes: integer('number of keyval nodes', 3, 1, 9),
       port: integer('lowest port for the nodes', 27_440, 1024, 65_000),
       history: integer('number of commands to print for each difference', 20),
@@ -27,8 +28,9 @@ await runTool(
     console.log(`seed ${options.seed}`);
     await using redis = await RedisServer.start();
     const addresses = await freeAddresses(options.nodes, options.port);
-    await using cluster = await ProcessCluster.start({ addresses, entry: await buildEntry(), args: NODE_ARGS });
-    const servers = { redis: `127.0.0.1:${redis.port}`, keyval: cluster.endpoints };
+    const args = options.database === 0 ? NODE_ARGS : [];
+    await using cluster = await ProcessCluster.start({ addresses, entry: await buildEntry(), args });
+    const servers = { redis: `127.0.0.1:${redis.port}`, keyval: cluster.endpoints, database: options.database };
     const report = new Report();
     setInterval(() => console.error(`${report.total} commands so far`), PROGRESS_MS).unref();
     await cluster.whileServing(compareServers(servers, options.seed, options.commands, report));
