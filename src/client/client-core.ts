@@ -16,7 +16,7 @@ import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { Drain } from './drain.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
-import type { Fence } from './input/fence.ts';
+import type { Fence, GroupFence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import { withKeyInMessage } from './input/key-in-errors.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
@@ -252,6 +252,7 @@ export class ClientCore<V> {
     if (mayUseCache && this.#cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;
     if (signal !== undefined && !listen(this.dispatcher, operation, signal)) return;
     this.dispatcher.submit(operation);
+    operation.fence?.onSubmitted?.();
   }
 
   /** Returns the total time for which this process was detected to be paused, in milliseconds. */
@@ -281,7 +282,7 @@ export class ClientCore<V> {
    * Reserves a position on keys for a call that reads before it writes (R29). A release of the lock in `fence` waits for
    * the call, but no longer than for a write that the store holds.
    */
-  reserve(fence: Fence | undefined, written: readonly Key[], read?: readonly Key[]): Reservation {
+  reserve(fence: Fence | GroupFence | undefined, written: readonly Key[], read?: readonly Key[]): Reservation {
     const { order, links, ports } = this.dispatcher;
     const reservation = order.reserve(written, read);
     if (fence === undefined) return reservation;
@@ -293,10 +294,12 @@ export class ClientCore<V> {
   }
 
   /** Makes a release or conversion of the lock in `fence` wait until `write` has settled. */
-  delayRelease(fence: Fence | undefined, write: Promise<unknown>): void {
+  delayRelease(fence: Fence | GroupFence | undefined, write: Promise<unknown>): void {
+    const locks = (fence as GroupFence | undefined)?.locks;
     // The request rejects an invalid fence.
-    if (fence && keyKind.accepts(fence.key) && typeof fence.token === 'bigint')
-      heldUnder(fence, [this, ...this.#sessions])?.addUnsentWrite(write);
+    for (const one of Array.isArray(locks) ? locks : [fence])
+      if (keyKind.accepts(one?.key) && typeof one.token === 'bigint')
+        heldUnder(one.unscoped ?? one, [this, ...this.#sessions])?.addUnsentWrite(write);
   }
 
   /** Returns the routes that all watches of the client share. */

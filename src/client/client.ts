@@ -8,7 +8,6 @@ import { describeValue, number, OptionTable } from '../base/option-table.ts';
 import { NO_USER } from '../base/shares.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
-import { AtomicKind } from '../protocol/atomic-codec.ts';
 import * as op from '../protocol/opcode.ts';
 import { LOCK_SKIPS_GRACE, TTL_UNCHANGED } from '../protocol/write.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
@@ -71,6 +70,7 @@ import { type NamespaceOptions, Scope } from './namespaces/scope.ts';
 import { Barrier } from './recipes/barrier.ts';
 import { CallScope } from './recipes/call-scope.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './recipes/election.ts';
+import { clientValues, type EphemeralValues } from './recipes/ephemeral-values.ts';
 import { Latch, type LatchOptions } from './recipes/latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from './recipes/once-per.ts';
 import { RateLimiter, type RateLimiterOptions } from './recipes/rate-limiter.ts';
@@ -86,7 +86,7 @@ import { Operation } from './requests/operation.ts';
 import { Requester } from './requests/requester.ts';
 import { listEntries, type RangeOptions, type ScanOptions } from './requests/scan.ts';
 import type { ScannedEntry } from './requests/scan-entries.ts';
-import { type AtomicOperation, valueStep } from './transactions/operations.ts';
+import type { AtomicOperation } from './transactions/operations.ts';
 import {
   type AcceptValues,
   type AtomicResult,
@@ -970,7 +970,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   namespace<T = unknown>(prefix: Key, options: { readonly codec: 'json' | Codec<T> }): Namespace<T>;
   /** Returns a view of the keys that start with `prefix`, with the client's codec. */
   namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
-  namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown, never> {
+  namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown> {
     return new Namespace(
       this.namespaceHost,
       new Scope('', this.#core.settings.codec, null, this.#core.warn).within(prefix, options),
@@ -990,14 +990,27 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * me.on('lost', (error) => console.error(error.message));
    * ```
    */
-  async register(key: Key, value: V, options: RegisterOptions = {}): Promise<Registration<V>> {
+  register(key: Key, value: V, options?: RegisterOptions): Promise<Registration<V>>;
+  /** @internal */
+  register(
+    key: Key,
+    value: V,
+    options: RegisterOptions | undefined,
+    values: EphemeralValues<V>,
+  ): Promise<Registration<V>>;
+  async register(
+    key: Key,
+    value: V,
+    options: RegisterOptions = {},
+    { lock, validate }: EphemeralValues<V> = clientValues(this.#core, key),
+  ): Promise<Registration<V>> {
     validateOptions(registerTable, options);
-    const { dispatcher, settings, closingTime, lock, warn, onClose } = this.#core;
+    const { dispatcher, settings, closingTime, warn, onClose } = this.#core;
     const host: RegistrationHost<V> = {
       ports: dispatcher.ports,
       keys: this.#registeredKeys,
       lock: (wanted) => lock(key, wanted, { flags: LOCK_SKIPS_GRACE }),
-      validate: (given) => void valueStep(AtomicKind.putEphemeral, key, given, undefined, settings.codec),
+      validate,
       warn,
       closingTime,
       onClose,
@@ -1075,7 +1088,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   leaders<T extends V = V>(name: string, options?: MirrorOptions): AsyncIterable<Leader<Stated<T>> | null>;
   leaders(name: string, options: MirrorOptions = {}, extra?: unknown): AsyncIterable<Leader<V> | null> {
     rejectExtraArgument('leaders(name, options)', extra, "write for await (const leader of kv.leaders('name'))");
-    return leaders(this, name, options);
+    return leaders<V>(this, name, options);
   }
 
   /**

@@ -21,13 +21,22 @@ export interface Fence {
   readonly token: bigint;
 }
 
+/** A `LockGroup` with values of any type. */
+export interface GroupFence {
+  /** The locks of the group. */
+  readonly locks: readonly Fence[];
+  /** @internal */
+  fenceFor(write: Operation): Operation['fence'];
+}
+
 /**
  * Makes the write conditional on the lock of `fence` still being held with its token. Does nothing if `fence` is
  * undefined.
  * @throws KeyvalError KV_USAGE if `fence` is invalid.
  */
-export function applyFence(operation: Operation, fence: Fence | undefined): void {
-  if (fence === undefined) return;
+export function applyFence(operation: Operation, given: Fence | GroupFence | undefined): void {
+  if (given === undefined) return;
+  const fence = (given as GroupFence | null)?.fenceFor?.(operation) ?? (given as Fence);
   const fault = fenceProblem(fence);
   if (fault !== null) throw usage(fault);
   // The key of a namespace's lock is relative.
@@ -40,7 +49,8 @@ function fenceProblem(fence: Fence): string | null {
   if (fence === null) return 'fence is null; check the result of tryLock, which returns null if the lock is busy';
   if (typeof fence !== 'object') return `fence must be a lock or { key, token }, got ${describeValue(fence)}`;
   if ('then' in fence) return 'fence is a promise: await the lock first';
-  if (Array.isArray(fence) || 'locks' in fence) return 'fence must be a single lock, got several; pass one of them';
+  if (Array.isArray(fence) || 'locks' in fence)
+    return 'fence must be a lock or a group, got a list of locks; pass the result of lock(keys)';
   const { token } = fence;
   if (typeof token === 'string')
     return `fence.token must be a bigint, got the string '${token}'; convert it with BigInt(token)`;

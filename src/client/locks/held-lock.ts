@@ -149,9 +149,9 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     return typeof this.key === 'string' ? `'${this.key}'` : 'the key';
   }
 
-  /** Adds a fenced write to `unsentWrites` until it settles, unless the release has already been called. */
-  addUnsentWrite(write: Promise<unknown>): void {
-    if (this.state !== 'held') return;
+  /** Adds a fenced write to `unsentWrites` until it settles. After a call to release, that needs `prolongsRelease`. */
+  addUnsentWrite(write: Promise<unknown>, prolongsRelease = false): void {
+    if (this.state !== 'held' && !prolongsRelease) return;
     const all = Promise.allSettled([this.unsentWrites, write]).then(() => {
       if (this.unsentWrites === all) this.unsentWrites = null;
     });

@@ -382,7 +382,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    */
   async convert(mode: LockModeName, options: ConvertOptions = {}): Promise<void> {
     validateOptions(convertTable, options);
-    if (this.#held.unsentWrites !== null) await this.#held.unsentWrites;
+    while (this.#held.unsentWrites !== null) await this.#held.unsentWrites;
     this.assertHeld();
     const content = await this.#values.convert(this.#held, mode, options);
     if (content !== null) this.#content = content ?? null;
@@ -509,7 +509,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   async #releaseAfterWrites(options: ReleaseOptions<Input>): Promise<void> {
     const held = this.#held;
     held.state = 'storing';
-    await held.unsentWrites;
+    while (held.unsentWrites !== null) await held.unsentWrites;
     if (held.loss === null) {
       held.state = 'released';
       return this.#host.release(held, options);

@@ -30,9 +30,11 @@ export class Permit implements AsyncDisposable {
   /** The slots that were granted, in ascending order. An external resource must track the highest token per slot. */
   readonly slots: readonly PermitSlot[];
   readonly #lock: Lock<unknown>;
+  readonly #key: Key;
 
   /** @internal Applications call `Semaphore.acquire`. */
-  constructor(lock: Lock<unknown>, indexes: readonly number[]) {
+  constructor(lock: Lock<unknown>, indexes: readonly number[], key: Key) {
+    this.#key = key;
     this.#lock = lock;
     this.slots = indexes.map((index) => ({ index, token: lock.token }));
   }
@@ -42,9 +44,14 @@ export class Permit implements AsyncDisposable {
     return this.#lock.grant;
   }
 
+  /** @internal The fence with the full key. */
+  get unscoped(): Lock<unknown> {
+    return this.#lock;
+  }
+
   /** The name of the semaphore. */
   get key(): Key {
-    return this.#lock.key;
+    return this.#key;
   }
 
   /** The fencing token, which no other permit of the semaphore has. */

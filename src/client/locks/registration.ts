@@ -45,8 +45,8 @@ export interface RegistrationHost<V> {
   readonly keys: Set<string>;
   /** Acquires the key's lock outside any flow, and without waiting for the grace period after a restart. */
   lock(options: LockOptions): Promise<Lock<V>>;
-  /** @throws KeyvalError if the value cannot be an ephemeral value. */
-  validate(value: V): void;
+  /** Fails if the value cannot be an ephemeral value. Returns a promise only if a schema is asynchronous. */
+  validate(value: V, options: RequestOptions | undefined): Promise<unknown> | undefined;
   warn(error: KeyvalError): void;
   readonly closingTime: ClosingTime;
   /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
@@ -76,6 +76,8 @@ const updateTable = new OptionTable<RequestOptions>('registration.update', reque
 export class Registration<V = string> extends EventEmitter<RegistrationEvents> implements AsyncDisposable {
   /** The key that is registered. */
   readonly key: Key;
+  /** Unlike `key`, it includes the prefix of a namespace. */
+  readonly #fullKey: Key;
   readonly #host: RegistrationHost<V>;
   readonly #lockOptions: LockOptions;
   readonly #closer: AbortController = new AbortController();
@@ -88,6 +90,8 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   #lock: Lock<V> | null = null;
   /** Settles when the last write has ended. Writes are sent one at a time, so the key ends up with the latest value. */
   #writing: Promise<unknown> = Promise.resolve();
+  /** Resolves when an asynchronous schema has checked all updates so far, which preserves their order. */
+  #validating: Promise<void> | null = null;
   #restoring: Promise<void> | null = null;
   #closing: Promise<void> | null = null;
   #removeCloseListener: () => void = ignore;
@@ -99,7 +103,8 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     value: V,
     options: RegisterOptions,
   ): Promise<Registration<V>> {
-    host.validate(value);
+    const validated = host.validate(value, options);
+    if (validated) await validated;
     const registration = new Registration(host, key, value, options);
     registration.#reserveKey();
     const lock = await registration.#acquire(options).catch((error: KeyvalError) => {
@@ -117,6 +122,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   private constructor(host: RegistrationHost<V>, key: Key, value: V, { leaseMs }: RegisterOptions) {
     super();
     this.key = key;
+    this.#fullKey = key;
     this.#host = host;
     this.#value = value;
     this.#lockOptions = { fetch: false, label: 'register', ...(leaseMs !== undefined && { leaseMs }) };
@@ -125,9 +131,9 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   /** A second registration of the key would wait for the first one forever. */
   #reserveKey(): void {
     const { keys } = this.#host;
-    const name = keyText(this.key);
+    const name = keyText(this.#fullKey);
     if (keys.has(name)) {
-      const text = `this client has already registered ${formatKey(this.key)}; call update() on that registration, or close it first`;
+      const text = `this client has already registered ${formatKey(this.#fullKey)}; call update() on that registration, or close it first`;
       throw usage(text);
     }
     keys.add(name);
@@ -158,14 +164,19 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
    */
   async update(value: V, options?: RequestOptions): Promise<void> {
     validateOptions(updateTable, options);
-    this.#host.validate(value);
+    const validated = this.#host.validate(value, options);
+    if (validated || this.#validating) {
+      this.#validating = Promise.allSettled([this.#validating, validated]).then(ignore);
+      await this.#validating;
+      await validated;
+    }
     if (this.#closer.signal.aborted)
-      throw new KeyvalError('KV_CLOSED', `the registration of ${formatKey(this.key)} was closed`);
+      throw new KeyvalError('KV_CLOSED', `the registration of ${formatKey(this.#fullKey)} was closed`);
     const lock = this.#lock;
     const number = ++this.#updates;
     if (lock !== null) return this.#enqueue(() => this.#writeUpdate(lock, value, number, options));
     this.#retain(value, number);
-    const text = `the registration of ${formatKey(this.key)} is lost at present; it will be restored with the new value`;
+    const text = `the registration of ${formatKey(this.#fullKey)} is lost at present; it will be restored with the new value`;
     throw new KeyvalError('KV_LOCK_LOST', text, { outcome: 'not-done' });
   }
 
@@ -178,7 +189,10 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
       if (code === 'KV_LOCK_LOST' || code === 'KV_FENCED' || outcome === 'unknown') this.#retain(value, number);
       if (code !== 'KV_FENCED') throw error;
       // The cause shows `lead` that this failure is temporary.
-      const cause = new KeyvalError('KV_LOCK_LOST', `the registration of ${formatKey(this.key)} is lost at present`);
+      const cause = new KeyvalError(
+        'KV_LOCK_LOST',
+        `the registration of ${formatKey(this.#fullKey)} is lost at present`,
+      );
       throw new KeyvalError(code, (error as KeyvalError).message, { cause });
     }
   }

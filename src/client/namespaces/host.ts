@@ -12,7 +12,7 @@ import type { Scope } from './scope.ts';
 
 /** @internal All of these take full keys. */
 export interface NamespaceHost {
-  readonly client: Pick<Client<unknown>, 'lock' | 'tryLock' | 'withLock' | 'transaction'>;
+  readonly client: Client<unknown>;
   readonly core: ClientCore<unknown>;
   /** Reads and writes values as bytes, which the namespace encodes, decodes and validates. */
   readonly bytes: ClientView<Uint8Array>;

@@ -4,8 +4,10 @@
  */
 
 import { KeyvalError } from '../../errors.ts';
+import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Content, Entry, SwapResult } from '../connection/reply-decoders.ts';
-import type { Codec, Stated } from '../input/codecs.ts';
+import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
+import type { Fence } from '../input/fence.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockOptions } from '../input/lock-options.ts';
@@ -25,18 +27,28 @@ import {
 } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { LockGroup } from '../locks/lock-group.ts';
+import type { RegisterOptions, Registration } from '../locks/registration.ts';
 import type { CallOrder } from '../order/call-order.ts';
+import type { Barrier } from '../recipes/barrier.ts';
+import { type Leader, type Leadership, type LeadOptions, lead, leaders } from '../recipes/election.ts';
+import type { EphemeralValues } from '../recipes/ephemeral-values.ts';
+import type { Latch, LatchOptions } from '../recipes/latch.ts';
+import type { OncePerOptions, PeriodRun } from '../recipes/once-per.ts';
+import type { RateLimiter, RateLimiterOptions } from '../recipes/rate-limiter.ts';
+import type { Semaphore } from '../recipes/semaphore.ts';
 import { type BatchOperation, type BatchResult, runBatch } from '../requests/batch.ts';
 import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
 import type { RangeOptions, ScanOptions } from '../requests/scan.ts';
 import type { ScannedEntry } from '../requests/scan-entries.ts';
 import type { AtomicOperation } from '../transactions/operations.ts';
+import { valueStep } from '../transactions/operations.ts';
 import type { AtomicResult } from '../transactions/run.ts';
 import type { Transaction } from '../transactions/transaction.ts';
 import type { Mirror } from '../watch/mirror.ts';
 import { messageOf, type SubscribeOptions, type Subscription, type SubscriptionUpdate } from '../watch/subscription.ts';
 import type { MirrorOptions, WatchOptions, WatchUpdate } from '../watch/updates.ts';
 import { mirrorWatchOptions, type Watch } from '../watch/watch.ts';
+import type { WebLockManager } from '../web-locks/web-lock-manager.ts';
 import { runScopedAtomic } from './atomic.ts';
 import { limitValidation, type NamespaceHost, readValue, writeValue } from './host.ts';
 import type { Schema } from './schema.ts';
@@ -47,7 +59,7 @@ type Acquired = Lock<unknown> | LockGroup<unknown>;
 
 /**
  * A view of the keys with one prefix, as returned by `Client.namespace`. Its methods work like those of the client, but
- * all keys, channels, bounds and prefixes are relative, and values pass through its own codec and schema.
+ * all keys, channels, names, bounds and prefixes are relative, and values pass through its own codec and schema.
  *
  * A write of a value that the schema rejects fails with KV_USAGE, and so does a read of one.
  * @typeParam V - The type of the values that are read.
@@ -99,17 +111,19 @@ export class Namespace<V = string, Input = V> {
   namespace(prefix: Key): Namespace<V, Input>;
   /** Returns a namespace inside this one, whose values have the type `T`. */
   namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
-  namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown, never> {
+  namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown> {
     return new Namespace(this.#host, this.#scope.within(prefix, options));
   }
 
   /** Returns the value of a key, or null if the key does not exist. */
+  get<T extends V = V>(key: Key, options?: ReadOptions): Promise<Stated<T> | null>;
   async get(key: Key, options?: ReadOptions): Promise<V | null> {
     const fullKey = this.#scope.keyOf(key);
     return readValue(this.#host, this.#scope, fullKey, await this.#host.bytes.get(fullKey, options), options);
   }
 
   /** Returns the value of a key with its revision and remaining TTL, or null if the key does not exist. */
+  getEntry<T extends V = V>(key: Key, options?: ReadOptions): Promise<Entry<Stated<T>> | null>;
   async getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
     const fullKey = this.#scope.keyOf(key);
     const entry = await this.#host.bytes.getEntry(fullKey, options);
@@ -117,6 +131,7 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns the values of several keys in their order, with null for each key that does not exist. */
+  getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]>;
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
     const fullKeys = this.#scope.keysOf(keys);
     const values = this.#scope.decodeAll(fullKeys, await this.#host.bytes.getMany(fullKeys, options));
@@ -175,6 +190,7 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Deletes a key and returns its value, or null if the key does not exist. An invalid value is not deleted. */
+  getAndDelete<T extends V = V>(key: Key, options?: WriteOptions): Promise<Stated<T> | null>;
   async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
     const fullKey = this.#scope.keyOf(key);
     let value: V | null = null;
@@ -208,6 +224,10 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Pipelines several operations, not atomically, and returns their results in the same order. */
+  batch<T extends V = V>(
+    operations: readonly BatchOperation<Input>[],
+    options?: RequestOptions,
+  ): Promise<BatchResult<Stated<T>>[]>;
   async batch(operations: readonly BatchOperation<Input>[], options?: RequestOptions): Promise<BatchResult<V>[]> {
     validateOptions(tables.batch, options);
     return runBatch<V, Input>(this, operations, options);
@@ -218,6 +238,10 @@ export class Namespace<V = string, Input = V> {
    * `value` check reads the key, and passes if the result is deeply equal to the value.
    * @throws KeyvalError KV_USAGE if a checked value is an instance of a class, or the schema's output varies.
    */
+  atomic<T extends V = V>(
+    operations: readonly AtomicOperation<Input, V>[],
+    options?: WriteOptions,
+  ): Promise<AtomicResult<Stated<T>>>;
   async atomic(operations: readonly AtomicOperation<Input, V>[], options?: WriteOptions): Promise<AtomicResult<V>> {
     using _running = this.#host.core.drain.enter([]);
     return await runScopedAtomic(this.#host, this.#scope, operations, options);
@@ -233,23 +257,26 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Iterates over the keys, in no particular order. An entry with an invalid value has `error` set. */
+  scan<T extends V = V>(options?: ScanOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
   scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return scopeEntries(this.#scope, this.#host.bytes.scan(this.#scope.withRange(options, null)));
   }
 
   /** Iterates over the keys in byte order. An entry with an invalid value has `error` set. */
+  range<T extends V = V>(options?: RangeOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
   range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return scopeEntries(this.#scope, this.#host.bytes.range(this.#scope.withRange(options, null)));
   }
 
   /** Watches a key, a prefix, or by default the entire namespace. An event with an invalid value has `error` set. */
-  watch(options?: Partial<WatchOptions>): Watch<V>;
+  watch<T extends V = V>(options?: Partial<WatchOptions>): Watch<Stated<T>>;
   watch(options: Partial<WatchOptions> = {}, extra?: unknown): Watch<V> {
     rejectExtraArgument('watch(options)', extra, 'write for await (const update of namespace.watch())');
     return scopeWatch(this.#scope, this.#host.bytes.watch(this.#scope.withRange(options, 'key') as WatchOptions));
   }
 
   /** Returns a read-only `Map` that follows the keys with `prefix`, by default all, and holds only valid values. */
+  mirror<T extends V = V>(prefix?: Key, options?: MirrorOptions): Promise<Mirror<Stated<T>>>;
   async mirror(prefix: Key = '', options: MirrorOptions = {}): Promise<Mirror<V>> {
     return this.#host.bytes.mirrorOf(this.watch(mirrorWatchOptions(prefix, options)));
   }
@@ -262,7 +289,7 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Subscribes to a channel, a prefix, or by default all channels. A message with an invalid value has `error` set. */
-  subscribe(options?: Partial<SubscribeOptions>): Promise<Subscription<V>>;
+  subscribe<T extends V = V>(options?: Partial<SubscribeOptions>): Promise<Subscription<Stated<T>>>;
   async subscribe(options: Partial<SubscribeOptions> = {}, extra?: unknown): Promise<Subscription<V>> {
     rejectExtraArgument('subscribe(options)', extra, 'write for await (const update of await namespace.subscribe())');
     const full = this.#scope.withRange(options, 'channel') as SubscribeOptions;
@@ -327,9 +354,103 @@ export class Namespace<V = string, Input = V> {
     const full = Array.isArray(wanted) ? this.#scope.keysOf(wanted) : this.#scope.keyOf(wanted);
     return [full, (acquired) => scopeLocks(this.#host, this.#scope, wanted, acquired).then(() => acquired)];
   }
+
+  /** Keeps an ephemeral key in place until the registration is closed. See `Client.register`. */
+  async register(key: Key, value: Input, options?: RegisterOptions): Promise<Registration<Input>> {
+    const registration = await this.#host.client.register(this.#scope.keyOf(key), value, options, this.#valuesOf(key));
+    return Object.assign(registration as Registration<Input>, { key });
+  }
+
+  /**
+   * Campaigns in an election, and runs `body` as its leader. See `Client.lead`.
+   * @example
+   * ```ts
+   * const shop = kv.namespace('{shop}/');
+   * await shop.lead('indexer', { value: 'host-1' }, (leadership) => shop.put('index', 'built', { fence: leadership }));
+   * ```
+   */
+  async lead<T>(name: string, options: LeadOptions<Input>, body: Body<Leadership<Input>, T>): Promise<T> {
+    const { core, client } = this.#host;
+    const fullName = this.#scope.nameOf('lead', name);
+    return lead<unknown, T>(
+      core,
+      client.text,
+      fullName,
+      options,
+      scopeBody(name, fullName, body),
+      this.#valuesOf(name),
+    );
+  }
+
+  /** Iterates over the leaders of an election, with null while there is none. See `Client.leaders`. */
+  leaders<T extends V = V>(name: string, options?: MirrorOptions): AsyncIterable<Leader<Stated<T>> | null>;
+  leaders(name: string, options: MirrorOptions = {}, extra?: unknown): AsyncIterable<Leader<V> | null> {
+    rejectExtraArgument('leaders(name, options)', extra, "write for await (const leader of namespace.leaders('name'))");
+    return leaders<V>(this, name, options);
+  }
+
+  /** Runs `body` unless it has run in the current period, and returns whether it ran. See `Client.oncePer`. */
+  async oncePer(name: string, options: OncePerOptions, body: (run: PeriodRun) => unknown): Promise<boolean> {
+    const fullName = this.#scope.nameOf('oncePer', name);
+    return this.#host.client.oncePer(fullName, options, scopeBody(name, fullName, body));
+  }
+
+  /** Returns the semaphore with this name, which has `limit` permits. See `Client.semaphore`. */
+  semaphore(name: Key, limit: number): Semaphore;
+  semaphore(name: Key, ...rest: [number]): Semaphore {
+    return Object.assign(this.#host.client.semaphore(this.#scope.keyOf(name), ...rest), { name });
+  }
+
+  /** Returns the barrier with this name, which lets callers pass in groups of `count`. See `Client.barrier`. */
+  barrier(name: string, count: number): Barrier;
+  barrier(name: string, ...rest: [number]): Barrier {
+    return Object.assign(this.#host.client.barrier(this.#scope.nameOf('barrier', name), ...rest), { name });
+  }
+
+  /** Returns the latch with this name, which opens when `count` participants have counted down. See `Client.latch`. */
+  latch(name: string, count: number, options?: LatchOptions): Latch {
+    return Object.assign(this.#host.client.latch(this.#scope.nameOf('latch', name), count, options), { name });
+  }
+
+  /** Returns the rate limiter with this name. See `Client.rateLimiter`. */
+  rateLimiter(name: string, options: RateLimiterOptions): RateLimiter {
+    return Object.assign(this.#host.client.rateLimiter(this.#scope.nameOf('rateLimiter', name), options), { name });
+  }
+
+  /** The Web Locks API for the scope `web-locks` of this namespace. */
+  get locks(): WebLockManager {
+    return this.lockManager('web-locks');
+  }
+
+  /** Returns the Web Locks API for a scope of this namespace. See `Client.lockManager`. */
+  lockManager(scope: string): WebLockManager {
+    return this.#host.client.lockManager(this.#scope.nameOf('lockManager', scope));
+  }
+
+  #valuesOf(key: Key): EphemeralValues<unknown> {
+    const fullKey = this.#scope.keyOf(key);
+    return {
+      lock: async (...request) => {
+        const lock = await this.#host.core.lock(...request);
+        await scopeLock(this.#host, this.#scope, key, lock);
+        return lock;
+      },
+      validate: (value, options) => {
+        const { bytes, validated } = this.#scope.encode(fullKey, value);
+        valueStep(AtomicKind.putEphemeral, fullKey, bytes, undefined, bufferCodec);
+        return validated ? Promise.resolve(limitValidation(this.#host, fullKey, validated, options)) : undefined;
+      },
+    };
+  }
 }
 
 defineInspect(Namespace, ({ prefix }) => ({ prefix }));
+
+/** Gives the body's leadership or run the relative key. As a fence, it still names the full key. */
+function scopeBody<F extends Fence, T>(key: string, fullKey: string, body: Body<F, T>): Body<F, T> {
+  if (typeof body !== 'function') return body; // The recipe rejects it.
+  return (fence) => body(Object.assign(fence, { key, unscoped: { key: fullKey, token: fence.token } }));
+}
 
 /** @internal */
 async function* scopeEntries<V>(

@@ -1,4 +1,5 @@
 /** Converts between a namespace's keys and values and the full keys and bytes that the cluster stores. */
+import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
@@ -8,6 +9,7 @@ import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.t
 import { formatKey } from '../input/key-in-errors.ts';
 import { codecKind, codecOf } from '../input/options.ts';
 import { validateOptions, type WriteOptions } from '../input/request-options.ts';
+import { requireName } from '../recipes/names.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';
@@ -84,6 +86,16 @@ export class Scope<V> {
     return this.keyOf(Buffer.from(key));
   }
 
+  /**
+   * Returns the full name of a recipe.
+   * @throws KeyvalError KV_USAGE or KV_BAD_KEY if the name is invalid, or the prefix is not text.
+   */
+  nameOf(call: string, name: string): string {
+    requireName(call, name);
+    if (isUtf8(this.#prefixBytes)) return utf8.decode(this.#prefixBytes) + name;
+    throw usage(`${call}: the prefix ${formatKey(this.prefix)} is not UTF-8; use a namespace with a text prefix`);
+  }
+
   /** Returns the full keys. Anything but an array is returned unchanged, for the client to reject. */
   keysOf(keys: readonly Key[]): readonly Key[] {
     return Array.isArray(keys) ? Array.from(keys, (key) => this.keyOf(key)) : keys;
@@ -108,11 +120,11 @@ export class Scope<V> {
   }
 
   /**
-   * Returns the options with the full key in a fence of the form `{ key, token }`. A lock, permit, leadership or run,
+   * Returns the options with the full key in a fence of the form `{ key, token }`. A lock, group, permit, leadership or run,
    * each of which has a signal, identifies its lock by itself.
    */
   withFence<T extends WriteOptions | undefined>(options: T): T {
-    const fence: Fence | undefined = options?.fence;
+    const fence = options?.fence as Fence | undefined;
     if (!keyKind.accepts(fence?.key) || 'signal' in (fence as Fence)) return options;
     return { ...options, fence: { key: this.keyOf((fence as Fence).key), token: fence?.token } };
   }

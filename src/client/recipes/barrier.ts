@@ -48,6 +48,8 @@ export class Barrier {
   readonly name: string;
   /** The number of participants that pass together. */
   readonly count: number;
+  /** Unlike `name`, it includes the prefix of a namespace. */
+  readonly #fullName: string;
   readonly #core: RecipeCore<unknown>;
   readonly #view: TextView;
 
@@ -58,6 +60,7 @@ export class Barrier {
     this.#core = core;
     this.#view = view;
     this.name = name;
+    this.#fullName = name;
     this.count = count;
   }
 
@@ -76,11 +79,11 @@ export class Barrier {
     validateOptions(waitTable, options);
     const { signal, waitMs = Number.POSITIVE_INFINITY, ...lockOptions } = options;
     if (!(waitMs > 0)) throw usage(`barrier.wait: waitMs must be above 0, got ${waitMs}`);
-    const subject = `the barrier ${formatKey(this.name)}`;
+    const subject = `the barrier ${formatKey(this.#fullName)}`;
     using call = new CallScope(this.#core, `the wait at ${subject}`, signal);
     const id = Buffer.alloc(16);
     this.#core.dispatcher.ports.random.fill(id);
-    const participant = new Participant(this.#view, this, id.toString('hex'));
+    const participant = new Participant(this.#view, { name: this.#fullName, count: this.count }, id.toString('hex'));
     call.endAfter(waitMs, () => {
       const failure = `${subject} did not open within ${waitMs} ms`;
       const { arrived } = participant;
@@ -113,7 +116,7 @@ defineInspect(Barrier, ({ name, count }) => ({ name, count }));
 class Participant {
   readonly key: string;
   readonly #view: TextView;
-  readonly #barrier: Barrier;
+  readonly #barrier: Pick<Barrier, 'name' | 'count'>;
   readonly #prefix: string;
   readonly #gateKey: string;
   #ticket = 0n;
@@ -125,7 +128,7 @@ class Participant {
   #arrived = 1;
   #watch: BarrierWatch | null = null;
 
-  constructor(view: TextView, barrier: Barrier, id: string) {
+  constructor(view: TextView, barrier: Pick<Barrier, 'name' | 'count'>, id: string) {
     this.#view = view;
     this.#barrier = barrier;
     this.#prefix = statePrefix(barrier.name, 'barrier');

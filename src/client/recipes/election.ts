@@ -2,8 +2,7 @@
 
 import { anything, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { AtomicKind } from '../../protocol/atomic-codec.ts';
-import type { Client, TextView } from '../client.ts';
+import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
@@ -11,11 +10,11 @@ import { type RequestOptions, requestKinds, validateOptions } from '../input/req
 import type { Lock } from '../locks/lock.ts';
 import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/error-classification.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
-import { valueStep } from '../transactions/operations.ts';
 import { startKinds } from '../watch/feed-stream.ts';
-import type { MirrorOptions, WatchEvent } from '../watch/updates.ts';
+import type { MirrorOptions, WatchEvent, WatchOptions } from '../watch/updates.ts';
 import type { Watch } from '../watch/watch.ts';
 import { CallScope, unavailableError, unwrapAbort } from './call-scope.ts';
+import { clientValues, type EphemeralValues } from './ephemeral-values.ts';
 import { requireBody, requireName } from './names.ts';
 import { statesOf } from './states.ts';
 
@@ -84,6 +83,7 @@ export async function lead<V, T>(
   name: string,
   options: LeadOptions<V>,
   body: (leadership: Leadership<V>) => Promise<T> | T,
+  values: EphemeralValues<V> = clientValues(core, name),
 ): Promise<T> {
   requireName('lead', name);
   if (typeof options === 'function')
@@ -94,7 +94,8 @@ export async function lead<V, T>(
     throw usage('lead requires the option value, which identifies the leader to observers');
   const { value, signal, waitMs = Number.POSITIVE_INFINITY, ...lockOptions } = options;
   if (!(waitMs >= 0)) throw usage(`waitMs must be 0 or more, got ${waitMs}`);
-  valueStep(AtomicKind.putEphemeral, name, value, undefined, core.settings.codec);
+  const validated = values.validate(value, options);
+  if (validated) await validated;
   const subject = `the campaign for ${formatKey(name)}`;
   using call = new CallScope(core, `lead(${formatKey(name)})`, signal);
   const warn = limitWarnings(
@@ -113,7 +114,7 @@ export async function lead<V, T>(
     if (hasFailed) await call.backOff();
     hasFailed = false;
     call.signal.throwIfAborted();
-    await using lock = await campaignWithin(core, name, value, campaignOptions, warnOfMemory);
+    await using lock = await campaignWithin(core, values, name, value, campaignOptions, warnOfMemory);
     call.signal.throwIfAborted();
     if (!lock.held) continue;
     using term = new CallScope(core, subject, undefined);
@@ -139,6 +140,7 @@ export async function lead<V, T>(
  */
 async function campaignWithin<V>(
   core: ClientCore<V>,
+  values: EphemeralValues<V>,
   name: string,
   value: V,
   options: LockOptions & { readonly waitMs: number; readonly signal: AbortSignal },
@@ -151,14 +153,14 @@ async function campaignWithin<V>(
   const failure = `${subject} did not succeed within ${waitMs} ms`;
   using scope = new CallScope(core, subject, undefined);
   scope.endOn(options.signal);
-  if (waitMs === 0) return await scope.retry(() => campaign(core, name, value, options), untilMs);
+  if (waitMs === 0) return await scope.retry(() => campaign(values, name, value, options), untilMs);
   const errorAfter = (last: unknown): KeyvalError => (lacksMemory(last) ? last : unavailableError(failure, last));
   const { allowanceMs } = core.dispatcher.availability;
   scope.endAfter(waitMs + GRACE_MS + allowanceMs, () => errorAfter(scope.lastOutage));
   const attempt = (): Promise<Lock<V>> => {
     const leftMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
     const timeoutMs = Math.min(core.settings.timeoutMs, leftMs + GRACE_MS / 2 + allowanceMs);
-    return campaign(core, name, value, { ...options, waitMs: leftMs, timeoutMs, signal: scope.signal });
+    return campaign(values, name, value, { ...options, waitMs: leftMs, timeoutMs, signal: scope.signal });
   };
   try {
     return await scope.retry(attempt, untilMs, (error) => {
@@ -176,12 +178,12 @@ function lacksMemory(error: unknown): error is KeyvalError {
 
 /** Acquires the lock and publishes the value. */
 async function campaign<V>(
-  core: ClientCore<V>,
+  values: EphemeralValues<V>,
   name: string,
   value: V,
   options: LockOptions & { readonly signal: AbortSignal },
 ): Promise<Lock<V>> {
-  const lock = await core.lock(name, { ...options, fetch: false });
+  const lock = await values.lock(name, { ...options, fetch: false });
   try {
     await lock.put(value, { ephemeral: true, signal: options.signal });
     lock.assertHeld(); // A loss before the term starts belongs to this campaign, and must not restart its `waitMs`.
@@ -225,12 +227,12 @@ async function runTerm<V, T>(
  */
 async function isFencedOut(view: TextView, lock: Lock<unknown>, error: unknown): Promise<boolean> {
   if (!keyvalErrorsIn(error).some(({ code }) => code === 'KV_FENCED')) return false;
-  return view.touch(lock.key, { fence: lock }).then(() => false, isOutage);
+  return view.touch(lock.grant.key, { fence: lock }).then(() => false, isOutage);
 }
 
 /** @internal Returns the leaders of an election. Each loop over the result has its own watch. */
 export function leaders<V>(
-  client: Pick<Client<V>, 'watch'>,
+  client: { watch(options: WatchOptions): Watch<V> },
   name: string,
   options: MirrorOptions,
 ): AsyncIterable<Leader<V> | null> {

@@ -51,6 +51,8 @@ export class Latch {
   readonly name: string;
   /** The number of participants that must count down. */
   readonly count: number;
+  /** Unlike `name`, it includes the prefix of a namespace. */
+  readonly #fullName: string;
   readonly #core: RecipeCore<unknown>;
   readonly #view: TextView;
   readonly #ttlMs: number;
@@ -68,6 +70,7 @@ export class Latch {
     this.#core = core;
     this.#view = view;
     this.name = name;
+    this.#fullName = name;
     this.count = count;
     this.#ttlMs = ttlMs;
     this.#prefix = statePrefix(name, 'latch');
@@ -139,7 +142,7 @@ export class Latch {
   #missing(round: string | null | undefined, counted: string | null | undefined): number {
     if (round === null || round === undefined) return this.count;
     const inUse = Number.parseInt(round, 10);
-    if (inUse !== this.count) throw countMismatchError('latch', this.name, this.count, inUse);
+    if (inUse !== this.count) throw countMismatchError('latch', this.#fullName, this.count, inUse);
     return Math.max(0, this.count - Number(counted ?? 0));
   }
 
@@ -156,7 +159,7 @@ export class Latch {
     validateOptions(waitTable, options);
     const { waitMs = Number.POSITIVE_INFINITY } = options;
     if (!(waitMs >= 0)) throw usage(`waitMs must be 0 or more, got ${waitMs}`);
-    const subject = `the latch ${formatKey(this.name)}`;
+    const subject = `the latch ${formatKey(this.#fullName)}`;
     const failure = `${subject} did not open within ${waitMs} ms`;
     let missing = this.count;
     const busyError = (): KeyvalError => {

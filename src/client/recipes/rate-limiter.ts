@@ -84,6 +84,8 @@ export class RateLimiter {
   readonly algorithm: 'fixed-window' | 'token-bucket';
   /** The most that an ID can consume at one instant. For a fixed window, it equals `limit`. */
   readonly capacity: number;
+  /** Unlike `name`, it includes the prefix of a namespace. */
+  readonly #fullName: string;
   readonly #view: TextView;
   readonly #failFast: boolean | undefined;
   /** Null for a fixed window. */
@@ -99,6 +101,7 @@ export class RateLimiter {
     this.#failFast = options.failFast;
     this.#bucket = bucketShapeOf(options);
     this.name = name;
+    this.#fullName = name;
     this.limit = options.limit;
     this.windowMs = options.windowMs;
     this.algorithm = options.algorithm ?? 'fixed-window';
@@ -197,7 +200,7 @@ export class RateLimiter {
   }
 
   #keyOf(id: string): string {
-    return this.#bucket === null ? counterKey(this.name, id) : bucketKey(this.name, id);
+    return this.#bucket === null ? counterKey(this.#fullName, id) : bucketKey(this.#fullName, id);
   }
 
   #evaluateCounter(key: string, counter: Entry<string> | null, cost: number): RateLimitResult {
@@ -216,7 +219,7 @@ export class RateLimiter {
     } catch (cause) {
       const { code } = cause as KeyvalError;
       if (code !== 'KV_VERSION') throw code === 'KV_NOT_INTEGER' ? foreignValueError(key) : cause;
-      const feature = `${span === 0 ? 'the token bucket' : 'block'} of the rate limiter ${formatKey(this.name)}`;
+      const feature = `${span === 0 ? 'the token bucket' : 'block'} of the rate limiter ${formatKey(this.#fullName)}`;
       const advice = "upgrade every node first (see 'keyval cluster status')";
       throw new KeyvalError(code, `${feature} requires cluster version 6; ${advice}`, { cause });
     }

@@ -44,7 +44,7 @@ export class LimitWarnings {
     this.#core = core;
   }
 
-  report({ name, limit }: Semaphore, otherLimit: number): void {
+  report({ name, limit }: Pick<Semaphore, 'name' | 'limit'>, otherLimit: number): void {
     const nowMs = this.#core.dispatcher.ports.clock.monotonicMs();
     if (nowMs >= this.#periodEndMs) {
       this.#emitted.clear();
@@ -75,6 +75,8 @@ export class Semaphore {
   readonly name: Key;
   /** The highest total of held permits at which this object's calls are granted, including their own permits. */
   readonly limit: number;
+  /** Unlike `name`, it includes the prefix of a namespace. */
+  readonly #fullName: Key;
   readonly #core: Pick<ClientCore<unknown>, 'lock' | 'drain'>;
   readonly #progress: LockProgress;
 
@@ -86,8 +88,9 @@ export class Semaphore {
       throw usage(`the limit of the semaphore ${formatKey(name)} ${problem}`);
     }
     this.#core = core;
-    this.#progress = { onOtherLimit: (otherLimit) => warnings.report(this, otherLimit) };
+    this.#progress = { onOtherLimit: (otherLimit) => warnings.report({ name, limit }, otherLimit) };
     this.name = name;
+    this.#fullName = name;
     this.limit = limit;
   }
 
@@ -112,7 +115,7 @@ export class Semaphore {
   async #acquire(options: AcquireOptions): Promise<Permit> {
     validateOptions(acquireTable, options);
     const { permits: count = 1, ...rest } = options;
-    const { name, limit } = this;
+    const [name, limit] = [this.#fullName, this.limit];
     if (!Number.isInteger(count) || count < 1 || count > limit) {
       const range = `from 1 to ${limit}, the limit of the semaphore ${formatKey(name)}`;
       throw usage(`permits must be an integer ${range}, got ${count}`);
@@ -123,7 +126,7 @@ export class Semaphore {
       throw error.code === 'KV_LOCK_BUSY' ? this.#busyError(count, error) : error;
     });
     const { slots } = lock.grant;
-    if (slots?.length === count) return new Permit(lock, slots);
+    if (slots?.length === count) return new Permit(lock, slots, this.name);
     // A node has no slots to report for a retried request whose grant was broken in the meantime.
     await lock[Symbol.asyncDispose]();
     throw new KeyvalError('KV_LOCK_LOST', `the permit of ${formatKey(name)} was lost before its grant arrived`);
@@ -131,8 +134,8 @@ export class Semaphore {
 
   #busyError(count: number, cause: KeyvalError): KeyvalError {
     const wanted = count === 1 ? 'no free permit' : `fewer than ${count} free permits`;
-    const advice = `\`keyval locks show ${formatKey(this.name)}\` lists its holders and waiters`;
-    const text = `the semaphore ${formatKey(this.name)} has ${wanted}, or earlier requests are waiting; ${advice}`;
+    const advice = `\`keyval locks show ${formatKey(this.#fullName)}\` lists its holders and waiters`;
+    const text = `the semaphore ${formatKey(this.#fullName)} has ${wanted}, or earlier requests are waiting; ${advice}`;
     return new KeyvalError('KV_LOCK_BUSY', text, { cause });
   }
 

@@ -73,7 +73,7 @@ export class Operation {
   epoch = 0;
   operation = 0;
   /** The lock and fencing token that must still be held for the write to be applied. Null for an unfenced write. */
-  fence: Fence | null = null;
+  fence: (Fence & { onSubmitted?(): void }) | null = null;
   /**
    * The minimum lease for a lock request. The request fails if the cluster's limit has lowered the session's lease
    * below this value.

@@ -107,8 +107,7 @@ test('an invalid fence option is rejected with an explanation and writes nothing
   const [lock] = group.locks;
   for (const [fence, message] of [
     [null, 'fence is null; check the result of tryLock, which returns null if the lock is busy'],
-    [group, 'fence must be a single lock, got several; pass one of them'],
-    [group.locks, 'fence must be a single lock, got several; pass one of them'],
+    [group.locks, 'fence must be a lock or a group, got a list of locks; pass the result of lock(keys)'],
     [Promise.resolve(lock), 'fence is a promise: await the lock first'],
     [lock?.token, `fence must be a lock or { key, token }, got ${lock?.token}n`],
     [{ key: 'k', token: '5' }, "fence.token must be a bigint, got the string '5'; convert it with BigInt(token)"],

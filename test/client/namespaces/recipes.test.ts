@@ -1,0 +1,141 @@
+/** Tests the recipes, registrations and lock groups of namespaces on a simulated cluster with a 10 ms round trip. */
+import { once } from 'node:events';
+import { z } from 'zod';
+import type { Fence } from '../../../src/client/input/fence.ts';
+import { formatHash } from '../../../src/node/access/hash-text.ts';
+import { hashPassword } from '../../../src/protocol/password-proofs.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
+import { scenario } from '../../node/support/stored-cluster.ts';
+
+const quality = { delayMs: 5, jitterMs: 0.5, bytesPerMs: 100_000, tears: 0 };
+const SETUP = { partitions: 4, network: { quality, roomBytes: 2 ** 20, giveUpMs: 2000 } };
+const DECADE = { periodMs: 3660 * 86_400_000 };
+const USAGE = { code: 'KV_USAGE' };
+const FENCED = { code: 'KV_FENCED' };
+const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16)));
+
+for (const prefix of ['{shop}/', 'shop/'])
+  scenario(
+    `a user with access only to ${prefix} uses every recipe across a failover`,
+    { ...SETUP, secret: Buffer.from('secret') },
+    async (t, cluster) => {
+      const users = [{ name: 'anna', passwordHash, read: [prefix], write: [prefix], lock: [prefix] }];
+      for (const { node } of cluster.seats) node?.context.access.replace({ users });
+      const kv = cluster.sim.addClient({ user: 'anna', password: 'password', timeoutMs: 20_000 }).client;
+      await t.throwsAsync(kv.latch('loaded', 2).countDown('a'), { code: 'KV_FORBIDDEN' });
+      const shop = kv.namespace(prefix, { codec: 'json' });
+      const useFence = async (fence: Fence, name: string): Promise<void> => {
+        t.is(fence.key, name);
+        const key = `total{${prefix}${name}}`;
+        await shop.incr(key, 1, { fence });
+        await shop.incr(key, 1, { fence: { key: fence.key, token: fence.token } });
+        t.is(await kv.incr(prefix + key, 1, { fence }), 3n);
+      };
+      const [latch, barrier, gpus] = [shop.latch('loaded', 2), shop.barrier('start', 2), shop.semaphore('gpu', 1)];
+      const limiter = shop.rateLimiter('api', { limit: 1, windowMs: 3_600_000 });
+      const me = await shop.register('hosts/1', { port: 1 });
+      t.deepEqual(
+        [latch.name, barrier.name, gpus.name, limiter.name, me.key],
+        ['loaded', 'start', 'gpu', 'api', 'hosts/1'],
+      );
+      const waiting = Promise.all([latch.wait(), barrier.wait()]);
+      const permit = await gpus.acquire();
+      await latch.countDown('a');
+      t.like(await limiter.consume('{ada}'), { allowed: true });
+      t.true(await shop.oncePer('report', DECADE, (run) => useFence(run, 'report')));
+      await shop.lead('indexer', { value: { port: 2 } }, async (leadership) => {
+        cluster.kill([cluster.primary]);
+        await useFence(leadership, 'indexer');
+        await leadership.update({ port: 3 });
+        for await (const leader of shop.leaders<{ port: number }>('indexer')) return t.is(leader?.value.port, 3);
+        return t.fail();
+      });
+      await useFence(permit, 'gpu');
+      t.is(await kv.semaphore(`${prefix}gpu`, 1).tryAcquire(), null);
+      t.like(await limiter.consume('{ada}'), { allowed: false });
+      t.false(await shop.oncePer('report', DECADE, () => t.fail()));
+      await Promise.all([
+        waiting,
+        kv.latch(`${prefix}loaded`, 2).countDown('b'),
+        kv.barrier(`${prefix}start`, 2).wait(),
+      ]);
+      t.like(await shop.locks.request('web', () => shop.locks.query()), { held: [{ name: 'web' }] });
+      await me.update({ port: 4 });
+      t.is((await shop.get<{ port: number }>('hosts/1'))?.port, 4);
+      await me.close();
+      t.is(await shop.get('hosts/1'), null);
+      await shop.clear();
+      t.like(await limiter.consume('{ada}'), { allowed: true });
+    },
+  );
+
+scenario(
+  'registrations and elections apply an asynchronous schema, in the order of the calls',
+  SETUP,
+  async (t, cluster) => {
+    const schema = z.number().refine((ms) => cluster.sleep(Math.abs(ms)).then(() => ms > 0));
+    const shop = cluster.client.namespace('{shop}/', { codec: 'json', schema });
+    await t.throwsAsync(shop.register('me', -1), USAGE);
+    await t.throwsAsync(
+      shop.lead('boss', { value: -1 }, () => t.fail()),
+      USAGE,
+    );
+    const me = await shop.register('me', 1);
+    await t.notThrowsAsync(cluster.client.namespace('other/').register('me', 'v'));
+    await Promise.all([me.update(200), t.throwsAsync(me.update(-1), USAGE), me.update(2)]);
+    const restored = once(me, 'restored');
+    const rejected = once(me, 'lost').then(() => t.throwsAsync(me.update(-1), USAGE));
+    await Promise.all([cluster.client.admin().breakLock('{shop}/me'), rejected, restored]);
+    t.is(await shop.get('me'), 2);
+  },
+);
+
+scenario('the recipes of a namespace reject invalid arguments', {}, async (t, { client: kv }) => {
+  const shop = kv.namespace(Buffer.from('shop/'));
+  t.throws(() => shop.latch('', 1), { code: 'KV_BAD_KEY' });
+  t.throws(() => shop.barrier(undefined as never, 1), USAGE);
+  t.throws(() => shop.semaphore('gpu', 0), { message: /'shop\/gpu'/ });
+  t.throws(() => kv.namespace(Buffer.of(255)).latch('a', 1), { message: /not UTF-8/ });
+  await t.throwsAsync(shop.oncePer('a', DECADE, undefined as never), USAGE);
+  await t.throwsAsync(shop.register('a', 'x'.repeat(2 ** 21)), { code: 'KV_TOO_LARGE' });
+});
+
+scenario(
+  'a lock group fences writes only while all of its locks are held under one lease',
+  SETUP,
+  async (t, cluster) => {
+    const kv = cluster.client;
+    const shop = kv.namespace('{shop}/');
+    const fence = await shop.lock(['a', 'b']);
+    cluster.kill([cluster.primary]);
+    await shop.transaction((tx) => tx.put('total', '1'), { fence });
+    await Promise.all([once(fence.signal, 'abort'), kv.admin().breakLock('{shop}/b')]);
+    await t.throwsAsync(shop.put('total', '2', { fence }), FENCED);
+    const partial = await shop.lock(['c', 'd']);
+    await t.throwsAsync(shop.cas('c', -1n, '2', { fence: partial }), USAGE);
+    await t.throwsAsync(shop.put('c', '2', { fence: partial, signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
+    await partial.locks[1]?.release();
+    await t.throwsAsync(shop.put('total', '2', { fence: partial }), FENCED);
+    await t.throwsAsync(shop.put('total', '2', { fence: await shop.lock(['e', 'f'], { mode: 'read' }) }), FENCED);
+    await t.throwsAsync(shop.put('total', '2', { fence: await shop.lock(['g', 'h'], { renew: false }) }), USAGE);
+    await t.throwsAsync(kv.put('a', '2', { fence: await kv.lock([...'abcdef']) }), { code: 'KV_FENCE_PARTITION' });
+    t.is(await shop.get('total'), '1');
+  },
+);
+
+scenario(
+  'the next holder of any lock of a group sees the unawaited writes that the group fenced',
+  SETUP,
+  async (t, cluster) => {
+    const schema = z.string().refine(() => cluster.sleep(50).then(() => true));
+    const other = cluster.sim.addClient().client.namespace('{shop}/');
+    for (const shop of [cluster.client.namespace('{shop}/'), cluster.client.namespace('{shop}/', { schema })]) {
+      const fence = await shop.lock(['a', 'b']);
+      const seen = other.lock('b', () => other.getAndDelete('total'));
+      await cluster.sleep(200);
+      const writes = ['x'.repeat(2 ** 21), 'last'].map((value) => shop.put('total', value, { fence }));
+      await Promise.all([...writes, fence.release()]);
+      t.true((await seen) === 'last');
+    }
+  },
+);
