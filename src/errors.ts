@@ -112,7 +112,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     invalid,
-    'The value or request is too large; a value may have at most 64 MiB, or 64 KiB in a transaction or an ephemeral key.',
+    'The value or request is too large; a value may have at most 64 MiB, 1 MiB in a transaction, or 64 KiB if ephemeral.',
   ),
   KV_VERSION: row(
     7,
@@ -223,7 +223,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     invalid,
-    'The lock that guards the write is in a different partition than the key; give both the same {tag}.',
+    'The lock that guards the write is in a different partition than the key; use one tagged namespace.',
   ),
   KV_DEADLOCK: row(
     34,
@@ -258,7 +258,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     invalid,
-    'The keys of a transaction do not share a hash tag; give all of them the same {tag}.',
+    'The keys of a transaction do not share a hash tag; use one tagged namespace.',
   ),
   KV_LAGGING: row(
     39,

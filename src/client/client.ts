@@ -500,10 +500,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   // Transactions and channels
 
   /**
-   * Evaluates up to 128 checks and gets, and applies up to 128 writes and messages, all or none. All keys and channels
+   * Evaluates up to 4,096 checks and gets, and applies up to 4,096 writes and messages, all or none. All keys and channels
    * must share a `{tag}`. Checks and gets see the keys as they are before the writes, and each key may be written once.
    * @throws KeyvalError KV_CONFLICT if a check fails or an `incr` leaves its range, with the operation's position in
-   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1 MiB or 64 KiB per value;
+   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1.75 MiB or 1 MiB per value;
    *   KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were applied or
    *   none. A call with both gets and writes is retried while the keys that it gets change, and fails at the timeout
    *   with a KV_CONFLICT that has no index.
@@ -563,7 +563,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /**
    * Sends a message to the current subscribers of a channel, and returns its revision. The message is replicated but
    * not stored, and a retry after a failover never publishes it twice. Channels are separate from keys.
-   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 64 KiB; KV_FORBIDDEN unless the user may write the channel's
+   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 1 MiB; KV_FORBIDDEN unless the user may write the channel's
    *   name; KV_FENCED; KV_VERSION if the cluster has an old member; KV_AMBIGUOUS if it may have been published.
    * @example
    * ```ts

@@ -8,14 +8,14 @@ import type { AtomicOperation } from '../client/transactions/operations.ts';
 import type { AtomicResult } from '../client/transactions/run.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
-import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';
 import { bytesField } from './key-json.ts';
 import type { DocumentOf } from './schema.ts';
 
 /** The maximum size of a document. It exceeds that of a transaction to allow for base64 and escape sequences. */
-export const ATOMIC_JSON_BYTES_MAX: number = 4 * ATOMIC_BYTES_MAX;
+export const ATOMIC_JSON_BYTES_MAX: number = 4 * 1024 * 1024;
 /** Bounds the time to parse a document. A valid operation has at most 22 tokens. */
-const TOKENS_MAX: number = 2 * ATOMIC_OPERATIONS_MAX * 32;
+const TOKENS_MAX: number = 2 * ATOMIC_LIMITS.operations * 24;
 const EXAMPLE = '[{"put":"KEY","value":"TEXT"}]';
 
 const INTEGER = 'signedDigits | integer';
@@ -75,7 +75,7 @@ function parseDocument(input: Uint8Array | string): unknown {
     return parseExactJson(text, TOKENS_MAX);
   } catch (error) {
     if (error instanceof JsonSizeError) {
-      const limits = `${ATOMIC_OPERATIONS_MAX} reads and checks and ${ATOMIC_OPERATIONS_MAX} writes`;
+      const limits = `${ATOMIC_LIMITS.operations} reads and checks and ${ATOMIC_LIMITS.operations} writes`;
       throw new KeyvalError('KV_TOO_LARGE', `the transaction is too long; the limits are ${limits}`);
     }
     if (!(error instanceof JsonSyntaxError)) throw error;

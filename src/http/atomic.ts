@@ -5,10 +5,11 @@
  * fence also needs `lock`.
  */
 import type { AtomicOperation } from '../client/transactions/operations.ts';
+import { runAtomic } from '../client/transactions/run.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../documents/atomic-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
-import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
+import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import type { Call } from './call.ts';
 import { sendBytes } from './responses.ts';
 import { bodyOf, fenceOf } from './writes.ts';
@@ -24,6 +25,8 @@ const RIGHTS: Readonly<Record<string, readonly Right[]>> = {
   publish: ['write'],
 };
 const SINGLE_KEY_HEADERS = ['if-match', 'if-none-match', 'x-ttl'];
+/** The maximum total size of the values in a response, which the node buffers. */
+const READ_BYTES_MAX: number = 8 * 1024 * 1024;
 
 export async function postAtomic(call: Call): Promise<void> {
   const { exchange, caller, clients } = call;
@@ -36,10 +39,16 @@ export async function postAtomic(call: Call): Promise<void> {
   await clients.awaitRouting(clients.keys);
   requirePermissions(caller, operations);
   const fence = fenceOf(call, null);
-  // Memory for the values is reserved now, because KV_OVERLOADED after the commit would claim that nothing was written.
-  const gets = Math.min(operations.filter((operation) => 'get' in operation).length, ATOMIC_OPERATIONS_MAX);
-  exchange.reserve(Math.max(body.length, gets * ATOMIC_VALUE_BYTES_MAX));
-  const result = atomicResultToJson(await clients.keys.atomic(operations, fence));
+  const gets = operations.filter((operation) => 'get' in operation).length;
+  const expectedBytes = Math.max(body.length, Math.min(gets * ATOMIC_VALUE_BYTES_MAX, READ_BYTES_MAX));
+  // Memory for the values is reserved early, because KV_OVERLOADED after the commit would claim that nothing was written.
+  const onRead = (bytes: number): void => {
+    if (bytes > READ_BYTES_MAX)
+      throw new KeyvalError('KV_TOO_LARGE', `over HTTP, a transaction reads at most ${READ_BYTES_MAX} bytes; split it`);
+    exchange.reserve(Math.max(expectedBytes, bytes));
+  };
+  onRead(0);
+  const result = atomicResultToJson(await runAtomic({ ...clients.keys.transactionParts(fence), onRead }, operations));
   sendBytes(exchange, 200, 'application/json', Buffer.from(`${JSON.stringify(result)}\n`));
 }
 

@@ -3,7 +3,7 @@
 import type { WatchRange } from '../client/watch/cursor.ts';
 import { subscriptionUpdateToJson, type WatchJson } from '../documents/watch-json.ts';
 import { usage } from '../errors.ts';
-import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';
 import { type Call, requirePermission } from './call.ts';
 import { type FeedStart, serveFeed } from './feeds.ts';
 import { sendJson } from './responses.ts';
@@ -15,7 +15,7 @@ export async function publishMessage(call: Call): Promise<void> {
   const { exchange, caller, key, clients } = call;
   const header = KEY_HEADERS.find((name) => exchange.header(name) !== undefined);
   if (header !== undefined) throw usage(`the ${header} header applies to keys, not to messages; omit it`);
-  const message = await bodyOf(call, ATOMIC_VALUE_BYTES_MAX);
+  const message = await bodyOf(call, ATOMIC_LIMITS.valueBytes);
   // The client can check the hash tag of a fence only if it knows the number of partitions (C5).
   await clients.awaitRouting(clients.keys);
   requirePermission(caller, 'write', key); // The permission may have been revoked while the body arrived.

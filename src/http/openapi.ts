@@ -9,7 +9,7 @@ import { componentsOf, PRIMITIVES, schemaOf } from '../documents/schema.ts';
 import { STATUS_SHAPES, WARNING_SEVERITIES } from '../documents/status-json.ts';
 import { WATCH_SHAPES } from '../documents/watch-json.ts';
 import { codes } from '../errors.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
 
 export interface RouteDescription {
@@ -181,7 +181,7 @@ export function openApi(
 
 function schemas(): object {
   const items = { $ref: '#/components/schemas/Operation' };
-  const operations = { type: 'array', minItems: 1, maxItems: 2 * ATOMIC_OPERATIONS_MAX, items };
+  const operations = { type: 'array', minItems: 1, maxItems: 2 * ATOMIC_LIMITS.operations, items };
   return {
     ...componentsOf({ ...ERROR_SHAPES, code: Object.keys(codes) }),
     Transaction: { oneOf: [operations, { type: 'object', required: ['operations'], properties: { operations } }] },

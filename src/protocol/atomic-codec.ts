@@ -14,8 +14,10 @@
  *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
  */
 
+import { compareBytes } from '../base/byte-order.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
-import { bytesEqual, hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
+import { hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
+import { VERSION_7 } from '../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
 import { changesKey, type KeyCursor, type KeyList, NO_VALUE } from './request-keys.ts';
 
@@ -73,11 +75,30 @@ export const AtomicFailure = {
   isPersistent: 6,
 } as const;
 
-/** The maximum number of checks and gets in one request, and also the maximum number of writes and messages. */
+export interface AtomicLimits {
+  /** The maximum number of checks and gets in one request, and also the maximum number of writes and messages. */
+  readonly operations: number;
+  /** The maximum size of the encoded operations. */
+  readonly bytes: number;
+  /** The maximum size of a message, or of a value that is not ephemeral. */
+  readonly valueBytes: number;
+}
+
+// The limits that every cluster version supports.
 export const ATOMIC_OPERATIONS_MAX = 128;
-/** The maximum size of the encoded operations. */
 export const ATOMIC_BYTES_MAX: number = 1024 * 1024;
 export const ATOMIC_VALUE_BYTES_MAX: number = INLINE_VALUE_BYTES_MAX;
+const BASE_LIMITS: AtomicLimits = {
+  operations: ATOMIC_OPERATIONS_MAX,
+  bytes: ATOMIC_BYTES_MAX,
+  valueBytes: ATOMIC_VALUE_BYTES_MAX,
+};
+/** The limits from cluster version 7. The operations fit a client's frame together with the longest key and fence. */
+export const ATOMIC_LIMITS: AtomicLimits = { operations: 4096, bytes: 1792 * 1024, valueBytes: 1024 * 1024 };
+
+export function atomicLimitsAt(clusterVersion: number): AtomicLimits {
+  return clusterVersion >= VERSION_7 ? ATOMIC_LIMITS : BASE_LIMITS;
+}
 
 export const ATOMIC_COUNT_BYTES = 2;
 export const OPERATION_HEAD_BYTES = 7;
@@ -175,6 +196,31 @@ export function usesTtlOperations(bytes: Uint8Array, start: number, limit: numbe
   return false;
 }
 
+/** Returns the error message if the valid operations at `bytes[start]` exceed a limit of `version`, or else null. */
+export function describeExcess(version: number, bytes: Uint8Array, start: number, limit: number): string | null {
+  const limits = atomicLimitsAt(version);
+  if (limits === ATOMIC_LIMITS) return null;
+  const operation = operationsIn(bytes, start, limit);
+  let writes = 0;
+  let valueBytes = 0;
+  while (operation.next()) {
+    if (operation.isWrite) writes += 1;
+    const ttlBytes = operation.kind === AtomicKind.put ? TTL_BYTES : 0;
+    valueBytes = Math.max(valueBytes, operation.end - operation.keyEnd - ttlBytes);
+  }
+  return (
+    excessText(writes, limits.operations, 'writes') ??
+    excessText(operation.index + 1 - writes, limits.operations, 'reads and checks') ??
+    excessText(valueBytes, limits.valueBytes, 'bytes in one value or message') ??
+    excessText(operation.end - start, limits.bytes, 'bytes')
+  );
+}
+
+function excessText(count: number, limit: number, unit: string): string | null {
+  if (count <= limit) return null;
+  return `the request has ${count} ${unit}, but the limit is ${limit} below cluster version ${VERSION_7}; split it, or upgrade all nodes`;
+}
+
 /** Encodes a list of operations that only checks that `key` exists. */
 export function encodeExistenceCheck(key: Uint8Array): Uint8Array {
   const writer = new ByteWriter();
@@ -196,21 +242,24 @@ export const multiGetKeys: KeyList = {
   isValid: (bytes, start, end) => areValidOperations(bytes, start, end, true),
 };
 
-/** The hash, start and length of each key that the request being validated writes. */
-const writtenKeys: Int32Array = new Int32Array(3 * ATOMIC_OPERATIONS_MAX);
+/**
+ * The hash and offset of each key that the request being validated writes, sorted by hash and then by key. Unlike a
+ * hash table, this stays fast if a client chooses keys that collide.
+ */
+const writtenKeys: Int32Array = new Int32Array(2 * ATOMIC_LIMITS.operations);
 
 /** Returns whether `bytes[start, end)` are valid operations for ATOM or, with `isRead`, for MGET. */
 export function areValidOperations(bytes: Uint8Array, start: number, end: number, isRead: boolean): boolean {
-  if (end - start > ATOMIC_BYTES_MAX) return false;
+  if (end - start > ATOMIC_LIMITS.bytes) return false;
   const operation = operationsIn(bytes, start, end);
   let writes = 0;
   let changedKeys = 0;
   while (operation.next()) {
     if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
     if (isRead ? operation.isWrite : isGetKind(operation.kind)) return false;
-    if (operation.isWrite && writes++ === ATOMIC_OPERATIONS_MAX) return false;
+    if (operation.isWrite && writes++ === ATOMIC_LIMITS.operations) return false;
     if (changesKey(operation) && !recordWrite(operation, changedKeys++)) return false;
-    if (operation.index + 1 - writes > ATOMIC_OPERATIONS_MAX) return false;
+    if (operation.index + 1 - writes > ATOMIC_LIMITS.operations) return false;
   }
   return operation.isAtEnd;
 }
@@ -229,14 +278,15 @@ function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
     case AtomicKind.get:
     case AtomicKind.remove:
       return length === 0;
-    case AtomicKind.checkValue:
     case AtomicKind.putEphemeral:
+      return length <= INLINE_VALUE_BYTES_MAX;
+    case AtomicKind.checkValue:
     case AtomicKind.putKeepingTtl:
     case AtomicKind.publish:
-      return length <= ATOMIC_VALUE_BYTES_MAX;
+      return length <= ATOMIC_LIMITS.valueBytes;
     case AtomicKind.put:
       return (
-        length >= TTL_BYTES && length - TTL_BYTES <= ATOMIC_VALUE_BYTES_MAX && readU48(bytes, keyEnd) < TTL_MS_LIMIT
+        length >= TTL_BYTES && length - TTL_BYTES <= ATOMIC_LIMITS.valueBytes && readU48(bytes, keyEnd) < TTL_MS_LIMIT
       );
     case AtomicKind.increment:
       return length === INCREMENT_BYTES && readU48(bytes, keyEnd) < TTL_MS_LIMIT;
@@ -245,16 +295,22 @@ function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
   }
 }
 
-/** Records the operation's key after the `count` earlier ones. Returns false if it is one of them (C1). */
+/** Records the operation's key among the `count` earlier ones. Returns false if it is one of them (C1). */
 function recordWrite({ bytes, keyStart, keyEnd }: AtomicReader, count: number): boolean {
-  const hash = hashBytes(bytes, keyStart, keyEnd) | 0;
-  const length = keyEnd - keyStart;
-  for (let at = 0; at < 3 * count; at += 3) {
-    const mayBeEqual = writtenKeys[at] === hash && writtenKeys[at + 2] === length;
-    if (mayBeEqual && bytesEqual(bytes, keyStart, bytes, writtenKeys[at + 1] as number, length)) return false;
+  const hash = hashBytes(bytes, keyStart, keyEnd) >>> 2;
+  let low = 0;
+  for (let high = count; low < high; ) {
+    const middle = (low + high) >>> 1;
+    const start = writtenKeys[2 * middle + 1] as number;
+    const order =
+      hash - (writtenKeys[2 * middle] as number) ||
+      compareBytes(bytes, keyStart, keyEnd, bytes, start, start + readU16(bytes, start - OPERATION_HEAD_BYTES + 1));
+    if (order === 0) return false;
+    if (order < 0) high = middle;
+    else low = middle + 1;
   }
-  writtenKeys[3 * count] = hash;
-  writtenKeys[3 * count + 1] = keyStart;
-  writtenKeys[3 * count + 2] = length;
+  if (low < count) writtenKeys.copyWithin(2 * low + 2, 2 * low, 2 * count);
+  writtenKeys[2 * low] = hash;
+  writtenKeys[2 * low + 1] = keyStart;
   return true;
 }

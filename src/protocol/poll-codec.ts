@@ -81,11 +81,12 @@ export const PollStatus = {
   unavailable: 4,
 } as const;
 
-export const EventCause = { written: 0, removed: 1, expired: 2, released: 3, evicted: 4 } as const;
+/** From version 7, `largeMessage` replaces `written` for a message above 64 KiB. */
+export const EventCause = { written: 0, removed: 1, expired: 2, released: 3, evicted: 4, largeMessage: 5 } as const;
 
 /** Returns the number of value bytes that an event includes if the poll requested values. */
-export function includedBytes(valueLength: number): number {
-  return valueLength > INLINE_VALUE_BYTES_MAX ? 0 : valueLength;
+export function includedBytes(cause: number, valueLength: number): number {
+  return valueLength > INLINE_VALUE_BYTES_MAX && cause !== EventCause.largeMessage ? 0 : valueLength;
 }
 
 export function clusterHashOf(clusterId: string): number {

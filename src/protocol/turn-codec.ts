@@ -4,10 +4,10 @@
  *   turn u32 | queued 16 bytes
  *
  * `turn` is a random ID other than 0. Bit `i % 8` of byte `i / 8` of `queued` is set if the request queues for the key
- * of operation `i`. The ATOM that ends the turn has the ID in the low half of its revision field.
+ * of operation `i`. Operations that are 128 apart share a bit, which at worst queues for more keys than necessary.
+ * The ATOM that ends the turn has the ID in the low half of its revision field.
  */
 import { writeU32 } from '../base/bytes.ts';
-import { ATOMIC_OPERATIONS_MAX } from './atomic-codec.ts';
 import { READ_FLAGS } from './client-codec.ts';
 
 /** Bits 0 to 3, 6 and 7 of the flags of MGET. */
@@ -29,7 +29,7 @@ export const TURN_MS = 250;
 const ROUND_TRIP_STEP_MS = 150;
 const ROUND_TRIP_SHIFT = 6;
 const TURN_ID_BYTES = 4;
-const QUEUED_BYTES: number = ATOMIC_OPERATIONS_MAX / 8;
+const QUEUED_BYTES = 16;
 export const TURN_BYTES: number = TURN_ID_BYTES + QUEUED_BYTES;
 
 /** Returns the flags with which a client reports its round-trip time to the primary. */
@@ -53,7 +53,7 @@ export function withTurn(operations: Uint8Array, id: number, queued: readonly nu
   bytes.set(operations);
   writeU32(bytes, operations.length, id);
   for (const index of queued) {
-    const at = bytes.length - QUEUED_BYTES + (index >> 3);
+    const at = bytes.length - QUEUED_BYTES + ((index >> 3) % QUEUED_BYTES);
     bytes[at] = (bytes[at] as number) | (1 << (index & 7));
   }
   return bytes;
@@ -61,7 +61,7 @@ export function withTurn(operations: Uint8Array, id: number, queued: readonly nu
 
 /** Returns whether the MGET with a turn that ends at `bytes[end]` queues for the key of the operation at `index`. */
 export function isQueued(bytes: Uint8Array, end: number, index: number): boolean {
-  return (((bytes[end - QUEUED_BYTES + (index >> 3)] as number) >> (index & 7)) & 1) === 1;
+  return (((bytes[end - QUEUED_BYTES + ((index >> 3) % QUEUED_BYTES)] as number) >> (index & 7)) & 1) === 1;
 }
 
 /** Changes an MGET body with a turn so that it queues for no key. */

@@ -44,7 +44,7 @@ test('a failed transaction writes nothing, and its error identifies the failing 
     [{ delete: '{a}new' }, 400, { code: 'KV_USAGE', index: 1 }],
     [{ check: '{a}text' }, 400, { code: 'KV_USAGE', index: 1 }],
     [{ get: '' }, 400, { code: 'KV_BAD_KEY', index: 1 }],
-    [{ put: '{a}big', value: 'x'.repeat(65_537) }, 413, { code: 'KV_TOO_LARGE', index: 1 }],
+    [{ put: '{a}big', value: 'x'.repeat(2 ** 20 + 1) }, 413, { code: 'KV_TOO_LARGE', index: 1 }],
     [{ put: '{a}e', value: '', ephemeral: true }, 412, { code: 'KV_FENCED', index: 1 }],
   ];
   for (const [operation, status, json] of cases)
@@ -61,7 +61,7 @@ test('invalid, oversized and cross-site transactions are rejected', async (t) =>
   t.like(await atomic(put, { origin: 'https://other.example', 'content-type': 'text/plain' }), { status: 403 });
   t.like(await atomic(put, { host: 'other.example' }), { status: 403 });
   t.like(await ask('GET /atomic'), { status: 405 });
-  t.like(await atomic(Array.from({ length: 129 }, (_, n) => ({ delete: `{a}${n}` }))), { status: 413 });
+  t.like(await atomic(Array.from({ length: 4097 }, (_, n) => ({ delete: `{a}${n}` }))), { status: 413 });
   const head = `POST /atomic HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${ATOMIC_JSON_BYTES_MAX + 1}\r\n\r\n`;
   t.regex(await new RawHttp(address, head).closed, /^HTTP\/1.1 413/);
   t.deepEqual((await ask('GET /kv/')).json, []);
@@ -141,4 +141,12 @@ test('a transaction retains, sets and removes TTLs', async (t) => {
   await atomic([{ expire64: 'YQ==', ttlMs: null }]);
   t.false(await hasTtl());
   t.like(await ask('GET /kv/a'), { text: 'new' });
+});
+
+test('a transaction that reads more than 8 MiB fails without writing', async (t) => {
+  const { ask, atomic } = await setUp(t);
+  await atomic([{ put: '{a}big', value: 'x'.repeat(2 ** 20) }]);
+  t.is((await atomic([{ get: '{a}big' }])).json.values[0].length, 2 ** 20);
+  t.like(await atomic([...Array(9).fill({ get: '{a}big' }), { put: '{a}new', value: '' }]), { status: 413 });
+  t.like(await ask('GET /kv/{a}new'), { status: 404 });
 });

@@ -158,7 +158,7 @@ test('an invalid subscription or message gets an HTTP error, and a message can b
   t.like(await ask('HEAD /channel/c'), { status: 200, headers: { 'content-type': 'text/event-stream' } });
   t.like(await ask('POST /channel/c/', 'm'), { status: 405 });
   t.like(await ask('POST /channel/c', 'm', { 'x-ttl': '5' }), INVALID);
-  t.like(await ask('POST /channel/c', Buffer.alloc(65_537)), { status: 413 });
+  t.like(await ask('POST /channel/c', Buffer.alloc(2 ** 20 + 1)), { status: 413 });
   const lock = await client.lock('c');
   const fence = { 'fencing-token': `${lock.token}`, 'fencing-key': 'c' };
   t.like(await ask('POST /channel/{c}log', Buffer.alloc(65_536), fence), OK);

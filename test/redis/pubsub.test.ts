@@ -70,12 +70,12 @@ test('Redis clients and native clients receive the messages of each other', asyn
   t.deepEqual(await textsUntilEnd(subscriber), ['redis']);
 });
 
-test('pipelined messages arrive in order, and one above 64 KiB is rejected without affecting the others', async (t) => {
+test('pipelined messages arrive in order, and one above 1 MiB is rejected without affecting the others', async (t) => {
   const subscriber = await subscribed(t, 'subscribe', 'order');
-  const texts = [...Array.from({ length: 300 }, (_, at) => `${at}`), 'x'.repeat(65_536)];
-  const all = [...texts, 'x'.repeat(65_537), 'end'];
+  const texts = [...Array.from({ length: 300 }, (_, at) => `${at}`), 'x'.repeat(65_536), 'x'.repeat(2 ** 20)];
+  const all = [...texts, 'x'.repeat(2 ** 20 + 1), 'end'];
   const replies = await (await connected(t)).pipeline(...all.map((text) => ['PUBLISH', 'order', text]));
-  t.regex(`${replies.at(-2)}`, /^-ERR .*65537/);
+  t.regex(`${replies.at(-2)}`, /^-ERR .*1048577/);
   t.deepEqual(await textsUntilEnd(subscriber), texts);
 });
 

@@ -10,7 +10,7 @@ export const publish: Command = {
   operands: ['CHANNEL', 'MESSAGE'],
   summary: 'send a message to the subscribers of a channel',
   details:
-    'MESSAGE is sent byte for byte and may have up to 64 KiB. Pass - to read it from standard input. Prints the revision of the message once it is replicated, whether or not the channel has subscribers. The exit code is 6 if the --fence token is no longer valid.',
+    'MESSAGE is sent byte for byte and may have up to 1 MiB. Pass - to read it from standard input. Prints the revision of the message once it is replicated, whether or not the channel has subscribers. The exit code is 6 if the --fence token is no longer valid.',
   options: { ...channelOptions, ...fenceOptions, 'lock-key': lockKeyOption('CHANNEL') },
   examples: [
     ['keyval publish deploys started', 'send text'],

@@ -66,8 +66,8 @@ function fenceProblem(fence: Fence): string | null {
 export function fencePartitionError(key: Key, fence: Fence): KeyvalError {
   const text =
     typeof key === 'string' && typeof fence.key === 'string'
-      ? `the lock '${fence.key}' cannot guard '${key}', which is in another partition; use a key with the lock's tag, such as '${withLockTag(key, fence.key)}'`
-      : 'the lock cannot guard a key in another partition; give both keys the same {tag}';
+      ? `the lock '${fence.key}' cannot guard '${key}', which is in another partition; use a tagged namespace like kv.namespace('{app}/'), or a key with the lock's tag, such as '${withLockTag(key, fence.key)}'`
+      : 'the lock cannot guard a key in another partition; use one tagged namespace for both';
   return new KeyvalError('KV_FENCE_PARTITION', text);
 }
 

@@ -5,6 +5,8 @@
  * have been sent. Otherwise a release could overtake a write that its lock fences, and a message the write that it announces.
  * A write that was sent behind a logged read still counts, because it must be repeated if the primary declines that read.
  * So does a write behind several requests, which must be repeated if one of them is forbidden.
+ *
+ * If the cluster has one partition, a release or a message stays behind the blocked writes to any key.
  */
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Timers } from '../../base/ports.ts';
@@ -36,9 +38,16 @@ interface Blocked {
   readonly slot: Slot | null;
   previous: Blocked | null;
   next: Blocked | null;
+  /** The neighbours among the writes, releases and messages of all slots. */
+  earlier: Blocked | null;
+  later: Blocked | null;
+  /** True if the request's delay also covers the writes of the other slots. */
+  readonly followsAll: boolean;
+  /** The writes whose progress prolongs the delay. Behind a request that follows all slots, they are those of all slots. */
+  readonly awaited: Pick<Slot, 'progress'>;
   /** The number of further deadline checks for which the request stays behind the earlier ones in its slot. */
   checksLeft: number;
-  /** The slot's `progress` at the last deadline check. */
+  /** The `progress` of `awaited` at the last deadline check. */
   progress: number;
   /** The request whose failure would make the client repeat this write in flight, or null while the request is parked. */
   sentBehind: Operation | null;
@@ -52,6 +61,7 @@ export class BlockedRequests {
   readonly #timers: Timers;
   readonly #requests: Map<Operation, Blocked> = new Map();
   readonly #slots: Map<number, Slot> = new Map();
+  readonly #allSlots: Omit<Slot, 'id'> = { last: null, progress: 0 };
   readonly #woken: Set<Operation> = new Set();
 
   constructor(timers: Timers) {
@@ -73,7 +83,7 @@ export class BlockedRequests {
   }
 
   /** Records that a request is blocked. The caller must park it in `waiting`. */
-  add(operation: Operation, waiting: Waiting, checksLeft = 0): void {
+  add(operation: Operation, waiting: Waiting, checksLeft = 0, followsAll = false): void {
     const known = this.#requests.get(operation);
     if (known !== undefined) {
       known.sentBehind = null;
@@ -82,20 +92,30 @@ export class BlockedRequests {
     operation.copyInput();
     const slot = operation.row.mutates ? this.#slotWith(slotIdOf(operation)) : null;
     const previous = slot?.last ?? null;
-    const progress = slot?.progress ?? 0;
+    const all = this.#allSlots;
+    const awaited = followsAll || slot === null ? all : (previous?.awaited ?? slot);
     const blocked: Blocked = {
       operation,
       waiting,
       slot,
       previous,
       next: null,
+      earlier: null,
+      later: null,
+      followsAll,
+      awaited,
       checksLeft,
-      progress,
+      progress: awaited.progress,
       sentBehind: null,
       onUnblocked: null,
     };
     if (previous !== null) previous.next = blocked;
     if (slot !== null) slot.last = blocked;
+    if (slot !== null && operation.row.callOrder !== 'lock') {
+      blocked.earlier = all.last;
+      if (all.last !== null) all.last.later = blocked;
+      all.last = blocked;
+    }
     this.#requests.set(operation, blocked);
     this.size += 1;
   }
@@ -106,22 +126,24 @@ export class BlockedRequests {
     return slot;
   }
 
-  /** Delays a new request if a write with its hash tag is blocked. */
-  delay(operation: Operation, waiting: Waiting): void {
-    if (this.#slots.size > 0 && this.#slots.has(slotIdOf(operation))) this.add(operation, waiting, IDLE_CHECKS_MAX);
+  /** Delays a new request if a write with its hash tag is blocked, or with `followsAll` any write. */
+  delay(operation: Operation, waiting: Waiting, followsAll: boolean): void {
+    if (this.#slots.size === 0) return;
+    if (followsAll || this.#slots.has(slotIdOf(operation))) this.add(operation, waiting, IDLE_CHECKS_MAX, followsAll);
   }
 
-  /** Returns true for a request that still waits for the earlier writes with its hash tag. */
+  /** Returns true for a request that still waits for the writes that have delayed it. */
   isDelayed(operation: Operation): boolean {
     const blocked = this.#requests.get(operation);
-    return blocked !== undefined && blocked.checksLeft > 0 && blocked.previous !== null;
+    if (blocked === undefined || blocked.checksLeft === 0) return false;
+    return blocked.previous !== null || (blocked.followsAll && blocked.earlier !== null);
   }
 
   /** Counts a deadline check, and resumes a delayed request if the writes before it have stopped making progress. */
   checkDelay(operation: Operation): void {
     const blocked = this.#requests.get(operation);
     if (blocked === undefined || blocked.checksLeft === 0) return;
-    const { progress } = blocked.slot as Slot;
+    const { progress } = blocked.awaited;
     blocked.checksLeft = progress === blocked.progress ? blocked.checksLeft - 1 : IDLE_CHECKS_MAX;
     blocked.progress = progress;
     if (blocked.checksLeft === 0) this.wake(operation);
@@ -130,7 +152,9 @@ export class BlockedRequests {
   /** Records that a write has succeeded, so that the delays behind the remaining writes with its hash tag continue. */
   onProgress(write: Operation): void {
     const slot = this.#slots.size === 0 ? undefined : this.#slots.get(slotIdOf(write));
-    if (slot !== undefined) slot.progress += 1;
+    if (slot === undefined) return;
+    slot.progress += 1;
+    this.#allSlots.progress += 1;
   }
 
   delete(operation: Operation): void {
@@ -141,11 +165,20 @@ export class BlockedRequests {
     blocked.onUnblocked?.();
     const { slot, previous, next } = blocked;
     if (slot === null) return;
+    this.#unlinkFromAllSlots(blocked);
     if (previous !== null) previous.next = next;
     if (next !== null) next.previous = previous;
     else slot.last = previous;
     if (slot.last === null) this.#slots.delete(slot.id);
     else if (previous === null && next !== null && next.checksLeft > 0) this.wake(next.operation);
+  }
+
+  #unlinkFromAllSlots(blocked: Blocked): void {
+    const { earlier, later } = blocked;
+    if (earlier !== null) earlier.later = later;
+    if (later !== null) later.earlier = earlier;
+    if (this.#allSlots.last === blocked) this.#allSlots.last = earlier;
+    if (earlier === null && later?.followsAll) this.wake(later.operation);
   }
 
   /** Attempts a blocked request again after the current event, when no list of requests is being traversed. */

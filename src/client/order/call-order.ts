@@ -43,6 +43,8 @@ export interface Reservation {
 export class CallOrder {
   /** False for a client that serves unrelated callers, whose requests must not wait for each other. */
   isEnabled = true;
+  /** The router of the client's first session. */
+  router: { readonly partitions: number } | null = null;
   readonly #lists: KeyLists = new KeyLists();
   readonly sweeps: PrefixSweeps = new PrefixSweeps(this.#lists);
   readonly #blocked: BlockedRequests;
@@ -86,7 +88,7 @@ export class CallOrder {
     if (operation.fence !== null) this.#fenced.add(operation, operation.fence.key);
     else if (this.#fenced.byLock.size > 0 && isLockRequestInOrder(operation)) this.#fenced.addLockRequest(operation);
     if (operation.row.keys !== null) return this.#enterKeys(operation, waiting);
-    if (this.#blocked.size > 0 && isLockRequestInOrder(operation)) this.#blocked.delay(operation, waiting);
+    if (this.#blocked.size > 0 && isLockRequestInOrder(operation)) this.#delay(operation, waiting);
     const access = accessOf(operation);
     if (access === null) return;
     const hash = key === null ? hashOfKey(operation.key) : hashOfBytes(key.bytes, 0, key.length);
@@ -95,6 +97,11 @@ export class CallOrder {
     if (this.#reserved !== null) return this.#link(use);
     this.#lists.append(use);
     if (use.previous !== null) this.#markAwaited(use);
+  }
+
+  /** Delays a request behind blocked writes. A lock request follows only its tag, so that a busy key cannot delay it. */
+  #delay(operation: Operation, waiting: Waiting): void {
+    this.#blocked.delay(operation, waiting, this.router?.partitions === 1 && operation.row.callOrder !== 'lock');
   }
 
   #link(use: KeyUse): void {
@@ -139,7 +146,7 @@ export class CallOrder {
     if (accesses.size > 1 && readAccess === Access.read && [...accesses.keys()].some((hash) => this.#isWritten(hash)))
       for (const hash of accesses.keys()) accesses.set(hash, Access.check);
     // The blocked writes may be waiting for a commit that has a reserved position or a turn.
-    if (publishes && this.#reserved === null && operation.turnId === 0) this.#blocked.delay(operation, waiting);
+    if (publishes && this.#reserved === null && operation.turnId === 0) this.#delay(operation, waiting);
     operation.keyUse = this.#linkAll(accesses, operation);
     for (let use = operation.keyUse; use !== null; use = use.sibling) use.overtakes = overtaken.has(use.hash);
   }

@@ -22,13 +22,14 @@ export function hasLogEntry(operation: Operation | null | undefined): boolean {
   return operation?.row.mutates === true || operation?.isLogged === true;
 }
 
-/** Returns the unfinished requests that a request must name as its predecessors. */
+/** Returns the unfinished requests that a request must name as its predecessors, up to one more than it can name. */
 export function predecessorsOf(request: Operation): readonly Operation[] {
   if (!hasLogEntry(request)) return NO_PREDECESSORS;
   let found = NO_PREDECESSORS;
   for (let use = request.keyUse; use !== null; use = use.sibling) {
     const earlier = use.isIndependent || use.overtakes ? null : use.previous?.operation;
     if (earlier && !found.includes(earlier)) found = found.length === 0 ? [earlier] : [...found, earlier];
+    if (found.length > 1 + FURTHER_PREDECESSORS_MAX) break;
   }
   return found;
 }

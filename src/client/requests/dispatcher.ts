@@ -139,6 +139,7 @@ export class Dispatcher implements LinkOwner {
     const endings = new Endings(session, waiting, fragments, cache, order);
     const links = new LinkSet(endpoints, (endpoint) => new NodeLink(endpoint, ports, options, this));
     const { router } = this;
+    order.router ??= router;
     this.silence = new SilenceChecks(ports, links, (nowMs) => this.#findSuspects(nowMs));
     const availability = new Availability({
       silence: this.silence,

@@ -8,7 +8,7 @@
 import type { TimerHandle } from '../../base/ports.ts';
 import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
-import { usesTtlOperations } from '../../protocol/atomic-codec.ts';
+import { describeExcess, usesTtlOperations } from '../../protocol/atomic-codec.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -195,6 +195,12 @@ export class Operation {
     if ((this.opcode === ATOM || this.opcode === MGET) && payload && usesTtlOperations(payload, 0, payload.length))
       return VERSION_6;
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
+  }
+
+  /** Returns the error message if this is a transaction that is too large for a node of `version`, or else null. */
+  excessAt(version: number): string | null {
+    const { opcode, payload } = this;
+    return (opcode === ATOM || opcode === MGET) && payload ? describeExcess(version, payload, 0, payload.length) : null;
   }
 
   /** The ID of the turn that a transaction's commit ends (C40), or 0. It is sent in place of a revision. */

@@ -116,6 +116,8 @@ export class Sender {
     if (!link.up) return this.#waitFor(operation, link);
     if (link.version < PROTOCOL_VERSION && link.version < operation.version)
       return this.#retries.failed(operation, tooOld(link));
+    const excess = link.version < VERSION_7 ? operation.excessAt(link.version) : null;
+    if (excess !== null) return this.#retries.failed(operation, new KeyvalError('KV_TOO_LARGE', excess));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
     if (operation.opcode === op.ATOM && link.version < VERSION_6) operation.turnId = 0;

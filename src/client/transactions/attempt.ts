@@ -5,6 +5,7 @@
 import { readBigU64, readU32, readU48 } from '../../base/bytes.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
 import {
+  ATOMIC_LIMITS,
   ATOMIC_OPERATIONS_MAX,
   ATOMIC_VALUE_BYTES_MAX,
   AtomicKind,
@@ -52,6 +53,8 @@ export interface TransactionLink {
   send(opcode: number, first: Step, payload: Uint8Array, turn?: RequestTurn): Promise<Uint8Array>;
   /** Sends an MGET that ends a turn, even if the transaction was aborted, and ignores its outcome. */
   endTurn(first: Step, payload: Uint8Array): void;
+  /** Receives the total size of the values that an attempt has read or returns. It may throw to prevent the commit. */
+  onRead?(bytes: number): void;
 }
 
 export interface Committed {
@@ -63,7 +66,7 @@ export interface Committed {
 export interface ReadEntry {
   /** 0n if the key does not exist. */
   readonly revision: bigint;
-  /** Empty if `size` exceeds the limit for transactions. */
+  /** Empty if `readEntries` has omitted the value. */
   readonly value: Uint8Array;
   readonly size: number;
   /** The key's deadline on its partition's clock, 0 if it has no TTL, or null if the read did not include the TTL. */
@@ -93,6 +96,7 @@ export class Attempt {
   #failure: Conflict | null = null;
   /** The keys of the read in flight. */
   #wanted: readonly string[] = NO_KEYS;
+  #readBytes = 0;
 
   constructor(link: TransactionLink, contention: Contention | null) {
     this.#link = link;
@@ -129,17 +133,27 @@ export class Attempt {
    * @throws KeyvalError KV_CONFLICT if a check fails or an earlier read is outdated.
    */
   read(keys: readonly string[], checks: readonly Step[] = [], indexes: readonly number[] = []): Promise<void> {
-    const wanted = [...new Set(keys)].filter((key) => !this.#values.has(key));
+    const wanted = [...new Set(keys)].filter((key) => !this.#values.has(key) || this.#isOmitted(key));
     return this.#fetch(AtomicKind.get, wanted, checks, indexes);
   }
 
   /**
-   * Like `read`, but also reads the TTLs, and reports only the size of a value that is too large for a transaction. To
+   * Like `read`, but also reads the TTLs, and reports only the size of a value above 64 KiB. To
    * make later reads and the commit depend on a TTL, call `checkTtl` before them.
    */
   readEntries(keys: readonly string[]): Promise<void> {
     const wanted = [...new Set(keys)].filter((key) => (this.#values.get(key)?.deadlineMs ?? null) === null);
     return this.#fetch(AtomicKind.getEntry, wanted, [], []);
+  }
+
+  /** Reads the values that `readEntries` has omitted, except those that are too large for a transaction. */
+  readOmittedValues(keys: readonly string[]): Promise<void> {
+    return this.read(keys.filter((key) => this.#isOmitted(key)));
+  }
+
+  #isOmitted(key: string): boolean {
+    const { value, size } = this.entryOf(key);
+    return value.length < size && size <= ATOMIC_LIMITS.valueBytes;
   }
 
   /** Reads `wanted` with gets of this kind, unless the last reply has read all of them ahead. */
@@ -177,7 +191,7 @@ export class Attempt {
     const readAhead = this.#readAhead;
     if (readAhead === null) return;
     const isUsable = (entry: ReadEntry | undefined): boolean =>
-      entry !== undefined && (needsTtls ? entry.deadlineMs !== null : entry.size <= ATOMIC_VALUE_BYTES_MAX);
+      entry !== undefined && (needsTtls ? entry.deadlineMs !== null : entry.size === entry.value.length);
     if (!wanted.every((key) => isUsable(readAhead.get(key)))) return;
     for (const key of wanted.splice(0)) {
       const entry = readAhead.get(key) as ReadEntry;
@@ -204,11 +218,13 @@ export class Attempt {
 
   /** Returns the keys of earlier attempts that fit into a request for `wanted` with this many other checks. */
   #keysToReadAhead(wanted: readonly string[], checks: number): readonly string[] {
-    if (this.#contention === null) return NO_KEYS;
+    // Reading ahead must not make the request too large for an older cluster.
+    const count = ATOMIC_OPERATIONS_MAX - this.#checks.size - checks - wanted.length;
+    if (this.#contention === null || count <= 0) return NO_KEYS;
     const tag = this.#link.partitions() === 1 ? null : tagOf(wanted[0] as string);
     return this.#contention.readKeys
       .filter((key) => !this.#values.has(key) && !wanted.includes(key) && (tag === null || tagOf(key) === tag))
-      .slice(0, Math.max(0, ATOMIC_OPERATIONS_MAX - this.#checks.size - checks - wanted.length));
+      .slice(0, count);
   }
 
   /** Records the values of a reply, and removes their keys from `wanted`. The values of `extra` follow those. */
@@ -236,9 +252,15 @@ export class Attempt {
       else this.#readAhead?.set(key, entry);
       at = end;
     } while (at < reply.length);
+    this.#link.onRead?.(this.#readBytes);
   }
 
   #record(key: string, entry: ReadEntry): void {
+    this.#readBytes += entry.value.length;
+    const known = this.#values.get(key);
+    // An omitted value completes its entry, whose TTL and check still apply.
+    if (known?.revision === entry.revision && entry.deadlineMs === null)
+      return void this.#values.set(key, { ...known, value: entry.value });
     this.#values.set(key, entry);
     this.#checks.set(key, revisionCheck(key, entry.revision));
   }

@@ -7,7 +7,7 @@ import { onAbort } from '../../base/abort-listeners.ts';
 import { largestOf } from '../../base/arrays.ts';
 import type { KeyQueues } from '../../base/key-queues.ts';
 import type { Clock, Random, TimerHandle, Timers } from '../../base/ports.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS } from '../../protocol/atomic-codec.ts';
 import { TURN_MS } from '../../protocol/turn-codec.ts';
 import { hashOfKey } from '../order/key-lists.ts';
 import { keyBytesOf } from './operations.ts';
@@ -187,12 +187,13 @@ export class Contention {
   record({ changedKey, readKeys, writtenKeys }: Conflict): void {
     const { contendedKeys } = this;
     const known = contendedKeys.size;
-    this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, ATOMIC_OPERATIONS_MAX);
+    this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, ATOMIC_LIMITS.operations);
+    const [readNow, readEver] = [new Set(readKeys), new Set(this.readKeys)];
     this.addOrderedKeys([...readKeys, ...(writtenKeys ?? [])]);
     contendedKeys.add(changedKey);
-    for (const key of writtenKeys ?? []) if (readKeys.includes(key)) contendedKeys.add(key);
+    for (const key of writtenKeys ?? []) if (readNow.has(key)) contendedKeys.add(key);
     const hasNewKeys = contendedKeys.size > known;
-    for (const key of contendedKeys) if (!this.readKeys.includes(key)) contendedKeys.delete(key);
+    for (const key of contendedKeys) if (!readEver.has(key)) contendedKeys.delete(key);
     this.#failures += 1;
     if (writtenKeys !== null) this.#failedCommits += 1;
     // If a turn on the right keys did not help, they are changed by writers that take no turns. A guard would lapse

@@ -3,9 +3,10 @@
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { INT64_MAX, INT64_MIN } from '../../base/int64.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withReason } from '../../errors.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
-import { AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS, AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
 import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
 import { type Key, KeyBuffer, requireChannel } from '../input/key-buffer.ts';
@@ -206,9 +207,10 @@ export function entryCheck(key: string, revision: bigint, deadlineMs: number): S
 export function valueStep<V>(kind: number, key: Key, value: V, ttlMs: number | undefined, codec: Codec<V>): Step {
   if (kind === AtomicKind.publish) requireChannel(key);
   const step = { kind, key: stepKey(key), ttlMs: encodeTtl(ttlMs), argument: encodeValue(codec, value, key) };
-  if (step.argument.length <= wire.ATOMIC_VALUE_BYTES_MAX) return step;
+  const bytesMax = kind === AtomicKind.putEphemeral ? wire.ATOMIC_VALUE_BYTES_MAX : ATOMIC_LIMITS.valueBytes;
+  if (step.argument.length <= bytesMax) return step;
   const subject = LIMITED_VALUES[kind] ?? 'a value in a transaction';
-  const text = `the value of ${nameOf(step)} has ${step.argument.length} bytes; ${subject} may have at most ${wire.ATOMIC_VALUE_BYTES_MAX}`;
+  const text = `the value of ${nameOf(step)} has ${step.argument.length} bytes; ${subject} may have at most ${bytesMax}`;
   throw new KeyvalError('KV_TOO_LARGE', text);
 }
 
@@ -237,7 +239,8 @@ export function stepsOf<V>(operations: readonly AtomicOperation<V>[], codec: Cod
     const given = Array.isArray(operations) ? 'an empty list' : describeValue(operations);
     throw usage(`atomic requires a list of at least one operation, got ${given}`);
   }
-  if (operations.length > 2 * wire.ATOMIC_OPERATIONS_MAX) throw tooManyError(`${operations.length} operations`);
+  if (operations.length > 2 * ATOMIC_LIMITS.operations)
+    throw tooManyError(`${operations.length} operations`, ATOMIC_LIMITS);
   const written = new Set<string>();
   const steps: Step[] = [];
   try {
@@ -342,10 +345,10 @@ export function encodeSteps(steps: readonly Step[]): Uint8Array {
     length += wire.OPERATION_HEAD_BYTES + step.key.length + (hasTtl(step) ? wire.TTL_BYTES : 0) + step.argument.length;
     if (isWrite(step)) writes += 1;
   }
-  if (writes > wire.ATOMIC_OPERATIONS_MAX) throw tooManyError(`${writes} writes`);
-  if (steps.length - writes > wire.ATOMIC_OPERATIONS_MAX)
-    throw tooManyError(`${steps.length - writes} reads and checks`);
-  if (length > wire.ATOMIC_BYTES_MAX) throw tooManyError(`${length} bytes`);
+  if (writes > ATOMIC_LIMITS.operations) throw tooManyError(`${writes} writes`, ATOMIC_LIMITS);
+  if (steps.length - writes > ATOMIC_LIMITS.operations)
+    throw tooManyError(`${steps.length - writes} reads and checks`, ATOMIC_LIMITS);
+  if (length > ATOMIC_LIMITS.bytes) throw tooManyError(`${length} bytes`, ATOMIC_LIMITS);
   const bytes = Buffer.allocUnsafe(length);
   writeU16(bytes, 0, steps.length);
   let at = wire.ATOMIC_COUNT_BYTES;
@@ -363,8 +366,11 @@ export function encodeSteps(steps: readonly Step[]): Uint8Array {
   return bytes;
 }
 
-export function tooManyError(given: string): KeyvalError {
-  const limits = `${wire.ATOMIC_OPERATIONS_MAX} reads and checks, ${wire.ATOMIC_OPERATIONS_MAX} writes and ${wire.ATOMIC_BYTES_MAX} bytes`;
+export function tooManyError(
+  given: string,
+  { operations, bytes }: wire.AtomicLimits = wire.atomicLimitsAt(VERSION_6),
+): KeyvalError {
+  const limits = `${operations} reads and checks, ${operations} writes and ${bytes} bytes`;
   return new KeyvalError('KV_TOO_LARGE', `the transaction has ${given}, but the limits are ${limits}; split it`);
 }
 
@@ -475,7 +481,7 @@ export function requireSharedTag(steps: readonly Step[], partitions: number): vo
   let common = 0;
   while (common < first.key.length && first.key[common] === other.key[common]) common += 1;
   const example = [first, other].map(({ key }) => nameOf({ key: withTag(key, tagOf(shared), common) })).join(' and ');
-  const text = `a transaction's keys must share a hash tag, but ${nameOf(first)} and ${nameOf(other)} do not; use keys such as ${example}`;
+  const text = `a transaction's keys must share a hash tag, but ${nameOf(first)} and ${nameOf(other)} do not; use a tagged namespace like kv.namespace('{app}/'), or keys such as ${example}`;
   throw new KeyvalError('KV_CROSS_PARTITION', text);
 }
 

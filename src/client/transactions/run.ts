@@ -71,6 +71,8 @@ export async function runAtomic<V>(
   const hasSum = steps.some(({ kind }) => kind === AtomicKind.increment);
   const run = async (attempt: Attempt): Promise<AtomicResult<V>> => {
     if (gets.length > 0) await (needsCommit ? attempt.read(gets) : attempt.read(gets, steps, indexes));
+    // A key that several gets name is read once, but returned each time.
+    parts.onRead?.(gets.reduce((bytes, key) => bytes + attempt.entryOf(key).size, 0));
     const values = gets.map((key) => decodeValue(parts.codec, attempt.valueOf(key), keyBytesOf({ key })));
     if (gets.length > 0 && accept !== undefined)
       await accept(

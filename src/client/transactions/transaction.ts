@@ -1,7 +1,7 @@
 /** The handle through which the callback of `Client.transaction` reads and writes keys. */
 import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { bufferCodec, type Codec, decodeValue, type Stated } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -111,7 +111,7 @@ export class Transaction<V = string, Input = V> {
   /**
    * Returns the value of a key, or null if the key does not exist. It includes this transaction's earlier writes.
    * @throws KeyvalError KV_CONFLICT if a key that was read earlier has changed, after which the callback is run again;
-   *   KV_CROSS_PARTITION if the key has another hash tag; KV_TOO_LARGE if the value exceeds 64 KiB; KV_USAGE if the
+   *   KV_CROSS_PARTITION if the key has another hash tag; KV_TOO_LARGE if the value exceeds 1 MiB; KV_USAGE if the
    *   callback has already returned.
    * @example
    * ```ts
@@ -170,7 +170,7 @@ export class Transaction<V = string, Input = V> {
     this.#assertOpen();
     rejectExtraArgument(call, extra, READ_ADVICE);
     if (!Array.isArray(keys)) throw usage(`tx.getMany requires a list of keys, got ${describeValue(keys)}`);
-    if (keys.length > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${keys.length} reads`);
+    if (keys.length > ATOMIC_LIMITS.operations) throw tooManyError(`${keys.length} reads`, ATOMIC_LIMITS);
     const fullKeys = this.#scope?.keysOf(keys) ?? keys;
     const names = fullKeys.map(stepKey);
     const writes = names.map((name) => this.#state.writes.get(name));
@@ -191,6 +191,7 @@ export class Transaction<V = string, Input = V> {
     await this.#afterEarlierReads(async () => {
       await attempt.readEntries(keepsTtl || !setsValue(write) || write.hasTtlIfKeyExists ? [name] : []);
       if (keepsTtl) attempt.checkTtl(name);
+      if (!setsValue(write)) await attempt.readOmittedValues([name]);
     });
     const bytes = this.#bytesOf(name, write);
     if (bytes === null) return null;
@@ -210,8 +211,8 @@ export class Transaction<V = string, Input = V> {
   #bytesOf(name: string, write: Step | undefined): Uint8Array | null {
     if (write !== undefined && setsValue(write)) return write.kind === AtomicKind.remove ? null : write.argument;
     const { size } = this.#state.attempt.entryOf(name);
-    if (size <= ATOMIC_VALUE_BYTES_MAX) return this.#state.attempt.valueOf(name);
-    const text = `the value of ${nameOf({ key: name })} has ${size} bytes, but a transaction reads at most ${ATOMIC_VALUE_BYTES_MAX}; read it with kv.getEntry and check its revision`;
+    if (size <= ATOMIC_LIMITS.valueBytes) return this.#state.attempt.valueOf(name);
+    const text = `the value of ${nameOf({ key: name })} has ${size} bytes, but a transaction reads at most ${ATOMIC_LIMITS.valueBytes}; read it with kv.getEntry and check its revision`;
     throw new KeyvalError('KV_TOO_LARGE', text);
   }
 
@@ -222,7 +223,7 @@ export class Transaction<V = string, Input = V> {
 
   /**
    * Sets the value of a key when the transaction commits. It removes the key's TTL, unless `ttlMs` or `keepTtl` is set.
-   * @throws KeyvalError KV_TOO_LARGE if the value exceeds 64 KiB or the transaction writes more than 128 keys; KV_USAGE
+   * @throws KeyvalError KV_TOO_LARGE if the value exceeds 1 MiB or the transaction writes more than 4,096 keys; KV_USAGE
    *   if the callback has already returned.
    * @example
    * ```ts
@@ -242,7 +243,7 @@ export class Transaction<V = string, Input = V> {
   /**
    * Sets a key's TTL when the transaction commits, or removes it if `ttlMs` is Infinity. The key retains its value and
    * its revision. It has no effect if the key does not exist.
-   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 128 keys; KV_USAGE if `ttlMs` is invalid or the
+   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if `ttlMs` is invalid or the
    *   callback has already returned.
    * @example
    * ```ts
@@ -261,7 +262,7 @@ export class Transaction<V = string, Input = V> {
 
   /**
    * Deletes a key when the transaction commits.
-   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 128 keys; KV_USAGE if the callback has already
+   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if the callback has already
    *   returned.
    * @example
    * ```ts
@@ -280,7 +281,7 @@ export class Transaction<V = string, Input = V> {
   /**
    * Publishes a message when the transaction commits. The channel must have the same `{tag}` as the keys. Subscribers
    * receive the messages in the order of these calls, and none from a run of the callback that did not commit.
-   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 64 KiB or the transaction has more than 128 writes and
+   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 1 MiB or the transaction has more than 4,096 writes and
    *   messages; KV_USAGE if the callback has already returned.
    * @example
    * ```ts
@@ -311,7 +312,7 @@ export class Transaction<V = string, Input = V> {
     if (step.kind === AtomicKind.publish) this.#state.messages.push(step);
     else this.#state.writes.set(step.key, combineWrites(this.#state.writes.get(step.key), step));
     const count = this.#state.writes.size + this.#state.messages.length;
-    if (count > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${count} writes`);
+    if (count > ATOMIC_LIMITS.operations) throw tooManyError(`${count} writes`, ATOMIC_LIMITS);
   }
 
   #assertOpen(): void {

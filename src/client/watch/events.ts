@@ -14,6 +14,7 @@ const CAUSES: Readonly<Record<number, EventCause>> = {
   [wire.EventCause.expired]: 'expire',
   [wire.EventCause.evicted]: 'evict',
   [wire.EventCause.released]: 'release',
+  [wire.EventCause.largeMessage]: 'write',
 };
 
 const text = new TextReader();
@@ -40,7 +41,7 @@ export function readBatch<V>(
     const keyStart = at + wire.EVENT_KEY;
     const keyEnd = keyStart + readU16(body, at + wire.EVENT_KEY_LENGTH);
     const size = cause === 'write' && codec !== null ? readU32(body, at + wire.EVENT_VALUE_LENGTH) : null;
-    at = keyEnd + wire.includedBytes(size ?? 0);
+    at = keyEnd + wire.includedBytes(body[at] as number, size ?? 0);
     if (at > end) throw malformedPoll();
     const [key, keyBytes] = [text.read(body, keyStart, keyEnd), body.slice(keyStart, keyEnd)];
     const type = cause === 'write' ? 'put' : 'delete';

@@ -7,7 +7,7 @@ import { readU32, readU48 } from '../../base/bytes.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
-import { usesTtlOperations } from '../../protocol/atomic-codec.ts';
+import { describeExcess, usesTtlOperations } from '../../protocol/atomic-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { opcodeName } from '../../protocol/opcode.ts';
@@ -81,10 +81,10 @@ export function rejectIfUnsupported(
 }
 
 /**
- * Rejects a transaction and returns true if its operations in `bytes[start, end)` read or retain a TTL, and the cluster
- * is too old for that (C44).
+ * Rejects a transaction and returns true if its operations in `bytes[start, end)` are too large for the cluster's
+ * version, or use TTLs in a way that it does not support (C44).
  */
-export function rejectIfTtlsUnsupported(
+export function rejectIfStepsUnsupported(
   clusterMap: ClusterMap | null,
   to: ReplyTarget,
   messageId: number,
@@ -92,6 +92,11 @@ export function rejectIfTtlsUnsupported(
   start: number,
   end: number,
 ): boolean {
+  const excess = clusterMap && describeExcess(clusterMap.settings.clusterVersion, bytes, start, end);
+  if (excess !== null) {
+    replyFail(to, messageId, 'KV_TOO_LARGE', excess);
+    return true;
+  }
   if (supports(clusterMap, VERSION_6) || !usesTtlOperations(bytes, start, end)) return false;
   return rejectIfOlder(clusterMap, to, messageId, 'a transaction that reads, retains or changes a TTL', VERSION_6);
 }

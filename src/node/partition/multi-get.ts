@@ -1,7 +1,7 @@
 /** Replies to MGET, which evaluates checks and reads keys at one instant (C3). */
 
 import { readU16 } from '../../base/bytes.ts';
-import { ATOMIC_VALUE_BYTES_MAX } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS } from '../../protocol/atomic-codec.ts';
 import { READ_KEY, READ_KEY_LENGTH } from '../../protocol/client-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { MGOT } from '../../protocol/opcode.ts';
@@ -33,6 +33,6 @@ export function replyMultiGet(
   frames.abandon();
   const key = bytes.subarray(tooLarge.keyStart, tooLarge.keyEnd);
   const length = keys.valueLength(keys.find(key, 0, key.length));
-  const text = `the value of '${displayKey(key)}' has ${length} bytes, but a transaction reads at most ${ATOMIC_VALUE_BYTES_MAX}; read it with getEntry and check its revision`;
+  const text = `the value of '${displayKey(key)}' has ${length} bytes, but a transaction reads at most ${ATOMIC_LIMITS.valueBytes}; read it with getEntry and check its revision`;
   replyFail(to, messageId, 'KV_TOO_LARGE', text);
 }

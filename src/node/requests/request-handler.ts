@@ -38,7 +38,7 @@ import {
   noPrimaryText,
   rejectIfLate,
   rejectIfOlder,
-  rejectIfTtlsUnsupported,
+  rejectIfStepsUnsupported,
   unknownOpcode,
 } from '../connection/rejections.ts';
 import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
@@ -353,7 +353,7 @@ export class RequestHandler implements FrameHandler {
       return void malformed(from, messageId, 'MGET');
     if (this.#rejectIfOlder(from, messageId, 'a transaction') || this.#rejectIfLate(from, messageId, bytes, start))
       return;
-    if (rejectIfTtlsUnsupported(this.#context.clusterMap, from, messageId, bytes, keyEnd, operationsEnd)) return;
+    if (rejectIfStepsUnsupported(this.#context.clusterMap, from, messageId, bytes, keyEnd, operationsEnd)) return;
     const partition = this.#partitionOf(bytes, keyStart, keyEnd);
     if (rejectIfKeysElsewhere(row, from, messageId, this.#shift, partition, bytes, start, keyEnd, end)) return;
     const primary = this.#primaryForRead(partition, op.MGET, from, messageId, bytes, start, end);

@@ -30,7 +30,7 @@ import {
   rejectIfDelayTooLong,
   rejectIfLate,
   rejectIfOlder,
-  rejectIfTtlsUnsupported,
+  rejectIfStepsUnsupported,
   rejectIfUnsupported,
 } from '../connection/rejections.ts';
 import { replyFail } from '../connection/reply.ts';
@@ -68,7 +68,7 @@ export function checkWrite(
   if (payload === Payload.rate)
     setStoresRate(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_7);
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
-  if (row.opcode === ATOM && rejectIfTtlsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end))
+  if (row.opcode === ATOM && rejectIfStepsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end))
     return REJECTED;
   return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REJECTED : keyEnd;
 }
@@ -110,7 +110,13 @@ export function rejectIfKeysElsewhere(
     const isRows = row.opcode === PUTS;
     const text = `the request is for partition ${partition}, but one of its ${isRows ? 'rows' : 'keys'} belongs to partition ${other}`;
     if (isRows) replyFail(from, messageId, 'KV_BAD_REQUEST', `${text}; send one PUTS request per partition`);
-    else replyFail(from, messageId, 'KV_CROSS_PARTITION', `${text}; give all keys the same {tag}`);
+    else
+      replyFail(
+        from,
+        messageId,
+        'KV_CROSS_PARTITION',
+        `${text}; use a tagged namespace, such as kv.namespace('{app}/')`,
+      );
     return true;
   }
   return false;

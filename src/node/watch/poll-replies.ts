@@ -5,7 +5,7 @@
 
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
 import { NO_USER } from '../../base/shares.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { PLLD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/poll-codec.ts';
@@ -169,6 +169,9 @@ export class PollReplies {
       return poll.has(PollFlag.confirm) ? PollStatus.dataLoss : PollStatus.unavailable;
     if (feed === null || isLater(feed.floorEpoch, feed.floorOperation, epoch, operation)) return PollStatus.lagged;
     if (!isLater(feed.headEpoch, feed.headOperation, epoch, operation)) return State.idle;
+    const unreadable = poll.to.version < VERSION_7 ? feed.largeMessage : null;
+    if (unreadable !== null && isLater(unreadable.epoch, unreadable.operation, epoch, operation))
+      return PollStatus.lagged;
     const settled = settledOf(primary);
     if (settled === Number.POSITIVE_INFINITY || this.#reader.seek(feed, epoch, operation).position <= settled)
       return PollStatus.ok;
@@ -257,7 +260,7 @@ function writeWithoutValues(frames: FrameWriter, { bytes, start, end }: FeedRead
   for (let at = start + codec.BATCH_EVENTS; at < end; ) {
     const keyEnd = at + codec.EVENT_KEY + readU16(bytes, at + codec.EVENT_KEY_LENGTH);
     frames.bytes(bytes, at, keyEnd);
-    at = keyEnd + codec.includedBytes(readU32(bytes, at + codec.EVENT_VALUE_LENGTH));
+    at = keyEnd + codec.includedBytes(bytes[at] as number, readU32(bytes, at + codec.EVENT_VALUE_LENGTH));
   }
   writeU32(frames.buffer, eventsAt - 4, frames.length - eventsAt);
 }

@@ -7,6 +7,7 @@
 import type { Arena } from '../../base/arena.ts';
 import { copyBytes, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { NO_USER } from '../../base/shares.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import { RangeKind } from '../../protocol/poll-codec.ts';
 import { FEED_HAS_OWNER, FEED_KIND, FEED_RANGE, FeedAction, feedOwnerBytes } from '../../replication/entry-layout.ts';
@@ -188,7 +189,9 @@ export class FeedTable {
     const { keys, entry } = this.#state;
     const slot = change === KeyChange.written && kind === RangeKind.key ? keys.find(name, start, end) : -1;
     const valueLength = slot < 0 ? messageEnd - end : keys.valueLength(slot);
-    const valueBytes = codec.includedBytes(valueLength);
+    const cause =
+      messageEnd - end > INLINE_VALUE_BYTES_MAX ? codec.EventCause.largeMessage : (CAUSES[change] as number);
+    const valueBytes = codec.includedBytes(cause, valueLength);
     const eventBytes = codec.EVENT_KEY + end - start + valueBytes;
     const copiesMax = Math.max(COPIES_MAX.feeds, Math.floor(COPIES_MAX.bytes / eventBytes));
     let prefixesLeft = 0;
@@ -201,12 +204,14 @@ export class FeedTable {
       if (chunk !== null) {
         const at = chunk.length - eventBytes;
         chunk.writtenAt = this.#budget.ticks;
-        chunk.bytes[at] = CAUSES[change] as number;
+        chunk.bytes[at] = cause;
         writeU16(chunk.bytes, at + codec.EVENT_KEY_LENGTH, end - start);
         writeU32(chunk.bytes, at + codec.EVENT_VALUE_LENGTH, valueLength);
         copyBytes(name, start, messageEnd, chunk.bytes, at + codec.EVENT_KEY);
         if (slot >= 0 && valueBytes > 0) keys.copyValue(slot, chunk.bytes, chunk.length - valueBytes);
       }
+      if (cause === codec.EventCause.largeMessage)
+        feed.largeMessage = { epoch: entry.epoch, operation: entry.operation };
       if (feed.bytes !== previousBytes) this.#budget.onResized(feed, previousBytes);
       if (feed.isAwaited) this.listener?.(kindOfId(feed.id), name, start, start + feeds.ranges.lengthAt(feed.id));
       feed.isAwaited = false;

@@ -1,6 +1,7 @@
 /** Evaluates the checks and gets of an MGET or MGTL at one instant (C3), and encodes the body of the reply. */
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import {
+  ATOMIC_LIMITS,
   ATOMIC_VALUE_BYTES_MAX,
   AtomicFailure,
   AtomicKind,
@@ -47,7 +48,7 @@ export function writeMultiGot(
     if (!isGetKind(get.kind)) continue;
     const slot = keys.access(bytes, get.keyStart, get.keyEnd);
     const length = slot < 0 ? 0 : keys.valueLength(slot);
-    const isLarge = length > ATOMIC_VALUE_BYTES_MAX;
+    const isLarge = length > (get.kind === AtomicKind.get ? ATOMIC_LIMITS.valueBytes : ATOMIC_VALUE_BYTES_MAX);
     if (isLarge && get.kind === AtomicKind.get) return get;
     writeRevision(frames, keys, slot);
     frames.u32(length);

@@ -80,7 +80,7 @@ test('a write cannot be fenced by a lock in another partition, and the error sug
   const error = await t.throwsAsync(kv.put('total', '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
   t.is(
     error?.message,
-    "the lock 'orders' cannot guard 'total', which is in another partition; use a key with the lock's tag, such as '{orders}total'",
+    "the lock 'orders' cannot guard 'total', which is in another partition; use a tagged namespace like kv.namespace('{app}/'), or a key with the lock's tag, such as '{orders}total'",
   );
   await kv.put('{orders}total', '1', { fence: lock });
   await t.throwsAsync(kv.put(Buffer.from('bytes'), '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });

@@ -235,3 +235,40 @@ scenario('a transaction commits although its own client keeps writing the key', 
   await Promise.all(writers);
   t.true(runs > 1 && runs < 6, `${runs} runs`);
 });
+
+scenario(
+  'with one partition, releases and messages follow queued writes to any key, but lock requests do not',
+  {},
+  async (t, c) => {
+    const { client } = c;
+    const lock = await client.lock('held');
+    const ended: string[] = [];
+    // Each large value waits until the previous one has been written.
+    const writes = Array.from({ length: 5 }, () => client.put('busy', 'x'.repeat(70_000)));
+    const calls = {
+      write: client.put('busy', 'last'),
+      message: client.publish('events', 'written'),
+      release: lock.release({ confirm: true }),
+      again: client.tryLock('held'),
+      other: client.lock('other'),
+    };
+    await Promise.all([...writes, ...Object.entries(calls).map(([name, call]) => call.then(() => ended.push(name)))]);
+    t.deepEqual(ended.slice(0, 2), ['other', 'write']);
+    t.true((await calls.message) > (await calls.write));
+    t.not(await calls.again, null);
+  },
+);
+
+scenario(
+  'with one partition, a release does not wait for stalled writes to another key',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    const lock = await c.client.lock('held');
+    const resume = c.suffer('stalled');
+    const writes = Promise.all([c.client.put('busy', 'x'.repeat(70_000)), c.client.put('busy', 'last')]);
+    await lock.release({ confirm: true });
+    t.true(await c.waits(writes));
+    resume();
+    await writes;
+  },
+);

@@ -72,7 +72,7 @@ test.serial('atomic() treats an expired key as missing', async (t) => {
 });
 
 test.serial('atomic() rejects keys with different hash tags, even if they are in the same partition', async (t) => {
-  const message = /but 'a' and 'b' do not; use keys such as '\{app\}\/a' and '\{app\}\/b'$/;
+  const message = /but 'a' and 'b' do not; use a tagged namespace .*, or keys such as '\{app\}\/a' and '\{app\}\/b'$/;
   await t.throwsAsync(kv.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION', message });
   await t.throwsAsync(kv.atomic([{ get: '{u}/a' }, { delete: 'x/{v}' }]), {
     message: /'\{u\}\/a' and 'x\/\{u\}\/v'$/,
@@ -106,24 +106,24 @@ test.serial('invalid and oversized transactions are rejected before anything is 
     [[{ incr: '{bad}', min: 2, max: 1 }], 'KV_USAGE', /min must not/],
     [[{ incr: '{bad}', by: 0.5 }], 'KV_USAGE', /by must be/],
     [[{ delete: '' }], 'KV_BAD_KEY', /empty/],
-    [puts(129), 'KV_TOO_LARGE', /129 writes/],
-    [puts(129).map(({ put }) => ({ get: put })), 'KV_TOO_LARGE', /129 reads and checks/],
+    [puts(4097), 'KV_TOO_LARGE', /4097 writes/],
+    [puts(4097).map(({ put }) => ({ get: put })), 'KV_TOO_LARGE', /4097 reads and checks/],
     [puts(100_000), 'KV_TOO_LARGE', /100000 operations/],
-    [puts(1, 'x'.repeat(65_537)), 'KV_TOO_LARGE', /65537 bytes/],
-    [puts(16, 'x'.repeat(65_536)), 'KV_TOO_LARGE', /\d{7} bytes, but/],
+    [puts(1, 'x'.repeat(2 ** 20 + 1)), 'KV_TOO_LARGE', /1048577 bytes/],
+    [puts(28, 'x'.repeat(65_536)), 'KV_TOO_LARGE', /\d{7} bytes, but/],
   ] as const;
   for (const [operations, code, message] of cases)
     await t.throwsAsync(kv.atomic(operations as never), { code, message });
   t.deepEqual(await Array.fromAsync(kv.scan({ prefix: '{bad}' })), []);
 });
 
-test.serial('a transaction with 128 checks and 128 writes commits and can be read back in one call', async (t) => {
-  const keys = Array.from({ length: 128 }, (_, index) => `{big}/${index}`);
+test.serial('a transaction with 4096 checks and 4096 writes commits and can be read back in one call', async (t) => {
+  const keys = Array.from({ length: 4096 }, (_, index) => `{big}/${index}`);
   const values = keys.map((_, index) => `${index}`.padEnd(index < 15 ? 65_536 : 10, '.'));
   const checks = keys.map((check) => ({ check, exists: false }));
   await kv.atomic([...checks, ...keys.map((put, index) => ({ put, value: values[index] as string }))]);
   t.true((await kv.atomic(keys.map((get) => ({ get })))).values.every((value, index) => value === values[index]));
-  await kv.put('{big}/large', 'x'.repeat(65_537));
+  await kv.put('{big}/large', 'x'.repeat(2 ** 20 + 1));
   await t.throwsAsync(kv.atomic([{ get: '{big}/large' }]), { code: 'KV_TOO_LARGE', message: /'\{big\}\/large'/ });
 });
 

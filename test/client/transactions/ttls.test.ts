@@ -162,7 +162,7 @@ scenario('invalid TTL operations, large values and ephemeral keys are rejected',
   ] as const;
   for (const [operation, message] of invalid)
     await t.throwsAsync(kv.atomic([operation as never]), { code: 'KV_USAGE', message });
-  await kv.put('large', 'x'.repeat(70_000));
+  await kv.put('large', 'x'.repeat(2 ** 20 + 1));
   await kv.transaction(async (tx) => {
     await t.throwsAsync(tx.getEntry('large'), { code: 'KV_TOO_LARGE' });
     await t.throwsAsync(tx.get('large'), { code: 'KV_TOO_LARGE' });

@@ -153,7 +153,7 @@ scenario(
 
 scenario('a message of the maximum size is delivered, but a larger one cannot be published', {}, async (t, cluster) => {
   const subscription = await jsonClient(cluster).kv.subscribe({ channel: 'news' });
-  await t.throwsAsync(cluster.client.publish('news', LARGE), { code: 'KV_TOO_LARGE' });
+  await t.throwsAsync(cluster.client.publish('news', LARGE.repeat(16)), { code: 'KV_TOO_LARGE' });
   await cluster.client.publish('news', LARGE.slice(1));
   for await (const update of subscription) {
     t.like(update, { error: { code: 'KV_USAGE' } });

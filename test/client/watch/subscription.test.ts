@@ -120,9 +120,12 @@ test.serial('publish and subscribe reject invalid arguments and messages above 6
   await t.throwsAsync(kv.publish(7 as never, 'x'), { ...USAGE, message: /^channel must be/ });
   await t.throwsAsync(kv.publish('a', undefined as never), USAGE);
   await t.throwsAsync(kv.publish('a', 'x', { ttlMs: 1 } as never), USAGE);
-  await t.throwsAsync(kv.publish('a', 'x'.repeat(65_537)), { code: 'KV_TOO_LARGE', message: /a message may have/ });
+  await t.throwsAsync(kv.publish('a', 'x'.repeat(2 ** 20 + 1)), {
+    code: 'KV_TOO_LARGE',
+    message: /a message may have/,
+  });
   const flood = kv.transaction((tx) => {
-    for (let count = 0; count <= 128; count += 1) tx.publish('a', 'x');
+    for (let count = 0; count <= 4096; count += 1) tx.publish('a', 'x');
   });
   await t.throwsAsync(flood, { code: 'KV_TOO_LARGE' });
   await using subscription = await kv.subscribe({ channel: 'a' });
