@@ -2,7 +2,6 @@
  * Acquires and holds several locks together (L11). Every client acquires them one by one in the same order, so two
  * programs that request the same locks cannot deadlock.
  */
-
 import { onAbort } from '../../base/abort-listeners.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { mayWrite } from '../../base/lock-mode.ts';
