@@ -37,7 +37,7 @@ test.serial('subscribers get each message from another node once and in order wh
 
 test.serial('one SUBSCRIBE confirms 3,000 channels in order, and each then receives its message', async (t) => {
   const { address } = await readyNode(t);
-  const [publisher, subscriber] = [await redisClient(t, address), await redisClient(t, address)];
+  const subscriber = await redisClient(t, address);
   const channels = names(3000, (at) => `c${at}`);
   const nextOfEach = () => Promise.all(channels.map(() => subscriber.next()));
   subscriber.send(['SUBSCRIBE', ...channels]);
@@ -45,6 +45,8 @@ test.serial('one SUBSCRIBE confirms 3,000 channels in order, and each then recei
     await nextOfEach(),
     channels.map((channel, at) => ['subscribe', channel, at + 1]),
   );
+  // The node would close a connection that stayed silent during a slow SUBSCRIBE.
+  const publisher = await redisClient(t, address);
   await publisher.pipeline(...channels.map((channel) => ['PUBLISH', channel, 'x']));
   t.deepEqual((await nextOfEach()).map((message) => (message as Value[])[1]).sort(), channels.toSorted());
 });

@@ -122,7 +122,9 @@ async function playRound(servers: Servers, report: Report, seed: number, round: 
   const subscribe = source.chance(0.5) ? ['subscribe', source.channel] : ['psubscribe', `${source.prefix}*`];
   await conversation.send(subscriber, [subscribe]);
   for (const { isOther, commands, pauseMs } of planRound(source)) {
-    await conversation.send(isOther ? other : own, commands);
+    // RESET selects database 0.
+    const sent = commands.flatMap((args) => (nameOf(args) === 'reset' ? [args, ['select', source.database]] : [args]));
+    await conversation.send(isOther ? other : own, sent);
     if (conversation.hasDiffered) return false;
     if (pauseMs !== undefined) await delay(pauseMs);
   }
