@@ -4,6 +4,12 @@ export interface Revision {
   readonly operation: number;
 }
 
+/**
+ * The highest epoch that can be derived from the wall clock (the year 2097). It leaves 268 million epochs for
+ * failovers.
+ */
+export const CLOCK_EPOCH_MAX: number = 0xffff_ffff - 2 ** 28;
+
 export const NO_REVISION: Revision = { epoch: 0, operation: 0 };
 
 /**

@@ -10,8 +10,8 @@
  * A clock that was once far ahead leaves epochs that neither rule bounds. If a node then detects that its state was
  * restored, it skips more epochs than the lost history can plausibly have used (`epochAfterRestore`).
  */
+import { CLOCK_EPOCH_MAX } from '../base/revision.ts';
 import type { ClusterMap } from './cluster-map.ts';
-import { EPOCH_MAX } from './record-fields.ts';
 
 const MS_PER_SECOND = 1000;
 
@@ -22,11 +22,6 @@ const JUMP_SECONDS_MAX = 10 * 365 * 86_400;
  * measured from this date instead.
  */
 const EARLIEST_SECONDS = 1_767_225_600;
-/**
- * The highest epoch that can be derived from the wall clock (the year 2097). It leaves 268 million epochs for
- * failovers.
- */
-const CLOCK_EPOCH_MAX = EPOCH_MAX - 2 ** 28;
 
 /**
  * The longest time that a primary waits for its clock to reach a new epoch. A larger gap means that two clocks

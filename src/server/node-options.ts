@@ -507,7 +507,7 @@ export const nodeOptions: NodeOptionTable = {
     name: 'partitions',
     type: partitionCount,
     defaultText: '32 with up to four peers, 64 with up to eight, and so on',
-    describe: 'number of partitions (shards), which cannot be changed after the cluster is created',
+    describe: 'number of partitions (shards), which only a backup and restore can change',
   },
   data: {
     name: 'data',

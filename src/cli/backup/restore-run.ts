@@ -126,7 +126,7 @@ export async function restoreBackup(
   return contents;
 }
 
-function rejectWrongClock(problem: string | null): void {
+export function rejectWrongClock(problem: string | null): void {
   if (problem !== null) throw usage(problem);
 }
 
@@ -140,7 +140,7 @@ function withRestoredCount(error: unknown, restored: number): unknown {
  * Returns the rows that match the prefix, with `under` prepended to their keys.
  * @throws KeyvalError KV_BAD_KEY if a key becomes too long.
  */
-function wantedRows(rows: BackupRows, { prefix, under }: RestoreJob): BackupRows {
+export function wantedRows(rows: BackupRows, { prefix, under }: RestoreJob): BackupRows {
   if (prefix.length === 0 && under.length === 0) return rows;
   const { bytes } = rows;
   const wanted = new WireRowWriter();

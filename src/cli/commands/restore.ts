@@ -1,8 +1,9 @@
-/** `keyval restore` writes the keys of a backup file to a cluster. */
+/** `keyval restore` writes the keys of a backup file to a cluster, or to a new durable store. */
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { counted } from '../../base/counted.ts';
+import { isPartitionCount, SLOTS } from '../../base/hash-slot.ts';
 import type { BackupContents } from '../../durable/backup-reader.ts';
-import { ExitCode } from '../../errors.ts';
+import { ExitCode, usage } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup/restore-run.ts';
 import { Restorer } from '../backup/restorer.ts';
@@ -26,7 +27,9 @@ export const restore: Command = {
 read. The cluster may have a different number of partitions than the one that was backed up.
 
 Existing keys are never overwritten, so you can interrupt a restore and run it again. Keys that exist with a different
-value are reported, and the exit code is then 4. The time since the backup counts against TTLs, and expired keys are skipped.`,
+value are reported, and the exit code is then 4. The time since the backup counts against TTLs, and expired keys are skipped.
+
+With --store, no cluster is contacted. The command holds all keys in memory and writes a new store for a cluster to adopt.`,
   options: {
     under: valueOption('prepend this prefix to every restored key'),
     prefix: valueOption('restore only keys that start with this prefix'),
@@ -35,11 +38,14 @@ value are reported, and the exit code is then 4. The time since the backup count
     'keep-expired': flag('restore every key with the TTL that it had in the backup, even if it has expired since'),
     rate: valueOption('maximum number of keys per second'),
     'retry-for': valueOption('how long to retry writes that fail temporarily', '1m'),
+    store: valueOption('create this durable store instead of writing to a cluster: sqlite:PATH or postgres://…'),
+    partitions: valueOption('number of partitions of the new store (requires --store)'),
   },
   examples: [
     ['keyval restore monday.kvb', 'restore all keys'],
     ['keyval restore --under monday/ monday.kvb', 'restore under a prefix, alongside the current keys'],
     ['keyval restore --dry-run monday.kvb', 'verify a backup file'],
+    ['keyval restore --store sqlite:new.db --partitions 1 all.kvb', 'change the number of partitions'],
     ['set -o pipefail; gunzip -c users.kvb.gz | keyval restore -', 'restore from a pipe'],
   ],
   async run({ operands: [path = ''], values, format }) {
@@ -53,7 +59,9 @@ value are reported, and the exit code is then 4. The time since the backup count
       expiry: new RowExpiry(values.flag('keep-expired'), systemClock.unixMs),
       counters: { rows: 0, failed: 0, done: 0, total: source.size ?? 0, unit: 'bytes' },
     };
-    const { contents, document, text, exitCode } = await (values.flag('dry-run') ? check(job) : write(job, values));
+    const withoutStore = values.flag('dry-run') ? check : write;
+    const action = values.isGiven('store') || values.isGiven('partitions') ? writeStore : withoutStore;
+    const { contents, document, text, exitCode } = await action(job, values);
     const { partitions, head } = contents;
     if (job.expiry.warning !== null) note(job.expiry.warning);
     if (partitions < head.partitions)
@@ -103,6 +111,22 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
   const document = { restored, same, different, expired, keptExpired, skipped, seconds };
   return { contents, document, text: parts.join(', '), exitCode };
+}
+
+async function writeStore(job: RestoreJob, values: Values): Promise<Result> {
+  values.rejectRepeated('store', 'copy the new SQLite file to the other nodes');
+  const url = values.text('store');
+  const count = values.integerInRange('partitions', 1, SLOTS);
+  if (url === undefined || count === undefined) throw usage('--store and --partitions must be given together');
+  if (!isPartitionCount(count)) throw usage(`--partitions must be a power of two, got ${count}`);
+  for (const name of ['dry-run', 'rate', 'retry-for', 'accept-lower-revisions'])
+    if (values.isGiven(name)) throw usage(`--${name} cannot be combined with --store`);
+  const { restoreToStore } = await import('../backup/to-store.ts');
+  const { contents, ...document } = await restoreToStore(job, url, count);
+  const { restored, expired, cluster } = document;
+  const counts = `${countText(restored, 'key')}${expired === 0 ? '' : `, ${countText(expired)} expired and skipped`}`;
+  const text = `restored ${counts}; start the nodes on this store with empty state directories and --partitions ${count} --store-adopt ${cluster}`;
+  return { contents, document, text, exitCode: ExitCode.ok };
 }
 
 const AFFECTED_V8 = '13.6.';

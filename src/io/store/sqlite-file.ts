@@ -12,6 +12,7 @@ import { takeKernelLock } from '../fs/kernel-lock.ts';
 
 /** SQLite itself uses the suffix `-journal`. */
 const JOURNAL_SUFFIX = '.journal';
+export const FILE_SUFFIXES: readonly string[] = ['', '-wal', '-shm', JOURNAL_SUFFIX];
 
 export class SqliteFile {
   /**
@@ -82,8 +83,7 @@ export class SqliteFile {
   setAside(): string {
     this.acquire();
     const aside = `${this.path}.damaged-${new Date().toISOString().replaceAll(/[-:.]/g, '')}`;
-    for (const end of ['', '-wal', '-shm', JOURNAL_SUFFIX])
-      if (existsSync(this.path + end)) renameSync(this.path + end, aside + end);
+    for (const end of FILE_SUFFIXES) if (existsSync(this.path + end)) renameSync(this.path + end, aside + end);
     this.release();
     return aside;
   }
