@@ -7,7 +7,6 @@ import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.t
 import { KeyvalError } from '../errors.ts';
 import { SUPERUSER } from '../node/access/access.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { turnEnd } from '../waiting.ts';
 import type { Args, Call, DataCommand, Effect } from './commands/command.ts';
@@ -88,7 +87,7 @@ export function callOf(connection: Connection, command: DataCommand, sent: Args)
 export function submitCall(call: Call): void {
   const { connection, keys } = call;
   const slot = keys.length > 1 ? sharedSlot(connection, keys, false) : slotOfCall(call);
-  const unique = keys.length > 1 ? uniqueKeys(keys) : keys;
+  const unique = keys.length > 1 ? uniqueKeys(connection, keys) : keys;
   const bytes = sizeOf(call.args);
   const reply = connection.reserveReply(bytes);
   const onEnded = (outcome: Outcome): void => connection.completeReply(reply, firstReplyOf(outcome), bytes);
@@ -146,7 +145,7 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
   const units = yield* mapInSlices(groups, ({ slot, indexes, keys }) => {
     const own = indexes.map((index) => calls[index] as Call);
     const effect = combinedEffect(own);
-    const unit = new Unit(slot, effect, own, keys, (outcome) => {
+    const unit = new Unit(slot, effect, own, [...keys], (outcome) => {
       if (outcome === null) isAborted = true;
       else if (outcome instanceof ReplyError) failures.push(outcome);
       else {
@@ -160,7 +159,7 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
     });
     unit.isAtomic = !request.isSplittable;
     unit.watched = watched;
-    unit.observed = observedBy(connection, keys);
+    unit.observed = observedBy(connection, unit.keys);
     unit.fence = fence && ({ key: bytesOf(fence.key), token: fence.token } satisfies Fence);
     unit.isAlone = fence !== null;
     return unit;
@@ -199,7 +198,7 @@ interface Group {
   readonly slot: string;
   /** The positions of the group's calls in the request. */
   readonly indexes: number[];
-  readonly keys: string[];
+  readonly keys: Set<string>;
 }
 
 /**
@@ -220,16 +219,19 @@ function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
     }
     if (effect !== 'read') lastWrite = effect;
     const slot = call.keys.length > 1 ? sharedSlot(call.connection, call.keys, false) : slotOfCall(call);
-    const keys = call.keys.length > 1 ? uniqueKeys(call.keys) : call.keys;
+    const keys = call.keys.length > 1 ? uniqueKeys(call.connection, call.keys) : call.keys;
     let group = open.get(slot);
-    const added = keys.filter((key) => !group?.keys.includes(key));
-    if (group === undefined || group.keys.length + added.length > ATOMIC_OPERATIONS_MAX) {
-      group = { slot, indexes: [index], keys: [...keys] };
+    const added = keys.filter((key) => !group?.keys.has(key));
+    if (
+      group === undefined ||
+      group.keys.size + added.length > call.connection.gateway.transactions.limits.operations
+    ) {
+      group = { slot, indexes: [index], keys: new Set(keys) };
       groups.push(group);
       open.set(slot, group);
     } else {
       group.indexes.push(index);
-      for (const key of added) group.keys.push(key);
+      for (const key of added) group.keys.add(key);
     }
   }
   return groups;
@@ -239,7 +241,7 @@ function atomicGroup(connection: Connection, { calls, watched, fence, couldBeSpl
   const named = [...(watched?.keys() ?? []), ...(fence ? [fence.key] : []), ...calls.flatMap(({ keys }) => keys)];
   const slotOfChannel = calls.length === 0 ? '' : slotOfCall(calls[0] as Call);
   const slot = named.length === 0 ? slotOfChannel : sharedSlot(connection, named, couldBeSplit);
-  return { slot, indexes: [...calls.keys()], keys: uniqueKeys(named) };
+  return { slot, indexes: [...calls.keys()], keys: new Set(uniqueKeys(connection, named)) };
 }
 
 /** Returns the hash tag of a key, or the key if it has none. A cluster with one partition has only one slot. */
@@ -268,9 +270,10 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if there are too many keys for a transaction. */
-function uniqueKeys(keys: readonly string[]): string[] {
+function uniqueKeys({ gateway }: Connection, keys: readonly string[]): string[] {
+  const { limits } = gateway.transactions;
   const unique = [...new Set(keys)];
-  if (unique.length > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${unique.length} keys`);
+  if (unique.length > limits.operations) throw tooManyError(`${unique.length} keys`, limits);
   return unique;
 }
 

@@ -84,10 +84,10 @@ for (const [how, send] of [
     ]));
 
   test(`values above the limit of a transaction can be written, read and replaced when commands are sent ${how}`, async (t) => {
-    const [one, two] = ['1'.repeat(70_000), '2'.repeat(300_000)];
+    const [one, two] = ['1'.repeat(1_070_000), '2'.repeat(1_300_000)];
     await check(t, [
       [`SET ${k}big ${one}`, '+OK'],
-      [`STRLEN ${k}big`, 70_000],
+      [`STRLEN ${k}big`, 1_070_000],
       [`SET ${k}big ${two} XX GET EX 1000`, one],
       [`MGET ${k}big ${k}none`, [two, null]],
       [`PERSIST ${k}big`, 1],

@@ -1,6 +1,5 @@
 /** MULTI blocks and WATCH. */
 import { tooManyError } from '../../client/transactions/operations.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import type { Connection } from '../connection.ts';
 import type { Watched } from '../execution/overlay.ts';
 import { taskUnit } from '../execution/unit.ts';
@@ -115,8 +114,9 @@ function watch(connection: Connection, args: Args): undefined | Reply {
   for (const key of named) checkKey(connection.user, READ, key);
   const watched = connection.watched ?? new Map<string, Watched | null>();
   const keys = [...new Set(named)].filter((key) => !watched.has(key));
-  if (watched.size + keys.length > ATOMIC_OPERATIONS_MAX)
-    throw tooManyError(`${watched.size + keys.length} watched keys`);
+  const { limits } = connection.gateway.transactions;
+  if (watched.size + keys.length > limits.operations)
+    throw tooManyError(`${watched.size + keys.length} watched keys`, limits);
   if (keys.length === 0) return OK;
   connection.watched = watched;
   for (const key of keys) watched.set(key, null);

@@ -1,5 +1,6 @@
 /** Executes the units of all connections: as native requests, in the batches of their slots (X4), or alone. */
 import { KeyvalError } from '../../errors.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError } from '../errors.ts';
 import { type Reply, ReplyError } from '../reply.ts';
@@ -52,7 +53,7 @@ export class Executor implements Runner {
     } catch (error) {
       if (!(error instanceof KeyvalError) || (error.code !== 'KV_TOO_LARGE' && error.code !== 'KV_VERSION'))
         throw error;
-      if (!isAtomic && calls.length > 1) return this.#runOneByOne(unit);
+      if (!isAtomic && calls.length > 1) return this.#runInParts(unit);
       const call = calls[0] as Call;
       const isPlain =
         calls.length === 1 && keys.length === 1 && call.script === null && watched === null && fence === null;
@@ -62,20 +63,26 @@ export class Executor implements Runner {
     }
   }
 
-  async #runOneByOne({ slot, effect, calls, observed }: Unit): Promise<Outcome> {
+  /** Runs a unit that is too large for a transaction as smaller ones, and those one call at a time if necessary. */
+  async #runInParts({ slot, effect, calls, observed }: Unit): Promise<Outcome> {
     const { connection } = calls[0] as Call;
     const replies: Reply[] = [];
     let heldBytes = 0;
     try {
-      for (const call of calls) {
-        const part = new Unit(slot, effect, [call], [...new Set(call.keys)], () => undefined);
+      const count = calls.length > ATOMIC_OPERATIONS_MAX ? ATOMIC_OPERATIONS_MAX : 1;
+      for (let at = 0; at < calls.length; at += count) {
+        const own = calls.slice(at, at + count);
+        const part = new Unit(slot, effect, own, [...new Set(own.flatMap(({ keys }) => keys))], () => undefined);
+        part.isAtomic = false;
+        part.isAlone = true;
         part.observed = observed;
         const outcome = await this.runAlone(part);
         if (outcome instanceof OutageError)
           return replies.length === 0 || effect === 'read' ? outcome : partlyDoneError(outcome);
-        const reply = outcome instanceof ReplyError ? outcome : (outcome?.[0] as Reply);
-        if (typeof reply === 'string') heldBytes += connection.hold(reply.length);
-        replies.push(connection.isClosed ? null : reply);
+        for (const reply of outcome instanceof ReplyError ? own.map(() => outcome) : (outcome as readonly Reply[])) {
+          if (typeof reply === 'string') heldBytes += connection.hold(reply.length);
+          replies.push(connection.isClosed ? null : reply);
+        }
       }
       return replies;
     } finally {

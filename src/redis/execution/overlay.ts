@@ -6,7 +6,7 @@
 import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
+import { AtomicKind, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import type { TimeLimit } from '../lua/limits.ts';
 import { latin1Of } from '../reply.ts';
 import { bytesOf } from './native-keys.ts';
@@ -46,18 +46,16 @@ export class Overlay {
   scriptLimit: TimeLimit | null = null;
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
+  /** True if a unit has failed because the snapshot omits a large value that a transaction could read. */
+  lacksValue = false;
   readonly #snapshot: { entryOf(key: string): ReadEntry };
-  readonly #valueBytesMax: number;
+  readonly #limits: AtomicLimits;
   readonly #decoded: Map<string, string> = new Map();
 
-  constructor(
-    snapshot: { entryOf(key: string): ReadEntry },
-    unixMs: number,
-    valueBytesMax: number = ATOMIC_VALUE_BYTES_MAX,
-  ) {
+  constructor(snapshot: { entryOf(key: string): ReadEntry }, unixMs: number, limits: AtomicLimits) {
     this.#snapshot = snapshot;
     this.unixMs = unixMs;
-    this.#valueBytesMax = valueBytesMax;
+    this.#limits = limits;
   }
 
   #read(key: string, usesTtl = false): ReadEntry {
@@ -84,6 +82,10 @@ export class Overlay {
     const { revision, size, value } = this.#read(key);
     if (revision === 0n) return null;
     this.requireFit(key, size);
+    if (value.length < size) {
+      this.lacksValue = true;
+      throw new KeyvalError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
+    }
     const text = this.#decoded.get(key) ?? latin1Of(value, 0, value.length);
     this.#decoded.set(key, text);
     return text;
@@ -107,8 +109,8 @@ export class Overlay {
 
   /** @throws KeyvalError KV_TOO_LARGE if a value of this size exceeds the limit for transactions. */
   requireFit(key: string, bytes: number): void {
-    if (bytes <= this.#valueBytesMax) return;
-    const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.#valueBytesMax}; use a plain GET or SET`;
+    if (bytes <= this.#limits.valueBytes) return;
+    const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.#limits.valueBytes}; use a plain GET or SET`;
     throw new KeyvalError('KV_TOO_LARGE', text);
   }
 
@@ -132,16 +134,16 @@ export class Overlay {
 
   /** @throws KeyvalError KV_TOO_LARGE if the message exceeds the limits of a transaction. */
   publish(channel: string, text: string): void {
-    if (text.length > ATOMIC_VALUE_BYTES_MAX)
+    if (text.length > this.#limits.valueBytes)
       throw new KeyvalError(
         'KV_TOO_LARGE',
-        `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${ATOMIC_VALUE_BYTES_MAX}; store it in a key and publish the key's name`,
+        `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${this.#limits.valueBytes}; store it in a key and publish the key's name`,
       );
     this.writtenBytes += text.length;
-    if (this.messages.push({ channel, text }) > ATOMIC_OPERATIONS_MAX)
+    if (this.messages.push({ channel, text }) > this.#limits.operations)
       throw new KeyvalError(
         'KV_TOO_LARGE',
-        `a script or MULTI block may publish at most ${ATOMIC_OPERATIONS_MAX} messages`,
+        `a script or MULTI block may publish at most ${this.#limits.operations} messages`,
       );
   }
 

@@ -5,7 +5,12 @@ import { type Step, tagOf } from '../../client/transactions/operations.ts';
 import { repeat } from '../../client/transactions/run.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
-import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
+import {
+  ATOMIC_BYTES_MAX,
+  ATOMIC_OPERATIONS_MAX,
+  type AtomicLimits,
+  atomicLimitsAt,
+} from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
@@ -21,6 +26,8 @@ const ADVICE = 'try again';
 const BATCH_MS_MAX = 5;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
+/** The total size of the values that a transaction may read, which bounds the gateway's memory for it. */
+const READ_BYTES_MAX: number = 8 * 1024 * 1024;
 const CALLS_PER_CLOCK_CHECK = 32;
 /** After a conflict, the transactions of its keys ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
@@ -40,9 +47,13 @@ export class Transactions {
     this.#pacer = new Pacer(context.ports);
   }
 
+  get limits(): AtomicLimits {
+    return atomicLimitsAt(this.#context.clusterMap?.settings.clusterVersion ?? 0);
+  }
+
   /** Reads the revisions and deadlines of keys in one slot, for WATCH. */
   watch(keys: readonly string[]): Promise<Watched[]> {
-    return repeat(this.#keys.client.transactionParts(), ADVICE, async (attempt) => {
+    return repeat({ ...this.#keys.client.transactionParts(), onRead: requireReadable }, ADVICE, async (attempt) => {
       await attempt.readEntries(keys);
       return keys.map((key) => attempt.entryOf(key)).map(({ revision, deadlineMs }) => ({ revision, deadlineMs }));
     });
@@ -74,7 +85,7 @@ export class Transactions {
 
   /** Runs units on the predicted state of their key (X19). Returns null, without any effect, if they need a read. */
   async #runPredicted(units: readonly Unit[], key: string): Promise<Outcome[] | null> {
-    const overlay = new Overlay(this.#predictions, this.#keys.unixMs);
+    const overlay = new Overlay(this.#predictions, this.#keys.unixMs, this.limits);
     const outcomes = this.#execute(units, overlay);
     const change = overlay.plainChangeOf(key);
     if (change === null) return null;
@@ -84,22 +95,30 @@ export class Transactions {
     return revision === null ? null : outcomes;
   }
 
-  #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
-    const { slot, fence } = units[0] as Unit;
+  /** Values above 64 KiB are read only for a single unit that has proved to need one, once it has memory for them. */
+  async #readAndRun(units: readonly Unit[], keys: readonly string[], readsLarge = false): Promise<Outcome[]> {
+    const { slot, fence, isAlone } = units[0] as Unit;
     const parts = this.#keys.client.transactionParts(fence === null ? undefined : { fence });
+    parts.onRead = requireReadable;
     const { deadlineMs } = parts;
     const isBlind = keys.length > 1 && units.every(onlyWrites);
     let attempts = 0;
+    let neededBytes = 0;
     const runOnce = async (attempt: Attempt): Promise<Outcome[]> => {
       if (attempts++ > 0) this.#markContended(keys);
       if (!isBlind) await attempt.readEntries(keys);
+      if (readsLarge) {
+        for (const key of keys) attempt.checkTtl(key);
+        await attempt.readOmittedValues(keys);
+      }
       for (let pause = this.#pause(units, deadlineMs); pause !== null; pause = this.#pause(units, deadlineMs))
         await pause;
-      const overlay = new Overlay(attempt, this.#keys.unixMs);
+      const overlay = new Overlay(attempt, this.#keys.unixMs, this.limits);
       try {
         return await executeAndCommit(attempt, overlay);
       } catch (error) {
         if (error instanceof KeyvalError && error.outcome !== 'unknown') for (const undo of overlay.undos) undo();
+        if (overlay.lacksValue) neededBytes = this.#readableBytes(attempt, keys);
         throw error;
       }
     };
@@ -116,7 +135,19 @@ export class Transactions {
       if (overlay.messages.length > 0) await this.#publishElsewhere(overlay.messages, slot);
       return outcomes;
     };
-    return repeat(parts, ADVICE, runOnce, !isBlind && this.#isContended(units) ? keys : undefined);
+    try {
+      return await repeat(parts, ADVICE, runOnce, !isBlind && this.#isContended(units) ? keys : undefined);
+    } catch (error) {
+      if (neededBytes === 0 || readsLarge || !isAlone) throw error;
+    }
+    requireReadable(neededBytes);
+    const { connection, reply } = firstCallOf(units);
+    return connection.withLargeValue(reply, neededBytes, () => this.#readAndRun(units, keys, true));
+  }
+
+  #readableBytes(attempt: Attempt, keys: readonly string[]): number {
+    const sizes = keys.map((key) => attempt.entryOf(key).size);
+    return sizes.reduce((sum, size) => (size > this.limits.valueBytes ? sum : sum + size), 0);
   }
 
   /** Records whether a prediction would have saved the read of a transaction that has committed, and its result. */
@@ -204,7 +235,10 @@ export class Transactions {
         found === null || found.bytes === null
           ? ABSENT
           : { ...ABSENT, revision: found.revision, ttlMs: NO_TTL, value: found.bytes, size: found.bytes.length };
-      const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, VALUE_BYTES_MAX);
+      const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, {
+        ...this.limits,
+        valueBytes: VALUE_BYTES_MAX,
+      });
       const reply = executeCall(call, overlay);
       if (overlay.changes.size === 0 && overlay.used.get(key) !== true) return reply;
       const change = overlay.plainChangeOf(key);
@@ -222,6 +256,13 @@ export class Transactions {
 function isPlain(units: readonly Unit[], keys: readonly string[]): boolean {
   const { fence, calls } = units[0] as Unit;
   return keys.length === 1 && fence === null && calls.length > 0 && units.every(({ observed }) => observed === null);
+}
+
+/** @throws KeyvalError KV_TOO_LARGE if a transaction may not read this many bytes. */
+function requireReadable(bytes: number): void {
+  if (bytes <= READ_BYTES_MAX) return;
+  const text = `the keys of a command, script or MULTI block may hold at most ${READ_BYTES_MAX} bytes together, but these hold at least ${bytes}; use fewer keys`;
+  throw new KeyvalError('KV_TOO_LARGE', text);
 }
 
 /** Returns true if a unit depends on no key's state, so that its batch needs no read. */

@@ -1,0 +1,53 @@
+/** Redis commands, blocks and scripts near the limits of a transaction, on a simulated cluster. */
+import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
+import { scenario } from '../../node/support/stored-cluster.ts';
+import { SimGateway } from '../support/simulated.ts';
+
+const MIB = 1024 * 1024;
+const keysOf = (count: number): string[] => Array.from({ length: count }, (_, at) => `k${at}`);
+
+scenario('MSET accepts 4,096 keys and fails without effect beyond, while DEL runs in parts', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const setAll = (count: number) => redis.call('MSET', ...keysOf(count).flatMap((key) => [key, count]));
+  t.is(await setAll(4096), '+OK');
+  t.regex(`${await setAll(4097)}`, /^-ERR .*4097 keys.* 4096 /);
+  t.deepEqual(await redis.call('MGET', 'k0', 'k4095', 'k4096'), ['4096', '4096', null]);
+  t.is(await redis.call('DEL', ...keysOf(5000)), 4096);
+});
+
+scenario('RENAME and scripts handle a value of 1 MiB, and APPEND names that limit', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const replies = await redis.pipeline(
+    ['SET', 'a', 'x'.repeat(MIB), 'EX', 600],
+    ['RENAME', 'a', 'b'],
+    ['EVAL', "redis.call('incr', KEYS[2]) return #redis.pcall('get', KEYS[1])", 2, 'b', 'runs'],
+    ['MGET', 'a', 'runs'],
+  );
+  t.deepEqual(replies, ['+OK', '+OK', MIB, [null, '1']]);
+  t.true(Number(await redis.call('TTL', 'b')) > 500);
+  t.regex(`${await redis.call('APPEND', 'b', 'x')}`, /^-ERR .*at most 1048576/);
+});
+
+scenario('keys that hold more than 8 MiB fail a script, but MGET and DEL run in parts', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const [keys, value] = [keysOf(150), 'x'.repeat(60_000)];
+  for (const key of keys) await c.client.put(key, value);
+  t.regex(`${await redis.call('EVAL', 'return 1', keys.length, ...keys)}`, /^-ERR .*at most 8388608 bytes/);
+  t.is(((await redis.call('MGET', ...keys)) as string[]).filter((one) => one === value).length, 150);
+  t.is(await redis.call('DEL', ...keys), 150);
+});
+
+scenario('an MGET of many keys and a large value shows one state during transfers', ROUND_TRIP_10_MS, async (t, c) => {
+  const [reader, writer] = [await new SimGateway(c).connect(), await new SimGateway(c, c.primary).connect()];
+  await writer.call('MSET', 'from', 0, 'to', 0, 'report', 'x'.repeat(70_000));
+  const states: string[][] = [];
+  const transfer = async (): Promise<void> => {
+    while (states.length < 5) await writer.pipeline(['MULTI'], ['DECR', 'from'], ['INCR', 'to'], ['EXEC']);
+  };
+  const transfers = transfer();
+  while (states.length < 5)
+    states.push((await reader.call('MGET', 'from', 'report', ...keysOf(300), 'to')) as string[]);
+  await transfers;
+  for (const state of states) t.deepEqual([Number(state[0]) + Number(state.at(-1)), state[1]?.length], [0, 70_000]);
+  t.not(states[0]?.[0], states[4]?.[0]);
+});
