@@ -28,6 +28,7 @@ export const WARNING_SEVERITIES = {
   'critical-zone': 'info',
   'file-limit-low': 'info',
   'memory-rejections': 'info',
+  'redis-rejections': 'info',
   'upgrade-in-progress': 'info',
   'no-store': 'info',
 } as const;

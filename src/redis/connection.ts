@@ -313,7 +313,7 @@ export class Connection implements ChannelHandler {
   }
 
   #encode(reply: Reply, protocol: Protocol): Parts {
-    if (reply instanceof ReplyError) this.gateway.stats.countError(reply.message);
+    if (reply instanceof ReplyError) this.gateway.onErrorReply(reply, this);
     try {
       return encodeParts(reply, protocol);
     } catch {

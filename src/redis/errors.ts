@@ -14,6 +14,9 @@ export class OutageError extends ReplyError {
   }
 }
 
+/** Rejects a command that a standalone Redis would run: its keys span hash tags, or it exceeds a limit. */
+export class RestrictionError extends ReplyError {}
+
 const PREFIXES: Partial<Record<Code, string>> = {
   KV_OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory';",
   KV_FENCED: 'FENCED',
@@ -27,6 +30,7 @@ export function replyOfError(error: unknown): ReplyError | null {
   const { code, outcome, cause } = error;
   const problem = bytesOfText(error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
+  if (code === 'KV_TOO_LARGE') return new RestrictionError(`ERR ${problem}`);
   // The gateway closes its clients only when the node stops.
   // A conflict with a cause is a transaction that other writers have defeated until its timeout.
   const isOutage = isUnavailable(error) || code === 'KV_CLOSED' || (code === 'KV_CONFLICT' && cause !== undefined);

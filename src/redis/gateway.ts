@@ -14,7 +14,7 @@ import { delay } from '../waiting.ts';
 import { Buffers } from './buffers.ts';
 import { Connection } from './connection.ts';
 import { Cursors } from './cursors.ts';
-import { OutageError, replyOfError } from './errors.ts';
+import { OutageError, RestrictionError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
@@ -34,6 +34,7 @@ const CONNECTIONS_MAX = 10_000;
 const UNAUTHENTICATED_MAX = 1024;
 /** The interval between checks. Timeouts are counted in checks, so that a stall of the node is not blamed on clients. */
 const CHECK_MS = 250;
+const WARN_AGAIN_MS = 60_000;
 /** How long a connection whose input has ended may take to receive its replies and close. */
 const CLOSING_MS = 30_000;
 const CLOSE_POLL_MS = 5;
@@ -63,6 +64,7 @@ export class RedisGateway {
   readonly #shares: Shares = new Shares();
   #timer: TimerHandle | null = null;
   #isClosing = false;
+  #nextWarningMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(node: Node, settings: RedisSettings, clients: Clients) {
     this.node = node;
@@ -90,6 +92,19 @@ export class RedisGateway {
 
   get connectionCount(): number {
     return this.#connections.size;
+  }
+
+  /** Counts an error reply. Cache libraries ignore errors, so it also logs restrictions, at most once a minute. */
+  onErrorReply(reply: ReplyError, { remoteHost }: Connection): void {
+    this.stats.countError(reply.message);
+    if (!(reply instanceof RestrictionError)) return;
+    const total = ++this.stats.rejections;
+    const { log, nowMs } = this.node.context;
+    if (nowMs < this.#nextWarningMs) return;
+    this.#nextWarningMs = nowMs + WARN_AGAIN_MS;
+    // Keys can be secrets, such as session IDs, so the reply itself is not logged.
+    const reason = reply.message.startsWith('CROSSSLOT') ? 'its keys span hash tags' : 'it exceeds a size limit';
+    log.write('warn', 'Redis command rejected', { from: remoteHost, reason, total });
   }
 
   /** Returns the reply for an error, and logs an error that is a bug. */

@@ -11,7 +11,7 @@ import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { turnEnd } from '../waiting.ts';
 import type { Args, Call, DataCommand, Effect } from './commands/command.ts';
 import type { Connection } from './connection.ts';
-import { OutageError } from './errors.ts';
+import { OutageError, RestrictionError } from './errors.ts';
 import { partlyDoneError } from './execution/executor.ts';
 import { bytesOf } from './execution/native-keys.ts';
 import type { Watched } from './execution/overlay.ts';
@@ -266,7 +266,7 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
     databasePrefixOf(first) === databasePrefixOf(other)
       ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
       : 'are in different databases; watch and use the keys of one database';
-  throw new ReplyError(`CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`);
+  throw new RestrictionError(`CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`);
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if there are too many keys for a transaction. */

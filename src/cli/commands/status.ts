@@ -13,6 +13,8 @@ import {
   NO_STORE_WARNING,
   obstacleText,
   optionProblems,
+  REDIS_REJECTIONS_FIX,
+  redisRejectionsText,
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
@@ -111,6 +113,10 @@ export function statusText(
     up
       .flatMap(memoryProblems)
       .map(({ code, text }) => (code === 'memory-full' ? `${text}; delete keys or raise the limit` : text))
+      .join('\n'),
+    up
+      .flatMap((node) => redisRejectionsText(node) ?? [])
+      .map((text) => `${text}; ${REDIS_REJECTIONS_FIX}`)
       .join('\n'),
     up
       .flatMap((node) => fileLimitText(node) ?? [])

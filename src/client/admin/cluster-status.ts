@@ -70,6 +70,8 @@ export interface NodeFacts {
   readonly certificate?: CertificateFacts;
   /** Present if the node's open-file limit is too low. Nodes before protocol version 6 omit it. */
   readonly lowFileLimit?: FileLimitFacts;
+  /** The number of Redis commands that the node has rejected for their hash tags or size. Absent if there are none. */
+  readonly redisRejections?: number;
   /** The free space on the node's disks. Absent if it uses none, and on nodes before protocol version 7. */
   readonly disks?: readonly DiskFacts[];
   /** The status of the node's worker threads. */

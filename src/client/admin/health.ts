@@ -108,6 +108,14 @@ export function criticalZoneText(zone: string): string {
   return `zone ${zone} is a single point of failure: the voters outside it are not a majority`;
 }
 
+export const REDIS_REJECTIONS_FIX = "find the client in the node's log, and use database 1 or smaller commands";
+
+/** Describes the Redis commands that a node has rejected for their hash tags or size, or returns null. */
+export function redisRejectionsText({ endpoint, redisRejections }: UpNode): string | null {
+  if (redisRejections === undefined) return null;
+  return `${endpoint} has rejected ${counted(redisRejections, 'Redis command')} with CROSSSLOT or as too large, which cache libraries may not report`;
+}
+
 /** Describes a node's open-file limit if it is too low for `--max-connections`, and otherwise returns null. */
 export function fileLimitText({ endpoint, lowFileLimit }: UpNode): string | null {
   if (lowFileLimit === undefined) return null;

@@ -11,6 +11,8 @@ import {
   NO_STORE_WARNING,
   obstacleText,
   optionProblems,
+  REDIS_REJECTIONS_FIX,
+  redisRejectionsText,
   sickProblems,
   type UpNode,
   upgradeLines,
@@ -152,6 +154,7 @@ function nodeWarnings({ address, state, facts }: SurveyedMember, survey: Survey)
     ...certificateWarnings(facts, survey.unixMs),
     ...diskWarnings(facts),
     ...fileLimitWarnings(facts),
+    ...redisWarnings(facts),
   ];
 }
 
@@ -223,6 +226,13 @@ function fileLimitWarnings(facts: UpNode): WarningDocument[] {
   const text = fileLimitText(facts);
   const action = 'Raise `ulimit -n` above twice `--max-connections`, or lower that option, and restart the node.';
   return text === null ? [] : [warning('file-limit-low', facts.endpoint, toSentence(text), action)];
+}
+
+function redisWarnings(facts: UpNode): WarningDocument[] {
+  const text = redisRejectionsText(facts);
+  return text === null
+    ? []
+    : [warning('redis-rejections', facts.endpoint, `${text}.`, toSentence(REDIS_REJECTIONS_FIX))];
 }
 
 function setupWarnings(summary: ClusterSummary, members: readonly SurveyedMember[]): WarningDocument[] {

@@ -31,6 +31,8 @@ const REDIS_ERRORS = ['AMBIGUOUS', 'CLUSTERDOWN', 'CROSSSLOT', 'FENCED', 'NOPERM
 export class RedisStats {
   connections = 0;
   commands = 0;
+  /** The number of commands that were rejected because their keys span hash tags or they exceed a limit. */
+  rejections = 0;
   readonly errors: Map<string, number> = new Map(REDIS_ERRORS.map((code) => [code, 0]));
 
   countError(reply: string): void {

@@ -51,3 +51,18 @@ scenario('an MGET of many keys and a large value shows one state during transfer
   for (const state of states) t.deepEqual([Number(state[0]) + Number(state.at(-1)), state[1]?.length], [0, 70_000]);
   t.not(states[0]?.[0], states[4]?.[0]);
 });
+
+scenario(
+  'the status counts commands that span tags or are too large, and the log has one warning',
+  { partitions: 4 },
+  async (t, c) => {
+    const redis = await new SimGateway(c).connect();
+    await redis.pipeline(['MSET', 'a', 1, 'b', 2], ['GET'], ['PUBLISH', 'a', 'x'.repeat(MIB + 1)]);
+    const { nodes } = await c.client.status();
+    t.deepEqual(
+      nodes.flatMap((node) => (node.state === 'up' && node.redisRejections) || []),
+      [2],
+    );
+    t.is(c.logged('Redis command rejected').length, 1);
+  },
+);
