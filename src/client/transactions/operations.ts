@@ -3,7 +3,6 @@
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { INT64_MAX, INT64_MIN } from '../../base/int64.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
-import { VERSION_6 } from '../../base/versions.ts';
 import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withReason } from '../../errors.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { ATOMIC_LIMITS, AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
@@ -366,10 +365,7 @@ export function encodeSteps(steps: readonly Step[]): Uint8Array {
   return bytes;
 }
 
-export function tooManyError(
-  given: string,
-  { operations, bytes }: wire.AtomicLimits = wire.atomicLimitsAt(VERSION_6),
-): KeyvalError {
+export function tooManyError(given: string, { operations, bytes }: wire.AtomicLimits): KeyvalError {
   const limits = `${operations} reads and checks, ${operations} writes and ${bytes} bytes`;
   return new KeyvalError('KV_TOO_LARGE', `the transaction has ${given}, but the limits are ${limits}; split it`);
 }
