@@ -123,7 +123,9 @@ export class Primary {
     if (epoch !== this.epoch || operation < 1) return false;
     const held = this.barrier + operation;
     assert(held <= this.replica.log.next, 'a follower acknowledged an entry that was never sent');
-    follower.state = FollowerState.following;
+    // A late acknowledgement must not cancel a snapshot, because an idle partition would never request another one.
+    if (follower.state !== FollowerState.needsSnapshot || held >= this.replica.log.first)
+      follower.state = FollowerState.following;
     if (held <= follower.match) return false;
     follower.match = held;
     if (follower.sent < held) follower.sent = held;
