@@ -136,6 +136,10 @@ export class TableSnapshot implements ChangeWatcher {
     return this.#bytes;
   }
 
+  get hasCopies(): boolean {
+    return this.#chunks.length > 0;
+  }
+
   /**
    * Passes entries to `sink` until it returns false, the page limit is reached or the snapshot is complete. Returns the
    * resulting `SnapshotState`.

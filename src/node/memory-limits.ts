@@ -73,7 +73,7 @@ export interface MemoryLimits {
   readonly storeReserve: number;
   /**
    * The reserve for data that waits for a slow receiver: unsent replies and events, overwritten values that are still
-   * being read, HTTP bodies, and large values that a lagging follower needs.
+   * being read, HTTP bodies, and the log and large values that a lagging follower needs.
    */
   readonly buffers: number;
 }

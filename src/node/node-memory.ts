@@ -24,7 +24,7 @@ const STARTUP_TICKS = 50;
 const NEAR_SHARE = 0.5;
 
 interface Measured {
-  readonly log: { readonly bytes: number };
+  readonly log: { readonly bytes: number; readonly isInReserve?: boolean };
   readonly state: {
     readonly bytes: number;
     readonly keys: { readonly watchedBytes: number };
@@ -40,6 +40,8 @@ export class NodeMemory {
   pinnedBytes: number | null = null;
   /** The part of the usage that large values and snapshots in transfer had at the last measurement. */
   transferBytes = 0;
+  /** The part of the usage that logs take from the reserve for slow receivers (H7). It is not charged. */
+  reservedLogBytes = 0;
   readonly limits: MemoryLimits;
   /** Null if the node has no limit, or shares its process with a program whose memory it cannot control. */
   budget: ProcessBudget | null = null;
@@ -84,7 +86,9 @@ export class NodeMemory {
    * use within their reserve, so that they never cause a request to be rejected.
    */
   get chargedBytes(): number {
-    return this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve) + this.withheldBytes;
+    return (
+      this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve) - this.reservedLogBytes + this.withheldBytes
+    );
   }
 
   /** The part of the limit that is not available for data, because the process has almost reached its size. */
@@ -200,12 +204,14 @@ export class NodeMemory {
     let bytes = inFlightBytes;
     let sessions = 0;
     let locks = 0;
+    let logs = 0;
     let copies = exportBytes;
     for (let id = 0; id < partitions.length; id += 1) {
       const partition = partitions[id] as Measured | null;
       if (partition === null) continue;
       const { log, state } = partition;
       bytes += log.bytes + state.bytes;
+      if (log.isInReserve) logs += log.bytes;
       sessions += state.attachments.bytes;
       locks += state.locks.liveBytes;
       copies += state.keys.watchedBytes;
@@ -215,6 +221,7 @@ export class NodeMemory {
     this.#sessionBytes = sessions;
     this.#lockBytes = locks;
     this.#copyBytes = copies;
+    this.reservedLogBytes = Math.min(logs, this.limits.buffers);
     this.full = this.chargedBytes >= this.limits.full;
   }
 }

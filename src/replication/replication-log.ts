@@ -33,6 +33,8 @@ const EPOCH = 2;
 const OPERATION = 3;
 const TAG = 4;
 const COLUMNS = 5;
+/** The memory of an entry's row and its owner. */
+const METADATA_BYTES = 32;
 
 /** A source of this size is usually a chunk from a socket with several entries, which pay for creating its view. */
 const CHUNK_BYTES_MIN = 256;
@@ -50,6 +52,8 @@ export class ReplicationLog {
   data: Uint8Array = new Uint8Array(BYTES_MIN);
   /** A view of `data`. */
   view: DataView = viewOf(this.data);
+  /** True if `data` has grown for a follower that catches up, and counts against the reserve for slow receivers. */
+  isInReserve = false;
   #rows: Int32Array = new Int32Array(ENTRIES_MIN * COLUMNS);
   #owners: (object | null)[] = new Array(ENTRIES_MIN).fill(null);
   #mask: number = ENTRIES_MIN - 1;
@@ -60,7 +64,7 @@ export class ReplicationLog {
 
   /** The memory allocated for the log, in bytes. */
   get bytes(): number {
-    return this.data.length + (this.#mask + 1) * 32;
+    return this.data.length + (this.#mask + 1) * METADATA_BYTES;
   }
 
   /** The part of `bytes` that is released once the log is empty. */
@@ -71,6 +75,11 @@ export class ReplicationLog {
   /** The total size of the retained entries. */
   get usedBytes(): number {
     return this.#used;
+  }
+
+  /** The size of the retained entries and their metadata. */
+  get occupiedBytes(): number {
+    return this.#used + (this.next - this.first) * METADATA_BYTES;
   }
 
   /** Returns the approximate size in bytes of the entries from `position` to the end of the log. */
@@ -253,6 +262,7 @@ export class ReplicationLog {
   releaseSpareBytes(): void {
     const isLarge = this.data.length > RETAINED_BYTES_MAX;
     this.#isReleaseDue = isLarge && this.first !== this.next;
+    this.isInReserve &&= this.#isReleaseDue;
     if (!isLarge || this.#isReleaseDue) return;
     this.#setData(new Uint8Array(BYTES_MIN));
     if (this.#mask < RETAINED_ENTRIES_MAX) return;

@@ -174,7 +174,7 @@ export class Evictor {
   #measure(): void {
     const { memory, replicas } = this.#context;
     memory.remeasure();
-    let bytes = memory.chargedBytes - memory.transferBytes;
+    let bytes = memory.chargedBytes + memory.reservedLogBytes - memory.transferBytes;
     for (const replica of replicas)
       if (replica !== null) bytes -= replica.state.keys.evictableBytes + replica.log.temporaryBytes;
     memory.pinnedBytes = Math.max(0, bytes);

@@ -11,24 +11,25 @@ import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
 import { NO_VALUE } from '../../protocol/request-keys.ts';
 import {
+  hasFlag,
   keyEndOf,
   requestedDelay,
   TTL_UNCHANGED,
   WRITE_KEY,
   WRITE_KEY_LENGTH,
   WRITE_SPAN,
+  WriteFlag,
 } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { selfContainedKey } from '../../state/operations/ephemeral.ts';
 import type { Peer } from '../peers/peer.ts';
+import type { WritePace } from '../replication/write-pace.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import type { SessionShares } from './session-shares.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
 export const PENDING_ENTRIES_MAX = 65_536;
-/**
- * The maximum size of the log entries that are retained for backups. Above it, writes are rejected with KV_OVERLOADED.
- */
+/** The maximum size of those entries. */
 export const PENDING_BYTES_MAX: number = 32 * 1024 * 1024;
 /**
  * The size of a partition's uncommitted entries above which a batch of rows or a large transaction is rejected with
@@ -48,7 +49,38 @@ export const WAITS_MAX = 131_072;
 
 /** Returns whether a partition's replication backlog is too large to accept more writes. */
 export function isBackedUp(log: ReplicationLog, applied: number): boolean {
-  return log.next - applied >= PENDING_ENTRIES_MAX || log.usedBytes > PENDING_BYTES_MAX;
+  if (log.next - applied >= PENDING_ENTRIES_MAX) return true;
+  return log.usedBytes > PENDING_BYTES_MAX && log.bytesFrom(applied) > PENDING_BYTES_MAX;
+}
+
+/**
+ * Returns whether the write in `bytes[start, end)` must wait for a follower that is catching up (H7). Locks and
+ * ephemeral keys never do, and an uploaded value has already waited (large-writes.ts).
+ */
+export function isPaced(
+  partition: PartitionPrimary,
+  kind: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  if (kind === WriteKind.acquire || kind === WriteKind.release || hasFlag(bytes, start, WriteFlag.uploaded))
+    return false;
+  if (!partition.paces.some(isExceeded)) return false;
+  const keyEnd = keyEndOf(bytes, start);
+  const { keys } = partition.state;
+  if (kind === WriteKind.remove) {
+    const slot = keys.find(bytes, start + WRITE_KEY, keyEnd);
+    return slot < 0 || !keys.isEphemeral(slot);
+  }
+  const key = kind === WriteKind.atomic ? selfContainedKey(bytes, keyEnd, end) : null;
+  if (key === null || key.start === key.end) return true;
+  const slot = keys.find(bytes, key.start, key.end);
+  return slot >= 0 && !keys.isEphemeral(slot);
+}
+
+function isExceeded(pace: WritePace): boolean {
+  return pace.isExceeded;
 }
 
 /** Returns whether a write of many keys, whose request has `bytes`, must wait for the uncommitted entries. */

@@ -41,12 +41,14 @@ import { memoryText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, rejectionText, sessions
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
+import type { WritePace } from '../replication/write-pace.ts';
 import {
   addsDeadline,
   bytesAddedBy,
   exceedsBatchBacklog,
   hasDelay,
   isBackedUp,
+  isPaced,
   mayWait,
   reserveOf,
 } from './admission.ts';
@@ -99,6 +101,8 @@ export class PartitionPrimary {
   locksFromMs = 0;
   /** Maps the log position of each entry with a large value to the members that have received that value. */
   readonly holders: Map<number, Set<number>> = new Map();
+  /** The limits on key writes, one for each follower that is catching up from a snapshot (H7). */
+  readonly paces: WritePace[] = [];
   /** True while the partition is queued for the background cleanup of expired keys and ended sessions. */
   clearing = false;
   readonly #context: NodeContext;
@@ -357,6 +361,7 @@ export class PartitionPrimary {
   ): Code | null {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
     if (this.isBackedUp) return 'KV_OVERLOADED';
+    if (this.paces.length > 0 && isPaced(this, kind, bytes, start, end)) return 'KV_OVERLOADED';
     if (exceedsBatchBacklog(kind, end - start, this.log, this.applied)) return 'KV_OVERLOADED';
     if (!this.hasMemoryForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
     // A conversion changes a lock that is already held.

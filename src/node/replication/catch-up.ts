@@ -3,7 +3,7 @@
  *
  * The primary sends a snapshot in slices over the bulk link, paced so that it does not delay client requests (H8).
  * snapshot-receiver.ts assembles the slices. Meanwhile, the primary retains the log entries that follow the snapshot
- * (followers.ts). A transfer that cannot finish is aborted and retried later (H7). A follower that has read the
+ * (write-pace.ts). A transfer that cannot finish is aborted and retried later (H7). A follower that has read the
  * partition from its local store receives only the keys that differ (S36).
  */
 
@@ -25,6 +25,7 @@ import { LONG_LOG_BYTES } from './followers.ts';
 import type { Replicator } from './replicator.ts';
 import { SLICES_MAX, SliceWindow } from './slice-window.ts';
 import { SnapshotReceiver, STALLED_FILL_MS } from './snapshot-receiver.ts';
+import { WritePace } from './write-pace.ts';
 
 /** The maximum number of snapshots that a node sends concurrently. */
 const SENDING_MAX = 2;
@@ -51,6 +52,7 @@ interface Transfer {
   readonly isSmall: boolean;
   readonly snapshot: StateSnapshot;
   readonly window: SliceWindow;
+  readonly pace: WritePace;
   /** The send times of the unacknowledged slices, oldest first. */
   readonly open: number[];
   /**
@@ -84,6 +86,7 @@ export class CatchUp {
   readonly #bases: CopyPreloader | null;
   readonly #questions: BaseQuestions;
   readonly #sending: Set<Transfer> = new Set();
+  readonly #paces: Set<WritePace> = new Set();
   readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
   readonly #retries: WeakMap<Follower, Retry> = new WeakMap();
   #lastNumber = 0;
@@ -113,7 +116,17 @@ export class CatchUp {
     this.receiver.tick();
     this.#questions.tick();
     for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
+    if (this.#paces.size > 0) this.#updatePaces();
     this.#startTransfers();
+  }
+
+  #updatePaces(): void {
+    const long = [...this.#paces].filter(({ partition }) => partition.log.usedBytes > LONG_LOG_BYTES / 2);
+    for (const pace of this.#paces) {
+      if (pace.update(Math.max(1, long.length))) continue;
+      this.#paces.delete(pace);
+      pace.partition.paces.splice(pace.partition.paces.indexOf(pace), 1);
+    }
   }
 
   #startTransfers(): void {
@@ -183,6 +196,7 @@ export class CatchUp {
     const unsettled = isUnderstood ? (replica.durable?.unsettledChanges() ?? null) : null;
     const snapshot = new StateSnapshot(state, head, (bytes) => memory.reserveForCopy(bytes), base, unsettled);
     this.#lastNumber = (this.#lastNumber % 0xffff_ffff) + 1;
+    follower.snapshotAt = replica.applied;
     const transfer: Transfer = {
       number: this.#lastNumber,
       partition,
@@ -192,13 +206,15 @@ export class CatchUp {
       isSmall: state.bytes < SLICE_BYTES,
       snapshot,
       window,
+      pace: new WritePace(this.#context, partition, follower, snapshot),
       open: [],
       taken: 0,
       progressAtMs: this.#context.nowMs,
       pause: null,
       sentAll: false,
     };
-    follower.snapshotAt = replica.applied;
+    this.#paces.add(transfer.pace);
+    partition.paces.push(transfer.pace);
     this.#sending.add(transfer);
     this.#context.log.write('debug', 'snapshot begun', {
       partition: partition.id,
@@ -215,6 +231,7 @@ export class CatchUp {
       if (!this.#sending.has(transfer) || !this.#isWanted(transfer)) return;
       transfer.snapshot.prepare();
       transfer.progressAtMs = this.#context.touch();
+      transfer.pace.onProgress();
       if (transfer.snapshot.isPreparing) this.#prepareSoon(transfer);
       else this.#send(transfer);
     });
@@ -224,10 +241,11 @@ export class CatchUp {
    * Returns whether the snapshot should be sent at full speed: writes are blocked until it arrives, they soon will be,
    * or an earlier attempt failed (H8).
    */
-  #isUrgent({ partition, follower }: Transfer): boolean {
+  #isUrgent({ partition, follower, pace }: Transfer): boolean {
     return (
       partition.primary.frozen ||
       follower.mustHold ||
+      pace.isExceeded ||
       partition.log.usedBytes > LONG_LOG_BYTES ||
       this.#retries.has(follower)
     );
@@ -340,6 +358,7 @@ export class CatchUp {
     this.#end(transfer);
     if (status !== codec.SnapStatus.installed) return;
     this.sent += 1;
+    transfer.pace.onProgress();
     this.#retries.delete(follower);
     // The follower's new log position arrives over the control link, so it may have been processed already.
     if (follower.state === FollowerState.needsSnapshot) {
@@ -362,6 +381,7 @@ export class CatchUp {
     transfer.window.answered(nowMs - sentAtMs);
     transfer.taken += 1;
     transfer.progressAtMs = nowMs;
+    transfer.pace.onProgress();
     if (!transfer.window.isLong) return this.#sendSoon(transfer);
     for (const other of this.#sending)
       if (other.window === transfer.window && !other.snapshot.isPreparing && this.#isWanted(other))

@@ -20,8 +20,8 @@ const LARGE_PER_NODE_BYTES: number = 1024 * 1024 * 1024;
 /** The log size at which writes are about to outrun a follower that is catching up. */
 export const LONG_LOG_BYTES: number = PENDING_BYTES_MAX / 4;
 /**
- * How long writes may be held back so that a follower can catch up from a snapshot. The initial value is well below the
- * request timeout, and it doubles with each failed attempt.
+ * How long large values may be held back so that a follower can catch up from a snapshot. The initial value is well
+ * below the request timeout, and it doubles with each failed attempt.
  */
 const HOLD_MS = 2000;
 const HOLD_MS_MAX = 60_000;
@@ -87,8 +87,8 @@ export class Followers {
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null) return false;
     if (peer.control !== null && peer.state !== 'silent') {
-      const isWithinLimits = log.usedBytes <= PENDING_BYTES_MAX && !retainsTooMuch(partition, this.#context.memory);
-      return isWithinLimits || this.#holdsWritesFor(follower);
+      if (exceedsLogLimit(follower, partition)) return false;
+      return !retainsTooMuch(partition, this.#context.memory) || this.#holdsWritesFor(follower);
     }
     // With eviction, writers wait for memory, so a log that no follower is reading must not occupy it (C35).
     const { pinnedBytes, chargedBytes, limits } = this.#context.memory;
@@ -118,8 +118,8 @@ export class Followers {
   }
 
   /**
-   * Returns whether to retain an oversized log for a follower that is catching up from a snapshot. While the log is
-   * retained, the primary rejects or delays writes (`isBackedUp`, `retainsTooMuch`). Without this pause,
+   * Returns whether to retain too many large values for a follower that is catching up from a snapshot. While they are
+   * retained, the primary delays further ones (`retainsTooMuch`). Without this pause,
    * a high write rate could force the snapshot to restart forever (H7). No write waits for a member that is set aside.
    */
   #holdsWritesFor(follower: Follower): boolean {
@@ -133,6 +133,12 @@ export class Followers {
     this.#holds.set(follower, { snapshotAt, lastsMs, untilMs: nowMs + lastsMs });
     return true;
   }
+}
+
+/** Returns whether the log is too long to retain for a connected follower. After a snapshot, it may use the reserve. */
+function exceedsLogLimit(follower: Follower, { log, paces }: PartitionPrimary): boolean {
+  for (const pace of paces) if (pace.follower === follower) return log.occupiedBytes > pace.reserveBytes;
+  return log.usedBytes > PENDING_BYTES_MAX;
 }
 
 /** Returns a follower that must hold every write of the partition and has reached its memory limit, or null. */

@@ -52,6 +52,7 @@ export class StateSnapshot implements EntrySink {
   #rest: Uint8Array = EMPTY;
   #slice: ByteWriter = new ByteWriter();
   #sliceEnd = 0;
+  #visitedKeys = 0;
   #sequence = 0;
   #checksum = 0;
   #ended = false;
@@ -136,6 +137,16 @@ export class StateSnapshot implements EntrySink {
       this.#writeKeys();
     }
     return this.failed ? null : this.#finishSlice();
+  }
+
+  /** The fraction of the keys that the slices so far have covered. */
+  get progress(): number {
+    return this.#ended ? 1 : this.#visitedKeys / Math.max(1, this.#table.keys);
+  }
+
+  /** True if the snapshot retains old values of changed keys, which the next slices will free. */
+  get hasOldValues(): boolean {
+    return this.#table.hasCopies;
   }
 
   /** True once the last slice has been returned, or the snapshot has been closed. */
@@ -224,6 +235,7 @@ export class StateSnapshot implements EntrySink {
     operation: number,
     deadlineMs: number,
   ): boolean {
+    this.#visitedKeys += 1;
     if (this.#replacement?.includes(key, keyStart, keyEnd) === false) return true;
     const out = this.#slice;
     const keyLength = keyEnd - keyStart;

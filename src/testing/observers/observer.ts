@@ -19,6 +19,7 @@ import { QUEUE_DROP_BYTES } from '../../node/connection/connection.ts';
 import type { Node } from '../../node/node.ts';
 import { PENDING_BYTES_MAX, PENDING_ENTRIES_MAX } from '../../node/partition/admission.ts';
 import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
+import { logReserveOf } from '../../node/replication/write-pace.ts';
 import { WRITE_ATTACH_EPOCH, WRITE_ATTACH_OPERATION, WRITE_SEQUENCE } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { DETACH_LOST } from '../../replication/entry-layout.ts';
@@ -369,7 +370,11 @@ export class Observer {
       for (const partition of node.context.primaries) {
         if (partition === null) continue;
         const pending = partition.log.next - partition.applied;
-        if (pending > PENDING_ENTRIES_MAX || partition.log.usedBytes > PENDING_BYTES_MAX + SLACK_BYTES)
+        const bytesMax = partition.log.isInReserve ? logReserveOf(node.context.memory.limits) : PENDING_BYTES_MAX;
+        const isTooLong =
+          partition.log.usedBytes > bytesMax + SLACK_BYTES ||
+          partition.log.bytesFrom(partition.applied) > PENDING_BYTES_MAX + SLACK_BYTES;
+        if (pending > PENDING_ENTRIES_MAX || isTooLong)
           this.#fail(
             'bounds',
             `${host}: partition ${partition.id} exceeds its log limit with ${pending} pending entries`,

@@ -17,6 +17,7 @@ class Fill {
 
   constructor() {
     const { planes } = this;
+    Object.assign(planes.node(0).context.memory.limits, { buffers: 32 * MIB });
     const { incarnation } = planes.restart(2);
     planes.clusterMap = withMember(planes.clusterMap, 2, { incarnation: hexOf(incarnation) });
     planes.change({ isr: [0, 1] });
@@ -107,14 +108,14 @@ test('H6: a member rejects a snapshot that does not fit in memory, and the prima
 test('H7: the primary throttles writes that outpace a snapshot transfer until the transfer completes', (t) => {
   const fill = new Fill();
   t.regex(fill.flood(), /KV_OVERLOADED/);
-  t.is(
-    fill.beatsUntil(() => !fill.isUnderWay),
-    20,
-  );
+  fill.planes.beat(20);
+  t.is(fill.flood(), 'none', 'writes do not wait for a stalled transfer');
+  fill.planes.beat();
+  t.false(fill.isUnderWay);
   t.regex(fill.put(), /applied/);
   fill.beatsUntil(() => fill.isUnderWay);
   t.regex(fill.flood(), /KV_OVERLOADED/);
-  fill.planes.beat(30);
+  fill.planes.beat(15);
   t.regex(fill.put(), /KV_OVERLOADED/);
   fill.release();
   fill.planes.beat(3);

@@ -8,16 +8,31 @@ const MIB = 1024 * 1024;
 
 function isKept(logMib: number, peer: object | null, memory: object = { pinnedBytes: null }, largeMib = 0): boolean {
   const context = { nowMs: 60_000, memory, members: { peerOf: () => peer } };
-  const partition = { log: { usedBytes: logMib * MIB }, replica: { retainedBytes: largeMib * MIB } };
+  const partition = { paces: [], log: { usedBytes: logMib * MIB }, replica: { retainedBytes: largeMib * MIB } };
   return new Followers(context as unknown as NodeContext).shouldRetainLogFor(
     new Follower(1),
-    partition as PartitionPrimary,
+    partition as unknown as PartitionPrimary,
   );
 }
 
 test('H7: the primary retains at most 32 MiB of log for a lagging follower', (t) => {
   t.true(isKept(32, { control: {}, state: 'up' }));
   t.false(isKept(33, { control: {}, state: 'up' }));
+});
+
+test('H7: excess large values are retained for 2 s of a snapshot, and twice as long on the next attempt', (t) => {
+  const context = { nowMs: 0, memory: { limits: {} }, members: { peerOf: () => ({ control: {}, state: 'up' }) } };
+  const partition = { paces: [], log: { usedBytes: 0 }, replica: { retainedBytes: 65 * MIB } };
+  const followers = new Followers(context as unknown as NodeContext);
+  const follower = new Follower(1);
+  const isRetainedAt = (nowMs: number): boolean => {
+    context.nowMs = nowMs;
+    return followers.shouldRetainLogFor(follower, partition as unknown as PartitionPrimary);
+  };
+  follower.snapshotAt = 1;
+  t.deepEqual([0, 1999, 2000].map(isRetainedAt), [true, true, false]);
+  follower.snapshotAt = 2;
+  t.deepEqual([3000, 6999, 7000].map(isRetainedAt), [true, true, false]);
 });
 
 test('the primary retains under 1 MiB of log for an unresponsive follower, and none for a node that has left the cluster', (t) => {
