@@ -44,6 +44,8 @@ export interface MemoryLimits {
   readonly writes: number;
   /** A TTL can be set on an existing key up to this usage. */
   readonly deadlines: number;
+  /** Above this usage, a backup that receives a snapshot discards the state that the snapshot replaces (R21). */
+  readonly twoStates: number;
   /** With eviction, uploads of large values are accepted up to this usage while eviction catches up. */
   readonly uploads: number;
   /** The node accepts snapshots for its normal share of the partitions up to this usage. */
@@ -90,6 +92,7 @@ export function memoryLimitsOf(maxBytes: number): MemoryLimits {
     full: limit * 0.99,
     writes: limit,
     deadlines: limit * 1.05,
+    twoStates: limit * 1.1,
     uploads: limit * 1.2,
     recovery: limit * 1.25,
     emergency: limit + Math.max(limit / 4, Math.min(64 * MIB, limit * 4)),

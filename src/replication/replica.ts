@@ -86,7 +86,7 @@ export class Replica {
     this.resetTime(timeMs, nowMs);
   }
 
-  /** Discards the entire log, when a lost partition is restarted empty (R9). */
+  /** Discards the entire log, when a lost partition is restarted empty (R9) or a snapshot needs the memory (R21). */
   forget(): void {
     this.log.startAt(0);
     this.epochs.reset([]);

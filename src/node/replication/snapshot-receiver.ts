@@ -1,13 +1,14 @@
 /**
- * Receives partition snapshots on a follower (R21). Each snapshot is loaded alongside the current state and then
- * swapped in atomically. The receiver decides whether a snapshot fits in memory (H6) and how many snapshots it accepts
- * concurrently (H8).
+ * Receives partition snapshots on a follower (R21). Each snapshot is loaded alongside the current state, as long as
+ * both fit, and then swapped in atomically. The receiver decides whether a snapshot fits in memory (H6) and how many
+ * snapshots it accepts concurrently (H8).
  */
 
 import zlib from 'node:zlib';
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
+import { electorateOf } from '../../cluster/electorate.ts';
 import { KeyvalError } from '../../errors.ts';
 import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { SNPD } from '../../protocol/opcode.ts';
@@ -143,7 +144,7 @@ export class SnapshotReceiver {
     }
     // A differential snapshot has taken the base copy in its first slice, and a complete one makes it useless.
     this.#bases?.discard(backup.id);
-    if (!loading.loader.done) return codec.SnapStatus.more;
+    if (!loading.loader.done) return this.#freeMemoryFor(loading);
     this.#loading.delete(backup.id);
     this.#withoutMemory.delete(backup.id);
     const isInstalled = this.#install(loading);
@@ -174,6 +175,26 @@ export class SnapshotReceiver {
       replacedBytes += backup.replica.state.bytes - backup.replica.state.keys.orderBytes;
     }
     return this.#context.memory.admit(bytes, limitBytes, replacedBytes);
+  }
+
+  /** Discards the state that an unfinished snapshot replaces if both do not fit. Returns the status for the primary. */
+  #freeMemoryFor(loading: Loading): number {
+    const { memory, log, nowMs, clusterMap, members } = this.#context;
+    const { backup } = loading;
+    if (backup.replica.core.isEmpty || !isOutdated(loading) || memory.admit(0, memory.limits.twoStates))
+      return codec.SnapStatus.more;
+    // Stale reads and a forced recovery rely on this node's cluster map, so it must show the removal first.
+    const entry = clusterMap?.partitions[backup.id];
+    if (entry === undefined || electorateOf(entry).includes(members.self)) {
+      this.#abort(loading);
+      return codec.SnapStatus.again;
+    }
+    log.write('info', 'outdated replica discarded to free memory for its snapshot', { partition: backup.id });
+    backup.replica.forget();
+    backup.announce(nowMs);
+    this.#replicator.acknowledge(backup);
+    memory.remeasure();
+    return codec.SnapStatus.more;
   }
 
   /** Aborts a snapshot for lack of memory, logs a warning and returns the status to send to the primary. */
@@ -249,6 +270,15 @@ export class SnapshotReceiver {
   linkLost(peer: Peer): void {
     for (const loading of this.#loading.values()) if (loading.peer === peer) this.#abort(loading);
   }
+}
+
+/**
+ * Returns whether the backup lacks the snapshot's last entry. That entry is committed, so the backup is then outside
+ * the electorate, which its own cluster map cannot prove.
+ */
+function isOutdated({ backup: { id, replica, ended }, loader: { head } }: Loading): boolean {
+  if (ended || head?.partition !== id) return false;
+  return head.position >= replica.core.commit && !logContainsSnapshot(replica, head);
 }
 
 /**

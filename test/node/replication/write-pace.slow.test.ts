@@ -38,9 +38,11 @@ scenario(
     await c.until(() => paces.length > 0);
     const writing = writeWhile(() => paces.length > 0);
     let longestMs = 0;
+    let peakBytes = 0;
     let wasPaced = false;
     while (isBehind()) {
       const startMs = world.nowMs;
+      peakBytes = Math.max(peakBytes, backup.node?.context.memory.usedBytes ?? 0);
       wasPaced ||= paces.some((pace) => pace.isExceeded);
       await (await locker.lock('lock')).release();
       await (await locker.register('member', 'up')).close();
@@ -49,6 +51,7 @@ scenario(
     }
     await writing;
     t.true(wasPaced);
+    t.true(peakBytes <= 1.25 * LIMIT_BYTES, `the backup used ${peakBytes} bytes (R21)`);
     t.true(longestMs < 100, `${longestMs} ms of simulated time`);
     t.deepEqual(c.logged('snapshot given up'), []);
     t.is(backup.node?.dataPlane.catchUp.receiver.installed, 1);
