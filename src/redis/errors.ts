@@ -15,7 +15,15 @@ export class OutageError extends ReplyError {
 }
 
 /** Rejects a command that a standalone Redis would run: its keys span hash tags, or it exceeds a limit. */
-export class RestrictionError extends ReplyError {}
+export class RestrictionError extends ReplyError {
+  /** The cause for the log. It names no key, because keys such as session IDs are secret. */
+  readonly reason: string;
+
+  constructor(message: string, reason: string) {
+    super(message);
+    this.reason = reason;
+  }
+}
 
 const PREFIXES: Partial<Record<Code, string>> = {
   KV_OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory';",
@@ -30,7 +38,7 @@ export function replyOfError(error: unknown): ReplyError | null {
   const { code, outcome, cause } = error;
   const problem = bytesOfText(error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
-  if (code === 'KV_TOO_LARGE') return new RestrictionError(`ERR ${problem}`);
+  if (code === 'KV_TOO_LARGE') return new RestrictionError(`ERR ${problem}`, 'it exceeds a size limit');
   // The gateway closes its clients only when the node stops.
   // A conflict with a cause is a transaction that other writers have defeated until its timeout.
   const isOutage = isUnavailable(error) || code === 'KV_CLOSED' || (code === 'KV_CONFLICT' && cause !== undefined);

@@ -102,9 +102,7 @@ export class RedisGateway {
     const { log, nowMs } = this.node.context;
     if (nowMs < this.#nextWarningMs) return;
     this.#nextWarningMs = nowMs + WARN_AGAIN_MS;
-    // Keys can be secrets, such as session IDs, so the reply itself is not logged.
-    const reason = reply.message.startsWith('CROSSSLOT') ? 'its keys span hash tags' : 'it exceeds a size limit';
-    log.write('warn', 'Redis command rejected', { from: remoteHost, reason, total });
+    log.write('warn', 'Redis command rejected', { from: remoteHost, reason: reply.reason, total });
   }
 
   /** Returns the reply for an error, and logs an error that is a bug. */

@@ -266,7 +266,10 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
     databasePrefixOf(first) === databasePrefixOf(other)
       ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
       : 'are in different databases; watch and use the keys of one database';
-  throw new RestrictionError(`CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`);
+  throw new RestrictionError(
+    `CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`,
+    'its keys span hash tags',
+  );
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if there are too many keys for a transaction. */
