@@ -51,6 +51,8 @@ export const FRAME_MS = 30_000;
  * which take a hundred times their estimate until V8 has compiled their code.
  */
 const TIMED_FRAMES = 64;
+/** A few small requests that were sent together are still handled together. */
+const TIMED_BACKLOG_BYTES = 4096;
 
 export interface FrameHandler {
   /** Handles one frame, which can be read from `connection.decoder` only until this method returns. */
@@ -252,7 +254,7 @@ export class Connection implements ChannelHandler, Sharer {
       const { length } = queue.frames;
       const bytes = decoder.bodyEnd - decoder.bodyStart;
       this.framesIn += 1;
-      if (this.framesIn > TIMED_FRAMES) this.handler.frame(this);
+      if (this.framesIn > TIMED_FRAMES || decoder.restBytes < TIMED_BACKLOG_BYTES) this.handler.frame(this);
       else this.#handleTimed();
       spent += unitsOf(bytes + Math.max(0, queue.frames.length - length)) + this.units;
       this.units = 0;

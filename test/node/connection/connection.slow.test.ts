@@ -305,14 +305,14 @@ function manualShare(): { share: FairShare; endTurn: () => void } {
   return { share, endTurn: () => turns.shift()?.() };
 }
 
-test('a new connection defers its other frames after one that takes longer than a round', (t) => {
+test('a new connection defers its backlog after one that takes longer than a round', (t) => {
   const { share, endTurn } = manualShare();
   const { channel, recorder } = bench(share);
   const now = (): number => (recorder.events.length < 2 ? 0 : 10);
-  new Connection(2, channel, new Turn(() => undefined), recorder, now, share).received(pings(1, 2, 3, 4));
-  t.deepEqual(recorder.events, ['PING 1', 'PING 2']);
+  new Connection(2, channel, new Turn(() => undefined), recorder, now, share).received(pings(...Array(500).keys()));
+  t.deepEqual(recorder.events, ['PING 0', 'PING 1']);
   endTurn();
-  t.is(recorder.events.length, 4);
+  t.is(recorder.events.length, 500);
 });
 
 test('a connection defers frames to later event-loop iterations when too many arrive together', (t) => {
