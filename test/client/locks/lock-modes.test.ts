@@ -224,7 +224,7 @@ test('L7: a shared lock notifies its holder of a waiting client only if their lo
 test('L7: two shared locks with the same session and fencing token are released independently', async (t) => {
   const writer = await other.lock('batch');
   const waiting = [kv.lock('batch', { mode: 'read' }), kv.lock('batch', { mode: 'concurrent-read' })];
-  await kv.get('batch');
+  while ((await kv.admin().lock('batch')).lock?.waiterCount !== 2) await kv.get('batch');
   await writer.release();
   const [read, concurrent] = await Promise.all(waiting);
   t.is(read?.token, concurrent?.token, 'granted in one step');
