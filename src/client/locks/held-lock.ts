@@ -75,6 +75,8 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   unsettled: Promise<void> | null = null;
   /** Resolves when the fenced writes that wait for a schema or a read have been sent or have failed, if any. */
   unsentWrites: Promise<void> | null = null;
+  /** True while a release without a value waits for the writes that preceded it. A group can still fence those. */
+  isDraining = false;
   loss: LockLoss | null = null;
   /** True once the client has warned that a call from the holder seems to wait for this lock. */
   hasWarned = false;

@@ -95,8 +95,12 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
         );
       if (held.owner !== grant.owner || held.untilMs !== Number.POSITIVE_INFINITY)
         throw usage(`${problem} has its own lease; use one leaseMs without renew: false, or fence with one lock`);
-      const isHeld = held.state === 'held' || (held.state === 'storing' && held.unsentWrites !== null);
-      if (!isHeld || !host.leaseHolds(held) || !mayWrite(held.mode))
+      if (
+        !(held.state === 'held' || held.isDraining) ||
+        held.loss !== null ||
+        !host.leaseHolds(held) ||
+        !mayWrite(held.mode)
+      )
         throw new KeyvalError('KV_FENCED', `${problem} is not held in a write mode; acquire the group again`);
     }
     const ended = Promise.withResolvers<void>();

@@ -382,7 +382,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    */
   async convert(mode: LockModeName, options: ConvertOptions = {}): Promise<void> {
     validateOptions(convertTable, options);
-    while (this.#held.unsentWrites !== null) await this.#held.unsentWrites;
+    // A write that a group fences is added twice: when it is called, and when it is sent.
+    for (let step = 0; step < 2 && this.#held.unsentWrites !== null; step += 1) await this.#held.unsentWrites;
     this.assertHeld();
     const content = await this.#values.convert(this.#held, mode, options);
     if (content !== null) this.#content = content ?? null;
@@ -509,7 +510,11 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   async #releaseAfterWrites(options: ReleaseOptions<Input>): Promise<void> {
     const held = this.#held;
     held.state = 'storing';
-    while (held.unsentWrites !== null) await held.unsentWrites;
+    held.isDraining = true;
+    await held.unsentWrites;
+    held.isDraining = false;
+    // A write that a group fences is added again when it is sent.
+    if (held.unsentWrites !== null) await held.unsentWrites;
     if (held.loss === null) {
       held.state = 'released';
       return this.#host.release(held, options);

@@ -139,3 +139,22 @@ scenario(
     }
   },
 );
+
+scenario('the release of a group stops workers that write until they are fenced', SETUP, async (t, c) => {
+  const fence = await c.client.lock(['{g}a', '{g}b']);
+  const work = async (startMs: number): Promise<void> => {
+    await c.sleep(startMs);
+    for (let count = 0; count < 100; count += 1) await c.client.put(`{g}${startMs}`, '', { fence });
+  };
+  const workers = [1, 8].map((startMs) => t.throwsAsync(work(startMs), FENCED));
+  await c.sleep(100);
+  await Promise.all([fence.release(), ...workers]);
+});
+
+scenario('a group fences no new write while one of its locks stores a value', SETUP, async (t, c) => {
+  const fence = await c.client.lock(['{g}a', '{g}b']);
+  const earlier = [c.client.put('{g}x', 'earlier', { fence }), fence.locks[1]?.release({ value: '' })];
+  await t.throwsAsync(c.client.put('{g}x', 'later', { fence }), FENCED);
+  await Promise.all(earlier);
+  t.is(await c.client.get('{g}x'), 'earlier');
+});
