@@ -43,6 +43,8 @@ export const CONGESTED_ENTRIES = 256;
 export const CONGESTED_BYTES: number = 4 * 1024 * 1024;
 /** This much for each millisecond of its round trip keeps a link busy. More would only delay other clients' writes. */
 const CONGESTED_BYTES_PER_MS: number = 768 * 1024;
+/** A release that stores a larger value is paced like a put, or such releases could abort every snapshot (H7). */
+const UNPACED_VALUE_BYTES_MAX = 1024;
 /** The maximum number of queued lock requests in a partition, per session and in total. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
@@ -64,10 +66,10 @@ export function isPaced(
   start: number,
   end: number,
 ): boolean {
-  if (kind === WriteKind.acquire || kind === WriteKind.release || hasFlag(bytes, start, WriteFlag.uploaded))
-    return false;
+  if (kind === WriteKind.acquire || hasFlag(bytes, start, WriteFlag.uploaded)) return false;
   if (!partition.paces.some(isExceeded)) return false;
   const keyEnd = keyEndOf(bytes, start);
+  if (kind === WriteKind.release) return end - keyEnd > UNPACED_VALUE_BYTES_MAX;
   const { keys } = partition.state;
   if (kind === WriteKind.remove) {
     const slot = keys.find(bytes, start + WRITE_KEY, keyEnd);
