@@ -7,6 +7,7 @@ import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.t
 import { KeyvalError } from '../errors.ts';
 import { SUPERUSER } from '../node/access/access.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { turnEnd } from '../waiting.ts';
 import type { Args, Call, DataCommand, Effect } from './commands/command.ts';
@@ -222,10 +223,7 @@ function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
     const keys = call.keys.length > 1 ? uniqueKeys(call.connection, call.keys) : call.keys;
     let group = open.get(slot);
     const added = keys.filter((key) => !group?.keys.has(key));
-    if (
-      group === undefined ||
-      group.keys.size + added.length > call.connection.gateway.transactions.limits.operations
-    ) {
+    if (group === undefined || group.keys.size + added.length > groupKeysMaxOf(call)) {
       group = { slot, indexes: [index], keys: new Set(keys) };
       groups.push(group);
       open.set(slot, group);
@@ -235,6 +233,11 @@ function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
     }
   }
   return groups;
+}
+
+/** A read of several pages can conflict. Database 0 accepts that only for MGET, whose values must show one state. */
+function groupKeysMaxOf({ connection: { prefix, gateway }, command }: Call): number {
+  return prefix === '' && command.name !== 'get' ? ATOMIC_OPERATIONS_MAX : gateway.transactions.limits.operations;
 }
 
 function atomicGroup(connection: Connection, { calls, watched, fence, couldBeSplit }: Request): Group {
