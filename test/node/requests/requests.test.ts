@@ -47,7 +47,7 @@ for (const [title, key, value] of [
   ['a NUL', Buffer.from([0]), Buffer.from([0])],
   ['invalid UTF-8', Buffer.from([0xff, 0xfe, 0xc0]), Buffer.from([0xff, 0xc0, 0x80])],
   ['an empty value', Buffer.from('empty'), Buffer.alloc(0)],
-  ['the longest key', Buffer.alloc(65_535, 0x6b), Buffer.from('value')],
+  ['the longest key', Buffer.alloc(65_535, 0x6c), Buffer.from('value')],
   ['the largest value of one frame', Buffer.from('64 KiB'), Buffer.alloc(65_536, 0xee)],
 ] as const) {
   test(`a put and a get round-trip ${title}`, async (t) => {
