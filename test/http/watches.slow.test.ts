@@ -102,7 +102,7 @@ test("an HTTP watch counts against the same per-user memory limit as the user's 
   writeFileSync(users, usersText(['anna', 'ben'].map((name) => ({ name, read: [''] }))));
   // The polls of one user may use 1 MiB, which 16 of these prefixes fill.
   const { node, watch } = await setUp(t, { secret: 'swordfish', users, maxMemoryBytes: 16 * 1024 * 1024 });
-  await using anna = await connectClient(node.address, { user: 'anna', password: PASSWORD });
+  await using anna = await connectClient(node.address, { user: 'anna', password: PASSWORD, connectTimeoutMs: 60_000 });
   for (let index = 0; index < 16; index += 1) await anna.mirror(`${index}`.padEnd(64_850), { timeoutMs: 60_000 });
   const path = `/kv?watch&prefix=${'p'.repeat(2000)}`;
   await watch(path, { auth: `ben:${PASSWORD}` });
