@@ -7,10 +7,10 @@
  *     node examples/live-configuration.ts set min=20 max=50
  */
 import { once } from 'node:events';
-import { type Client, connect } from 'keyval';
+import { connect, type Namespace } from 'keyval';
 
 /** The hash tag lets one transaction change several settings, and makes the changes arrive in order. */
-const PREFIX = 'config/{pool}/';
+const PREFIX = '{shop}/pool/';
 
 /** Returns the size limits of a connection pool, with defaults for missing keys. Throws if they are invalid. */
 function parseLimits(minText: string | null | undefined, maxText: string | null | undefined): string {
@@ -20,23 +20,23 @@ function parseLimits(minText: string | null | undefined, maxText: string | null 
 }
 
 /** Changes the settings together, unless the result would be invalid. */
-async function set(kv: Client, assignments: string[]): Promise<void> {
-  const limits = await kv.transaction(async (tx) => {
+async function set(pool: Namespace<string>, assignments: string[]): Promise<void> {
+  const limits = await pool.transaction(async (tx) => {
     for (const assignment of assignments) {
       const [, name, value] = /^(min|max)=(.*)$/.exec(assignment) ?? [];
-      if (value === undefined) throw new Error(`expected min=N or max=N, got ${assignment}`);
-      tx.put(PREFIX + name, value);
+      if (name === undefined || value === undefined) throw new Error(`expected min=N or max=N, got ${assignment}`);
+      tx.put(name, value);
     }
-    const [min, max] = await tx.getMany([`${PREFIX}min`, `${PREFIX}max`]);
+    const [min, max] = await tx.getMany(['min', 'max']);
     return parseLimits(min, max);
   });
   console.log(`set ${limits}`); // This is outside the callback, which can run more than once.
 }
 
 /** Applies the settings whenever they change. Throws if they are invalid at the start, or if the mirror stops. */
-async function follow(kv: Client): Promise<void> {
-  const config = await kv.mirror(PREFIX);
-  const apply = (): void => console.log(`using ${parseLimits(config.get(`${PREFIX}min`), config.get(`${PREFIX}max`))}`);
+async function follow(pool: Namespace<string>): Promise<void> {
+  const config = await pool.mirror();
+  const apply = (): void => console.log(`using ${parseLimits(config.get('min'), config.get('max'))}`);
   apply();
   config.on('change', () => {
     try {
@@ -55,9 +55,10 @@ async function follow(kv: Client): Promise<void> {
 const [command, ...assignments] = process.argv.slice(2);
 // A follower that starts during an outage waits for the cluster.
 const kv = await connect({ startOffline: command === 'follow' });
+const pool = kv.namespace(PREFIX);
 try {
-  if (command === 'follow') await follow(kv);
-  else if (command === 'set') await set(kv, assignments);
+  if (command === 'follow') await follow(pool);
+  else if (command === 'set') await set(pool, assignments);
   else throw new Error('usage: live-configuration.ts follow | set [min=N] [max=N]');
 } finally {
   await kv.close();

@@ -9,12 +9,12 @@ import sys
 
 import redis
 
-# The hash tag puts the lock and the data in one slot, so that one MULTI block can check the one and write the other.
-LOCK = "{report}"
+LOCK = "report"
 PAGES = 3
 
+# In a numbered database, such as /1, a lock can fence any key.
 # The timeout must be longer than WAIT, and longer than a failover.
-client = redis.Redis.from_url(os.environ.get("REDIS_URL", "redis://127.0.0.1:6234"), socket_timeout=30)
+client = redis.Redis.from_url(os.environ.get("REDIS_URL", "redis://127.0.0.1:6234/1"), socket_timeout=30)
 
 
 def write_report(token, handle):

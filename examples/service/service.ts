@@ -37,27 +37,29 @@ kv.on('connected', () => console.log('connected to keyval'));
 kv.on('disconnected', () => console.log('disconnected from keyval'));
 kv.on('warning', ({ message }) => console.warn(message));
 
-const shop = kv.namespace(`${SHOP}/`);
+// The braces put all keys into one partition, so that transactions and fences can use any of them together.
+const PREFIX = `{${SHOP}}/`;
+const shop = kv.namespace(PREFIX);
 const storedSettings = shop.namespace('settings/', { schema: z.string().max(200) });
 const sold = shop.namespace('sold/', { codec: 'json', schema: z.int().nonnegative() });
 const orders = shop.namespace('orders/', { codec: 'json', schema: z.object({ product: z.string() }) });
-const instances = shop.namespace('{instances}/');
-const reportSlots = kv.semaphore(`${SHOP}/{reports}`, Number(CONCURRENT_REPORTS));
+const instances = shop.namespace('instances/');
+const reportSlots = shop.semaphore('reports', Number(CONCURRENT_REPORTS));
 
 let settings: ReadonlyMap<string, string | null> = new Map();
 let leadership: Leadership | undefined;
 let lastOrder: string | undefined;
 
-const cache = new Keyv(new KeyvalStore(kv, { prefix: `${SHOP}/cache/` }));
+const cache = new Keyv(new KeyvalStore(kv, { prefix: `${PREFIX}cache/` }));
 cache.on('error', (error) => console.error(`cache: ${error.message}`));
 const limiter = rateLimit({
-  store: new KeyvalRateLimitStore(kv, { prefix: `${SHOP}/rate-limit/` }),
+  store: new KeyvalRateLimitStore(kv, { prefix: `${PREFIX}rate-limit/` }),
   windowMs: 60_000,
   limit: 10_000,
   passOnStoreError: true,
 });
 const sessions = session({
-  store: new KeyvalSessionStore(kv, { prefix: `${SHOP}/sessions/` }),
+  store: new KeyvalSessionStore(kv, { prefix: `${PREFIX}sessions/` }),
   secret: SESSION_SECRET,
   resave: false,
   saveUninitialized: false,
@@ -70,7 +72,7 @@ app.param('id', (_request, response, next, id) => (/^[\w-]{1,64}$/.test(id) ? ne
 // These pages work without the cluster.
 
 app.get('/', (_request, response) => {
-  response.send(page.replace('EVENTS_URL', `${EVENTS_ORIGIN}/kv/${SHOP}/settings/?watch`));
+  response.send(page.replace('EVENTS_URL', `${EVENTS_ORIGIN}/kv/${encodeURI(PREFIX)}settings/?watch`));
 });
 
 app.get('/status', (_request, response) => {
@@ -105,9 +107,9 @@ app.post('/cart/:id', (request, response, next) => {
 app.post('/orders/:id', async (request, response) => {
   const { id } = request.params;
   const count = await sold.transaction(async (tx) => {
-    const total = ((await tx.get(`{${id}}`)) ?? 0) + 1;
-    tx.put(`{${id}}`, total);
-    tx.in(orders).publish(`{${id}}`, { product: id });
+    const total = ((await tx.get(id)) ?? 0) + 1;
+    tx.put(id, total);
+    tx.in(orders).publish(id, { product: id });
     return total;
   });
   response.json({ sold: count });
@@ -116,7 +118,7 @@ app.post('/orders/:id', async (request, response) => {
 app.post('/reports', async (_request, response) => {
   const report = await reportSlots.withPermit({ waitMs: 10_000 }, async (permit) => {
     const text = `report of ${new Date().toISOString()}`; // Do the expensive work here.
-    await shop.put('{reports}/latest', text, { fence: permit });
+    await shop.put('reports/latest', text, { fence: permit });
     return text;
   });
   response.json({ report });
@@ -124,7 +126,7 @@ app.post('/reports', async (_request, response) => {
 
 app.get('/cluster', async (_request, response) => {
   const names = await Array.fromAsync(instances.scan(), ({ key }) => key);
-  response.json({ instances: names, sweptAt: await shop.get('{sweeper}/swept-at') });
+  response.json({ instances: names, sweptAt: await shop.get('sweeper/swept-at') });
 });
 
 app.use((error: Error, _request: Request, response: Response, next: NextFunction) => {
@@ -152,13 +154,13 @@ async function followOrders(): Promise<void> {
 }
 
 async function stayRegistered(): Promise<void> {
-  const registration = await kv.register(`${instances.prefix}${instance}`, `http://${HOST}:${PORT}`);
+  const registration = await instances.register(instance, `http://${HOST}:${PORT}`);
   const [error] = await once(registration, 'error');
   throw error;
 }
 
 async function sweepWhileLeading(): Promise<void> {
-  await kv.lead(`${SHOP}/{sweeper}`, { value: instance }, async (term) => {
+  await shop.lead('sweeper', { value: instance }, async (term) => {
     leadership = term;
     for (;;) {
       const run = new Date().toISOString();
@@ -168,8 +170,8 @@ async function sweepWhileLeading(): Promise<void> {
       console.log(`sweep ${run} ended at ${sweptAt}`);
       await shop.atomic(
         [
-          { put: '{sweeper}/swept-at', value: sweptAt },
-          { put: `{sweeper}/runs/${run}`, value: instance, ttlMs: DAY_MS },
+          { put: 'sweeper/swept-at', value: sweptAt },
+          { put: `sweeper/runs/${run}`, value: instance, ttlMs: DAY_MS },
         ],
         { fence: term },
       );

@@ -74,8 +74,8 @@ test('live configuration example: related settings change together, and invalid 
   t.deepEqual(follower.output.match(/^using .*/gm), ['using 1 to 10 connections', 'using 20 to 50 connections']);
 
   t.is(await run(t, port, CONFIGURATION, 'set', 'max=5').ended, 1);
-  t.is(await kv.get('config/{pool}/max'), '50');
-  await kv.put('config/{pool}/max', 'many');
+  t.is(await kv.get('{shop}/pool/max'), '50');
+  await kv.put('{shop}/pool/max', 'many');
   await follower.prints(/keeping the previous settings/);
   t.is(await run(t, port, CONFIGURATION, 'follow').ended, 1);
 });
@@ -132,7 +132,7 @@ test('service discovery example: an instance exits if it loses its registration 
 test('the configuration and discovery examples recover after the node restarts without its data', async (t) => {
   const port = await reservePort();
   const { node, kv } = await start(t, port);
-  await kv.put('config/{pool}/max', '30');
+  await kv.put('{shop}/pool/max', '30');
   await kv.close();
   const [follower, ada] = [run(t, port, CONFIGURATION, 'follow'), run(t, port, DISCOVERY, 'serve', 'ada')];
   await Promise.all([follower.prints(/using 1 to 30/), ada.prints(/^registered http/m)]);

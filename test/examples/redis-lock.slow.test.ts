@@ -13,7 +13,7 @@ import { needs } from '../helpers/needs.ts';
 import { Relay } from './support/relay.ts';
 
 const EXAMPLE = fileURLToPath(new URL('../../examples/redis-lock.py', import.meta.url));
-const LOCK = '{report}';
+const LOCK = 'redis/{db1}/report';
 const test = needs('redis-py');
 const python = pythonWith('redis') as string;
 
@@ -27,7 +27,7 @@ interface Scene {
 async function setUp(t: ExecutionContext): Promise<Scene> {
   const relay = new Relay();
   t.teardown(() => relay.close());
-  const env = { ...process.env, REDIS_URL: `redis://${await relay.listen()}` };
+  const env = { ...process.env, REDIS_URL: `redis://${await relay.listen()}/1` };
   relay.targetPort = await reservePort();
   const [listen, maxLeaseMs] = [`127.0.0.1:${relay.targetPort}`, defaultMaxLeaseSeconds * 1000];
   const node = await startNode({ listen, maxLeaseMs, partitions: 4, logLevel: 'silent' });
@@ -53,11 +53,11 @@ test('the Python lock example writes every page and releases its lock when the l
 test('the Python lock example fails without writing when the lock stays busy', async (t) => {
   const { rival, run } = await setUp(t);
   await rival.lock(LOCK);
-  t.deepEqual(await run(), { code: 1, stderr: `the lock ${LOCK} is busy\n`, keys: [] });
+  t.deepEqual(await run(), { code: 1, stderr: 'the lock report is busy\n', keys: [] });
 });
 
 for (const [moment, command, message] of [
-  ['before a renewal', /KV\.RENEW/, /^lost the lock \{report\} before page 2\n$/],
+  ['before a renewal', /KV\.RENEW/, /^lost the lock report before page 2\n$/],
   ['between a renewal and a write', /KV\.FENCE/, /^stopped: .*FENCED/],
 ] as const) {
   test(`the Python lock example stops writing when its lock is lost ${moment}`, async (t) => {

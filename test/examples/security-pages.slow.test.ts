@@ -81,15 +81,15 @@ needs('openssl').serial(
     await startScript(t, script, shellOptions(cwd, { KEYVAL_PORT_NUMBER: `${USERS_PORT}` }), 'password-of-shop\n');
 
     await using shop = await connect(`keyval://shop:password-of-shop@127.0.0.1:${USERS_PORT}`);
-    await shop.put('shop/cart', 'full');
-    await shop.lock('shop/cart', () => undefined);
+    await shop.put('{shop}/cart', 'full');
+    await shop.lock('{shop}/cart', () => undefined);
     await t.notThrowsAsync(shop.get('prices/tea'));
     await t.throwsAsync(shop.put('prices/tea', '0'), { code: 'KV_FORBIDDEN' });
 
     await using ops = await connect(`keyval://ops:password-of-ops@127.0.0.1:${USERS_PORT}`);
-    t.is(String(await ops.get('shop/cart')), 'full');
+    t.is(String(await ops.get('{shop}/cart')), 'full');
     await t.notThrowsAsync(ops.connections());
-    await t.throwsAsync(ops.put('shop/cart', 'empty'), { code: 'KV_FORBIDDEN' });
+    await t.throwsAsync(ops.put('{shop}/cart', 'empty'), { code: 'KV_FORBIDDEN' });
   },
 );
 

@@ -14,9 +14,9 @@ import { reservePort } from '../../tools/reserve-port.ts';
 import { until } from '../../tools/until.ts';
 import { folderFor } from '../helpers/notes.ts';
 
-const SWEEPER = 'shop/{sweeper}';
-const SWEPT_AT = 'shop/{sweeper}/swept-at';
-const REPORTS = 'shop/{reports}';
+const SWEEPER = '{shop}/sweeper';
+const SWEPT_AT = '{shop}/sweeper/swept-at';
+const REPORTS = '{shop}/reports';
 
 test.before('build the package', async (t) => {
   t.is((await buildIfChanged(root)).exitCode, 0);
@@ -69,7 +69,7 @@ test.serial('the example service runs its leader task only while it holds the le
   await service.stop();
   t.like(service.exits, [{ status: 0 }]);
   t.is(await kv.get(SWEEPER), null);
-  t.deepEqual(await Array.fromAsync(kv.scan({ prefix: 'shop/{instances}/' })), []);
+  t.deepEqual(await Array.fromAsync(kv.scan({ prefix: '{shop}/instances/' })), []);
 });
 
 test.serial(
@@ -102,15 +102,15 @@ test.serial(
 test.serial('the example service ignores an invalid configuration value and a malformed order message', async (t) => {
   const { kv, service } = await setUp(t);
   const read = async (path: string): Promise<string> => (await fetch(service.url + path)).text();
-  await kv.put('shop/settings/banner', 'Sale');
+  await kv.put('{shop}/settings/banner', 'Sale');
   await service.start();
   await until(async () => (await read('/products/1')).includes('Sale'));
-  await kv.put('shop/settings/banner', 'long'.repeat(100));
+  await kv.put('{shop}/settings/banner', 'long'.repeat(100));
   await until(async () => {
-    await kv.publish('shop/orders/{tea}', 'not JSON');
+    await kv.publish('{shop}/orders/tea', 'not JSON');
     await fetch(`${service.url}/orders/tea`, { method: 'POST' });
     const log = readFileSync(join(service.options.folder, 'service-1.log'), 'utf8');
-    return log.includes('shop/settings/banner') && log.includes('shop/orders/{tea}');
+    return log.includes('{shop}/settings/banner') && log.includes('{shop}/orders/tea');
   });
   await until(async () => (await read('/status')).includes('"lastOrder":"tea"'));
   t.regex(await read('/products/1'), /"banner":"Sale"/);

@@ -20,7 +20,7 @@ import { folderFor } from '../helpers/notes.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 
 const USERS = [
-  { name: 'anna', read: ['app/'], write: ['app/', 'log/'], lock: ['app/'] },
+  { name: 'anna', read: ['app/', '{shop}/'], write: ['app/', 'log/', '{shop}/'], lock: ['app/'] },
   { name: 'ben', certificate: 'ben', read: ['app/'], lock: ['app/'] },
 ];
 const FORBIDDEN = { status: 403, json: { code: 'KV_FORBIDDEN' } };

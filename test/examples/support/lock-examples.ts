@@ -30,17 +30,23 @@ const LOCK_BUSY = 6;
 
 export const LEADER: LockExample = {
   page: 'docs/guide/recipes.md',
-  marker: 'kv.lead(',
-  locks: ['{indexer}'],
+  marker: 'shop.lead(',
+  locks: ['{shop}/indexer'],
   writes: 4,
   writeRequest: /ATOM|PUTK/,
-  result: { '{indexer}/round': /^2$/ },
+  result: { '{shop}/indexer/round': /^2$/ },
   campaignsAgain: true,
 };
 
 export const LOCK_EXAMPLES: readonly LockExample[] = [
   { page: 'README.md', marker: 'lock nightly', locks: ['nightly'], writes: 0, result: {} },
-  { page: 'README.md', marker: '{invoices}', locks: ['{invoices}'], writes: 1, result: { '{invoices}.total': /^12$/ } },
+  {
+    page: 'README.md',
+    marker: "'invoices'",
+    locks: ['{shop}/invoices'],
+    writes: 1,
+    result: { '{shop}/total': /^12$/ },
+  },
   { page: 'docs/guide/tutorial.md', marker: "'counter'", locks: ['counter'], writes: 1, result: { counter: /^1$/ } },
   {
     page: 'docs/reference/cli.md',
@@ -60,10 +66,10 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
   },
   {
     page: 'docs/guide/fencing.md',
-    marker: '{orders}',
-    locks: ['{orders}'],
+    marker: "'orders'",
+    locks: ['{shop}/orders'],
     writes: 3,
-    result: { '{orders}': /itself$/, '{orders}.total': /^12$/, '{orders}.count': /^1$/ },
+    result: { '{shop}/orders': /itself$/, '{shop}/total': /^12$/, '{shop}/count': /^1$/ },
   },
   {
     page: 'docs/reference/http.md',
@@ -77,9 +83,9 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
   {
     page: 'docs/guide/locks.md',
     marker: "'account'",
-    locks: ['invoices', 'account'],
+    locks: ['{shop}/invoices', '{shop}/account'],
     writes: 1,
-    result: { account: /^10$/ },
+    result: { '{shop}/account': /^10$/ },
   },
   { page: 'docs/guide/locks.md', marker: "'watched'", locks: ['watched'], writes: 0, result: {} },
   {
@@ -124,15 +130,6 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
   },
   { page: 'docs/guide/migrating.md', marker: "'report'", locks: ['report'], writes: 1, result: { report: /^made/ } },
   {
-    page: 'docs/guide/migrating.md',
-    marker: "'scheduler'",
-    locks: ['scheduler'],
-    writes: 1,
-    writeRequest: /ATOM/,
-    result: {},
-    campaignsAgain: true,
-  },
-  {
     page: 'docs/guide/recipes.md',
     marker: '0 3 * * *',
     locks: ['nightly'],
@@ -144,17 +141,17 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
   LEADER,
   {
     page: 'docs/guide/recipes.md',
-    marker: 'kv.semaphore(',
-    locks: ['{gpu}'],
+    marker: 'shop.semaphore(',
+    locks: ['{shop}/gpu'],
     writes: 1,
-    result: { '{gpu}/output/0': /^rendered$/ },
+    result: { '{shop}/gpu/output/0': /^rendered$/ },
   },
   {
     page: 'docs/guide/recipes.md',
-    marker: 'kv.oncePer(',
-    locks: ['{digest}'],
+    marker: 'shop.oncePer(',
+    locks: ['{shop}/digest'],
     writes: 3,
-    result: { '{digest}/latest': /^news of day \d+$/, '{digest}/once/86400000-PERIOD/.keep': /^done$/ },
+    result: { '{shop}/digest/latest': /^news of day \d+$/, '{shop}/digest/once/86400000-PERIOD/.keep': /^done$/ },
   },
   { page: 'docs/guide/recipes.md', marker: 'cached(', locks: ['page'], writes: 1, result: { page: /^made at / } },
 ];

@@ -194,7 +194,7 @@ async function deploy(site: Site): Promise<Deployment> {
   kv.on('warning', () => undefined);
   const shops = new Set(copies.map(({ options }) => options.shop));
   const permits = await Promise.all(
-    Array.from(shops, (shop) => kv.semaphore(`${shop}/{reports}`, oldLimit).acquire({ waitMs: RECOVERY_MS_MAX })),
+    Array.from(shops, (shop) => kv.semaphore(`{${shop}}/reports`, oldLimit).acquire({ waitMs: RECOVERY_MS_MAX })),
   );
   for (const copy of copies) {
     copy.isListening = false;
@@ -227,7 +227,7 @@ async function stopWithPendingWrites(
   await Promise.all(paths.map((path) => isServed(`${copy.url}/${path}`, RECOVERY_MS_MAX, { method: 'POST' })));
   const signalledAt = Date.now();
   await Promise.all([copy.stop(), delay(HOLD_MS).then(() => relays.heal())]);
-  return { keys: paths.map((path) => `${shop}/${path}`), signalledAt };
+  return { keys: paths.map((path) => `{${shop}}/${path}`), signalledAt };
 }
 
 /** Waits until the node's `/readyz` returns 200, as an operator would. Throws if it ends or takes too long. */

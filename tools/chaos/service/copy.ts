@@ -87,7 +87,7 @@ export class Copy implements AsyncDisposable {
       /sweep (\S+) (?:started|ended at (\S+Z))/g,
     )) {
       const endedAt = end === undefined ? null : Date.parse(end);
-      runs.set(id, { copy, election, key: `${election}/{sweeper}/runs/${id}`, startedAt: Date.parse(id), endedAt });
+      runs.set(id, { copy, election, key: `{${election}}/sweeper/runs/${id}`, startedAt: Date.parse(id), endedAt });
     }
     return [...runs.values()];
   }

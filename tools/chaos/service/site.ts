@@ -114,7 +114,7 @@ export class Site implements AsyncDisposable {
    * Sets the banner text that the service instances show on their web pages. Does nothing while the cluster is down.
    */
   async setBanners(text: string): Promise<void> {
-    await Promise.all(SHOPS.map((shop) => this.#operate('PUT', `/kv/${shop}/settings/banner`, text)));
+    await Promise.all(SHOPS.map((shop) => this.#operate('PUT', `/kv/{${shop}}/settings/banner`, text)));
   }
 
   /** Resolves to true as soon as the cluster serves a write and a listing of all partitions, or to false after `waitMs`. */
