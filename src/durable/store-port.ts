@@ -116,6 +116,8 @@ export interface BatchPart {
    * are replaced (S19).
    */
   readonly rescueAbove: Revision | null;
+  /** If true, the batch writes nothing if the store skips this part, and fails if the database rejects a row (S26). */
+  readonly isRequired?: boolean;
 }
 
 /**

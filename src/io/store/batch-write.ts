@@ -4,8 +4,8 @@
  */
 
 import { hashBytes } from '../../base/bytes.ts';
-import type { BatchPart, Page, RejectedRow } from '../../durable/store-port.ts';
-import { RowReader, splitByPartition } from '../../durable/stored-rows.ts';
+import { type BatchPart, type Page, type RejectedRow, StoreError } from '../../durable/store-port.ts';
+import { PAGE_BYTES, RowReader, splitByPartition } from '../../durable/stored-rows.ts';
 import type { ChangeLog } from './change-log.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database, Row } from './database.ts';
@@ -18,6 +18,8 @@ const FLUSH_BYTES = 512 * 1024;
  * that looks idle (S7).
  */
 const FLUSH_MS = 1000;
+/** The change log receives up to this many pages of a difference together, and sorts them by key (S38). */
+const OFFERED_PAGES_MAX = 32;
 const REMOVALS_MAX = 5000;
 
 export async function deleteRows(database: Database, partition: number): Promise<void> {
@@ -34,6 +36,8 @@ export class BatchWrite {
   #partIndex = -1;
   #comparison: Comparison | null = null;
   #changes: Changes = { removals: [], puts: [] };
+  /** The pages of the current part that have not been offered to the change log yet. */
+  readonly #pages: Uint8Array[] = [];
   #bytes = 0;
   #flushedMs: number = performance.now();
 
@@ -67,8 +71,16 @@ export class BatchWrite {
       while ((this.#parts[this.#partIndex + 1]?.partition ?? Infinity) <= partition) await this.#nextPart();
       const part = this.#parts[this.#partIndex];
       if (part?.partition !== partition) continue;
-      if (part.isWhole || this.#log === null || !(await this.#log.offer(partition, rows))) this.#addRows(rows);
+      if (part.isWhole || this.#log === null) this.#addRows(rows);
+      else if (this.#pages.push(rows) === OFFERED_PAGES_MAX || rows.length > 2 * PAGE_BYTES) await this.#offerPages();
     }
+  }
+
+  async #offerPages(): Promise<void> {
+    const pages = this.#pages.splice(0);
+    if (pages.length === 0 || (await this.#log?.offer((this.#parts[this.#partIndex] as BatchPart).partition, pages)))
+      return;
+    for (const rows of pages) this.#addRows(rows);
   }
 
   #addRows(rows: Uint8Array): void {
@@ -87,6 +99,7 @@ export class BatchWrite {
   }
 
   async #nextPart(): Promise<void> {
+    await this.#offerPages();
     for (const key of this.#comparison?.staleKeys() ?? []) {
       this.#remove(key);
       if (this.#changes.removals.length >= REMOVALS_MAX) await this.#flush();
@@ -106,6 +119,8 @@ export class BatchWrite {
 
   async #flush(): Promise<void> {
     for (const row of await this.#database.apply(this.#changes)) this.refused.push(row);
+    if (this.refused[0] && this.#parts.some(({ isRequired }) => isRequired))
+      throw new StoreError('unfit', `the database rejected a key: ${this.refused[0].reason}`);
     this.#changes = { removals: [], puts: [] };
     this.#bytes = 0;
     this.#flushedMs = performance.now();

@@ -5,9 +5,10 @@
  */
 import { DEFER_MS_DEFAULT } from '../../base/merge-delay.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { RowReader } from '../../durable/stored-rows.ts';
+import { PAGE_BYTES, RowReader } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
-import { type LogRange, LogTable } from './log-table.ts';
+import { type IndexedChunk, isWithin, type KeyRange, LOG_END, LOG_START, LogIndex, selectRows } from './log-index.ts';
+import { DamagedLog, LogTable } from './log-table.ts';
 import type { MergeProgress, StoreLimits } from './messages.ts';
 import { NetChanges } from './net-changes.ts';
 
@@ -17,34 +18,46 @@ const LIGHT_ROWS_PER_MS = 0.5;
 const HEAVY_MS = 6000;
 /** Larger rows fill pages on their own, so the log would only write them twice. */
 const ROW_BYTES_MAX = 2048;
-/** One partition's share of `limits.logBytes`. A merge or a read holds a partition's log in memory. */
-const PARTITION_SHARE = 1 / 16;
+/** The share of `limits.logBytes` in one key range, which a merge or a read holds in memory. */
+const RANGE_SHARE = 1 / 16;
+/**
+ * However long the delay is, the log has at most this many ranges, or one for each partition if that is more. One
+ * partition never has more, because older releases read its entire log into memory.
+ */
+const RANGES_MAX = 32;
+/** Chunks are small, because a merge rewrites those that cross the end of its range. */
+const CHUNKS_PER_RANGE = 512;
+/** The time that is planned for merging one range. */
+const RANGE_MS = 1000;
 /** A log is merged early once it has this share of its limit. */
 const URGENT_SHARE = 0.75;
-/** Each log is merged once in this share of the permitted delay, which leaves time for the merge itself. */
+/** Each key is merged once in this share of the permitted delay, which leaves time for the merge itself. */
 const CYCLE_SHARE = 29 / 30;
 
-/** A merge of one partition's log, which can span transactions. */
+/** A merge of one key range of a partition's log, which can span transactions. */
 interface Pass {
-  readonly range: LogRange;
+  readonly partition: number;
+  readonly index: LogIndex;
+  readonly range: KeyRange;
+  /** The chunks that `changes` was read from. */
+  readonly chunks: readonly IndexedChunk[];
   readonly changes: NetChanges;
-  readonly startMs: number;
   readonly schemaVersion: number;
 }
 
 export class ChangeLog {
-  readonly table: LogTable;
   /** The partitions whose log is known to be damaged. They are not merged again before a comparison repairs them. */
   readonly damaged: Set<number> = new Set();
   /** False if the store is known to have no log. */
   mayExist = true;
   readonly #database: Database;
+  readonly #table: LogTable;
   readonly #limits: StoreLimits;
+  readonly #rangeBytes: number;
   /** The size of each partition's log that is not empty, as of the current transaction. Null if the store has no log. */
   #sizes: Map<number, number> | null = null;
   #totalBytes = 0;
-  /** When each partition's log is due to be merged. The log of a previous process is due immediately. */
-  readonly #dueMs: Map<number, number> = new Map();
+  readonly #indexes: Map<number, LogIndex> = new Map();
   /** The partitions whose rows the current transaction writes directly. Logging later rows could reorder them. */
   readonly #direct: Set<number> = new Set();
   #pass: Pass | null = null;
@@ -56,28 +69,30 @@ export class ChangeLog {
   #evenAtMs = 0;
 
   constructor(database: Database, limits: StoreLimits) {
-    this.table = new LogTable(database);
+    this.#table = new LogTable(database);
     this.#database = database;
     this.#limits = limits;
+    this.#rangeBytes = limits.logBytes * RANGE_SHARE;
   }
 
   /** Must be called at the start of every write transaction. `deferMs` replaces the setting of the previous one. */
   async onBegin(partitions: number, deferMs: number = this.#deferMs): Promise<void> {
     this.#partitions = partitions;
-    if (deferMs < this.#deferMs) this.#dueMs.clear();
+    if (deferMs < this.#deferMs)
+      for (const { chunks } of this.#indexes.values()) for (const chunk of chunks) chunk.dueMs = 0;
     this.#deferMs = deferMs;
     this.#direct.clear();
-    this.#sizes = await this.table.sizes();
+    this.#sizes = await this.#table.sizes();
     this.mayExist = this.#sizes !== null;
     if (this.#sizes === null) this.#pass = null;
     for (const partition of this.damaged) if (!this.#sizes?.has(partition)) this.damaged.delete(partition);
     this.#totalBytes = 0;
-    for (const [partition, bytes] of this.#sizes ?? []) {
-      this.#totalBytes += bytes;
-      if (!this.#dueMs.has(partition)) this.#dueMs.set(partition, performance.now());
-    }
+    for (const bytes of this.#sizes?.values() ?? []) this.#totalBytes += bytes;
     // A lower limit applies only once the log has shrunk, because batches would otherwise wait for merges.
-    const bytesMax = this.#limits.logBytes * Math.max(1, deferMs / DEFER_MS_DEFAULT);
+    const bytesMax = Math.min(
+      this.#limits.logBytes * Math.max(1, deferMs / DEFER_MS_DEFAULT),
+      this.#rangeBytes * Math.max(RANGES_MAX, partitions),
+    );
     if (bytesMax > this.#bytesMax || this.#totalBytes <= bytesMax * URGENT_SHARE) this.#bytesMax = bytesMax;
   }
 
@@ -96,43 +111,54 @@ export class ChangeLog {
 
   /**
    * Appends changed rows of one partition to the log, and returns true. If it returns false, the partition's log is
-   * empty, and the caller must write the rows to the tables.
+   * empty, and the caller must write the rows to the tables. The more rows one call has, the fewer chunks a merge rewrites.
    */
-  async offer(partition: number, rows: Uint8Array): Promise<boolean> {
+  async offer(partition: number, pages: readonly Uint8Array[]): Promise<boolean> {
+    const bytes = sizeOf(pages);
     let count = 0;
-    for (const row = new RowReader(rows); row.next(); ) count += 1;
+    for (const rows of pages) for (const row = new RowReader(rows); row.next(); ) count += 1;
     const nowMs = performance.now();
     const aheadMs = Math.max(0, this.#evenAtMs - nowMs) + count / LIGHT_ROWS_PER_MS;
     this.#evenAtMs = nowMs + Math.min(aheadMs, this.#burstMs + HEAVY_MS);
     if (this.#direct.has(partition)) return false;
-    const isWanted = this.#sizes?.has(partition) || (this.#isDeferring && rows.length <= count * ROW_BYTES_MAX);
-    if (isWanted && this.#usedShare(partition, rows.length) <= 1 && (await this.#append(partition, rows))) return true;
-    // The merges have not kept up, so this batch waits for one. That bounds the size of the log.
-    while (this.#sizes?.has(partition)) await this.#merge(partition, Number.POSITIVE_INFINITY);
-    this.#direct.add(partition);
-    return false;
+    // If the merges have not kept up, this batch waits until enough ranges are merged. That bounds the size of the log.
+    const fits = (): boolean => this.#usedShare(partition, bytes) <= 1;
+    while (this.#sizes?.has(partition) && !fits()) await this.#merge(partition, Number.POSITIVE_INFINITY);
+    const mayStart = this.#isDeferring && bytes <= count * ROW_BYTES_MAX && fits();
+    const isLogged = this.#sizes?.has(partition) || (mayStart && (await this.#table.hasCopy(partition)));
+    if (isLogged) await this.#append(partition, pages);
+    else this.#direct.add(partition);
+    return isLogged;
   }
 
   /** Returns the share of its limit that the partition's log or the entire log would use with `added` more bytes. */
   #usedShare(partition: number, added: number): number {
     const own = (this.#sizes?.get(partition) ?? 0) + added;
-    return Math.max(own / (PARTITION_SHARE * this.#limits.logBytes), (this.#totalBytes + added) / this.#bytesMax);
+    return Math.max(own / (RANGES_MAX * this.#rangeBytes), (this.#totalBytes + added) / this.#bytesMax);
   }
 
-  async #append(partition: number, rows: Uint8Array): Promise<boolean> {
-    if (this.#sizes === null) await this.table.create();
+  /** Appends the rows in key order, so that each chunk spans few keys. */
+  async #append(partition: number, pages: readonly Uint8Array[]): Promise<void> {
+    if (this.#sizes === null) await this.#table.create();
     this.#sizes ??= new Map();
     this.mayExist = true;
-    if (!(await this.table.append(partition, rows))) return false;
-    if (!this.#sizes.has(partition)) this.#schedule(partition, performance.now());
-    this.#resize(partition, rows.length);
-    return true;
+    const cycleMs = Math.max(1, this.#deferMs * CYCLE_SHARE);
+    let dueMs = performance.now() + cycleMs;
+    if (!this.#sizes.has(partition)) {
+      this.#indexes.set(partition, new LogIndex(this.#rangeBytes));
+      // Each partition has its own moment in the cycle, so that the merges are spread evenly.
+      dueMs -= (dueMs + (partition * cycleMs) / this.#partitions) % cycleMs;
+    }
+    const chunkBytes = this.#rangeBytes / CHUNKS_PER_RANGE;
+    const chunks = sizeOf(pages) <= chunkBytes ? [Buffer.concat(pages)] : new NetChanges(pages).chunks(chunkBytes);
+    for (const rows of chunks) await this.#insert(partition, rows, dueMs);
   }
 
-  /** Each partition has its own moment in the cycle, so that the merges are spread evenly. */
-  #schedule(partition: number, afterMs: number): void {
-    const cycleMs = Math.max(1, this.#deferMs * CYCLE_SHARE);
-    this.#dueMs.set(partition, afterMs + cycleMs - ((afterMs + (partition * cycleMs) / this.#partitions) % cycleMs));
+  async #insert(partition: number, rows: Uint8Array, dueMs: number, previousId?: number): Promise<void> {
+    if (rows.length === 0) return;
+    const chunk = await this.#table.insert(partition, rows, previousId);
+    this.#indexes.get(partition)?.add(chunk, rows, dueMs);
+    this.#resize(partition, rows.length);
   }
 
   #resize(partition: number, added: number): void {
@@ -145,9 +171,10 @@ export class ChangeLog {
   /** Deletes a partition's log without merging it. The transaction must replace or delete all rows of the partition. */
   async discard(partition: number): Promise<void> {
     if (this.#sizes === null) return;
-    if (this.#pass?.range.partition === partition) this.#pass = null;
+    if (this.#pass?.partition === partition) this.#pass = null;
     this.damaged.delete(partition);
-    await this.table.clear(partition);
+    this.#indexes.delete(partition);
+    await this.#table.clear(partition);
     this.#resize(partition, -(this.#sizes.get(partition) ?? 0));
   }
 
@@ -156,9 +183,49 @@ export class ChangeLog {
    * @throws StoreError if the log's table or columns were dropped.
    */
   async verify(): Promise<void> {
-    for (const partition of (await this.table.sizes())?.keys() ?? [])
-      if (!this.damaged.has(partition) && (await this.table.read(partition)).damage !== null)
-        this.damaged.add(partition);
+    for (const partition of (await this.#table.sizes())?.keys() ?? [])
+      if (!this.damaged.has(partition) && (await this.#table.scan(partition)) !== null) this.damaged.add(partition);
+  }
+
+  /** Returns the changes in a partition's intact chunks and then in `journaled`, and any damage of the log (S24). */
+  async read(
+    partition: number,
+    journaled: readonly Uint8Array[],
+  ): Promise<{ changes: NetChanges; damage: string | null }> {
+    const index = new LogIndex(this.#rangeBytes);
+    const oldest: Uint8Array[] = [];
+    const damage = await this.#table.scan(partition, (chunk, rows) => {
+      index.add(chunk, rows, 0);
+      if (index.bytes <= this.#rangeBytes) oldest.push(rows);
+      else oldest.length = 0;
+    });
+    if (!this.#indexes.has(partition)) this.#indexes.set(partition, index);
+    if (index.bytes <= this.#rangeBytes)
+      return { changes: new NetChanges([...oldest.splice(0), ...journaled]), damage };
+    const readFrom = async (from: string): Promise<NetChanges> => {
+      const range = index.rangeFrom(from);
+      const logged = await this.#readRange(partition, index.chunksIn(range), range);
+      return new NetChanges(
+        [...logged, ...journaled.map((rows) => selectRows(rows, 'inside', range))],
+        range.to === LOG_END ? null : { from: Buffer.from(range.to, 'latin1'), read: () => readFrom(range.to) },
+      );
+    };
+    return { changes: await readFrom(LOG_START), damage };
+  }
+
+  /** Returns the rows that `chunks` have in a range, oldest first. */
+  async #readRange(partition: number, chunks: readonly IndexedChunk[], range: KeyRange): Promise<Uint8Array[]> {
+    let pages: Uint8Array[] = [];
+    let addedBytes = 0;
+    for (const chunk of chunks) {
+      const all = await this.#table.read(partition, chunk);
+      const rows = isWithin(chunk, range) ? all : selectRows(all, 'inside', range);
+      pages.push(rows);
+      addedBytes += rows.length;
+      // The rows of a hot key cannot be divided between ranges, but only the latest one is needed.
+      if (addedBytes > 1.5 * this.#rangeBytes) [pages, addedBytes] = [[...new NetChanges(pages).chunks(PAGE_BYTES)], 0];
+    }
+    return pages;
   }
 
   /** Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. */
@@ -168,7 +235,7 @@ export class ChangeLog {
     for (let hasTime = true; due.length > 0 && hasTime; hasTime = performance.now() < untilMs)
       await this.#merge(due.pop() as number, untilMs);
     if (this.#sizes?.size === 0 && !this.#isDeferring) {
-      await this.table.drop();
+      await this.#table.drop();
       this.#sizes = null;
     }
     await this.#database.query('COMMIT');
@@ -179,40 +246,80 @@ export class ChangeLog {
   /** Returns the partitions whose logs are due. The last is that of the running pass, or else the one due longest. */
   #duePartitions(): number[] {
     const nowMs = this.#isDeferring ? performance.now() : Number.POSITIVE_INFINITY;
-    const dueMsOf = (partition: number): number =>
-      partition === this.#pass?.range.partition ? 0 : (this.#dueMs.get(partition) as number);
     return [...(this.#sizes?.keys() ?? [])]
-      .filter((one) => !this.damaged.has(one) && (dueMsOf(one) <= nowMs || this.#usedShare(one, 0) > URGENT_SHARE))
-      .sort((one, other) => dueMsOf(other) - dueMsOf(one));
+      .filter((partition) => !this.damaged.has(partition))
+      .map((partition) => ({ partition, dueMs: this.#dueMsOf(partition) }))
+      .filter(({ partition, dueMs }) => dueMs <= nowMs || this.#usedShare(partition, 0) > URGENT_SHARE)
+      .sort((one, other) => other.dueMs - one.dueMs)
+      .map(({ partition }) => partition);
+  }
+
+  /** A log whose age is unknown, such as that of a previous process, is due immediately. */
+  #dueMsOf(partition: number): number {
+    if (partition === this.#pass?.partition) return Number.NEGATIVE_INFINITY;
+    const index = this.#indexes.get(partition);
+    if (index === undefined || index.bytes !== this.#sizes?.get(partition)) return 0;
+    return index.dueMs(Math.min(RANGE_MS, this.#deferMs * (1 - CYCLE_SHARE)));
   }
 
   /**
-   * Starts or continues a pass, until it is complete or the time `untilMs` has come. The chunks are deleted only at the
+   * Starts or continues a pass, until it is complete or the time `untilMs` has come. Its rows leave the log only at the
    * end, so an interrupted pass can be repeated.
+   * @throws StoreError if the log is damaged. The error is transient, because it does not affect other partitions.
    */
   async #merge(partition: number, untilMs: number): Promise<void> {
-    const running = this.#pass?.range.partition === partition ? this.#pass : null;
+    const running = this.#pass?.partition === partition ? this.#pass : null;
     if (running !== null) this.#pass = null;
-    const schemaVersion = await this.table.schemaVersion();
-    const pass = running?.schemaVersion === schemaVersion ? running : await this.#startPass(partition, schemaVersion);
-    do await this.#database.apply(pass.changes.next());
-    while (!pass.changes.isDone && performance.now() < untilMs);
-    if (!pass.changes.isDone) {
-      this.#pass = pass;
-      return;
+    const schemaVersion = await this.#table.schemaVersion();
+    try {
+      const pass = running?.schemaVersion === schemaVersion ? running : await this.#startPass(partition, schemaVersion);
+      do await this.#database.apply(pass.changes.next());
+      while (!pass.changes.isDone && performance.now() < untilMs);
+      if (pass.changes.isDone) await this.#finishPass(pass);
+      else this.#pass = pass;
+    } catch (error) {
+      if (!(error instanceof DamagedLog)) throw error;
+      this.damaged.add(partition);
+      // The same cause has probably damaged other logs, which must not wait for their own merges to be repaired.
+      await this.verify();
+      throw new StoreError(
+        'transient',
+        `${error.message}; the node rewrites the partition from memory once it is loaded`,
+      );
     }
-    await this.table.remove(pass.range);
-    this.#resize(partition, -pass.range.bytes);
-    this.#schedule(partition, pass.startMs);
   }
 
-  /** @throws StoreError if the log is damaged. The error is transient, because it does not affect other partitions. */
   async #startPass(partition: number, schemaVersion: number): Promise<Pass> {
-    const { chunks, range, damage } = await this.table.read(partition);
-    if (damage === null) return { range, schemaVersion, startMs: performance.now(), changes: new NetChanges(chunks) };
-    this.damaged.add(partition);
-    // The same cause has probably damaged other logs, which must not wait for their own merges to be repaired.
-    await this.verify();
-    throw new StoreError('transient', `${damage}; the node rewrites the partition from memory once it is loaded`);
+    const index = await this.#currentIndex(partition);
+    const range = index.rangeFrom(index.cursor);
+    const chunks = index.chunksIn(range);
+    const changes = new NetChanges(await this.#readRange(partition, chunks, range));
+    return { partition, index, range, chunks, changes, schemaVersion };
   }
+
+  async #currentIndex(partition: number): Promise<LogIndex> {
+    const known = this.#indexes.get(partition);
+    if (known !== undefined && (await this.#table.matches(partition, known))) return known;
+    const index = new LogIndex(this.#rangeBytes);
+    const damage = await this.#table.scan(partition, (chunk, rows) => index.add(chunk, rows, 0));
+    if (damage !== null) throw new DamagedLog(partition);
+    this.#indexes.set(partition, index);
+    return index;
+  }
+
+  /** Removes the merged rows from all chunks, because one that remained would override a later row in the tables. */
+  async #finishPass({ partition, index, range, chunks }: Pass): Promise<void> {
+    index.remove(chunks);
+    for (const chunk of chunks) {
+      const rows = isWithin(chunk, range) ? null : await this.#table.read(partition, chunk);
+      await this.#table.remove(partition, chunk);
+      this.#resize(partition, -chunk.bytes);
+      if (rows !== null) await this.#insert(partition, selectRows(rows, 'outside', range), chunk.dueMs, chunk.id);
+    }
+    index.cursor = range.to === LOG_END ? LOG_START : range.to;
+  }
+}
+
+function sizeOf(pages: readonly Uint8Array[]): number {
+  return pages.reduce((bytes, { length }) => bytes + length, 0);
 }

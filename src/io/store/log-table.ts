@@ -6,7 +6,8 @@
 import { crc32 } from 'node:zlib';
 import { StoreError } from '../../durable/store-port.ts';
 import { hasCompleteRows } from '../../durable/stored-rows.ts';
-import type { Database } from './database.ts';
+import type { Database, Value } from './database.ts';
+import type { LogIndex, StoredChunk } from './log-index.ts';
 import { createTableSql, LOG_FORMAT, MARK_COLUMNS, SELECT_COPIES, UPDATE_FORMAT } from './tables.ts';
 
 const SUM_COLUMNS = ['log_bytes', 'log_checksum'];
@@ -19,24 +20,20 @@ const CREATE = [
 const SELECT_SCHEMA = `SELECT (SELECT format FROM keyval_store), (SELECT count(*) FROM sqlite_schema WHERE name = 'keyval_log'),
   (SELECT count(*) FROM pragma_table_info('keyval_partitions') WHERE name IN ('${SUM_COLUMNS.join("', '")}'))`;
 const ADD_TO_SUMS = `UPDATE keyval_partitions SET log_bytes = log_bytes + ?, log_checksum = log_checksum + ?
-  WHERE partition = ? RETURNING 1`;
+  WHERE partition = ?`;
+const SELECT_SUMS = `SELECT ${SUM_COLUMNS.join()} FROM keyval_partitions WHERE partition = ?`;
+const SELECT_NEXT = 'SELECT id, checksum, rows FROM keyval_log WHERE partition = ? AND id > ? ORDER BY id LIMIT 8';
 const MISSING_TEXT =
   'the table keyval_log, which holds the latest writes, or its columns in keyval_partitions are missing';
 
-/** Identifies a partition's oldest chunks, up to the one with `lastId`. */
-export interface LogRange {
-  readonly partition: number;
-  readonly lastId: number;
-  readonly bytes: number;
-  readonly checksum: number;
-}
-
-export interface PartitionLog {
-  /** The intact chunks, oldest first. */
-  readonly chunks: readonly Uint8Array[];
-  readonly range: LogRange;
-  /** Describes why the log lacks writes, or is null if it is intact (S24). */
-  readonly damage: string | null;
+/** Reports that one partition's log lacks writes (S24). */
+export class DamagedLog extends StoreError {
+  constructor(partition: number) {
+    super(
+      'damaged',
+      `the table keyval_log, which holds the latest writes, has missing, corrupt or foreign rows for partition ${partition}`,
+    );
+  }
 }
 
 export class LogTable {
@@ -83,33 +80,57 @@ export class LogTable {
     for (const statement of statements) await this.#database.query(statement);
   }
 
-  /** Appends a chunk and returns true, unless the store has no copy of the partition yet. */
-  async append(partition: number, rows: Uint8Array): Promise<boolean> {
-    const checksum = crc32(rows);
-    if ((await this.#database.query(ADD_TO_SUMS, rows.length, checksum, partition)).length === 0) return false;
-    await this.#database.query('INSERT INTO keyval_log VALUES (NULL, ?, ?, ?)', partition, checksum, rows);
-    return true;
+  /** Returns true if the store has a copy of the partition, without which it can have no log. */
+  async hasCopy(partition: number): Promise<boolean> {
+    return (await this.#database.query('SELECT 1 FROM keyval_partitions WHERE partition = ?', partition)).length > 0;
   }
 
-  /** Reads and verifies a partition's log, which is empty if the store has none. */
-  async read(partition: number): Promise<PartitionLog> {
-    const chunks: Uint8Array[] = [];
-    const range = { partition, lastId: 0, bytes: 0, checksum: 0 };
+  /** Inserts a chunk after all others, or in the position of the removed chunk `previousId`. */
+  async insert(partition: number, rows: Uint8Array, previousId: number | null = null): Promise<StoredChunk> {
+    const checksum = crc32(rows);
+    await this.#database.query(ADD_TO_SUMS, rows.length, checksum, partition);
+    await this.#database.query('INSERT INTO keyval_log VALUES (?, ?, ?, ?)', previousId, partition, checksum, rows);
+    const [[id] = []] = await this.#database.query('SELECT last_insert_rowid()');
+    return { id: id as number, bytes: rows.length, checksum };
+  }
+
+  /**
+   * Passes the intact chunks of a partition's log to `take`, oldest first. Returns why the log lacks writes, or null if
+   * it is intact or the store has none (S24).
+   */
+  async scan(partition: number, take?: (chunk: StoredChunk, rows: Uint8Array) => void): Promise<string | null> {
     const state = await this.#state();
-    if (state !== 'present') return { chunks, range, damage: state === 'absent' ? null : MISSING_TEXT };
-    const select = 'SELECT id, checksum, rows FROM keyval_log WHERE partition = ? ORDER BY id';
-    for (const [id, checksum, rows] of await this.#database.query(select, partition)) {
-      if (!(rows instanceof Uint8Array) || crc32(rows) !== checksum || !hasCompleteRows(rows)) continue;
-      chunks.push(rows);
-      range.lastId = id as number;
-      range.bytes += rows.length;
-      range.checksum += checksum;
+    if (state !== 'present') return state === 'absent' ? null : MISSING_TEXT;
+    const found = { bytes: 0, checksum: 0 };
+    for (let after: Value | undefined = Number.NEGATIVE_INFINITY; after !== undefined; ) {
+      const chunks = await this.#database.query(SELECT_NEXT, partition, after);
+      for (const [id, checksum, rows] of chunks) {
+        if (!(rows instanceof Uint8Array) || crc32(rows) !== checksum || !hasCompleteRows(rows)) continue;
+        take?.({ id: id as number, bytes: rows.length, checksum }, rows);
+        found.bytes += rows.length;
+        found.checksum += checksum;
+      }
+      after = chunks.at(-1)?.[0];
     }
-    const selectSums = `SELECT ${SUM_COLUMNS.join()} FROM keyval_partitions WHERE partition = ?`;
-    const [[bytes = 0, checksum = 0] = []] = await this.#database.query(selectSums, partition);
-    const isIntact = bytes === range.bytes && checksum === range.checksum;
-    const damage = `the table keyval_log, which holds the latest writes, has missing, corrupt or foreign rows for partition ${partition}`;
-    return { chunks, range, damage: isIntact ? null : damage };
+    return (await this.#hasSums(partition, found)) ? null : new DamagedLog(partition).message;
+  }
+
+  async #hasSums(partition: number, expected: Omit<StoredChunk, 'id'>): Promise<boolean> {
+    const [[bytes = 0, checksum = 0] = []] = await this.#database.query(SELECT_SUMS, partition);
+    return bytes === expected.bytes && checksum === expected.checksum;
+  }
+
+  /** Returns true if `index` describes the partition's log. A rollback or a restored database makes it outdated. */
+  async matches(partition: number, index: LogIndex): Promise<boolean> {
+    const [[count] = []] = await this.#database.query('SELECT count(*) FROM keyval_log WHERE partition = ?', partition);
+    return count === index.chunks.length && this.#hasSums(partition, index);
+  }
+
+  /** @throws DamagedLog if the chunk is missing or has changed. */
+  async read(partition: number, { id, checksum }: StoredChunk): Promise<Uint8Array> {
+    const [[rows] = []] = await this.#database.query('SELECT rows FROM keyval_log WHERE id = ?', id);
+    if (rows instanceof Uint8Array && crc32(rows) === checksum) return rows;
+    throw new DamagedLog(partition);
   }
 
   /** Returns a number that changes when the database is restored from a backup. */
@@ -117,9 +138,8 @@ export class LogTable {
     return (await this.#database.query('PRAGMA schema_version'))[0]?.[0] as number;
   }
 
-  /** Deletes chunks whose changes are in the tables. */
-  async remove({ partition, lastId, bytes, checksum }: LogRange): Promise<void> {
-    await this.#database.query('DELETE FROM keyval_log WHERE partition = ? AND id <= ?', partition, lastId);
+  async remove(partition: number, { id, bytes, checksum }: StoredChunk): Promise<void> {
+    await this.#database.query('DELETE FROM keyval_log WHERE id = ?', id);
     await this.#database.query(ADD_TO_SUMS, -bytes, -checksum, partition);
   }
 

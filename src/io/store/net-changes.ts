@@ -6,6 +6,7 @@ import { compareBytes } from '../../base/byte-order.ts';
 import { readU16 } from '../../base/bytes.ts';
 import { ROW_HEAD_BYTES, RowReader, RowWriter } from '../../durable/stored-rows.ts';
 import type { TakePage } from './copy-scan.ts';
+import { isBefore } from './log-index.ts';
 import { type Changes, indexKey, putOf } from './tables.ts';
 
 /** The size of the rows that `next` returns together. */
@@ -14,15 +15,26 @@ const INSERTION_SORT_MAX = 12;
 /** A key's digit at an offset is its byte plus one, or 0 beyond its end. */
 const DIGITS = 257;
 
-/** An instance is consumed once, by either `next` or `overlay`. */
-export class NetChanges {
-  readonly #row: RowReader;
-  /** The offsets of the rows, in key order. */
-  readonly #offsets: Int32Array;
-  #index = 0;
+/** The changes of the keys from `from` on, which are not in memory yet. */
+export interface LaterChanges {
+  readonly from: Uint8Array;
+  read(): Promise<NetChanges>;
+}
 
-  /** @param chunks Encoded rows of one partition, oldest first. */
-  constructor(chunks: readonly Uint8Array[]) {
+/** An instance is consumed once, by `next`, `chunks` or `overlay`. */
+export class NetChanges {
+  #row: RowReader;
+  /** The offsets of the rows, in key order. */
+  #offsets: Int32Array;
+  #index = 0;
+  #later: LaterChanges | null;
+
+  /**
+   * @param chunks Encoded rows of one partition, oldest first.
+   * @param later The following key ranges, with which `overlay` continues.
+   */
+  constructor(chunks: readonly Uint8Array[], later: LaterChanges | null = null) {
+    this.#later = later;
     const { buffer, byteOffset, length } = Buffer.concat(chunks);
     // Views of a plain Uint8Array are cheaper to create than those of a Buffer.
     this.#row = new RowReader(new Uint8Array(buffer, byteOffset, length));
@@ -51,6 +63,20 @@ export class NetChanges {
     return changes;
   }
 
+  /** Yields the encoded changes in chunks of about `chunkBytes`. */
+  *chunks(chunkBytes: number): Generator<Uint8Array> {
+    for (const chunk = new RowWriter(); !this.isDone; ) {
+      for (let bytes = 0; bytes < chunkBytes && !this.isDone; bytes += this.#row.end - this.#row.start)
+        chunk.copy(this.#nextRow());
+      yield chunk.take();
+    }
+  }
+
+  async #continueWith(later: LaterChanges): Promise<void> {
+    const next = await later.read();
+    [this.#row, this.#offsets, this.#later, this.#index] = [next.#row, next.#offsets, next.#later, 0];
+  }
+
   #nextRow(): RowReader {
     this.#row.end = this.#offsets[this.#index++] as number;
     this.#row.next();
@@ -62,7 +88,7 @@ export class NetChanges {
    * which the changes make the partition larger. If `scan` fails, `take` still receives the changed rows.
    */
   async overlay(scan: (take: TakePage) => Promise<void>, take: TakePage): Promise<number> {
-    if (this.isDone) return scan(take).then(() => 0);
+    if (this.isDone && this.#later === null) return scan(take).then(() => 0);
     const page = new RowWriter();
     let growth = 0;
     const addNextChange = (): void => {
@@ -76,6 +102,8 @@ export class NetChanges {
         const row = new RowReader(rows);
         for (let hasRow = row.next(); hasRow; ) {
           if (!this.isDone && this.#compare(this.#index, row) <= 0) addNextChange();
+          else if (this.isDone && this.#later !== null && !isBefore(row, this.#later.from))
+            await this.#continueWith(this.#later);
           else {
             if (this.#hasPassed(row)) growth -= 1;
             else page.copy(row);
@@ -85,8 +113,9 @@ export class NetChanges {
         }
       });
     } finally {
-      while (!this.isDone) {
-        addNextChange();
+      while (!this.isDone || this.#later !== null) {
+        if (this.isDone) await this.#continueWith(this.#later as LaterChanges);
+        else addNextChange();
         if (page.isFull) await take(page.take());
       }
       const rest = page.take();

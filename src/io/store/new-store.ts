@@ -41,13 +41,13 @@ export class NewStore {
   async write(cluster: string, marks: readonly Watermark[], pages: Iterator<Uint8Array, void>): Promise<void> {
     const settings = { limits: defaultLimits, isReadOnly: false, adopt: null, rescueFolder: '', version: '' };
     const store = new StoreProxy({ ...settings, location: this.#location }, this.#warn);
-    const whole = { writerEpoch: WRITER_EPOCH, from: null, isWhole: true, rescueAbove: null };
+    const whole = { writerEpoch: WRITER_EPOCH, from: null, isWhole: true, rescueAbove: null, isRequired: true };
     let isCreated = false;
     try {
       await store.open({ cluster, partitions: marks.length, address: '', incarnation: cluster });
       isCreated = true;
       if (store.kind === 'shared') await store.claim(marks.map((_, partition) => ({ partition, epoch: WRITER_EPOCH })));
-      const { leftOut, refused } = await store.write({
+      const { leftOut } = await store.write({
         parts: marks.map((to, partition) => ({ ...whole, partition, to })),
         next: () => {
           const page = pages.next();
@@ -55,7 +55,6 @@ export class NewStore {
         },
       });
       if (leftOut.length > 0) throw new StoreError('unfit', 'another program has written to the store');
-      if (refused[0]) throw new StoreError('unfit', `the database rejected a key: ${refused[0].reason}`);
     } catch (cause) {
       if (!(cause instanceof StoreError)) throw cause;
       if (isCreated) throw this.#error(`${cause.message}; delete the unfinished store and restore again`);

@@ -25,7 +25,6 @@ import { CopyScan, type TakePage } from './copy-scan.ts';
 import type { Database } from './database.ts';
 import type { JournalFile } from './journal-file.ts';
 import type { MergeProgress, StoreContents, StoreSettings } from './messages.ts';
-import { NetChanges } from './net-changes.ts';
 import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
 import { rescue } from './rescue.ts';
 import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tables.ts';
@@ -200,7 +199,7 @@ export class SqlStore {
       const partitions = parts.map(({ partition }) => partition);
       const copies = (await this.#advance(parts)) ? null : await this.#lock(partitions, deferMs);
       const isAccepted = (part: BatchPart): boolean => !copies || this.#accepts(part, copies.get(part.partition));
-      const accepted = parts.filter(isAccepted);
+      const accepted = parts.some((part) => part.isRequired && !isAccepted(part)) ? [] : parts.filter(isAccepted);
       const rescued: Rescue[] = [];
       for (const { partition, isWhole, rescueAbove } of accepted) {
         if (isWhole) pushAll(rescued, await this.#rescue(copies?.get(partition), rescueAbove));
@@ -259,12 +258,11 @@ export class SqlStore {
    * Returns their number, and any damage that it has found.
    */
   async #scan(partition: number, journaled: readonly Uint8Array[], take: TakePage): Promise<Scanned> {
-    const logged = await this.#log?.table.read(partition);
+    const logged = await this.#log?.read(partition, journaled);
     const scan = new CopyScan(this.#database, partition);
-    const growth = await new NetChanges([...(logged?.chunks ?? []), ...journaled]).overlay(
-      (sink) => scan.run(sink),
-      take,
-    );
+    let growth = 0;
+    if (logged === undefined) await scan.run(take);
+    else growth = await logged.changes.overlay((sink) => scan.run(sink), take);
     const [rows, { damaged }] = [scan.intact + growth, scan];
     const damage = damaged > 0 ? `the checksum is wrong in ${damaged} of ${rows + damaged} rows` : null;
     return { rows, damage: logged?.damage ?? damage };

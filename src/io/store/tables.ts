@@ -112,7 +112,7 @@ const KEY_BYTES_MAX = 1000;
  * The length of the prefix that is retained from a long key. With the 32-byte hash, the result is one byte longer than
  * any unhashed key, so the two cannot collide.
  */
-const KEY_START_BYTES = 969;
+export const KEY_START_BYTES = 969;
 export const PIECE_BYTES: number = 1024 * 1024;
 
 /** A row of the table `keyval_keys` as a scan returns it, without the partition column. */

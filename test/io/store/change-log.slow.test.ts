@@ -15,6 +15,8 @@ import { Sqlite } from '../../../src/io/store/sqlite.ts';
 import { SqliteFile } from '../../../src/io/store/sqlite-file.ts';
 import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { until } from '../../../tools/until.ts';
+import { RELEASED_VERSION_6, released } from '../../../tools/upgrade/versions.ts';
+import { needs } from '../../helpers/needs.ts';
 import { A, B, C } from './support/compliance.ts';
 import { rowsAfter } from './support/endless-writer.ts';
 import { formatOf, keysInTables, readOffline, type SqliteSite, sqliteSiteOf } from './support/sqlite-site.ts';
@@ -73,7 +75,34 @@ async function manualStore(t: ExecutionContext, more: Partial<StoreLimits> = {},
   const read = (partition: number, take: (rows: Uint8Array) => void) =>
     store.read(partition, async (rows) => take(rows));
   await write(step(0, []));
-  return { site, database, write, read, mergeSlice: () => store.mergeLog(true) };
+  return { site, database, write, read, store, mergeSlice: () => store.mergeLog(true) };
+}
+
+/** A key range has 32 KiB, and a chunk has about three rows of `withRanges`. */
+const SMALL_RANGES = { logBytes: 2 ** 19 };
+
+/** Returns a store whose log has several key ranges, and a function that logs further puts and removals in all of them. */
+async function withRanges(t: ExecutionContext) {
+  const store = await manualStore(t, SMALL_RANGES, FOREVER_MS);
+  const random = new Prng(4);
+  const model = new Map<string, Row>();
+  let from = 1;
+  const change = (count: number) => {
+    const rows = Array.from({ length: count }, (): Row => {
+      const index = random.below(1000);
+      // The tables order long keys with a common start by their hashes.
+      const key = index % 100 === 0 ? `${index}`.padStart(1100, '5') : `${index}`;
+      return random.below(5) === 0 ? [key, '', 0] : [key, `${from}`, from + 1];
+    });
+    for (const row of rows) model.set(row[0], row);
+    return store.write(
+      step(from++, [...new Map(rows.map((row) => [row[0], row])).values()], { keys: expected().length }),
+    );
+  };
+  const expected = (): Row[] =>
+    [...model.values()].filter((row) => row[2] > 0).sort(([one], [other]) => (one < other ? -1 : 1));
+  for (let batches = 0; batches < 10; batches += 1) await change(400);
+  return { ...store, change, expected };
 }
 
 test('S38: a node, an offline reader and a copy made with VACUUM INTO all see the rows in the log', async (t) => {
@@ -137,6 +166,77 @@ test('S38: batches commit between the slices of a merge, and a crash after any s
   t.deepEqual([from, await readOffline(site)], [5, { rows, damage: null }]);
 });
 
+test('S38: each merged key range leaves the log, and a crash between two ranges loses nothing', async (t) => {
+  const { site, change, expected, mergeSlice } = await withRanges(t);
+  for (let ranges = 0; ranges < 3; ranges += 1) {
+    const before = await loggedBytes(site);
+    t.is(await mergeSlice(), 'more');
+    const merged = before - (await loggedBytes(site));
+    t.true(merged > 0 && merged < 2 ** 16, `${merged} of ${before} bytes were merged`);
+    await change(50);
+    const killed = await copyOf(t, site);
+    const restarted = await opened(t, killed, { limits: SMALL_RANGES });
+    await holds(t, restarted, expected());
+    await restarted.close();
+    t.is(await formatOf(killed), '1');
+    await holds(t, await opened(t, killed), expected());
+  }
+});
+
+needs('git-history')(
+  'S38: a released build reads and merges a store that crashed between two key ranges',
+  async (t) => {
+    t.timeout(120_000);
+    const { site, change, expected, mergeSlice } = await withRanges(t);
+    t.is(await mergeSlice(), 'more');
+    await change(50);
+    const killed = await copyOf(t, site);
+    await using release = await released(RELEASED_VERSION_6);
+    const { JournaledStore } = await import(`${release.root}/src/io/store/journaled-store.ts`);
+    const location = { kind: 'local', path: killed.path };
+    const store = new JournaledStore(
+      { location, limits: { ...defaultLimits, replyMs: 50_000 }, adopt: null, isReadOnly: false },
+      t.log,
+    );
+    await store.open(USER);
+    await holds(t, store, expected()).finally(() => store.close());
+    t.is(await formatOf(killed), '1');
+    await holds(t, await opened(t, killed), expected());
+  },
+);
+
+test('S38: an aborted batch that had to wait for merges leaves the log intact', async (t) => {
+  const manual = await manualStore(t, SMALL_RANGES);
+  const rows = manyRows(400, 1000);
+  await manual.write(step(1, rows));
+  const batch = batchOf(step(2, manyRows(300, 900)), step(0, [A], { partition: 1 }));
+  const next = async () => {
+    const page = batch.next();
+    return page?.rows ? { ...page, isLast: false } : null;
+  };
+  t.like(await manual.store.write(batch.parts, next, 30_000), { leftOut: [0, 1] });
+  while ((await manual.mergeSlice()) !== 'done');
+  await holds(t, manual, rows);
+});
+
+test('S38: the latest row of a hot key survives if its rows alone exceed a key range', async (t) => {
+  const store = await manualStore(t, { logBytes: 16 * 2000 });
+  const rowAt = (from: number): Row => ['hot', `${from}`.padEnd(1000), from + 1];
+  for (let from = 1; from <= 10; from += 1) await store.write(step(from, [A, rowAt(from)]));
+  await holds(t, store, [A, rowAt(10)]);
+  while ((await store.mergeSlice()) !== 'done');
+  await holds(t, store, [A, rowAt(10)]);
+});
+
+test('S24: a chunk that is damaged between two key ranges is reported and not merged', async (t) => {
+  const store = await manualStore(t, SMALL_RANGES);
+  await store.write(step(1, manyRows(50, 1000)));
+  t.is(await store.mergeSlice(), 'more');
+  await store.site.sql("UPDATE keyval_log SET rows = CAST(substr(rows, 1, 1029) || '!' AS blob) WHERE id = 50");
+  await fails(t, store.mergeSlice(), 'transient', /keyval_log.*partition 0/);
+  t.regex(`${(await copyIn(store)).damage}`, /keyval_log/);
+});
+
 test('S38: a comparison during a merge is not overwritten by the rest of that merge', async (t) => {
   const store = await manualStore(t);
   await store.write(step(1, manyRows(300, 1000)));
@@ -161,15 +261,15 @@ test('S38: a full disk fails appends and merges with advice, and the log is merg
   await holds(t, store, rows);
 });
 
-test('S38: the log stays within its size limit even if no background merge runs', async (t) => {
-  const store = await manualStore(t, { logBytes: 16 * 10_000 });
+test('S38: one partition may fill the log, and a batch then waits for only one key range', async (t) => {
+  const store = await manualStore(t, { logBytes: 32 * 1030 });
   const rows = manyRows(40, 1000);
   const sizes = [];
   for (const [at, row] of rows.entries()) {
     await store.write(step(1 + at, [row], { keys: at + 1 }));
     sizes.push(await loggedBytes(store.site));
   }
-  t.is(Math.max(...sizes), 9 * 1030);
+  t.deepEqual([Math.max(...sizes), Math.min(...sizes.slice(31))], [32 * 1030, 31 * 1030]);
   await holds(t, store, rows);
 });
 
@@ -312,7 +412,7 @@ test('S1: the store agrees with a Map while random batches use the journal, the 
   const random = new Prng(2);
   const site = sqliteSiteOf(t);
   const store = await opened(t, site, {
-    limits: { ...HEAVY, mergeMs: 20, sliceMs: 0, logBytes: 2 ** 23 },
+    limits: { ...HEAVY, mergeMs: 20, sliceMs: 0, logBytes: 2 ** 21 },
   });
   const model = new Map<string, Row>();
   const expected = (): Row[] => [...model.values()].sort(([one], [other]) => (one < other ? -1 : 1));

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import ava, { type ExecutionContext } from 'ava';
 import pg from 'pg';
+import { NewStore } from '../../../src/io/store/new-store.ts';
 import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { PostgresServer, queryPostgres } from '../../../tools/postgres.ts';
 import { needs } from '../../helpers/needs.ts';
@@ -240,6 +241,31 @@ test('S13: if PostgreSQL rejects one row of a small batch, the other writes and 
   const { refused } = await store.write(batchOf(step(1, [['b', '', 0], ['a', 'rude', 2], C], { keys: 2 })));
   t.like(refused, [{ operation: 2 }]);
   await holds(t, store, [C]);
+});
+
+test('S26: a restore commits no partition if PostgreSQL rejects one of its rows', async (t) => {
+  const site = await siteOf(t);
+  await storeOf(t, site).open({ ...USER, partitions: 2 });
+  await site.sql("ALTER TABLE keyval_keys ADD CONSTRAINT polite CHECK (value <> 'rude')");
+  const batch = batchOf(step(0, [A]), step(0, [B, ['c', 'rude', 1]], { partition: 1 }));
+  const marks = batch.parts.map(({ to }) => to);
+  await t.throwsAsync(
+    new NewStore(site.url, t.log).write(USER.cluster, marks, [batch.next()?.rows as Uint8Array].values()),
+    {
+      code: 'KV_STORE',
+      message: /rejected a key.*polite.*delete the unfinished store/,
+    },
+  );
+  t.deepEqual(await site.sql('SELECT partition FROM keyval_partitions WHERE cluster IS NOT NULL'), []);
+  t.deepEqual(await site.sql('SELECT partition FROM keyval_keys'), []);
+});
+
+test('S26: a batch writes nothing if the store skips a required part', async (t) => {
+  const store = await opened(t, await siteOf(t));
+  t.like(await store.write(batchOf(step(0, [A]), step(5, [B], { partition: 1, isRequired: true }))), {
+    leftOut: [0, 1],
+  });
+  t.deepEqual(await marksOf(store), []);
 });
 
 test('S13: a full disk fails the entire batch instead of being blamed on one row', async (t) => {

@@ -17,7 +17,7 @@ if (import.meta.main) {
   const [url = '', mode] = process.argv.slice(2);
   // With these limits, a merge is running most of the time.
   const store = proxyOf(url, '', {
-    limits: { burstRows: 0, sliceMs: 0, mergeMs: 10, logBytes: 2 ** 23 },
+    limits: { burstRows: 0, sliceMs: 0, mergeMs: 10, logBytes: 2 ** 21 },
   });
   await store.open(USER);
   for (let [from = 0] = await marksOf(store); ; from += 1) {
