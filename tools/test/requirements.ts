@@ -45,6 +45,7 @@ export type RequirementName =
   | 'predis'
   | 'promtool'
   | 'ps'
+  | 'rails-cache'
   | 'redis'
   | 'redis-py'
   | 'redis-tools'
@@ -91,6 +92,10 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   predis: { isMet: () => succeeds('php', '-r', 'require "Predis/autoload.php";'), debianPackage: 'php-predis' },
   promtool: program('promtool', 'prometheus'),
   ps: program('ps', 'procps'),
+  'rails-cache': {
+    isMet: () => succeeds('ruby', '-e', 'require "active_support"'),
+    debianPackage: 'ruby-activesupport',
+  },
   redis: program('redis-server', 'redis-server'),
   'redis-py': { isMet: () => pythonWith('redis') !== undefined, debianPackage: 'python3-redis' },
   'redis-tools': program('redis-benchmark', 'redis-tools'),
