@@ -33,7 +33,7 @@ export type { StatusEvent } from './client/events.ts';
 export { connect } from './client/index.ts';
 export type { Codec } from './client/input/codecs.ts';
 export type { Endpoint, HostAndPort } from './client/input/endpoints.ts';
-export type { Fence, GroupFence } from './client/input/fence.ts';
+export type { Fence } from './client/input/fence.ts';
 export type { Key } from './client/input/key-buffer.ts';
 export type { ConvertOptions, FullLockModeName, LockModeName, LockOptions } from './client/input/lock-options.ts';
 export type { ConnectOptions, NearCacheOptions, ReadMode, RenewalMode } from './client/input/options.ts';

@@ -16,7 +16,7 @@ import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { Drain } from './drain.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
-import type { Fence, GroupFence } from './input/fence.ts';
+import { type Fence, fenceProblem, fullFenceOf, locksOf } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import { withKeyInMessage } from './input/key-in-errors.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
@@ -247,12 +247,11 @@ export class ClientCore<V> {
   /** Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
   submit(operation: Operation, signal: AbortSignal | undefined): void {
     if (this.drain.state === 'ended') return operation.reject(withKeyInMessage(closedError(), operation.key));
-    if (operation.fence !== null) this.#checkFence(operation.fence);
+    if (operation.fence !== null) for (const lock of locksOf(operation.fence)) this.#checkFence(lock);
     const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
     if (mayUseCache && this.#cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;
     if (signal !== undefined && !listen(this.dispatcher, operation, signal)) return;
     this.dispatcher.submit(operation);
-    operation.fence?.onSubmitted?.();
   }
 
   /** Returns the total time for which this process was detected to be paused, in milliseconds. */
@@ -282,7 +281,7 @@ export class ClientCore<V> {
    * Reserves a position on keys for a call that reads before it writes (R29). A release of the lock in `fence` waits for
    * the call, but no longer than for a write that the store holds.
    */
-  reserve(fence: Fence | GroupFence | undefined, written: readonly Key[], read?: readonly Key[]): Reservation {
+  reserve(fence: Fence | undefined, written: readonly Key[], read?: readonly Key[]): Reservation {
     const { order, links, ports } = this.dispatcher;
     const reservation = order.reserve(written, read);
     if (fence === undefined) return reservation;
@@ -294,12 +293,10 @@ export class ClientCore<V> {
   }
 
   /** Makes a release or conversion of the lock in `fence` wait until `write` has settled. */
-  delayRelease(fence: Fence | GroupFence | undefined, write: Promise<unknown>): void {
-    const locks = (fence as GroupFence | undefined)?.locks;
+  delayRelease(fence: Fence | undefined, write: Promise<unknown>): void {
     // The request rejects an invalid fence.
-    for (const one of Array.isArray(locks) ? locks : [fence])
-      if (keyKind.accepts(one?.key) && typeof one.token === 'bigint')
-        heldUnder(one.unscoped ?? one, [this, ...this.#sessions])?.addUnsentWrite(write);
+    if (fence === undefined || fenceProblem(fence) !== null || !keyKind.accepts(fence.key)) return;
+    for (const lock of locksOf(fullFenceOf(fence))) heldUnder(lock, [this, ...this.#sessions])?.addUnsentWrite(write);
   }
 
   /** Returns the routes that all watches of the client share. */

@@ -5,7 +5,6 @@
  * reserves its memory on the primary when it starts, so many slow uploads can cause other large writes to be rejected.
  */
 
-import type { Fence } from '../client/input/fence.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-values.ts';
@@ -44,7 +43,7 @@ export async function putKey(call: Call): Promise<void> {
 /** Stores the request body as a key that is deleted when its lock is released or lost (C19). */
 async function putEphemeral(call: Call, condition: Condition, options: SwapOptions): Promise<bigint> {
   const { key, clients } = call;
-  if (options.fence === undefined || !key.equals((options.fence as Fence).key as Buffer))
+  if (options.fence === undefined || !key.equals(options.fence.key as Buffer))
     throw usage('an ephemeral key needs the lock on the same key; acquire it and send its token in Fencing-Token');
   if (options.ttlMs !== undefined)
     throw usage('an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit X-TTL and ttlMs');

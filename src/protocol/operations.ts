@@ -40,7 +40,8 @@ export const WriteKind = {
 
 export type RequestName = keyof typeof requestOpcodes;
 
-const { ifRevision, uploaded, fenced, wantsValue, follows, store, namesGrant, givenBack, onlyAttempt } = WriteFlag;
+const { ifRevision, uploaded, fenced, group, wantsValue, follows, store, namesGrant, givenBack, onlyAttempt } =
+  WriteFlag;
 const TOKEN_BYTES = 8;
 const COUNT_BYTES = 2;
 const PUT_COUNTS_BYTES = 8;
@@ -64,14 +65,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read',
   },
   PUTK: {
-    feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | follows | onlyAttempt,
+    feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
   },
   CASK: {
-    feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | follows | onlyAttempt,
+    feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
@@ -85,7 +86,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
   },
   DELK: {
-    feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | follows | onlyAttempt,
+    feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'none', forwarding: 'write', resend: 'if-routed',
@@ -93,14 +94,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   },
   // The reply contains the new value, so the user must also be allowed to read the key.
   INCR: {
-    feature: 'incr', entryKind: WriteKind.increment, payload: Payload.summand, flags: fenced | follows,
+    feature: 'incr', entryKind: WriteKind.increment, payload: Payload.summand, flags: fenced | group | follows,
     keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: 1, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
   },
   TTLK: {
-    feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | follows | onlyAttempt,
+    feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
@@ -114,7 +115,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
   },
   ATOM: {
-    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | follows,
+    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | group | follows,
     keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',

@@ -74,6 +74,8 @@ export const WriteFlag = {
   namesGrant: 32,
   /** For a lock release, reports that the holder's lease had expired, so the release is recorded as a lost lock. */
   givenBack: 64,
+  /** With `fenced`, from version 7, the fence lists several locks, all of which must be held. */
+  group: 64,
   /** No other attempt of this request can still arrive, so the primary may reject it without a log entry (R24). */
   onlyAttempt: 128,
 } as const;
@@ -204,7 +206,8 @@ export const Payload = {
 const PAYLOAD_BYTES: readonly number[] = [0, 0, 8, 0, 0, 4];
 const UPLOAD_REFERENCE_BYTES = 8;
 const GRANT_SEQUENCE_BYTES = 4;
-const FENCE_TAIL_BYTES = 10;
+export const FENCE_TAIL_BYTES = 10;
+export const GROUP_FENCE_FLAGS: number = WriteFlag.fenced | WriteFlag.group;
 
 export function hasFlag(bytes: Uint8Array, start: number, flag: number): boolean {
   return ((bytes[start + WRITE_FLAGS] as number) & flag) !== 0;
@@ -235,7 +238,8 @@ export function hasValue(payload: number, bytes: Uint8Array, start: number): boo
 export function payloadExcess({ payload, keys }: OperationRow, bytes: Uint8Array, start: number, end: number): number {
   if (end - start < WRITE_KEY) return -1;
   const keyEnd = keyEndOf(bytes, start);
-  const fence = hasFlag(bytes, start, WriteFlag.fenced) ? fenceLength(bytes, keyEnd, end) : 0;
+  const fenceFlags = payload === Payload.release ? WriteFlag.fenced : GROUP_FENCE_FLAGS;
+  const fence = hasFlag(bytes, start, fenceFlags) ? validFenceLength(bytes, start, keyEnd, end) : 0;
   if (keyEnd === start + WRITE_KEY || keyEnd > end || fence < 0) return -1;
   if (payload === Payload.lock) return isLockPayload(bytes, keyEnd, end, converts(bytes, start)) ? 0 : -1;
   if (keys !== null) return keys.isValid(bytes, keyEnd, end - fence) ? 0 : -1;
@@ -297,7 +301,8 @@ export function grantSequenceStart(end: number): number {
  *   lock key | token: epoch u32, operation u32 | lockKeyLength u16
  *
  * An empty lock key means the lock on the key being written. The lock and the key must be in the same partition, so
- * that every replica can check the fence.
+ * that every replica can check the fence. With `group`, the token is unused, and the lock key is replaced by one or more
+ * fences in this layout.
  */
 
 /**
@@ -310,9 +315,53 @@ export function fenceLength(bytes: Uint8Array, from: number, end: number): numbe
   return length <= end - from ? length : -1;
 }
 
-/** Returns the offset at which the lock key ends in a fenced write that ends at `end`. */
-export function lockKeyEnd(end: number): number {
-  return end - FENCE_TAIL_BYTES;
+/** Like `fenceLength`, but also returns −1 if the write at `start` has a malformed group. */
+function validFenceLength(bytes: Uint8Array, start: number, keyEnd: number, end: number): number {
+  const length = fenceLength(bytes, keyEnd, end);
+  if (!hasFlag(bytes, start, WriteFlag.group)) return length;
+  if (length <= FENCE_TAIL_BYTES || !hasFlag(bytes, start, WriteFlag.fenced)) return -1;
+  const lock = fenceLocksIn(bytes, start, end);
+  while (lock.next());
+  return lock.start === end - length ? length : -1;
+}
+
+/** A cursor over the locks of a fence, from the last to the first. It stops at a lock that is truncated. */
+class FenceReader {
+  /** The offsets of the current lock's fields. */
+  start = 0;
+  end = 0;
+  /** The offsets of its key, which may be the written key. */
+  keyStart = 0;
+  keyEnd = 0;
+  #bytes: Uint8Array = new Uint8Array(0);
+  #request = 0;
+  #first = 0;
+
+  reset(bytes: Uint8Array, request: number, end: number): this {
+    this.#bytes = bytes;
+    this.#request = request;
+    this.#first = end - fenceLength(bytes, request, end);
+    this.start = hasFlag(bytes, request, WriteFlag.group) ? end - FENCE_TAIL_BYTES : end;
+    return this;
+  }
+
+  next(): boolean {
+    const length = fenceLength(this.#bytes, this.#first, this.start);
+    if (length < 0) return false;
+    this.end = this.start;
+    this.start -= length;
+    const isOwn = length === FENCE_TAIL_BYTES;
+    this.keyStart = isOwn ? this.#request + WRITE_KEY : this.start;
+    this.keyEnd = isOwn ? keyEndOf(this.#bytes, this.#request) : this.end - FENCE_TAIL_BYTES;
+    return true;
+  }
+}
+
+const fenceReader: FenceReader = new FenceReader();
+
+/** Returns a cursor over the locks of the fenced write in `bytes[start, end)`. It is valid until the next call. */
+export function fenceLocksIn(bytes: Uint8Array, start: number, end: number): FenceReader {
+  return fenceReader.reset(bytes, start, end);
 }
 
 export function fenceEpoch(bytes: Uint8Array, end: number): number {

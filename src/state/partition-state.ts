@@ -20,7 +20,7 @@ import {
   attachUserOf,
 } from '../protocol/client-codec.ts';
 import { operationOfEntry, WriteKind } from '../protocol/operations.ts';
-import { fenceEpoch, fenceLength, fenceOperation, lockKeyEnd, uploadIn, WriteFlag } from '../protocol/write.ts';
+import { fenceEpoch, fenceLength, fenceLocksIn, fenceOperation, uploadIn, WriteFlag } from '../protocol/write.ts';
 import { type Attachment, Attachments } from '../replication/attachments.ts';
 import { EntryKind } from '../replication/entry-kind.ts';
 import * as layout from '../replication/entry-layout.ts';
@@ -82,8 +82,9 @@ export class PartitionState {
   readonly lockEntries: LockEntries;
   readonly keyListeners: KeyListeners = new KeyListeners();
   readonly feeds: FeedTable;
-  /** The slot of the lock that fences the current entry, or -1 if the entry is not fenced. */
-  fenceLock: number = NONE;
+  /** The first `fenceCount` elements are the slots of the locks that fence the current entry. */
+  readonly fenceLocks: number[] = [];
+  fenceCount = 0;
   /** Set after a differential snapshot, until the local store has been brought up to date (S36). */
   storedDifference: StoredDifference | null = null;
 
@@ -283,19 +284,22 @@ export class PartitionState {
   }
 
   /**
-   * Returns whether the current entry is unfenced or its lock is still held with exactly the given fencing token (L9).
+   * Returns whether the current entry is unfenced or each of its locks is held with exactly the given token (L9).
    * It also removes the fence from the end of the entry view.
    */
   #fenceHolds(): boolean {
     const entry = this.entry;
-    this.fenceLock = NONE;
+    this.fenceCount = 0;
     if (!entry.hasFlag(WriteFlag.fenced)) return true;
-    const { data, end, keyStart, keyEnd } = entry;
+    const { data, request, end, keyEnd } = entry;
     entry.end = end - fenceLength(data, keyEnd, end);
-    const isOwn = entry.end === lockKeyEnd(end);
-    const slot = isOwn ? this.locks.find(data, keyStart, keyEnd) : this.locks.find(data, entry.end, lockKeyEnd(end));
-    this.fenceLock = slot;
-    return slot >= 0 && this.locks.isHeldUnder(slot, fenceEpoch(data, end), fenceOperation(data, end));
+    for (const lock = fenceLocksIn(data, request, end); lock.next(); ) {
+      const slot = this.locks.find(data, lock.keyStart, lock.keyEnd);
+      if (slot < 0 || !this.locks.isHeldUnder(slot, fenceEpoch(data, lock.end), fenceOperation(data, lock.end)))
+        return false;
+      this.fenceLocks[this.fenceCount++] = slot;
+    }
+    return true;
   }
 
   #cancel(): void {

@@ -3,8 +3,10 @@ import test from 'ava';
 import { readU16, readU32, readU48 } from '../../src/base/bytes.ts';
 import { KEY_BYTES_MAX } from '../../src/protocol/limits.ts';
 import * as op from '../../src/protocol/opcode.ts';
+import type { OperationRow } from '../../src/protocol/operation-row.ts';
+import { operationOf } from '../../src/protocol/operations.ts';
 import * as write from '../../src/protocol/write.ts';
-import { fenceEpoch, fenceLength, fenceOperation, fenceTail, lockKeyEnd } from '../../src/protocol/write.ts';
+import { fenceEpoch, fenceLength, fenceOperation, fenceTail } from '../../src/protocol/write.ts';
 import * as bodies from '../helpers/bodies.ts';
 import { decodeOne } from '../helpers/decode.ts';
 import { encoded } from '../helpers/encode.ts';
@@ -112,7 +114,6 @@ test('L9: a fencing token and lock key appended to a write request decode correc
         'the layout matches docs/internals/protocol.md',
       );
       t.is(fenceLength(bytes, before.length, bytes.length), bytes.length - before.length);
-      t.is(lockKeyEnd(bytes.length), before.length + lockKey.length);
       const read = (BigInt(fenceEpoch(bytes, bytes.length)) << 32n) | BigInt(fenceOperation(bytes, bytes.length) >>> 0);
       t.is(read, token);
     },
@@ -124,4 +125,18 @@ test('L9: fenceLength() returns -1 if the fencing data of a write is truncated',
   const whole = bodies.fence(7n, 'lock');
   for (let from = 1; from <= whole.length; from += 1) t.is(fenceLength(whole, from, whole.length), -1);
   t.is(fenceLength(whole, 0, whole.length), whole.length);
+});
+
+test('L9: a group fence is malformed unless it consists of one or more complete locks', (t) => {
+  const excessOf = (locks: Uint8Array, flags = write.GROUP_FENCE_FLAGS): number => {
+    const bytes = Buffer.concat([Buffer.alloc(write.WRITE_KEY), Buffer.from('kvalue'), bodies.fence(0n, locks)]);
+    bytes.writeUInt16BE(1, write.WRITE_KEY_LENGTH);
+    bytes[write.WRITE_FLAGS] = flags;
+    return write.payloadExcess(operationOf(op.PUTK) as OperationRow, bytes, 0, bytes.length);
+  };
+  const first = bodies.fence(7n, 'lock');
+  const locks = Buffer.concat([first, bodies.fence(8n, '')]);
+  for (let cut = 0; cut <= locks.length; cut += 1)
+    t.is(excessOf(locks.subarray(cut)), cut === 0 || cut === first.length ? 'value'.length : -1);
+  t.is(excessOf(locks, write.WriteFlag.group), -1);
 });

@@ -5,14 +5,15 @@
 import { highU32, lowU32 } from '../../base/bytes.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { WriteFlag } from '../../protocol/write.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { FENCE_TAIL_BYTES, GROUP_FENCE_FLAGS, WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Key } from './key-buffer.ts';
 import { formatKey } from './key-in-errors.ts';
 
 /**
- * Identifies the lock that guards a write. A `Lock` can be used as a `Fence`. The lock's key and the written key must
- * be in the same partition, so give both the same `{tag}`.
+ * Identifies the lock that guards a write. A `Lock` or `LockGroup` can be used as a `Fence`. The lock's key and the
+ * written key must be in the same partition, so give both the same `{tag}`.
  */
 export interface Fence {
   /** The key of the lock. */
@@ -21,35 +22,45 @@ export interface Fence {
   readonly token: bigint;
 }
 
-/** A `LockGroup` with values of any type. */
-export interface GroupFence {
-  /** The locks of the group. */
-  readonly locks: readonly Fence[];
-  /** @internal */
-  fenceFor(write: Operation): Operation['fence'];
+/** @internal A fence with full keys. If it has `locks`, all of them guard the write. */
+export interface FullFence extends Fence {
+  readonly locks?: readonly Fence[];
+}
+
+/** @internal Returns the fence with its full keys. The keys of a namespace's locks are relative. */
+export function fullFenceOf(fence: Fence): FullFence {
+  return (fence as { readonly unscoped?: FullFence }).unscoped ?? fence;
+}
+
+/** @internal */
+export function locksOf(fence: FullFence): readonly Fence[] {
+  return fence.locks ?? [fence];
 }
 
 /**
  * Makes the write conditional on the lock of `fence` still being held with its token. Does nothing if `fence` is
  * undefined.
- * @throws KeyvalError KV_USAGE if `fence` is invalid.
+ * @throws KeyvalError KV_USAGE if `fence` is invalid, or KV_TOO_LARGE if it is a group that does not fit into a request.
  */
-export function applyFence(operation: Operation, given: Fence | GroupFence | undefined): void {
-  if (given === undefined) return;
-  const fence = (given as GroupFence | null)?.fenceFor?.(operation) ?? (given as Fence);
+export function applyFence(operation: Operation, fence: Fence | undefined): void {
+  if (fence === undefined) return;
   const fault = fenceProblem(fence);
   if (fault !== null) throw usage(fault);
-  // The key of a namespace's lock is relative.
-  operation.fence = (fence as { readonly unscoped?: Fence }).unscoped ?? fence;
-  operation.flags |= WriteFlag.fenced;
+  operation.fence = fullFenceOf(fence);
+  const { locks } = operation.fence;
+  operation.flags |= locks === undefined ? WriteFlag.fenced : GROUP_FENCE_FLAGS;
+  const bytes = locks?.reduce((sum, { key }) => sum + Buffer.byteLength(key) + FENCE_TAIL_BYTES, 0) ?? 0;
+  if (bytes <= KEY_BYTES_MAX) return;
+  const text = `the keys and tokens of the group in fence have ${bytes} bytes, but the limit is ${KEY_BYTES_MAX}; use fewer locks or shorter keys`;
+  throw new KeyvalError('KV_TOO_LARGE', text);
 }
 
 /** Returns an error message if `fence` is invalid, or null if it is valid. */
-function fenceProblem(fence: Fence): string | null {
+export function fenceProblem(fence: Fence): string | null {
   if (fence === null) return 'fence is null; check the result of tryLock, which returns null if the lock is busy';
   if (typeof fence !== 'object') return `fence must be a lock or { key, token }, got ${describeValue(fence)}`;
   if ('then' in fence) return 'fence is a promise: await the lock first';
-  if (Array.isArray(fence) || 'locks' in fence)
+  if (Array.isArray(fence) || ('locks' in fence && !('unscoped' in fence)))
     return 'fence must be a lock or a group, got a list of locks; pass the result of lock(keys)';
   const { token } = fence;
   if (typeof token === 'string')

@@ -9,7 +9,7 @@ import {
   signal,
 } from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
-import type { Fence, GroupFence } from './fence.ts';
+import type { Fence } from './fence.ts';
 import type { ReadMode } from './options.ts';
 
 /** The options that every request accepts. */
@@ -40,7 +40,7 @@ export interface WriteOptions extends RequestOptions {
    * Applies the write only while this lock is still held with this fencing token; otherwise the write fails with
    * KV_FENCED. Pass a `Lock`, a `LockGroup` or `{ key, token }`. By default, a write ignores locks.
    */
-  readonly fence?: Fence | GroupFence;
+  readonly fence?: Fence;
 }
 
 /** The options of `incr`. */

@@ -75,8 +75,6 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   unsettled: Promise<void> | null = null;
   /** Resolves when the fenced writes that wait for a schema or a read have been sent or have failed, if any. */
   unsentWrites: Promise<void> | null = null;
-  /** True while a release without a value waits for the writes that preceded it. A group can still fence those. */
-  isDraining = false;
   loss: LockLoss | null = null;
   /** True once the client has warned that a call from the holder seems to wait for this lock. */
   hasWarned = false;
@@ -151,9 +149,9 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     return typeof this.key === 'string' ? `'${this.key}'` : 'the key';
   }
 
-  /** Adds a fenced write to `unsentWrites` until it settles. After a call to release, that needs `prolongsRelease`. */
-  addUnsentWrite(write: Promise<unknown>, prolongsRelease = false): void {
-    if (this.state !== 'held' && !prolongsRelease) return;
+  /** Adds a fenced write to `unsentWrites` until it settles, unless the release has already been called. */
+  addUnsentWrite(write: Promise<unknown>): void {
+    if (this.state !== 'held') return;
     const all = Promise.allSettled([this.unsentWrites, write]).then(() => {
       if (this.unsentWrites === all) this.unsentWrites = null;
     });

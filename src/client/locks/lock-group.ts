@@ -4,16 +4,15 @@
  */
 import { onAbort } from '../../base/abort-listeners.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
-import { mayWrite } from '../../base/lock-mode.ts';
-import { flag, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
+import { flag, OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { usage } from '../../errors.ts';
+import type { FullFence } from '../input/fence.ts';
 import { defineInspect } from '../input/inspect.ts';
-import { type Key, KeyBuffer, keyText } from '../input/key-buffer.ts';
+import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { LockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
-import type { Operation } from '../requests/operation.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';
 
 /** The release options of a lock group. There is no `value` option, because a value belongs to a single key. */
@@ -23,8 +22,7 @@ const releaseTable: OptionTable<GroupReleaseOptions> = new OptionTable('release 
 
 /**
  * Several locks that were acquired together by passing a list of keys to `lock` or `tryLock`. A group
- * whose locks are in one partition can be the `fence` of writes. The node checks one of them, so if an operator breaks
- * another, writes pass until the client notices.
+ * whose locks are in one partition can be the `fence` of writes, which then succeed only while all of them are held.
  * @example
  * ```ts
  * await using group = await kv.lock(['job:1', 'job:2']);
@@ -79,38 +77,21 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
     return this.#byKey.get(name) ?? null;
   }
 
-  /**
-   * @internal Returns the lock that the node checks for `write`, preferably that of the written key. It stands for the
-   * others, because they share its lease and are not released until the write has ended.
-   */
-  fenceFor(write: Operation): Operation['fence'] {
-    const own = keyKind.accepts(write.key) ? this.handleOf(keyText(write.key)) : null;
-    const { grant } = own ?? (this.locks[0] as Lock<V, Input>);
-    for (const { grant: held, host } of this.locks) {
-      const problem = `the group cannot fence a write, because its lock on ${held.name}`;
-      if (held.partition !== grant.partition)
-        throw new KeyvalError(
-          'KV_FENCE_PARTITION',
-          `${problem} is not in the partition of ${grant.name}; use a namespace such as kv.namespace('{app}/')`,
-        );
-      if (held.owner !== grant.owner || held.untilMs !== Number.POSITIVE_INFINITY)
-        throw usage(`${problem} has its own lease; use one leaseMs without renew: false, or fence with one lock`);
-      if (
-        !(held.state === 'held' || held.isDraining) ||
-        held.loss !== null ||
-        !host.leaseHolds(held) ||
-        !mayWrite(held.mode)
-      )
-        throw new KeyvalError('KV_FENCED', `${problem} is not held in a write mode; acquire the group again`);
-    }
-    const ended = Promise.withResolvers<void>();
-    const { resolve, reject } = write;
-    write.resolve = (result) => ended.resolve(resolve(result));
-    write.reject = (error) => ended.resolve(reject(error));
-    const onSubmitted = (): void => {
-      for (const lock of this.locks) lock.grant.addUnsentWrite(ended.promise, true);
-    };
-    return { key: grant.key, token: grant.token, onSubmitted };
+  /** The key of the first lock. To fence a write with all locks, pass the group itself. */
+  get key(): Key {
+    return (this.locks[0] as Lock<V, Input>).key;
+  }
+
+  /** The fencing token of the first lock. */
+  get token(): bigint {
+    return (this.locks[0] as Lock<V, Input>).token;
+  }
+
+  /** @internal The fence with the full keys. */
+  get unscoped(): FullFence {
+    const locks = this.locks.map(({ unscoped }) => unscoped);
+    const first = locks[0] as Lock<V, Input>;
+    return locks.length === 1 ? first : { key: first.key, token: 0n, locks };
   }
 
   /** True until any lock of the group is released or lost. */

@@ -382,8 +382,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    */
   async convert(mode: LockModeName, options: ConvertOptions = {}): Promise<void> {
     validateOptions(convertTable, options);
-    // A write that a group fences is added twice: when it is called, and when it is sent.
-    for (let step = 0; step < 2 && this.#held.unsentWrites !== null; step += 1) await this.#held.unsentWrites;
+    if (this.#held.unsentWrites !== null) await this.#held.unsentWrites;
     this.assertHeld();
     const content = await this.#values.convert(this.#held, mode, options);
     if (content !== null) this.#content = content ?? null;
@@ -510,11 +509,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   async #releaseAfterWrites(options: ReleaseOptions<Input>): Promise<void> {
     const held = this.#held;
     held.state = 'storing';
-    held.isDraining = true;
     await held.unsentWrites;
-    held.isDraining = false;
-    // A write that a group fences is added again when it is sent.
-    if (held.unsentWrites !== null) await held.unsentWrites;
     if (held.loss === null) {
       held.state = 'released';
       return this.#host.release(held, options);

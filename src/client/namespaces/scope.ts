@@ -124,7 +124,7 @@ export class Scope<V> {
    * each of which has a signal, identifies its lock by itself.
    */
   withFence<T extends WriteOptions | undefined>(options: T): T {
-    const fence = options?.fence as Fence | undefined;
+    const fence = options?.fence;
     if (!keyKind.accepts(fence?.key) || 'signal' in (fence as Fence)) return options;
     return { ...options, fence: { key: this.keyOf((fence as Fence).key), token: fence?.token } };
   }

@@ -85,7 +85,7 @@ export class CallOrder {
    */
   enter(operation: Operation, key: KeyBuffer | null, waiting: Waiting): void {
     if (!this.isEnabled || operation.isUnordered) return;
-    if (operation.fence !== null) this.#fenced.add(operation, operation.fence.key);
+    if (operation.fence !== null) this.#fenced.add(operation);
     else if (this.#fenced.byLock.size > 0 && isLockRequestInOrder(operation)) this.#fenced.addLockRequest(operation);
     if (operation.row.keys !== null) return this.#enterKeys(operation, waiting);
     if (this.#blocked.size > 0 && isLockRequestInOrder(operation)) this.#delay(operation, waiting);

@@ -4,7 +4,7 @@
  */
 import { lowU32 } from '../../base/bytes.ts';
 import { hasReason } from '../../errors.ts';
-import type { Key } from '../input/key-buffer.ts';
+import { locksOf } from '../input/fence.ts';
 import type { Operation } from '../requests/operation.ts';
 import { type BlockedRequests, IDLE_CHECKS_MAX, IDLE_MS_MAX } from './blocked-requests.ts';
 import { hashOfKey, type KeyUse } from './key-lists.ts';
@@ -27,27 +27,30 @@ export class FencedWrites {
   readonly waits: Map<Operation, Wait> = new Map();
   /** The unfinished fenced writes and the releases behind them, by the hash of their lock's key. */
   readonly byLock: Map<number, Set<Operation>> = new Map();
-  readonly #members: Map<Operation, { readonly lock: number; readonly waiters: Operation[] }> = new Map();
+  readonly #members: Map<Operation, { readonly locks: number[]; readonly waiters: Operation[] }> = new Map();
   readonly #blocked: BlockedRequests;
 
   constructor(blocked: BlockedRequests) {
     this.#blocked = blocked;
   }
 
-  add(request: Operation, lockKey: Key): void {
-    const lock = hashOfKey(lockKey);
-    this.#members.set(request, { lock, waiters: [] });
-    this.byLock.set(lock, (this.byLock.get(lock) ?? new Set<Operation>()).add(request));
+  /** Adds a fenced write or a release. */
+  add(request: Operation): void {
+    const locks = (request.fence === null ? [request] : locksOf(request.fence)).map(({ key }) => hashOfKey(key));
+    this.#members.set(request, { locks, waiters: [] });
+    for (const lock of locks) this.byLock.set(lock, (this.byLock.get(lock) ?? new Set<Operation>()).add(request));
   }
 
   remove(request: Operation): void {
     this.waits.delete(request);
-    const lock = this.#members.get(request)?.lock;
-    if (lock === undefined) return;
+    const locks = this.#members.get(request)?.locks;
+    if (locks === undefined) return;
     this.wakeWaitersOf(request);
     this.#members.delete(request);
-    const requests = this.byLock.get(lock) as Set<Operation>;
-    if (requests.delete(request) && requests.size === 0) this.byLock.delete(lock);
+    for (const lock of locks) {
+      const requests = this.byLock.get(lock);
+      if (requests?.delete(request) && requests.size === 0) this.byLock.delete(lock);
+    }
   }
 
   wakeWaitersOf(request: Operation): void {
@@ -58,13 +61,15 @@ export class FencedWrites {
   addLockRequest(request: Operation): void {
     const isNewLock = request.operation === 0;
     if (isNewLock && request.span > 0) return;
-    const writes = [...(this.byLock.get(hashOfKey(request.key)) ?? [])].filter(({ fence }) =>
-      fence === null ? isNewLock : lowU32(fence.token) === request.operation,
-    );
+    const writes = [...(this.byLock.get(hashOfKey(request.key)) ?? [])].filter(({ fence }) => {
+      if (fence === null) return isNewLock;
+      // Searching a group for the token would make its release quadratic.
+      return fence.locks === undefined ? lowU32(fence.token) === request.operation : !isNewLock;
+    });
     if (writes.length === 0) return;
     this.waits.set(request, { writes, attempts: 0, idleChecks: 0, predecessor: null });
     for (const write of writes) this.#members.get(write)?.waiters.push(request);
-    if (request.row.callOrder === 'release') this.add(request, request.key);
+    if (request.row.callOrder === 'release') this.add(request);
   }
 
   /** Returns true if a release may be sent, and chooses its predecessor among the writes that it `canName`. */

@@ -5,7 +5,7 @@
 import { anything, describeValue, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type { Client } from '../client.ts';
-import type { Fence, GroupFence } from '../input/fence.ts';
+import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
 
@@ -21,14 +21,14 @@ interface Put<V> {
   /** The key's time to live, in milliseconds. By default, the key does not expire. */
   readonly ttlMs?: number;
   /** Applies the write only while this lock is still held with this fencing token. */
-  readonly fence?: Fence | GroupFence;
+  readonly fence?: Fence;
 }
 
 /** A batch operation that deletes the key `delete`. Its result has `found`. */
 interface Delete {
   readonly delete: Key;
   /** Applies the write only while this lock is still held with this fencing token. */
-  readonly fence?: Fence | GroupFence;
+  readonly fence?: Fence;
 }
 
 /** A batch operation that increments the key `incr`. Its result has the new number in `value`. */
@@ -39,7 +39,7 @@ interface Increment {
   /** The TTL in milliseconds if this operation creates the key. By default, the key does not expire. */
   readonly ttlMs?: number;
   /** Applies the write only while this lock is still held with this fencing token. */
-  readonly fence?: Fence | GroupFence;
+  readonly fence?: Fence;
 }
 
 /** A batch operation that sets the TTL of the key `expire`. Its result has `found`. */
@@ -48,7 +48,7 @@ interface Expire {
   /** The new time to live in milliseconds, or Infinity to remove the TTL. */
   readonly ttlMs: number;
   /** Applies the write only while this lock is still held with this fencing token. */
-  readonly fence?: Fence | GroupFence;
+  readonly fence?: Fence;
 }
 
 /** One operation of a `batch` call: a get, put, delete, incr or expire. */

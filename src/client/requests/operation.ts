@@ -6,7 +6,7 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { describeExcess, usesTtlOperations } from '../../protocol/atomic-codec.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
@@ -20,7 +20,7 @@ import type { CachedRead } from '../cache/cached-reads.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Outline } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
-import type { Fence } from '../input/fence.ts';
+import type { FullFence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockProgress } from '../input/lock-options.ts';
 import type { KeyUse } from '../order/key-lists.ts';
@@ -73,7 +73,7 @@ export class Operation {
   epoch = 0;
   operation = 0;
   /** The lock and fencing token that must still be held for the write to be applied. Null for an unfenced write. */
-  fence: (Fence & { onSubmitted?(): void }) | null = null;
+  fence: FullFence | null = null;
   /**
    * The minimum lease for a lock request. The request fails if the cluster's limit has lowered the session's lease
    * below this value.
@@ -189,6 +189,7 @@ export class Operation {
 
   /** The oldest protocol version of a node that understands this request. */
   get version(): number {
+    if (this.fence?.locks !== undefined) return VERSION_7;
     if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
       return VERSION_5;
     const { payload } = this;

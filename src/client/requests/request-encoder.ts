@@ -18,7 +18,7 @@ import {
   WRITE_SPAN,
   WriteFlag,
 } from '../../protocol/write.ts';
-import type { Fence } from '../input/fence.ts';
+import type { FullFence } from '../input/fence.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from './operation.ts';
 
@@ -102,15 +102,18 @@ export class RequestEncoder {
     frames.end();
   }
 
-  /**
-   * Appends the lock key and fencing token of a fenced write. The lock key is omitted if it is the key being written.
-   */
-  #fence(frames: FrameWriter, key: Key, { key: lock, token }: Fence): void {
-    this.lockKey.set(lock);
-    const lockLength = lock === key ? 0 : this.lockKey.length;
-    frames.bytes(this.lockKey.bytes, 0, lockLength);
-    const tail = fenceTail(token, lockLength);
+  /** Appends the fence of a write, and returns its length. A lock's key is omitted if it is the key being written. */
+  #fence(frames: FrameWriter, key: Key, { key: lock, token, locks }: FullFence): number {
+    let length = 0;
+    if (locks !== undefined) for (const one of locks) length += this.#fence(frames, key, one);
+    else if (lock !== key) {
+      this.lockKey.set(lock);
+      length = this.lockKey.length;
+      frames.bytes(this.lockKey.bytes, 0, length);
+    }
+    const tail = fenceTail(token, length);
     frames.bytes(tail, 0, tail.length);
+    return length + tail.length;
   }
 
   /** Writes the frame for a request whose body is already encoded, updating any remaining time in the body. */

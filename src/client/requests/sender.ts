@@ -16,7 +16,7 @@ import { roundTripFlags, TurnFlag } from '../../protocol/turn-codec.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
-import { type Fence, fenceByChanceWarning, fencePartitionError } from '../input/fence.ts';
+import { type Fence, fenceByChanceWarning, fencePartitionError, locksOf } from '../input/fence.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { precedesSentWrite } from '../order/pipelining.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
@@ -167,7 +167,7 @@ export class Sender {
       if (leaseMs > leaseLimitMs && !isLeaseFlexible) throw leaseAboveLimit(leaseMs, leaseLimitMs);
       this.#encoder.key.set(operation.key);
       operation.partition = this.#router.partitionOf(this.#encoder.key);
-      if (operation.fence !== null) this.#validateFence(operation.fence, operation);
+      if (operation.fence !== null) for (const lock of locksOf(operation.fence)) this.#validateFence(lock, operation);
       return true;
     } catch (error) {
       this.#endings.reject(operation, error as KeyvalError);

@@ -18,12 +18,12 @@ import { isQueued, TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
 import {
   fenceLength,
+  fenceLocksIn,
   hasFlag,
   hasFurtherPredecessor,
   keyEndOf,
   LOCK_STEALS,
   lockFlagsOf,
-  lockKeyEnd,
   Payload,
   uploadIn,
   WRITE_FLAGS,
@@ -99,7 +99,7 @@ export class UserGate implements FrameHandler {
     if (keyEnd > bodyEnd) return rejectTruncated(from);
     const steals = row.payload === Payload.lock && (lockFlagsOf(buffer, keyEnd, bodyEnd) & LOCK_STEALS) !== 0;
     if (steals && !requireRight(from, 'admin', keyStart, keyEnd)) return false;
-    if (admitsKeys(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd)) return true;
+    if (admitsKeys(from, row, keyStart, keyEnd) && admitsFence(from, keyEnd)) return true;
     // A write consumes its uploaded value even if it is rejected.
     const namesUpload = hasFlag(buffer, bodyStart, WriteFlag.uploaded) && keyEnd + 4 <= bodyEnd;
     if (namesUpload) this.#uploads.drop(from, uploadIn(buffer, bodyStart));
@@ -184,17 +184,16 @@ function admitsKey(from: Connection, row: OperationRow, start: number, end: numb
 }
 
 /**
- * Checks that the user has the `lock` permission for a fenced write's lock, because the reply reveals whether that lock
- * is held.
+ * Checks that the user has the `lock` permission for a fenced write's locks, because the reply reveals whether they
+ * are held.
  */
-function admitsFence(from: Connection, keyStart: number, keyEnd: number): boolean {
+function admitsFence(from: Connection, keyEnd: number): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
   if (!hasFlag(buffer, bodyStart, WriteFlag.fenced)) return true;
-  const length = fenceLength(buffer, keyEnd, bodyEnd);
-  if (length < 0) return rejectTruncated(from);
-  const start = bodyEnd - length;
-  const end = lockKeyEnd(bodyEnd);
-  return start === end ? requireRight(from, 'lock', keyStart, keyEnd) : requireRight(from, 'lock', start, end);
+  if (fenceLength(buffer, keyEnd, bodyEnd) < 0) return rejectTruncated(from);
+  for (const lock = fenceLocksIn(buffer, bodyStart, bodyEnd); lock.next(); )
+    if (!requireRight(from, 'lock', lock.keyStart, lock.keyEnd)) return false;
+  return true;
 }
 
 /**

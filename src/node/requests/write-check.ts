@@ -8,17 +8,18 @@ import { ATOM, PUTS } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { setStoresRate } from '../../protocol/token-bucket.ts';
 import {
-  fenceLength,
+  fenceLocksIn,
+  GROUP_FENCE_FLAGS,
   hasFlag,
   hasValue,
   keyEndOf,
   LOCK_STEALS,
   LOCK_TAKES_PERMITS,
   lockFlagsOf,
-  lockKeyEnd,
   Payload,
   payloadExcess,
   setMixesLimits,
+  WRITE_FLAGS,
   WRITE_KEY,
   WriteFlag,
 } from '../../protocol/write.ts';
@@ -63,6 +64,9 @@ export function checkWrite(
   const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
   if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), VERSION_5))
     return REJECTED;
+  const hasGroup = ((bytes[start + WRITE_FLAGS] as number) & GROUP_FENCE_FLAGS) === GROUP_FENCE_FLAGS;
+  if (hasGroup && rejectIfOlder(context.clusterMap, from, messageId, 'a fence of several locks', VERSION_7))
+    return REJECTED;
   if (lockFlags === LOCK_TAKES_PERMITS)
     setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6);
   if (payload === Payload.rate)
@@ -95,9 +99,9 @@ export function rejectIfKeysElsewhere(
   end: number,
 ): boolean {
   if (row.payload !== null && hasFlag(bytes, start, WriteFlag.fenced)) {
-    const lockStart = end - fenceLength(bytes, keyEnd, end);
-    const lockEnd = lockKeyEnd(end);
-    if (lockStart < lockEnd && hashSlot(bytes, lockStart, lockEnd) >>> shift !== partition) {
+    for (const lock = fenceLocksIn(bytes, start, end); lock.next(); ) {
+      from.units += 1;
+      if (lock.keyEnd === keyEnd || hashSlot(bytes, lock.keyStart, lock.keyEnd) >>> shift === partition) continue;
       replyFail(from, messageId, 'KV_FENCE_PARTITION', codes.KV_FENCE_PARTITION.meaning);
       return true;
     }

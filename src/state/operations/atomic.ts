@@ -11,7 +11,7 @@ import { AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-c
 import { changesKey } from '../../protocol/request-keys.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { isFencedByOwnLock, noteDependentChange, selfContainedKey } from './ephemeral.ts';
+import { hasDependentChanges, isFencedByOwnLock, selfContainedKey } from './ephemeral.ts';
 import { readI64, setSum, sumOf, writeSum } from './increment.ts';
 import { KeyChange } from './key-listeners.ts';
 
@@ -34,9 +34,10 @@ export function applyAtomic(state: PartitionState): void {
     state.payloadLow = operation.index;
     return;
   }
+  const isDependent = state.fenceCount > 0 && hasDependentChanges(state);
   let firstSum: bigint | null = null;
   for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
-    const sum = changesKey(operation) ? write(state, operation) : null;
+    const sum = changesKey(operation) ? write(state, operation, isDependent) : null;
     firstSum ??= sum;
   }
   if (state.feeds.hasChannels) publishMessages(state);
@@ -106,12 +107,16 @@ function incrementFailureOf(keys: KeyTable, { bytes, keyEnd }: AtomicReader, slo
 }
 
 /** Applies a write that has passed its evaluation. Returns the sum of an increment, and null for any other write. */
-function write(state: PartitionState, { bytes, kind, keyStart, keyEnd, end }: AtomicReader): bigint | null {
+function write(
+  state: PartitionState,
+  { bytes, kind, keyStart, keyEnd, end }: AtomicReader,
+  isDependent: boolean,
+): bigint | null {
   const { keys, entry, keyListeners } = state;
   if (kind === AtomicKind.remove) {
     const slot = keys.find(bytes, keyStart, keyEnd);
     if (slot < 0) return null;
-    if (keys.isEphemeral(slot)) noteDependentChange(state, bytes, keyStart, keyEnd);
+    if (keys.isEphemeral(slot) && isDependent) keys.notes?.removed(bytes, keyStart, keyEnd);
     keys.remove(slot);
     keyListeners.notify(KeyChange.removed, bytes, keyStart, keyEnd);
     return null;
@@ -139,7 +144,7 @@ function write(state: PartitionState, { bytes, kind, keyStart, keyEnd, end }: At
   }
   const valueStart = hasTtl ? keyEnd + codec.TTL_BYTES : keyEnd;
   const lifetime = isEphemeral ? EPHEMERAL : deadlineMs;
-  if (isEphemeral) noteDependentChange(state, bytes, keyStart, keyEnd);
+  if (isEphemeral && isDependent) keys.notes?.removed(bytes, keyStart, keyEnd);
   keys.put(bytes, keyStart, keyEnd, bytes, valueStart, end, entry.epoch, entry.operation, lifetime);
   keyListeners.notify(KeyChange.written, bytes, keyStart, keyEnd);
   return null;

@@ -44,19 +44,18 @@ export function selfContainedKey(
 }
 
 /**
- * Counts the transaction's write or removal of the ephemeral key `bytes[start, end)` as a change for the store, unless
- * the transaction is self-contained. The key would otherwise reveal the transaction's other keys too early (S11).
+ * Returns whether the transaction's writes and removals of ephemeral keys count as changes for the store. They do unless
+ * it is self-contained, because such a key would otherwise reveal the transaction's other keys too early (S11).
  */
-export function noteDependentChange(state: PartitionState, bytes: Uint8Array, start: number, end: number): void {
-  const { keys, entry } = state;
-  if (keys.notes !== null && selfContainedKey(entry.data, entry.keyEnd, entry.end) === null)
-    keys.notes.removed(bytes, start, end);
+export function hasDependentChanges({ keys, entry }: PartitionState): boolean {
+  return keys.notes !== null && selfContainedKey(entry.data, entry.keyEnd, entry.end) === null;
 }
 
 /** Returns whether the current entry is fenced by an exclusive lock on the key `bytes[start, end)`. */
 export function isFencedByOwnLock(state: PartitionState, bytes: Uint8Array, start: number, end: number): boolean {
-  const { locks, fenceLock } = state;
-  return fenceLock >= 0 && locks.find(bytes, start, end) === fenceLock && locks.isHeldExclusively(fenceLock);
+  const slot = state.locks.find(bytes, start, end);
+  const index = state.fenceLocks.indexOf(slot);
+  return index >= 0 && index < state.fenceCount && state.locks.isHeldExclusively(slot);
 }
 
 /** Deletes the ephemeral key of the lock in `lockSlot`, if it has one. Call it when the exclusive grant ends. */

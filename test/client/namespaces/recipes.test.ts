@@ -100,28 +100,24 @@ scenario('the recipes of a namespace reject invalid arguments', {}, async (t, { 
   await t.throwsAsync(shop.register('a', 'x'.repeat(2 ** 21)), { code: 'KV_TOO_LARGE' });
 });
 
-scenario(
-  'a lock group fences writes only while all of its locks are held under one lease',
-  SETUP,
-  async (t, cluster) => {
-    const kv = cluster.client;
-    const shop = kv.namespace('{shop}/');
-    const fence = await shop.lock(['a', 'b']);
-    cluster.kill([cluster.primary]);
-    await shop.transaction((tx) => tx.put('total', '1'), { fence });
-    await Promise.all([once(fence.signal, 'abort'), kv.admin().breakLock('{shop}/b')]);
-    await t.throwsAsync(shop.put('total', '2', { fence }), FENCED);
-    const partial = await shop.lock(['c', 'd']);
-    await t.throwsAsync(shop.cas('c', -1n, '2', { fence: partial }), USAGE);
-    await t.throwsAsync(shop.put('c', '2', { fence: partial, signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
-    await partial.locks[1]?.release();
-    await t.throwsAsync(shop.put('total', '2', { fence: partial }), FENCED);
-    await t.throwsAsync(shop.put('total', '2', { fence: await shop.lock(['e', 'f'], { mode: 'read' }) }), FENCED);
-    await t.throwsAsync(shop.put('total', '2', { fence: await shop.lock(['g', 'h'], { renew: false }) }), USAGE);
-    await t.throwsAsync(kv.put('a', '2', { fence: await kv.lock([...'abcdef']) }), { code: 'KV_FENCE_PARTITION' });
-    t.is(await shop.get('total'), '1');
-  },
-);
+scenario('a lock group fences writes only while all of its locks are held', SETUP, async (t, cluster) => {
+  const kv = cluster.client;
+  const shop = kv.namespace('{shop}/');
+  const fence = await shop.lock(['a', 'b']);
+  cluster.kill([cluster.primary]);
+  await shop.transaction((tx) => tx.put('total', '1'), { fence });
+  await Promise.all([once(fence.signal, 'abort'), kv.admin().breakLock('{shop}/b')]);
+  await t.throwsAsync(shop.put('total', '2', { fence }), FENCED);
+  const partial = await shop.lock(['c', 'd']);
+  await t.throwsAsync(shop.cas('c', -1n, '2', { fence: partial }), USAGE);
+  await t.throwsAsync(shop.put('c', '2', { fence: partial, signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
+  await partial.locks[1]?.release();
+  await t.throwsAsync(shop.put('total', '2', { fence: partial }), FENCED);
+  await t.throwsAsync(shop.put('total', '2', { fence: await shop.lock(['e', 'f'], { mode: 'read' }) }), FENCED);
+  await shop.put('total', '1', { fence: await shop.lock(['g', 'h'], { renew: false }) });
+  await t.throwsAsync(kv.put('a', '2', { fence: await kv.lock([...'abcdef']) }), { code: 'KV_FENCE_PARTITION' });
+  t.is(await shop.get('total'), '1');
+});
 
 scenario(
   'the next holder of any lock of a group sees the unawaited writes that the group fenced',
