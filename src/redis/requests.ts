@@ -261,8 +261,13 @@ function slotOfCall({ connection, command, args, keys }: Call): string {
 function sharedSlot(connection: Connection, keys: readonly string[], couldBeSplit: boolean): string {
   const first = keys[0] as string;
   const slot = slotOf(connection, first);
-  const other = keys.find((key) => slotOf(connection, key) !== slot);
+  const tag = tagOf(first);
+  const other = keys.find((key) => tagOf(key) !== tag);
   if (other === undefined) return slot;
+  if (slotOf(connection, other) === slot) {
+    connection.gateway.node.context.transactions.crossTag.redis += 1;
+    return slot;
+  }
   const names = bytesOfText(`${nameOf({ key: first })} and ${nameOf({ key: other })}`);
   const splitting = couldBeSplit ? ', or start the nodes with --redis-cross-slot split to give up atomicity' : '';
   const problem =

@@ -1,10 +1,12 @@
-/** Counts the outcomes of the transactions that a node applies as a primary. */
+/** Counts the outcomes of the transactions that a node applies as a primary, and the requests that span tags. */
 import { ApplyStatus, type PartitionState } from '../../state/partition-state.ts';
 
 export class TransactionStats {
   committed = 0;
   /** The transactions that wrote nothing because of a check, an increment, the fence or an ephemeral key. */
   rejected = 0;
+  /** The requests from this node's clients that work only because different hash tags share a partition. */
+  readonly crossTag: Record<'transaction' | 'fence' | 'redis', number> = { transaction: 0, fence: 0, redis: 0 };
 
   /** Counts the transaction that `state` has just applied. */
   record({ status, epoch, operation, entry }: PartitionState): void {

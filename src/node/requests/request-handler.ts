@@ -171,10 +171,6 @@ export class RequestHandler implements FrameHandler {
     }
   }
 
-  #partitionOf(bytes: Uint8Array, keyStart: number, keyEnd: number): number {
-    return hashSlot(bytes, keyStart, keyEnd) >>> this.#shift;
-  }
-
   #rejectIfLate(from: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
     return rejectIfLate(this.#context.stopping, from, messageId, bytes, start);
   }
@@ -190,7 +186,7 @@ export class RequestHandler implements FrameHandler {
     if (keyLength === 0) return void emptyKey(from, messageId);
     if (keyStart + keyLength !== end) return void malformed(from, messageId, 'GETK');
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
-    const partition = this.#partitionOf(bytes, keyStart, end);
+    const partition = hashSlot(bytes, keyStart, end) >>> this.#shift;
     const flags = bytes[start + codec.READ_FLAGS] as number;
     const isStale = (flags & codec.ReadsFlag.mask) === codec.ReadsFlag.stale;
     if (isStale && this.#host.dataPlane.staleReads.get(partition, from, messageId, bytes, start)) return;
@@ -213,10 +209,11 @@ export class RequestHandler implements FrameHandler {
       return this.#writeUploaded(row, from, messageId, bytes, start, keyEnd, end);
     if (keyEnd < 0) return;
     from.units += WRITE_UNITS;
-    const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
+    const slot = hashSlot(bytes, start + WRITE_KEY, keyEnd);
+    const partition = slot >>> this.#shift;
     if (
       (row.keys !== null || hasFlag(bytes, start, WriteFlag.fenced)) &&
-      rejectIfKeysElsewhere(row, from, messageId, this.#shift, partition, bytes, start, keyEnd, end)
+      rejectIfKeysElsewhere(this.#context, row, from, messageId, this.#shift, slot, bytes, start, keyEnd, end)
     )
       return;
     const primary = this.#context.primaries[partition] ?? null;
@@ -248,8 +245,10 @@ export class RequestHandler implements FrameHandler {
     // The upload is consumed even if the write is rejected.
     const value = keyEndOf(bytes, start) + 8 > end ? null : this.#uploads.take(from, uploadIn(bytes, start));
     if (keyEnd < 0) return;
-    const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
-    if (rejectIfKeysElsewhere(row, from, messageId, this.#shift, partition, bytes, start, keyEnd, end)) return;
+    const slot = hashSlot(bytes, start + WRITE_KEY, keyEnd);
+    const partition = slot >>> this.#shift;
+    if (rejectIfKeysElsewhere(this.#context, row, from, messageId, this.#shift, slot, bytes, start, keyEnd, end))
+      return;
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#redirect(partition, from, messageId);
     const { attachments } = primary.state;
@@ -354,8 +353,10 @@ export class RequestHandler implements FrameHandler {
     if (this.#rejectIfOlder(from, messageId, 'a transaction') || this.#rejectIfLate(from, messageId, bytes, start))
       return;
     if (rejectIfStepsUnsupported(this.#context.clusterMap, from, messageId, bytes, keyEnd, operationsEnd)) return;
-    const partition = this.#partitionOf(bytes, keyStart, keyEnd);
-    if (rejectIfKeysElsewhere(row, from, messageId, this.#shift, partition, bytes, start, keyEnd, end)) return;
+    const slot = hashSlot(bytes, keyStart, keyEnd);
+    const partition = slot >>> this.#shift;
+    if (rejectIfKeysElsewhere(this.#context, row, from, messageId, this.#shift, slot, bytes, start, keyEnd, end))
+      return;
     const primary = this.#primaryForRead(partition, op.MGET, from, messageId, bytes, start, end);
     const hasTurn = operationsEnd < end && primary?.serving;
     if (hasTurn && this.#turns.deferRead(primary, from, messageId, bytes, start, end)) return;

@@ -83,33 +83,39 @@ function featureOf(lockFlags: number): string {
 }
 
 /**
- * Rejects a valid request and returns true if its fence (L9) or one of its `keys` (R26, C5) is not in `partition`, because
- * replicas could not apply it. `shift` maps hash slots to partitions. Each key
- * is charged to the connection's share of the event loop.
+ * Rejects a valid request and returns true if its fence (L9) or one of its `keys` (R26, C5) is not in the partition of
+ * `slot`, because replicas could not apply it. If only their hash slots differ, it counts the request. `shift` maps hash
+ * slots to partitions. Each key is charged to the connection's share of the event loop.
  */
 export function rejectIfKeysElsewhere(
+  { transactions }: Pick<NodeContext, 'transactions'>,
   row: OperationRow,
   from: Connection,
   messageId: number,
   shift: number,
-  partition: number,
+  slot: number,
   bytes: Uint8Array,
   start: number,
   keyEnd: number,
   end: number,
 ): boolean {
+  const partition = slot >>> shift;
+  let crossing: 'fence' | 'transaction' | null = null;
   if (row.payload !== null && hasFlag(bytes, start, WriteFlag.fenced)) {
     for (const lock = fenceLocksIn(bytes, start, end); lock.next(); ) {
       from.units += 1;
-      if (lock.keyEnd === keyEnd || hashSlot(bytes, lock.keyStart, lock.keyEnd) >>> shift === partition) continue;
+      const lockSlot = lock.keyEnd === keyEnd ? slot : hashSlot(bytes, lock.keyStart, lock.keyEnd);
+      if (lockSlot !== slot) crossing = 'fence';
+      if (lockSlot >>> shift === partition) continue;
       replyFail(from, messageId, 'KV_FENCE_PARTITION', codes.KV_FENCE_PARTITION.meaning);
       return true;
     }
   }
-  if (row.keys === null) return false;
-  for (const key = row.keys.keysIn(bytes, keyEnd, end); key.next(); ) {
+  for (const key = row.keys?.keysIn(bytes, keyEnd, end); key?.next(); ) {
     from.units += 1;
-    const other = hashSlot(bytes, key.keyStart, key.keyEnd) >>> shift;
+    const keySlot = hashSlot(bytes, key.keyStart, key.keyEnd);
+    if (keySlot !== slot && row.opcode !== PUTS) crossing = 'transaction';
+    const other = keySlot >>> shift;
     if (other === partition) continue;
     const isRows = row.opcode === PUTS;
     const text = `the request is for partition ${partition}, but one of its ${isRows ? 'rows' : 'keys'} belongs to partition ${other}`;
@@ -123,5 +129,7 @@ export function rejectIfKeysElsewhere(
       );
     return true;
   }
+  // A Redis gateway combines unrelated commands, so it counts for itself, as does a node that forwards a request.
+  if (crossing !== null && from.peer < 0 && !from.name.endsWith(' (Redis)')) transactions.crossTag[crossing] += 1;
   return false;
 }

@@ -66,6 +66,7 @@ test('metrics count transactions, watches and ephemeral keys', async (t) => {
   t.like(series, {
     'keyval_transactions_total{outcome="committed"}': 2,
     'keyval_transactions_total{outcome="rejected"}': 1,
+    'keyval_cross_tag_requests_total{kind="transaction"}': 0,
     'keyval_watch_resets_total{reason="lagged"}': 0,
     keyval_watch_batches_total: 1,
     keyval_watch_feeds: 1,
