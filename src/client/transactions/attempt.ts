@@ -19,6 +19,7 @@ import { TurnFlag, withTurn } from '../../protocol/turn-codec.ts';
 import type { PagedRead } from '../order/paged-read.ts';
 import type { Conflict, Contention } from './contention.ts';
 import {
+  changedKeyError,
   encodeSteps,
   entryCheck,
   failedIndex,
@@ -133,8 +134,9 @@ export class Attempt {
    * @throws KeyvalError KV_CONFLICT if a check fails or an earlier read is outdated.
    */
   read(keys: readonly string[], checks: readonly Step[] = [], indexes: readonly number[] = []): Promise<void> {
-    const wanted = [...new Set(keys)].filter((key) => !this.#values.has(key) || this.#isOmitted(key));
-    return this.#fetch(AtomicKind.get, wanted, checks, indexes);
+    const wanted = [...new Set(keys)].filter((key) => !this.#values.has(key));
+    const fetched = this.#fetch(AtomicKind.get, wanted, checks, indexes);
+    return keys.some((key) => this.#isOmitted(key)) ? fetched.then(() => this.readOmittedValues(keys)) : fetched;
   }
 
   /**
@@ -148,12 +150,17 @@ export class Attempt {
 
   /** Reads the values that `readEntries` has omitted, except those that are too large for a transaction. */
   readOmittedValues(keys: readonly string[]): Promise<void> {
-    return this.read(keys.filter((key) => this.#isOmitted(key)));
+    return this.#fetch(
+      AtomicKind.get,
+      [...new Set(keys)].filter((key) => this.#isOmitted(key)),
+      [],
+      [],
+    );
   }
 
   #isOmitted(key: string): boolean {
-    const { value, size } = this.entryOf(key);
-    return value.length < size && size <= ATOMIC_LIMITS.valueBytes;
+    const entry = this.#values.get(key);
+    return entry !== undefined && entry.value.length < entry.size && entry.size <= ATOMIC_LIMITS.valueBytes;
   }
 
   /** Reads `wanted` with gets of this kind, unless the last reply has read all of them ahead. */
@@ -163,7 +170,7 @@ export class Attempt {
     this.#wanted = wanted;
     this.#takeReadAhead(wanted, hasTtls);
     while (wanted.length > 0) {
-      const extra = this.#keysToReadAhead(wanted, checks.length);
+      const extra = this.#completesEntries(wanted, hasTtls) ? NO_KEYS : this.#keysToReadAhead(wanted, checks.length);
       const gets = [...wanted, ...extra].map((key) => plainStep(kind, key));
       try {
         const count = wanted.length;
@@ -184,6 +191,11 @@ export class Attempt {
         (this.#contention as Contention).readKeys = [];
       }
     }
+  }
+
+  /** Returns true for a read of omitted values. It skips the checks of their TTLs, so it validates no newer state. */
+  #completesEntries(wanted: readonly string[], hasTtls: boolean): boolean {
+    return !hasTtls && this.#values.has(wanted[0] as string);
   }
 
   /** Records and empties `wanted` if the last reply has read all of its keys ahead. */
@@ -229,9 +241,11 @@ export class Attempt {
 
   /** Records the values of a reply, and removes their keys from `wanted`. The values of `extra` follow those. */
   #takeValues(reply: Uint8Array, wanted: string[], extra: readonly string[], hasTtls: boolean): void {
-    this.revision = readBigU64(reply, DONE_EPOCH);
-    // The values that an earlier reply has read ahead were not checked in this state.
-    this.#readAhead = this.#contention?.usesReadAhead ? new Map() : null;
+    if (!this.#completesEntries(wanted, hasTtls)) {
+      this.revision = readBigU64(reply, DONE_EPOCH);
+      // The values that an earlier reply has read ahead were not checked in this state.
+      this.#readAhead = this.#contention?.usesReadAhead ? new Map() : null;
+    }
     let extras = 0;
     let at = FAILED_REASON;
     do {
@@ -258,6 +272,11 @@ export class Attempt {
   #record(key: string, entry: ReadEntry): void {
     this.#readBytes += entry.value.length;
     const known = this.#values.get(key);
+    if (this.#checks.has(key) && known?.revision !== entry.revision) {
+      this.conflict = changedKeyError(key, entry.revision);
+      this.#failure = { changedKey: key, readKeys: [...this.#checks.keys()], writtenKeys: null };
+      throw this.conflict;
+    }
     // An omitted value completes its entry, whose TTL and check still apply.
     if (known?.revision === entry.revision && entry.deadlineMs === null)
       return void this.#values.set(key, { ...known, value: entry.value });
@@ -289,8 +308,11 @@ export class Attempt {
     indexes: readonly number[],
     readsAhead = false,
   ): Promise<Uint8Array> {
-    const reads = this.#checks.size;
-    const all = reads === 0 ? steps : [...this.#checks.values(), ...steps];
+    // A key that is read again must not count twice against the limit, so `#record` compares its revision instead.
+    const gets = opcode === MGET && this.hasRead ? new Set(this.#wanted) : null;
+    const checks = [...this.#checks.values()].filter(({ key }) => !gets?.has(key));
+    const reads = checks.length;
+    const all = reads === 0 ? steps : [...checks, ...steps];
     requireSharedTag(all, this.#link.partitions());
     const reply = await (this.#contention === null
       ? this.#link.send(opcode, all[0] as Step, encodeSteps(all))

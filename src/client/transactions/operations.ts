@@ -388,6 +388,12 @@ export function otherValueError(key: Key, revision: bigint, index: number): Keyv
   return stepError(explainCheck(step.kind, revision), step, revision, index);
 }
 
+/** Creates the error for a key that was read again and now has `revision`. */
+export function changedKeyError(key: string, revision: bigint): KeyvalError {
+  const step = revisionCheck(key, revision);
+  return stepError(explainCheck(step.kind, revision), step, revision, undefined);
+}
+
 function stepError([code, why]: [Code, string], step: Step, revision: bigint, index: number | undefined): KeyvalError {
   const problem = `the key ${nameOf(step)} ${why}; nothing was written`;
   return operationError(code, problem, code === 'KV_CONFLICT' ? { index, revision } : { index });

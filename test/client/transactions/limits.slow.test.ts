@@ -1,5 +1,6 @@
 /** The largest transactions and messages on a simulated cluster, with stores, failovers and older versions. */
 import { VERSION_6 } from '../../../src/base/versions.ts';
+import { Attempt } from '../../../src/client/transactions/attempt.ts';
 import { nodeOf, replicaVerdicts } from '../../node/support/coordination.ts';
 import { EVERY_STORE, scenario } from '../../node/support/stored-cluster.ts';
 
@@ -70,4 +71,33 @@ scenario('a message of 1 MiB reaches a subscriber, and is a gap for one with pro
   t.like((await older.next()).value, { type: 'gap', reason: 'lagged' });
   await c.client.publish('news', 'small');
   for (const updates of [current, older]) t.like((await updates.next()).value, { value: 'small' });
+});
+
+scenario(
+  'a key counts as one of 4,096 reads even if its TTL or large value needs another request',
+  {},
+  async (t, c) => {
+    await c.client.put('k0', LARGEST);
+    await c.client.transaction(async (tx) => {
+      await tx.getMany(KEYS.slice(1));
+      t.true((await tx.getEntry('k0'))?.value === LARGEST);
+      t.is(await tx.getEntry('k1'), null);
+      tx.put('k1', 'done');
+    });
+    t.is(await c.client.get('k1'), 'done');
+  },
+);
+
+scenario('a key that changes before its TTL or large value is read is a conflict', {}, async (t, c) => {
+  await c.client.put('a', LARGEST);
+  for (const [first, second] of [
+    ['readEntries', 'read'],
+    ['read', 'readEntries'],
+  ] as const) {
+    const attempt = new Attempt(c.client.transactionParts(), null);
+    await attempt[first](['a']);
+    const revision = await c.client.put('a', LARGEST);
+    t.like(await t.throwsAsync(attempt[second](['a'])), { code: 'KV_CONFLICT', revision });
+    t.is(attempt.failure.changedKey, 'a');
+  }
 });
