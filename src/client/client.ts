@@ -1002,11 +1002,12 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     key: Key,
     value: V,
     options: RegisterOptions = {},
-    { lock, validate }: EphemeralValues<V> = clientValues(this.#core, key),
+    { relativeKey, lock, validate }: EphemeralValues<V> = clientValues(this.#core, key),
   ): Promise<Registration<V>> {
     validateOptions(registerTable, options);
     const { dispatcher, settings, closingTime, warn, onClose } = this.#core;
     const host: RegistrationHost<V> = {
+      relativeKey,
       ports: dispatcher.ports,
       keys: this.#registeredKeys,
       lock: (wanted) => lock(key, wanted, { flags: LOCK_SKIPS_GRACE }),
@@ -1035,8 +1036,13 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   semaphore(name: Key, limit: number): Semaphore;
   semaphore(name: Key, limit: number, extra?: unknown): Semaphore {
     rejectExtraArgument('semaphore(name, limit)', extra, 'pass options to acquire() or withPermit()');
+    return new Semaphore(this.#core, this.limitWarnings, name, limit);
+  }
+
+  /** @internal */
+  get limitWarnings(): LimitWarnings {
     this.#limitWarnings ??= new LimitWarnings(this.#core);
-    return new Semaphore(this.#core, this.#limitWarnings, name, limit);
+    return this.#limitWarnings;
   }
 
   /** The Web Locks API across all clients of the cluster, in the scope `web-locks`. It can replace `navigator.locks`. */

@@ -152,9 +152,9 @@ export interface NodeOptions {
    */
   readonly replaceAfterMs?: number;
   /**
-   * What a node does near its memory limit. With `lru`, which is recommended for caches, it evicts the least recently
-   * used keys that have a TTL. With `ttl`, it evicts the keys that are closest to expiry. This is a cluster-wide
-   * setting, and the option applies only if the cluster has no explicit value yet. Default: `none`.
+   * Which keys a node evicts when its memory is nearly full. `lru` evicts the least recently used keys first, and is
+   * recommended for caches. `ttl` evicts the keys that expire soonest. Keys without a TTL are never evicted. This is a
+   * cluster-wide setting, and the option applies only if the cluster has no explicit value yet. Default: `none`.
    */
   readonly eviction?: 'none' | 'lru' | 'ttl';
   /**

@@ -32,6 +32,11 @@ export function fullFenceOf(fence: Fence): FullFence {
   return (fence as { readonly unscoped?: FullFence }).unscoped ?? fence;
 }
 
+/** @internal Returns a fence for the lock whose `key` is `name`, which may be relative to a namespace. */
+export function fenceNamed(name: string, { key, token }: Fence): Fence & { readonly key: string } {
+  return { key: name, token, ...(name !== key && { unscoped: { key, token } }) };
+}
+
 /** @internal */
 export function locksOf(fence: FullFence): readonly Fence[] {
   return fence.locks ?? [fence];

@@ -40,6 +40,7 @@ export interface RegistrationEvents {
 }
 
 export interface RegistrationHost<V> {
+  readonly relativeKey: Key;
   readonly ports: Pick<ClientPorts, 'timers' | 'random'>;
   /** The `keyText` of each of the client's registrations that is open or being opened. */
   readonly keys: Set<string>;
@@ -121,7 +122,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
 
   private constructor(host: RegistrationHost<V>, key: Key, value: V, { leaseMs }: RegisterOptions) {
     super();
-    this.key = key;
+    this.key = host.relativeKey;
     this.#fullKey = key;
     this.#host = host;
     this.#value = value;

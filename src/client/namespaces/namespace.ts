@@ -7,7 +7,6 @@ import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Content, Entry, SwapResult } from '../connection/reply-decoders.ts';
 import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
-import type { Fence } from '../input/fence.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockOptions } from '../input/lock-options.ts';
@@ -29,13 +28,13 @@ import type { Lock } from '../locks/lock.ts';
 import { LockGroup } from '../locks/lock-group.ts';
 import type { RegisterOptions, Registration } from '../locks/registration.ts';
 import type { CallOrder } from '../order/call-order.ts';
-import type { Barrier } from '../recipes/barrier.ts';
+import { Barrier } from '../recipes/barrier.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from '../recipes/election.ts';
 import type { EphemeralValues } from '../recipes/ephemeral-values.ts';
-import type { Latch, LatchOptions } from '../recipes/latch.ts';
-import type { OncePerOptions, PeriodRun } from '../recipes/once-per.ts';
-import type { RateLimiter, RateLimiterOptions } from '../recipes/rate-limiter.ts';
-import type { Semaphore } from '../recipes/semaphore.ts';
+import { Latch, type LatchOptions } from '../recipes/latch.ts';
+import { type OncePerOptions, oncePer, type PeriodRun } from '../recipes/once-per.ts';
+import { RateLimiter, type RateLimiterOptions } from '../recipes/rate-limiter.ts';
+import { Semaphore } from '../recipes/semaphore.ts';
 import { type BatchOperation, type BatchResult, runBatch } from '../requests/batch.ts';
 import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
 import type { RangeOptions, ScanOptions } from '../requests/scan.ts';
@@ -357,8 +356,7 @@ export class Namespace<V = string, Input = V> {
 
   /** Keeps an ephemeral key in place until the registration is closed. See `Client.register`. */
   async register(key: Key, value: Input, options?: RegisterOptions): Promise<Registration<Input>> {
-    const registration = await this.#host.client.register(this.#scope.keyOf(key), value, options, this.#valuesOf(key));
-    return Object.assign(registration as Registration<Input>, { key });
+    return this.#host.client.register(this.#scope.keyOf(key), value, options, this.#valuesOf(key));
   }
 
   /**
@@ -372,14 +370,7 @@ export class Namespace<V = string, Input = V> {
   async lead<T>(name: string, options: LeadOptions<Input>, body: Body<Leadership<Input>, T>): Promise<T> {
     const { core, client } = this.#host;
     const fullName = this.#scope.nameOf('lead', name);
-    return lead<unknown, T>(
-      core,
-      client.text,
-      fullName,
-      options,
-      scopeBody(name, fullName, body),
-      this.#valuesOf(name),
-    );
+    return lead<unknown, T>(core, client.text, fullName, options, body, this.#valuesOf(name));
   }
 
   /** Iterates over the leaders of an election, with null while there is none. See `Client.leaders`. */
@@ -392,29 +383,31 @@ export class Namespace<V = string, Input = V> {
   /** Runs `body` unless it has run in the current period, and returns whether it ran. See `Client.oncePer`. */
   async oncePer(name: string, options: OncePerOptions, body: (run: PeriodRun) => unknown): Promise<boolean> {
     const fullName = this.#scope.nameOf('oncePer', name);
-    return this.#host.client.oncePer(fullName, options, scopeBody(name, fullName, body));
+    return oncePer(this.#host.core, this.#host.client.text, fullName, options, body, name);
   }
 
   /** Returns the semaphore with this name, which has `limit` permits. See `Client.semaphore`. */
   semaphore(name: Key, limit: number): Semaphore;
-  semaphore(name: Key, ...rest: [number]): Semaphore {
-    return Object.assign(this.#host.client.semaphore(this.#scope.keyOf(name), ...rest), { name });
+  semaphore(name: Key, limit: number, extra?: unknown): Semaphore {
+    rejectExtraArgument('semaphore(name, limit)', extra, 'pass options to acquire() or withPermit()');
+    return new Semaphore(this.#host.core, this.#host.client.limitWarnings, this.#scope.keyOf(name), limit, name);
   }
 
   /** Returns the barrier with this name, which lets callers pass in groups of `count`. See `Client.barrier`. */
   barrier(name: string, count: number): Barrier;
-  barrier(name: string, ...rest: [number]): Barrier {
-    return Object.assign(this.#host.client.barrier(this.#scope.nameOf('barrier', name), ...rest), { name });
+  barrier(name: string, count: number, extra?: unknown): Barrier {
+    rejectExtraArgument('barrier(name, count)', extra, 'pass options to wait()');
+    return new Barrier(this.#host.core, this.#host.client.text, this.#scope.nameOf('barrier', name), count, name);
   }
 
   /** Returns the latch with this name, which opens when `count` participants have counted down. See `Client.latch`. */
-  latch(name: string, count: number, options?: LatchOptions): Latch {
-    return Object.assign(this.#host.client.latch(this.#scope.nameOf('latch', name), count, options), { name });
+  latch(name: string, count: number, options: LatchOptions = {}): Latch {
+    return new Latch(this.#host.core, this.#host.client.text, this.#scope.nameOf('latch', name), count, options, name);
   }
 
   /** Returns the rate limiter with this name. See `Client.rateLimiter`. */
   rateLimiter(name: string, options: RateLimiterOptions): RateLimiter {
-    return Object.assign(this.#host.client.rateLimiter(this.#scope.nameOf('rateLimiter', name), options), { name });
+    return new RateLimiter(this.#host.client.text, this.#scope.nameOf('rateLimiter', name), options, name);
   }
 
   /** The Web Locks API for the scope `web-locks` of this namespace. */
@@ -430,6 +423,7 @@ export class Namespace<V = string, Input = V> {
   #valuesOf(key: Key): EphemeralValues<unknown> {
     const fullKey = this.#scope.keyOf(key);
     return {
+      relativeKey: key,
       lock: async (...request) => {
         const lock = await this.#host.core.lock(...request);
         await scopeLock(this.#host, this.#scope, key, lock);
@@ -445,12 +439,6 @@ export class Namespace<V = string, Input = V> {
 }
 
 defineInspect(Namespace, ({ prefix }) => ({ prefix }));
-
-/** Gives the body's leadership or run the relative key. As a fence, it still names the full key. */
-function scopeBody<F extends Fence, T>(key: string, fullKey: string, body: Body<F, T>): Body<F, T> {
-  if (typeof body !== 'function') return body; // The recipe rejects it.
-  return (fence) => body(Object.assign(fence, { key, unscoped: { key: fullKey, token: fence.token } }));
-}
 
 /** @internal */
 async function* scopeEntries<V>(

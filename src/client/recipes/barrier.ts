@@ -54,12 +54,12 @@ export class Barrier {
   readonly #view: TextView;
 
   /** @internal Applications call `Client.barrier`. */
-  constructor(core: RecipeCore<unknown>, view: TextView, name: string, count: number) {
+  constructor(core: RecipeCore<unknown>, view: TextView, name: string, count: number, relativeName: string = name) {
     requireName('barrier', name);
     requireInteger('barrier', 'the count', count, COUNT_MAX);
     this.#core = core;
     this.#view = view;
-    this.name = name;
+    this.name = relativeName;
     this.#fullName = name;
     this.count = count;
   }

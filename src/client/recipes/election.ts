@@ -4,6 +4,7 @@ import { anything, number, OptionTable, signal, text } from '../../base/option-t
 import { KeyvalError, usage } from '../../errors.ts';
 import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
+import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
@@ -203,8 +204,7 @@ async function runTerm<V, T>(
 ): Promise<T | typeof LOST> {
   try {
     const result = await body({
-      key: lock.key as string,
-      token: lock.token,
+      ...fenceNamed(lock.key as string, lock.grant),
       signal,
       get held() {
         return lock.held;

@@ -7,6 +7,8 @@ import { valueStep } from '../transactions/operations.ts';
 
 /** @internal */
 export interface EphemeralValues<V> {
+  /** The key without the prefix of its namespace. */
+  readonly relativeKey: Key;
   /** Acquires the lock on the full key. Its `put` encodes the values. */
   readonly lock: ClientCore<V>['lock'];
   /** Fails if the key cannot have this value. Returns a promise only if a schema is asynchronous. */
@@ -15,5 +17,9 @@ export interface EphemeralValues<V> {
 
 /** @internal Returns the values of `key` in the client's own codec. */
 export function clientValues<V>({ lock, settings }: ClientCore<V>, key: Key): EphemeralValues<V> {
-  return { lock, validate: (value) => void valueStep(AtomicKind.putEphemeral, key, value, undefined, settings.codec) };
+  return {
+    relativeKey: key,
+    lock,
+    validate: (value) => void valueStep(AtomicKind.putEphemeral, key, value, undefined, settings.codec),
+  };
 }

@@ -61,7 +61,14 @@ export class Latch {
   readonly #countedKey: string;
 
   /** @internal Applications call `Client.latch`. */
-  constructor(core: RecipeCore<unknown>, view: TextView, name: string, count: number, options: LatchOptions) {
+  constructor(
+    core: RecipeCore<unknown>,
+    view: TextView,
+    name: string,
+    count: number,
+    options: LatchOptions,
+    relativeName: string = name,
+  ) {
     requireName('latch', name);
     requireInteger('latch', 'the count', count, Number.MAX_SAFE_INTEGER);
     validateOptions(latchTable, options);
@@ -69,7 +76,7 @@ export class Latch {
     if (ttlMs !== Number.POSITIVE_INFINITY) requireInteger('latch', 'ttlMs', ttlMs, DURATION_MS_MAX);
     this.#core = core;
     this.#view = view;
-    this.name = name;
+    this.name = relativeName;
     this.#fullName = name;
     this.count = count;
     this.#ttlMs = ttlMs;

@@ -4,7 +4,7 @@ import { KeyvalError } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
-import type { Fence } from '../input/fence.ts';
+import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
@@ -87,6 +87,7 @@ export async function oncePer(
   name: string,
   options: OncePerOptions,
   body: (run: PeriodRun) => unknown,
+  relativeName: string = name,
 ): Promise<boolean> {
   requireBody('oncePer(name, { periodMs }, body)', body);
   validateOptions(table, options);
@@ -107,8 +108,7 @@ export async function oncePer(
     using running = core.drain.enter([lock]);
     let hasReadSignal = false;
     const run: PeriodRun = {
-      key: name,
-      token: lock.token,
+      ...fenceNamed(relativeName, lock),
       get signal() {
         hasReadSignal = true;
         return signal;

@@ -92,7 +92,7 @@ export class RateLimiter {
   readonly #bucket: BucketShape | null;
 
   /** @internal Applications call `Client.rateLimiter`. */
-  constructor(view: TextView, name: string, options: RateLimiterOptions) {
+  constructor(view: TextView, name: string, options: RateLimiterOptions, relativeName: string = name) {
     requireName('rateLimiter', name);
     validateOptions(limiterTable, options);
     requireInteger('rateLimiter', 'limit', options?.limit, Number.MAX_SAFE_INTEGER);
@@ -100,7 +100,7 @@ export class RateLimiter {
     this.#view = view;
     this.#failFast = options.failFast;
     this.#bucket = bucketShapeOf(options);
-    this.name = name;
+    this.name = relativeName;
     this.#fullName = name;
     this.limit = options.limit;
     this.windowMs = options.windowMs;

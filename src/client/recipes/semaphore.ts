@@ -81,7 +81,13 @@ export class Semaphore {
   readonly #progress: LockProgress;
 
   /** @internal Applications call `Client.semaphore`. */
-  constructor(core: Pick<ClientCore<unknown>, 'lock' | 'drain'>, warnings: LimitWarnings, name: Key, limit: number) {
+  constructor(
+    core: Pick<ClientCore<unknown>, 'lock' | 'drain'>,
+    warnings: LimitWarnings,
+    name: Key,
+    limit: number,
+    relativeName: Key = name,
+  ) {
     if (typeof name !== 'string' && !(name instanceof Uint8Array)) throw keyTypeError(name);
     if (!Number.isInteger(limit) || limit < 1 || limit > PERMITS_MAX) {
       const problem = `must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(limit)}`;
@@ -89,7 +95,7 @@ export class Semaphore {
     }
     this.#core = core;
     this.#progress = { onOtherLimit: (otherLimit) => warnings.report({ name, limit }, otherLimit) };
-    this.name = name;
+    this.name = relativeName;
     this.#fullName = name;
     this.limit = limit;
   }

@@ -9,6 +9,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import { type Outline, Shape } from '../connection/reply-decoders.ts';
 import { encodeTtl } from '../input/codecs.ts';
 import { applyFence, requireRevision } from '../input/fence.ts';
+import type { Key } from '../input/key-buffer.ts';
 import type { PutOptions } from '../input/request-options.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { Operation, type Settle, type ValueSink, type ValueSource } from './operation.ts';
@@ -140,11 +141,14 @@ interface ChunkSource {
 
 export type StreamedOptions = Pick<PutOptions, 'ttlMs' | 'fence' | 'ifRevision'>;
 
-/** Like `put`, but streams the value. `timeoutMs` applies to each chunk, and to the write after the last chunk. */
+/**
+ * Like `put`, but streams the value. With a `ChunkSource`, `timeoutMs` applies to each chunk, and to the write after the
+ * last chunk. A `ValueSource` sends its own chunks within one timeout, and may allow retries.
+ */
 export function putStreamed(
   dispatcher: Dispatcher,
-  key: Uint8Array,
-  chunks: ChunkSource,
+  key: Key,
+  chunks: ChunkSource | ValueSource,
   options: StreamedOptions,
   timeoutMs: number,
 ): Promise<bigint> {
@@ -156,7 +160,7 @@ export function putStreamed(
     write.span = encodeTtl(options.ttlMs);
     applyFence(write, options.fence);
     if (options.ifRevision !== undefined) requireRevision(write, options.ifRevision);
-    write.source = new Source(dispatcher, write, chunks);
+    write.source = 'send' in chunks ? chunks : new Source(dispatcher, write, chunks);
     dispatcher.submit(write);
   });
 }

@@ -4,6 +4,7 @@ import { type Content, type Outline, Shape } from '../../client/connection/reply
 import type { Codec } from '../../client/input/codecs.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
+import { putStreamed } from '../../client/requests/streamed-values.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { BUFFERED_BYTES_MAX, type Clients } from '../../gateway/clients.ts';
 import { storedValue, tryReadSync } from '../../gateway/local-reads.ts';
@@ -12,7 +13,7 @@ import { OmitFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { latin1Of, OK, type Reply } from '../reply.ts';
-import { putLarge } from './large-writes.ts';
+import { sourceOf } from './large-writes.ts';
 import type { Change } from './overlay.ts';
 
 const NOT_ASCII = /[\x80-\xff]/;
@@ -112,7 +113,7 @@ export class NativeKeys {
     if (value.length <= BUFFERED_BYTES_MAX) return this.client.put(keyOf(key), value, options);
     // If this node is a backup of the key, it receives its copy without asking for memory.
     this.#node.context.memory.budget?.onAllocated(value.length);
-    return putLarge(this.client, keyOf(key), value, options);
+    return putStreamed(this.client.dispatcher, keyOf(key), sourceOf(value), options ?? {}, this.client.timeoutMs);
   }
 
   /** Writes a key unless it exists, and returns whether it was written. */
