@@ -3,7 +3,7 @@
  * reply to every request.
  */
 import { STALLED_TEXT } from '../../../src/node/partition/leased-replies.ts';
-import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../../src/protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS, AtomicKind } from '../../../src/protocol/atomic-codec.ts';
 import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
 import { PERMITS_MAX } from '../../../src/protocol/write.ts';
@@ -139,22 +139,21 @@ function writes(
 }
 
 /**
- * Each test transaction is nearly 1 MiB, so an attack sends one transaction where it would send this many small
+ * Each test transaction has 8,192 operations, so an attack sends one transaction where it would send this many small
  * requests.
  */
-const REQUESTS_PER_TRANSACTION = 1000;
-const TRANSACTION_VALUE_BYTES = 8000;
+const REQUESTS_PER_TRANSACTION = 2000;
 
 /** Returns as many operations of one kind as a transaction may contain, on keys with the hash tag `tag`. */
 function operations(tag: string, kind: number, argument?: Uint8Array): bodies.OperationParts[] {
-  return Array.from({ length: ATOMIC_OPERATIONS_MAX }, (_, index) => [
+  return Array.from({ length: ATOMIC_LIMITS.operations }, (_, index) => [
     kind,
     `{${tag}}${index}`,
     argument ?? Buffer.alloc(0),
   ]);
 }
 
-/** Returns a builder for a transaction with the maximum number of writes. The written keys expire after `ttlMs`. */
+/** Returns a builder for a transaction with the most operations and bytes. The written keys expire after `ttlMs`. */
 async function largestTransaction(
   { random }: AttackContext,
   table: RoutingTable,
@@ -163,13 +162,12 @@ async function largestTransaction(
   ttlMs: number,
 ): Promise<(sequence: number) => Buffer> {
   const attachment = await attachTo(wire, table, tag, newSession(random), LEASE_MS);
-  const puts = operations(
-    tag,
-    AtomicKind.put,
-    Buffer.concat([bodies.u48(ttlMs), Buffer.alloc(TRANSACTION_VALUE_BYTES)]),
-  );
   const checks = operations(`${tag}} absent {`, AtomicKind.checkRevision, bodies.u64(0n));
-  const payload = bodies.operationsPayload([...checks, ...puts]);
+  const payloadWith = (valueBytes: number): Buffer => {
+    const puts = operations(tag, AtomicKind.put, Buffer.concat([bodies.u48(ttlMs), Buffer.alloc(valueBytes)]));
+    return bodies.operationsPayload([...checks, ...puts]);
+  };
+  const payload = payloadWith(Math.floor((ATOMIC_LIMITS.bytes - payloadWith(0).length) / ATOMIC_LIMITS.operations));
   return (sequence) => bodies.write({ attachment, sequence, key: tag, payload });
 }
 
@@ -262,7 +260,7 @@ const attacks: readonly Burst[] = [
   // attacks that send scans and range reads.
   {
     name: 'burst-transactions',
-    does: 'transactions with 128 checks, 128 writes and nearly 1 MiB',
+    does: 'transactions with 4,096 checks, 4,096 writes and 1.75 MiB',
     rejections: ['KV_NO_SESSION'],
     areWrites: true,
     async frames(context, table, wire) {
@@ -273,7 +271,7 @@ const attacks: readonly Burst[] = [
   },
   {
     name: 'burst-multi-gets',
-    does: 'multi-gets of 128 keys whose values fill the reply',
+    does: 'multi-gets of 4,096 keys whose values fill the reply',
     async frames(context, table, wire) {
       const [tag] = keysOf(table, 1, 'multi-get ') as [string];
       const body = await largestTransaction(context, table, wire, tag, context.seconds * 1000 + 5000);
