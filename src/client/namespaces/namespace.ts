@@ -356,7 +356,8 @@ export class Namespace<V = string, Input = V> {
 
   /** Keeps an ephemeral key in place until the registration is closed. See `Client.register`. */
   async register(key: Key, value: Input, options?: RegisterOptions): Promise<Registration<Input>> {
-    return this.#host.client.register(this.#scope.keyOf(key), value, options, this.#valuesOf(key));
+    const registration = await this.#host.client.register(this.#scope.keyOf(key), value, options, this.#valuesOf(key));
+    return registration as Registration<Input>;
   }
 
   /**
