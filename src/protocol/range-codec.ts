@@ -78,8 +78,8 @@ export function rangePartitionsAt(bytes: Uint8Array, start: number): number {
   return rangeToAt(bytes, start) + readU32(bytes, start + RANGE_TO_LENGTH);
 }
 
-/** Validates a RNGE body for a cluster with `partitions` partitions. Returns its first partition, or -1 if invalid. */
-export function checkRange(bytes: Uint8Array, start: number, end: number, partitions: number): number {
+/** Validates a RNGE body. Returns its first partition, or -1 if invalid. */
+export function checkRange(bytes: Uint8Array, start: number, end: number): number {
   if (end - start < RANGE_PREFIX || ((bytes[start + RANGE_FLAGS] as number) & ~KNOWN_FLAGS) !== 0) return -1;
   const entriesMax = readU16(bytes, start + RANGE_ENTRIES_MAX);
   const count = readU16(bytes, start + RANGE_PARTITION_COUNT);
@@ -88,5 +88,5 @@ export function checkRange(bytes: Uint8Array, start: number, end: number, partit
   const first = rangePartitionsAt(bytes, start);
   if (count === 0 || count > RANGE_PARTITIONS_MAX || first + 2 * count !== end) return -1;
   for (let at = first + 2; at < end; at += 2) if (readU16(bytes, at) <= readU16(bytes, at - 2)) return -1;
-  return readU16(bytes, end - 2) < partitions ? readU16(bytes, first) : -1;
+  return readU16(bytes, first);
 }

@@ -106,6 +106,10 @@ export class Sender {
     if (operation.failsFast && this.#availability.isBlocked(operation)) return this.#parts.failSoon(operation);
     if (!isRoutable) return this.#waiting.add(operation);
     const link = operation.link ?? this.#linkFor(operation);
+    if (link === null && operation.partition >= this.#router.partitions) {
+      const text = `the cluster was bootstrapped again and no longer has partition ${operation.partition}; start the operation again`;
+      return this.#endings.reject(operation, new KeyvalError('KV_RESTARTED', text));
+    }
     const isInOrder = this.#order.admits(operation, link, this.#session, this.#waiting);
     if (link === null || !isInOrder) return this.#waiting.add(operation);
     if (operation.opcode === op.GETK && link.up && operation.body === null) this.#sendGet(operation, link);

@@ -32,7 +32,7 @@ export class ExportRequests {
 
   /** Handles an XPRT request, which starts an export of a partition or fetches its next page. */
   export(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    const { partitionCount, primaries } = this.#context;
+    const { primaries } = this.#context;
     const prefixStart = start + codec.EXPORT_PREFIX;
     if (prefixStart > end || prefixStart + readU16(bytes, start + codec.EXPORT_PREFIX_LENGTH) !== end) {
       return void malformed(from, messageId, 'XPRT');
@@ -40,8 +40,7 @@ export class ExportRequests {
     const partition = readU16(bytes, start + codec.EXPORT_PARTITION);
     const flags = bytes[start + codec.EXPORT_FLAGS] as number;
     const isPacked = flags === codec.ExportFlag.packed;
-    if (partition >= partitionCount || (flags > codec.ExportFlag.keep && !isPacked))
-      return void malformed(from, messageId, 'XPRT');
+    if (flags > codec.ExportFlag.keep && !isPacked) return void malformed(from, messageId, 'XPRT');
     if (rejectIfLate(this.#context.stopping, from, messageId, bytes, start)) return;
     const primary = primaries[partition] ?? null;
     if (primary === null) return this.#redirect(from, messageId, partition);
@@ -67,7 +66,6 @@ export class ExportRequests {
       return void malformed(from, messageId, 'HASH');
     }
     if (ofKey && keyLength === 0) return void emptyKey(from, messageId);
-    if (named >= partitionCount) return void malformed(from, messageId, 'HASH');
     if (rejectIfLate(this.#context.stopping, from, messageId, bytes, start)) return;
     const partition = ofKey ? hashSlot(bytes, keyStart, end) >>> partitionShift(partitionCount) : named;
     const primary = primaries[partition] ?? null;

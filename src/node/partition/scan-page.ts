@@ -23,12 +23,12 @@ const CURSORS_SEED = 0x9e3779b9;
 
 const range = new KeyRange();
 
-/** Validates a SCAN body for a cluster with `partitions` partitions. Returns its partition, or -1 if it is invalid. */
-export function checkScan(body: Uint8Array, start: number, end: number, partitions: number): number {
+/** Validates a SCAN body. Returns its partition, or -1 if it is invalid. */
+export function checkScan(body: Uint8Array, start: number, end: number): number {
   if (end - start < codec.SCAN_PREFIX) return -1;
   const partition = readU16(body, start + codec.SCAN_PARTITION);
   const prefixEnd = start + codec.SCAN_PREFIX + readU16(body, start + codec.SCAN_PREFIX_LENGTH);
-  return prefixEnd === end && partition < partitions ? partition : -1;
+  return prefixEnd === end ? partition : -1;
 }
 
 /** Returns the range of the valid SCAN request at `body[start]`. It is valid until the next call. */

@@ -307,9 +307,8 @@ export class RequestHandler implements FrameHandler {
     const excess = end - start - codec.ATTACH_NAME - nameLength;
     // Only a node may name the user, when it forwards the request.
     const isComplete = excess === 0 || (from.peer >= 0 && excess === codec.ATTACH_USER_BYTES);
-    if (!isComplete || partition >= this.#context.partitionCount) {
-      return void malformed(from, messageId, 'ATCH');
-    }
+    if (!isComplete) return void malformed(from, messageId, 'ATCH');
+    if (partition >= this.#context.partitionCount) return this.#redirect(partition, from, messageId);
     const leaseMsMax = Math.min(LEASE_MS_MAX, this.#context.clusterMap?.settings.maxLeaseMs ?? LEASE_MS_MAX);
     if (leaseMs < LEASE_MS_MIN || leaseMs > leaseMsMax)
       return replyFail(from, messageId, 'KV_BAD_REQUEST', leaseRejectionText(leaseMs, leaseMsMax));
@@ -330,8 +329,9 @@ export class RequestHandler implements FrameHandler {
   }
 
   #scan(opcode: number, from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    const partition = (opcode === op.SCAN ? checkScan : checkRange)(bytes, start, end, this.#context.partitionCount);
+    const partition = (opcode === op.SCAN ? checkScan : checkRange)(bytes, start, end);
     if (partition < 0) return void malformed(from, messageId, op.opcodeName(opcode));
+    if (partition >= this.#context.partitionCount) return this.#redirect(partition, from, messageId);
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const primary = this.#primaryForRead(partition, opcode, from, messageId, bytes, start, end);
     primary?.reads.scan(from, messageId, bytes, start, end, opcode);

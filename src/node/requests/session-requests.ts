@@ -157,7 +157,11 @@ function actPerPartition(
 ): SessionReply | undefined {
   const isTruncated = end - start < codec.KEEP_PARTITIONS;
   const count = isTruncated ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
-  if (isTruncated || count > primaries.length || end - start !== codec.KEEP_PARTITIONS + count * 2) {
+  // A client may still list the partitions of a previous cluster, which had more.
+  let known = 0;
+  for (let at = start + codec.KEEP_PARTITIONS; at + 2 <= end; at += 2)
+    if (readU16(bytes, at) < primaries.length) known += 1;
+  if (end - start !== codec.KEEP_PARTITIONS + count * 2 || known > primaries.length) {
     return void replyFail(to, messageId, 'KV_BAD_REQUEST', 'malformed KEEP or CLOS request');
   }
   const session = sessionIn(bytes, start + codec.KEEP_SESSION);

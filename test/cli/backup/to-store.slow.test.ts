@@ -110,7 +110,7 @@ class Workload {
   async repeat(step: () => Promise<unknown>): Promise<void> {
     while (this.isRunning) {
       await step().catch((error) => {
-        if (!/^KV_/.test(error.code)) throw error;
+        if (!/^KV_/.test(error.code) || error.code === 'KV_BAD_REQUEST') throw error;
       });
       await sleep(20);
     }

@@ -72,7 +72,7 @@ class Cluster {
   }
 
   #serve(body: Uint8Array): Uint8Array {
-    if (checkRange(body, 0, body.length, this.partitions) < 0) throw new Error('the client sent an invalid request');
+    if (checkRange(body, 0, body.length) < 0) throw new Error('the client sent an invalid request');
     this.requests += 1;
     this.partitionsRequested += Buffer.from(body).readUInt16BE(RANGE_PARTITION_COUNT);
     const reads = { canListNow: () => this.canList() };

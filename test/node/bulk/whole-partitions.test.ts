@@ -201,12 +201,12 @@ test('malformed export (XPRT) and checksum (HASH) requests are rejected, and the
   const none = bytes16(Buffer.alloc(0));
   t.is(refused('XPRT', u32(1)), 'KV_BAD_REQUEST');
   t.is(refused('XPRT', u32(1), u8(2), u16(0), u32(0), u32(0), none), 'KV_BAD_REQUEST');
-  t.is(refused('XPRT', u32(1), u8(0), u16(1), u32(0), u32(0), none), 'KV_BAD_REQUEST');
+  t.is(caller.ask('XPRT', Buffer.concat([u32(1), u8(0), u16(1), u32(0), u32(0), none]))[0]?.opcode, 'MOVD');
   t.is(refused('XPRT', u32(1), u8(0), u16(0), u32(0), u32(0), u16(9)), 'KV_BAD_REQUEST');
   t.is(refused('XPRT', u32(0), u8(0), u16(0), u32(0), u32(0), none), 'KV_DEADLINE');
   t.is(refused('HASH', u32(1)), 'KV_BAD_REQUEST');
   t.is(refused('HASH', u32(1), u8(2), u16(0), u64(0n), none), 'KV_BAD_REQUEST');
-  t.is(refused('HASH', u32(1), u8(1), u16(1), u64(0n), none), 'KV_BAD_REQUEST');
+  t.is(caller.ask('HASH', Buffer.concat([u32(1), u8(1), u16(1), u64(0n), none]))[0]?.opcode, 'MOVD');
   t.is(refused('HASH', u32(1), u8(1), u16(0), u64(0n), bytes16(Buffer.from('k'))), 'KV_BAD_REQUEST');
   t.is(refused('HASH', u32(1), u8(0), u16(0), u64(0n), none), 'KV_BAD_KEY');
   t.is(refused('HASH', u32(0), u8(1), u16(0), u64(0n), none), 'KV_DEADLINE');

@@ -113,18 +113,21 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
   });
 }
 
-test('a session registration or scan that names a nonexistent partition fails, while a session renewal just skips that partition', (t) => {
+test('a session registration or scan that names a nonexistent partition is redirected, while a session renewal just skips that partition', (t) => {
   const connection = attached();
-  t.is(answer(connection, 'ATCH', bodies.attach({ partition: PARTITIONS, session })), BAD_REQUEST);
-  t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), BAD_REQUEST);
-  const kept = decodeOne(connection.send(bodies.frame('KEEP', 1, bodies.keep(session, [65_535, 1]))));
+  t.is(answer(connection, 'ATCH', bodies.attach({ partition: PARTITIONS, session })), 'MOVD');
+  t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), 'MOVD');
+  t.is(answer(connection, 'RNGE', bodies.range({ partitions: [PARTITIONS] })), 'MOVD');
+  t.is(answer(connection, 'RNGE', bodies.range({ partitions: [0, PARTITIONS] })), 'RNGD');
+  t.is(answer(connection, 'KEEP', bodies.keep(session, [1, 1, 1, 1, 1])), BAD_REQUEST);
+  const kept = decodeOne(connection.send(bodies.frame('KEEP', 1, bodies.keep(session, [65_535, 1, 4, 5, 6]))));
   t.deepEqual(Buffer.from(kept.body), Buffer.concat([bodies.u16(1), bodies.u16(1), bodies.u16(0)]));
 });
 
 test('a range read with invalid partitions, limits or flags is rejected', (t) => {
   const connection = attached();
   const invalid: bodies.RangeParts[] = [
-    ...[[], [0, 0], [1, 0], [0, PARTITIONS]].map((partitions) => ({ partitions })),
+    ...[[], [0, 0], [1, 0]].map((partitions) => ({ partitions })),
     ...[0, 10_001].map((entriesMax) => ({ partitions: [0], entriesMax })),
     { partitions: [0], flags: 4 },
     { partitions: [0], to: 'k'.repeat(65_537) },
