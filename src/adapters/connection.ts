@@ -42,7 +42,9 @@ export class Connection {
     const client = target as Partial<Client> | null | undefined;
     if (typeof client?.text?.atomic !== 'function') {
       const expected = "a client from await connect() or a URL such as 'keyval://db1,db2,db3'";
-      throw usage(`${adapter} requires ${expected}, got ${describeValue(target)}`);
+      const isNamespace = typeof client?.namespace === 'function' && 'prefix' in client;
+      const actual = isNamespace ? 'a namespace; pass the client with the prefix option' : describeValue(target);
+      throw usage(`${adapter} requires ${expected}, got ${actual}`);
     }
     if (given.length > 0) {
       const text = `${adapter}: the option ${given[0]?.[0]} requires a URL instead of a client; pass it to connect()`;

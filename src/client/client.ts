@@ -548,10 +548,11 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    *   that they have read through the client instead of `tx`; otherwise the errors of `atomic`.
    * @example
    * ```ts
-   * await kv.transaction(async (tx) => {
-   *   const [from, to] = await tx.getMany(['{bank}/a', '{bank}/b']);
-   *   tx.put('{bank}/a', String(Number(from) - 10));
-   *   tx.put('{bank}/b', String(Number(to) + 10));
+   * const shop = kv.namespace('{shop}/');
+   * await shop.transaction(async (tx) => {
+   *   const [from, to] = await tx.getMany(['a', 'b']);
+   *   tx.put('a', String(Number(from) - 10));
+   *   tx.put('b', String(Number(to) + 10));
    * });
    * ```
    */
@@ -753,7 +754,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * Runs `body` while holding the lock on a key, which is acquired with the given options.
    * @example
    * ```ts
-   * await kv.lock('{order-7}', { waitMs: 5000 }, (lock) => kv.put('{order-7}.state', 'paid', { fence: lock }));
+   * const shop = kv.namespace('{shop}/');
+   * await shop.lock('order-7', { waitMs: 5000 }, (lock) => shop.put('order-7.state', 'paid', { fence: lock }));
    * ```
    */
   lock<T>(key: Key, options: LockOptions | undefined, body: Body<Lock<V>, T>): Promise<T>;
@@ -779,9 +781,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    *   part of a deadlock; KV_LOCK_LOST if the lease expired before the grant arrived.
    * @example
    * ```ts
-   * await using lock = await kv.lock('{order-7}', { waitMs: 5000 });
-   * // The {order-7} tag puts the key in the lock's partition, which a fence requires.
-   * await kv.put('{order-7}.state', 'paid', { fence: lock });
+   * const shop = kv.namespace('{shop}/');
+   * await using lock = await shop.lock('order-7', { waitMs: 5000 });
+   * // The namespace's tag puts the key in the lock's partition, which a fence requires.
+   * await shop.put('order-7.state', 'paid', { fence: lock });
    * ```
    */
   lock(key: Key, options?: LockOptions): Promise<Lock<V>>;
@@ -1074,8 +1077,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    *   other error that `body` throws while it is leading is rethrown.
    * @example
    * ```ts
-   * await kv.lead('{indexer}', { value: 'host-1' }, async (leadership) => {
-   *   while (!leadership.signal.aborted) await kv.put('{indexer}/index', await compute(), { fence: leadership });
+   * const shop = kv.namespace('{shop}/');
+   * await shop.lead('indexer', { value: 'host-1' }, async (leadership) => {
+   *   while (!leadership.signal.aborted) await shop.put('indexer/index', await compute(), { fence: leadership });
    * });
    * ```
    */
@@ -1088,7 +1092,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * @throws KeyvalError the errors of a {@link Watch}.
    * @example
    * ```ts
-   * for await (const leader of kv.leaders('{indexer}')) console.log(leader?.value ?? 'no leader');
+   * const shop = kv.namespace('{shop}/');
+   * for await (const leader of shop.leaders('indexer')) console.log(leader?.value ?? 'no leader');
    * ```
    */
   leaders<T extends V = V>(name: string, options?: MirrorOptions): AsyncIterable<Leader<Stated<T>> | null>;
@@ -1144,8 +1149,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    *   aborts before `body` has finished; the errors of `lock` and `put`. An error thrown by `body` is rethrown.
    * @example
    * ```ts
-   * const ran = await kv.oncePer('{report}', { periodMs: 86_400_000 }, async (run) => {
-   *   await kv.put(`{report}/${run.period}`, await compute(), { fence: run });
+   * const shop = kv.namespace('{shop}/');
+   * const ran = await shop.oncePer('report', { periodMs: 86_400_000 }, async (run) => {
+   *   await shop.put(`report/${run.period}`, await compute(), { fence: run });
    * });
    * ```
    */

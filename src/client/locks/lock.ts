@@ -99,9 +99,10 @@ const releaseTable: OptionTable<ReleaseOptions<unknown>> = new OptionTable('rele
  * `fence` option, or have the external resource check `token`.
  * @example
  * ```ts
- * await using lock = await kv.lock('{report}');
+ * const shop = kv.namespace('{shop}/');
+ * await using lock = await shop.lock('report');
  * const response = await fetch('https://example.com/data', { signal: lock.signal });
- * await kv.put('{report}.data', await response.text(), { fence: lock });
+ * await shop.put('report.data', await response.text(), { fence: lock });
  * ```
  */
 export class Lock<V = string, Input = V> implements AsyncDisposable {

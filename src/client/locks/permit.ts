@@ -22,8 +22,9 @@ const releaseTable = new OptionTable<{ readonly confirm?: boolean }>('permit.rel
  * of writes and pass its `signal` to long-running work.
  * @example
  * ```ts
- * await using permit = await kv.semaphore('{render}', 3).acquire();
- * await kv.put('{render}/last', 'done', { fence: permit });
+ * const shop = kv.namespace('{shop}/');
+ * await using permit = await shop.semaphore('render', 3).acquire();
+ * await shop.put('render/last', 'done', { fence: permit });
  * ```
  */
 export class Permit implements AsyncDisposable {

@@ -173,7 +173,8 @@ export class Semaphore {
    *   {@link Semaphore.acquire}. An error thrown by `body` is rethrown.
    * @example
    * ```ts
-   * await kv.semaphore('{mail}', 5).withPermit((permit) => kv.incr('{mail}/sent', 1, { fence: permit }));
+   * const shop = kv.namespace('{shop}/');
+   * await shop.semaphore('mail', 5).withPermit((permit) => shop.incr('mail/sent', 1, { fence: permit }));
    * ```
    */
   withPermit<T>(body: Body<T>): Promise<T>;

@@ -62,11 +62,12 @@ export class RunState {
  * @typeParam Input - The type of the values that are written. It differs only if a schema transforms them.
  * @example
  * ```ts
- * await kv.transaction(async (tx) => {
- *   const stock = Number(await tx.get('{shop}/stock'));
+ * const shop = kv.namespace('{shop}/');
+ * await shop.transaction(async (tx) => {
+ *   const stock = Number(await tx.get('stock'));
  *   if (stock === 0) throw new Error('sold out');
- *   tx.put('{shop}/stock', String(stock - 1));
- *   tx.put('{shop}/order/7', 'placed');
+ *   tx.put('stock', String(stock - 1));
+ *   tx.put('order/7', 'placed');
  * });
  * ```
  */
@@ -128,7 +129,8 @@ export class Transaction<V = string, Input = V> {
    * @throws KeyvalError the same errors as {@link Transaction.get}.
    * @example
    * ```ts
-   * const [a, b] = await kv.transaction((tx) => tx.getMany(['{bank}/a', '{bank}/b']));
+   * const shop = kv.namespace('{shop}/');
+   * const [a, b] = await shop.transaction((tx) => tx.getMany(['a', 'b']));
    * ```
    */
   getMany<T extends V = V>(keys: readonly Key[]): Promise<(Stated<T> | null)[]>;

@@ -1,6 +1,7 @@
 /** Tests the recipes, registrations and lock groups of namespaces on a simulated cluster with a 10 ms round trip. */
 import { once } from 'node:events';
 import { z } from 'zod';
+import { KeyvalStore } from '../../../src/adapters/keyv.ts';
 import type { Fence } from '../../../src/client/input/fence.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
@@ -153,4 +154,8 @@ scenario('a group fences no new write while one of its locks stores a value', SE
   await t.throwsAsync(c.client.put('{g}x', 'later', { fence }), FENCED);
   await Promise.all(earlier);
   t.is(await c.client.get('{g}x'), 'earlier');
+});
+
+scenario('an adapter rejects a namespace, and names its prefix option', SETUP, async (t, c) => {
+  t.throws(() => new KeyvalStore(c.client.namespace('shop/') as never), { ...USAGE, message: /the prefix option/ });
 });
