@@ -22,7 +22,7 @@ export interface Fence {
   readonly token: bigint;
 }
 
-/** @internal A fence with full keys. If it has `locks`, all of them guard the write. */
+/** A fence with full keys. If it has `locks`, all of them guard the write. */
 export interface FullFence extends Fence {
   readonly locks?: readonly Fence[];
 }
