@@ -3,6 +3,7 @@
 import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../cluster/store.ts';
 import { flag, integer, oneOf, seed, someOf, type Tool, text, usage } from '../options.ts';
 import type { FaultCounts } from './faults.ts';
+import { ONE_PARTITION_HELP } from './one-partition.ts';
 import { FAULTS, type PlanOptions } from './service/plan.ts';
 
 export const scenarioNames = [
@@ -25,6 +26,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly scenario: readonly ScenarioName[];
   readonly nodes: number;
   readonly maxMemory: number;
+  readonly onePartition: boolean;
   readonly losses: number;
   readonly seconds: number;
   readonly rate: number;
@@ -81,6 +83,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     scenario: someOf('scenarios to run, unless they are given as arguments', scenarioNames, ['faults']),
     nodes: integer('number of nodes', 5, 3, 20),
     maxMemory: integer('--max-memory of each node in MiB', 256, 128, 65_536),
+    onePartition: flag(`memory: ${ONE_PARTITION_HELP}`),
     seconds: integer(
       'time over which the faults are spread; faults still pending after twice this time are skipped',
       900,
@@ -116,7 +119,7 @@ export const chaosTool: Tool<ChaosOptions> = {
 
 /**
  * Returns the scenarios named by the positional arguments, or by `--scenario` if there are none.
- * @throws KeyvalError KV_USAGE if a name is unknown, or if the service scenario is given an unsupported option.
+ * @throws KeyvalError KV_USAGE if a name is unknown, or if a scenario is given an unsupported option.
  */
 export function selectScenarios(options: ChaosOptions, operands: readonly string[]): readonly ScenarioName[] {
   const named = operands.map((operand) => {
@@ -130,6 +133,8 @@ export function selectScenarios(options: ChaosOptions, operands: readonly string
     return name;
   });
   const selected = named.length > 0 ? named : options.scenario;
+  if (options.onePartition && selected.some((name) => name !== 'memory'))
+    throw usage(`--one-partition applies only to the memory, durability and sick scenarios, got '${selected}'`);
   const unsupported = (['tls', 'balancer', 'user'] as const).find((option) => options[option]);
   if (unsupported === undefined || !selected.includes('service')) return selected;
   throw usage(`the service scenario does not support --${unsupported}; run it separately, without that option`);

@@ -13,6 +13,7 @@ import { poll } from '../until.ts';
 import { balancerOfRun, connectFrom, type Login } from './client.ts';
 import { type Hosts, hostsOf, TOOL_HOST } from './hosts.ts';
 import { Load } from './load.ts';
+import { checkPartitions, type Partitioning } from './one-partition.ts';
 import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
 import { findBlocker, viewsOf } from './who-is-who.ts';
@@ -37,7 +38,9 @@ export interface Course {
   readonly stop: AbortSignal;
 }
 
-export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rate' | 'keys' | 'loops' | 'seed'> {
+export interface SceneOptions
+  extends Partitioning,
+    Pick<ChaosOptions, 'nodes' | 'port' | 'rate' | 'keys' | 'loops' | 'seed'> {
   readonly folder: string;
   /** The number of nodes that the scenario kills permanently. Two spare addresses are reserved for replacing each. */
   readonly losses?: number;
@@ -91,7 +94,8 @@ export class Scene implements AsyncDisposable {
       balancer === undefined ? [] : [{ listen: balancer, target: addresses.map(({ target }) => target) }];
     const relaying = { addresses: [...addresses, ...balancing], tampers };
     const relays = started.use(await startThread<RelayNetwork>(new URL('relay-thread.ts', import.meta.url), relaying));
-    const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
+    const partitions = options.onePartition ? 1 : PARTITIONS;
+    const args = ['--partitions', `${partitions}`, '--log-level', 'info', ...nodeArgs];
     const settings = {
       folder: join(folder, 'nodes'),
       args,
@@ -103,8 +107,9 @@ export class Scene implements AsyncDisposable {
     };
     const cluster = started.use(await ProcessCluster.start({ addresses: hosts.nodes, ...settings }));
     const client = started.use(await connectFrom(TOOL_HOST, endpoints, 'chaos', { login: options.login }));
+    checkPartitions(client, options);
     const task = { ...options, endpoints, hosts: hosts.clients.slice(0, CLIENTS) };
-    const load = started.use(await Load.start({ ...task, history: history ?? join(folder, 'history') }, PARTITIONS));
+    const load = started.use(await Load.start({ ...task, history: history ?? join(folder, 'history') }, partitions));
     const parts = { hosts, relays: relays.calls, cluster, client, load };
     const scene = new Scene(parts, started.move());
     const blocker = await scene.untilHealthy(START_MS_MAX);

@@ -198,4 +198,6 @@ test('the chaos tool takes the scenario name from a positional argument or from 
   t.deepEqual(await select('--scenario', 'bank,service'), ['bank', 'service']);
   await t.throwsAsync(select('servce'), { code: 'KV_USAGE', message: /got 'servce'/ });
   await t.throwsAsync(select('service', '--tls'), { code: 'KV_USAGE', message: /does not support --tls/ });
+  t.deepEqual(await select('memory', '--one-partition'), ['memory']);
+  await t.throwsAsync(select('bank', '--one-partition'), { code: 'KV_USAGE', message: /only to the memory/ });
 });

@@ -10,6 +10,7 @@ import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index
 import type { ProcessCluster } from '../../cluster/cluster.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
 import { forEachItem, startLoops } from '../../load.ts';
+import { checkPartitions, type Partitioning } from '../one-partition.ts';
 import {
   FILL_LOOPS,
   fill,
@@ -26,7 +27,7 @@ const LOOPS = 64;
 const WRITTEN_KEYS_MAX = 20_000;
 export const PATIENT: ConnectOptions = { timeoutMs: 120_000, connectTimeoutMs: 60_000 };
 
-export interface CrashOptions extends StoreSetup {
+export interface CrashOptions extends StoreSetup, Partitioning {
   readonly keys: number;
   readonly rounds: number;
   readonly seconds: number;
@@ -69,8 +70,9 @@ export const nowMs = (): number => performance.timeOrigin + performance.now();
 
 export async function crashes(options: CrashOptions): Promise<CrashReport> {
   await using store = await TestStore.prepare(options, { syncs: true });
-  await using cluster = await startStoredCluster(store, options.port);
+  await using cluster = await startStoredCluster(store, options.port, options);
   let kv = await cluster.connect(PATIENT);
+  checkPartitions(kv, options);
   await fill(kv, options.keys);
   const count = Math.min(options.keys, WRITTEN_KEYS_MAX);
   const keys = Array.from({ length: count }, (_, index) => keyOf(index * Math.floor(options.keys / count)));

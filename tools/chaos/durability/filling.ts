@@ -6,6 +6,7 @@ import { type ProcessCluster, startBuiltCluster } from '../../cluster/cluster.ts
 import type { TestStore } from '../../cluster/store.ts';
 import { runLoops } from '../../load.ts';
 import { until } from '../../until.ts';
+import { type Partitioning, partitionArgs } from '../one-partition.ts';
 
 export const FILL_LOOPS = 1024;
 /** A store that still lags this long after the last write is considered stuck. */
@@ -23,8 +24,12 @@ interface LoadLine {
 }
 
 /** Starts three nodes that persist their data in `store`. They listen on `port` or the next free port. */
-export function startStoredCluster(store: TestStore, port: number): Promise<ProcessCluster> {
-  return startBuiltCluster({ port, hasState: true, ownArgs: store.argsOf });
+export function startStoredCluster(
+  store: TestStore,
+  port: number,
+  partitioning: Partitioning,
+): Promise<ProcessCluster> {
+  return startBuiltCluster({ port, hasState: true, args: partitionArgs(partitioning), ownArgs: store.argsOf });
 }
 
 /** Waits until the nodes have logged that every partition is loaded from the store, and returns those log lines. */

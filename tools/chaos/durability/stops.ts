@@ -11,6 +11,7 @@ import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
 import { startLoops } from '../../load.ts';
 import { until } from '../../until.ts';
+import { checkPartitions, type Partitioning } from '../one-partition.ts';
 import {
   faultOf,
   isAnswered,
@@ -32,7 +33,7 @@ const LOAD_MS = 700;
 /** The longest delay between stopping two nodes. Delays are log-uniform, so both very short and long ones occur. */
 const GAP_MS_MAX = 3000;
 
-export interface StopOptions extends StoreSetup {
+export interface StopOptions extends StoreSetup, Partitioning {
   readonly rounds: number;
   readonly seed: number;
   /** Whether the first node to go down gets SIGKILL instead of SIGTERM. The other two nodes still hold every write. */
@@ -58,8 +59,9 @@ export interface StopRound {
 export async function stops(options: StopOptions, onRound?: (round: StopRound) => void): Promise<StopRound[]> {
   const random = new Prng(options.seed);
   await using store = await TestStore.prepare(options, { syncs: true });
-  await using cluster = await startStoredCluster(store, options.port);
+  await using cluster = await startStoredCluster(store, options.port, options);
   let kv = await cluster.connect(PATIENT);
+  checkPartitions(kv, options);
   await fill(kv, KEYS);
   const keys = Array.from({ length: KEYS }, (_, index) => keyOf(index));
   let before = await read(kv, keys);

@@ -4,12 +4,14 @@ import { spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, flag, integer, someOf, type Tool } from '../../options.ts';
 import { type CrashOptions, crashes } from '../durability/crashes.ts';
 import { type StopOptions, type StopRound, stops } from '../durability/stops.ts';
+import { ONE_PARTITION_HELP, titleWith } from '../one-partition.ts';
 import type { Outcome } from '../report.ts';
 
 interface Options extends Omit<CrashOptions, keyof StoreSetup>, Pick<StopOptions, 'seed' | 'killFirst'> {
   readonly stores: readonly StoreSetup['store'][];
   readonly modes: readonly StoreSetup['mode'][];
   readonly stops: boolean;
+  readonly onePartition: boolean;
 }
 
 type Result = Omit<Outcome, 'title'>;
@@ -21,6 +23,7 @@ export const durabilityTool: Tool<Options> = {
     stores: someOf('stores to test', STORE_KINDS),
     modes: someOf('store modes to test', STORE_MODES),
     keys: integer('number of keys in the cluster', 1_000_000, 64),
+    onePartition: flag(ONE_PARTITION_HELP),
     rounds: integer('number of kills or stops', 20),
     seconds: decimal('duration of the load per round', 2),
     stops: flag(
@@ -44,7 +47,7 @@ export async function runDurability(options: Options): Promise<Outcome> {
     results.push(...(await Promise.all(runs)));
   } else for (const setup of setups) results.push(await runCrashes({ ...options, ...setup }));
   return {
-    title,
+    title: titleWith(title, options),
     text: results.map(({ text }) => text).join('\n\n'),
     failures: results.flatMap(({ failures }) => failures),
   };

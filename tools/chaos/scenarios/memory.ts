@@ -11,6 +11,7 @@ import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { rounded, tableText } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
 import { connectFrom } from '../client.ts';
+import { titleWith } from '../one-partition.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
 import type { Course, Scene } from '../scene.ts';
 import { underLoad } from './faults.ts';
@@ -61,7 +62,7 @@ export async function runMemory(course: Course): Promise<Outcome> {
     }
   });
   return {
-    title: `values of 100 bytes to 8 MiB with a failing backup, --max-memory ${options.maxMemory}M`,
+    title: titleWith(`values of 100 bytes to 8 MiB with a failing backup, --max-memory ${options.maxMemory}M`, options),
     text: `${tableText(['backup', 'eviction', 'written MiB', 'peak so far MiB'], rows)}\n\n${requestLines(end)}`,
     failures: [...failures, ...loadFailures(end, judgements), ...complaints],
   };
@@ -79,8 +80,9 @@ async function runRound(scene: Scene, round: Round): Promise<number> {
   const watch = await reader.watch({ prefix: 'memory/' });
   for (const { host } of scene.cluster.nodes)
     await scene.relays.set(host, readerHost, { bytesPerSecond: SLOW_CLIENT_BYTES_PER_SECOND });
-  const { replicas } = await scene.client.locate('memory/');
-  const backup = scene.cluster.nodes.find(({ address }) => address === replicas.at(-1)) as ClusterNode;
+  const { primary, replicas } = await scene.client.locate('memory/');
+  const backupAddress = replicas.findLast((address) => address !== primary);
+  const backup = scene.cluster.nodes.find(({ address }) => address === backupAddress) as ClusterNode;
   let writtenBytes = 0;
   {
     await using _fault = await inject(scene, backup, round.fault);

@@ -13,6 +13,7 @@ import { isolation } from '../../hosts/system.ts';
 import { forEachItem } from '../../load.ts';
 import { bytes, flag, integer, integers, someOf, type Tool, text, usage } from '../../options.ts';
 import { REQUIREMENTS } from '../../test/requirements.ts';
+import { ONE_PARTITION_HELP, titleWith } from '../one-partition.ts';
 import type { Outcome } from '../report.ts';
 import { GROUPS, labelsOf, ROLES, type Selection, SYSTEMS, selectCases } from '../sick/cases.ts';
 import { FAULTS } from '../sick/faults.ts';
@@ -21,6 +22,7 @@ import type { CatchUpTrial, FaultTrial } from '../sick/trial.ts';
 
 interface SickOptions extends Selection {
   readonly seconds: number | null;
+  readonly onePartition: boolean;
   readonly jobs: number;
   readonly catchUp: boolean;
   readonly size: number;
@@ -51,6 +53,7 @@ export const sickTool: Tool<SickOptions> = {
     roles: someOf('roles of the sick node', ROLES),
     nodes: integers('cluster sizes', [3, 5], 9),
     storeModes: someOf('modes of the SQLite store', STORE_MODES),
+    onePartition: flag(ONE_PARTITION_HELP),
     systems: someOf('systems to run, of which only keyval has targets', SYSTEMS, ['keyval']),
     seconds: integer('duration of each fault; by default 600 for false-alarms, and under 30 for the others', null),
     jobs: integer('number of cases that run at the same time', 1),
@@ -74,7 +77,8 @@ export async function runSick(options: SickOptions): Promise<Outcome> {
   printRow(HEADS);
   await forEachItem(cases, options.jobs, async (tested) => {
     const folder = newFolder();
-    const { figures, misses } = await runTrial<Verdict>({ ...tested, seconds: options.seconds }, folder, wrapper).catch(
+    const trial: FaultTrial = { ...tested, seconds: options.seconds, onePartition: options.onePartition };
+    const { figures, misses } = await runTrial<Verdict>(trial, folder, wrapper).catch(
       (error: Error): Verdict => ({ figures: [], misses: [error.message] }),
     );
     const labels = labelsOf(tested);
@@ -83,23 +87,27 @@ export async function runSick(options: SickOptions): Promise<Outcome> {
     if (misses.length > 0) failures.push(`${labels.join(' ')}: ${misses.join('; ')}`);
     finishFolder(folder, misses.length > 0 || options.logs);
   });
-  return { title: `sick: ${count(cases.length, 'case')}`, text: `${failures.length} missed their target.`, failures };
+  const title = titleWith(`sick: ${count(cases.length, 'case')}`, options);
+  return { title, text: `${failures.length} missed their target.`, failures };
 }
 
-async function compareCatchUp({ size, logs }: SickOptions, wrapper: readonly string[]): Promise<Outcome> {
+async function compareCatchUp({ size, logs, onePartition }: SickOptions, wrapper: readonly string[]): Promise<Outcome> {
   const seconds = { keyval: 0, etcd: 0 };
   for (const system of SYSTEMS) {
     const folder = newFolder();
     const trial: CatchUpTrial = { system, nodes: 3, mode: 'behind', bytes: size, roundTripMs: CATCH_UP_ROUND_TRIP_MS };
     try {
-      seconds[system] = await runTrial(trial, folder, wrapper);
+      seconds[system] = await runTrial({ ...trial, onePartition }, folder, wrapper);
     } finally {
       finishFolder(folder, seconds[system] === 0 || logs);
     }
   }
   const rows = SYSTEMS.map((system) => [system, digits(seconds[system]), digits(size / 1e6 / seconds[system])]);
   return {
-    title: `sick: a node that is ${CATCH_UP_ROUND_TRIP_MS} ms away restarts and catches up on ${digits(size / 1e6)} MB`,
+    title: titleWith(
+      `sick: a node that is ${CATCH_UP_ROUND_TRIP_MS} ms away restarts and catches up on ${digits(size / 1e6)} MB`,
+      { onePartition },
+    ),
     text: table(['system', 'seconds', 'MB/s'], rows),
     failures: seconds.keyval > seconds.etcd ? ['keyval caught up more slowly than etcd'] : [],
   };

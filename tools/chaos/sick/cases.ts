@@ -1,6 +1,7 @@
 /** Expands the options of the sick scenario into its cases, each of which runs on a new cluster. */
 import type { StoreSetup } from '../../cluster/store.ts';
 import { usage } from '../../options.ts';
+import type { Partitioning } from '../one-partition.ts';
 import { faultNamed } from './faults.ts';
 
 export const SYSTEMS = ['keyval', 'etcd'] as const;
@@ -17,7 +18,7 @@ export const GROUPS: ReadonlyMap<string, readonly string[]> = new Map([
   ['false-alarms', ['full-load', 'import', 'jitter:20', 'zones']],
 ]);
 
-export interface Setup {
+export interface Setup extends Partitioning {
   readonly system: (typeof SYSTEMS)[number];
   readonly nodes: number;
   readonly mode: StoreSetup['mode'];

@@ -9,6 +9,7 @@ import { ProcessCluster } from '../../cluster/cluster.ts';
 import { TestStore } from '../../cluster/store.ts';
 import { type Hosts, ipOf } from '../../hosts/hosts.ts';
 import { until } from '../../until.ts';
+import { checkPartitions, partitionArgs } from '../one-partition.ts';
 import { findBlocker, viewsOf, whoIsWho } from '../who-is-who.ts';
 import type { Role, Setup } from './cases.ts';
 import type { SetAside, System, SystemClient } from './system.ts';
@@ -21,21 +22,22 @@ export class KeyvalSystem implements System {
   readonly #kv: Client;
 
   /** Resolves when all replicas are in sync. The nodes are assigned to `zones` zones in turn, unless that is 0. */
-  static async start(hosts: Hosts, { mode }: Setup, folder: string, zones: number): Promise<KeyvalSystem> {
+  static async start(hosts: Hosts, setup: Setup, folder: string, zones: number): Promise<KeyvalSystem> {
     const addresses = hosts.servers.map((host) => `${ipOf(host)}:${DEFAULT_PORT}`);
     const cluster = new ProcessCluster({
       addresses,
       folder,
       entry: builtEntry(),
       hasState: true,
-      args: ['--insecure'],
-      ownArgs: (await TestStore.prepare({ store: 'sqlite', mode })).argsOf,
+      args: ['--insecure', ...partitionArgs(setup)],
+      ownArgs: (await TestStore.prepare({ store: 'sqlite', mode: setup.mode })).argsOf,
       wrapperOf: (listen) => hosts.wrapperOf(addresses.indexOf(listen)),
     });
     await Promise.all(
       cluster.nodes.map((node, host) => node.start({ args: zones > 0 ? ['--zone', `zone-${host % zones}`] : [] })),
     );
     const system = new KeyvalSystem(cluster, await cluster.connect());
+    checkPartitions(system.#kv, setup);
     await system.#untilSettled();
     return system;
   }
@@ -67,10 +69,13 @@ export class KeyvalSystem implements System {
   }
 
   async arrange(role: Role): Promise<number> {
+    if (role.includes('commander')) await this.#electCommanderWithReplica();
     const { commander } = await whoIsWho(this.#kv);
     const partitions = await this.#kv.admin().partitions();
     const isPrimary = role.includes('primary');
-    const candidates = this.endpoints.filter((address) => (address === commander) === role.includes('commander'));
+    const candidates = this.#withReplicas(partitions).filter(
+      (address) => (address === commander) === role.includes('commander'),
+    );
     const sick = rank(
       candidates,
       partitions.map(({ primary }) => primary),
@@ -82,6 +87,26 @@ export class KeyvalSystem implements System {
     }
     await this.#untilSettled();
     return this.endpoints.indexOf(sick);
+  }
+
+  /** With one partition, some nodes may have no replica. A fault of such a node would not affect any call. */
+  #withReplicas(partitions: readonly PartitionFacts[]): string[] {
+    return this.endpoints.filter((address) => partitions.some(({ target }) => target.includes(address)));
+  }
+
+  /** Restarts each commander that has no replica, until the nodes elect one that has. */
+  async #electCommanderWithReplica(): Promise<void> {
+    const tryElection = async (): Promise<boolean> => {
+      const { commander } = await whoIsWho(this.#kv);
+      if (commander === null) return false;
+      if (this.#withReplicas(await this.#kv.admin().partitions()).includes(commander)) return true;
+      const node = this.#cluster.node(this.endpoints.indexOf(commander));
+      await node.stop();
+      await node.start();
+      await this.#untilSettled();
+      return false;
+    };
+    await until(tryElection, { ...POLLING, goal: 'the commander has a replica' });
   }
 
   async #untilSettled(): Promise<void> {

@@ -23,7 +23,7 @@ export interface System {
   readonly complaints: readonly string[];
   /** Each time that a node was set aside. */
   readonly setAside: readonly SetAside[];
-  /** Returns a node that has exactly this role, after moving primaries if necessary. */
+  /** Returns a node that has a replica and exactly this role, after moving primaries if necessary. */
   arrange(role: Role): Promise<number>;
   roleOf(host: number): Promise<Role>;
   /** Returns the other node that has this role for most of the data of `host`. */
