@@ -10,7 +10,7 @@
  *
  *   DONE   1 u8 | revision u64 | sum of the first increment i64
  *   MGOT   1 u8 | applied revision u64 | (revision u64 | valueLength u32 | value) for one or more of the gets, in order
- *          where a `getEntry` has deadline u48 | ttlMs u48 before its value, and omits a value above 64 KiB
+ *          where a `getEntry` has deadline u48 | ttlMs u48 before its value, and omits a value above its limit
  *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
  */
 
@@ -44,7 +44,7 @@ export const AtomicKind = {
   // The remaining kinds require cluster version 6 (C44).
   /** revision u64 | deadline u48, as `getEntry` returned them */
   checkEntry: 10,
-  /** empty; only in MGET */
+  /** empty or, from version 7, valueBytesMax u32; only in MGET */
   getEntry: 11,
   /** value; the key retains its TTL */
   putKeepingTtl: 12,
@@ -103,6 +103,7 @@ export function atomicLimitsAt(clusterVersion: number): AtomicLimits {
 export const ATOMIC_COUNT_BYTES = 2;
 export const OPERATION_HEAD_BYTES = 7;
 export const TTL_BYTES = 6;
+export const VALUE_LIMIT_BYTES = 4;
 export const INCREMENT_AMOUNT = 6;
 export const INCREMENT_MIN = 14;
 export const INCREMENT_MAX = 22;
@@ -273,8 +274,9 @@ function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
       return length === 8 + TTL_BYTES;
     case AtomicKind.expire:
       return length === TTL_BYTES && readU48(bytes, keyEnd) < TTL_MS_LIMIT;
-    case AtomicKind.checkExists:
     case AtomicKind.getEntry:
+      return length === 0 || (length === VALUE_LIMIT_BYTES && readU32(bytes, keyEnd) <= ATOMIC_LIMITS.valueBytes);
+    case AtomicKind.checkExists:
     case AtomicKind.get:
     case AtomicKind.remove:
       return length === 0;

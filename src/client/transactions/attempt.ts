@@ -2,7 +2,7 @@
  * One optimistic attempt of a transaction. Every request repeats the earlier reads as checks, so all reads of an attempt
  * come from one state, and its writes commit only in that state (C3).
  */
-import { readBigU64, readU32, readU48 } from '../../base/bytes.ts';
+import { readBigU64, readU32, readU48, writeU32 } from '../../base/bytes.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
 import {
   ATOMIC_LIMITS,
@@ -12,6 +12,7 @@ import {
   FAILED_REASON,
   isGetKind,
   TTL_BYTES,
+  VALUE_LIMIT_BYTES,
 } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
@@ -56,6 +57,8 @@ export interface TransactionLink {
   endTurn(first: Step, payload: Uint8Array): void;
   /** Receives the total size of the values that an attempt has read or returns. It may throw to prevent the commit. */
   onRead?(bytes: number): void;
+  /** Returns the size above which `readEntries` omits a key's value, instead of 64 KiB. Requires cluster version 7. */
+  valueLimitOf?(key: string): number;
 }
 
 export interface Committed {
@@ -171,7 +174,7 @@ export class Attempt {
     this.#takeReadAhead(wanted, hasTtls);
     while (wanted.length > 0) {
       const extra = this.#completesEntries(wanted, hasTtls) ? NO_KEYS : this.#keysToReadAhead(wanted, checks.length);
-      const gets = [...wanted, ...extra].map((key) => plainStep(kind, key));
+      const gets = [...wanted, ...extra].map((key) => this.#stepOfGet(kind, key));
       try {
         const count = wanted.length;
         this.#takeValues(
@@ -196,6 +199,13 @@ export class Attempt {
   /** Returns true for a read of omitted values. It skips the checks of their TTLs, so it validates no newer state. */
   #completesEntries(wanted: readonly string[], hasTtls: boolean): boolean {
     return !hasTtls && this.#values.has(wanted[0] as string);
+  }
+
+  #stepOfGet(kind: number, key: string): Step {
+    if (kind === AtomicKind.get || this.#link.valueLimitOf === undefined) return plainStep(kind, key);
+    const argument = new Uint8Array(VALUE_LIMIT_BYTES);
+    writeU32(argument, 0, this.#link.valueLimitOf(key));
+    return { kind, key, ttlMs: 0, argument };
   }
 
   /** Records and empties `wanted` if the last reply has read all of its keys ahead. */
@@ -251,8 +261,9 @@ export class Attempt {
     do {
       const start = at + ENTRY_HEAD_BYTES + (hasTtls ? ENTRY_TTL_BYTES : 0);
       const size = start > reply.length ? 0 : readU32(reply, at + 8);
-      const end = hasTtls && size > ATOMIC_VALUE_BYTES_MAX ? start : start + size;
       const key = wanted.shift() ?? extra[extras++];
+      const end =
+        hasTtls && size > (this.#link.valueLimitOf?.(key ?? '') ?? ATOMIC_VALUE_BYTES_MAX) ? start : start + size;
       if (key === undefined || end > reply.length)
         throw new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
       const entry = {

@@ -1,4 +1,5 @@
 /** Evaluates the checks and gets of an MGET or MGTL at one instant (C3), and encodes the body of the reply. */
+import { readU32 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import {
   ATOMIC_LIMITS,
@@ -13,6 +14,9 @@ import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { passesCheck } from './atomic.ts';
+
+/** The size of a page of gets that have value limits. It holds all that one transaction can write, and fits 2 MiB. */
+const LARGE_PAGE_BYTES: number = ATOMIC_LIMITS.bytes + 128 * 1024;
 
 const cursor = new AtomicReader();
 
@@ -44,11 +48,15 @@ export function writeMultiGot(
   frames.u8(DoneOutcome.applied);
   frames.u32(state.appliedEpoch);
   frames.u32(state.appliedOperation);
-  for (const get = cursor.reset(bytes, start, end); frames.frameBytes < SCAN_PAGE_BYTES_MAX && get.next(); ) {
+  for (const get = cursor.reset(bytes, start, end); get.next(); ) {
     if (!isGetKind(get.kind)) continue;
+    const hasLimit = get.end > get.keyEnd;
+    if (!hasLimit && frames.frameBytes >= SCAN_PAGE_BYTES_MAX) break;
     const slot = keys.access(bytes, get.keyStart, get.keyEnd);
     const length = slot < 0 ? 0 : keys.valueLength(slot);
-    const isLarge = length > (get.kind === AtomicKind.get ? ATOMIC_LIMITS.valueBytes : ATOMIC_VALUE_BYTES_MAX);
+    const defaultLimit = get.kind === AtomicKind.get ? ATOMIC_LIMITS.valueBytes : ATOMIC_VALUE_BYTES_MAX;
+    const isLarge = length > (hasLimit ? readU32(bytes, get.keyEnd) : defaultLimit);
+    if (!isLarge && frames.frameBytes + length > LARGE_PAGE_BYTES) break;
     if (isLarge && get.kind === AtomicKind.get) return get;
     writeRevision(frames, keys, slot);
     frames.u32(length);
