@@ -117,7 +117,7 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     ...(format < VERSION_5 || fields.isAtEnd ? {} : readOptionalSettings(fields, 1)),
   };
   if (settings.storeMergeMs && settings.clusterVersion < VERSION_6) return null;
-  if (settings.slowNodes && settings.clusterVersion < VERSION_7) return null;
+  if ((settings.slowNodes || settings.usesRelay) && settings.clusterVersion < VERSION_7) return null;
   return fields.isComplete ? settings : null;
 }
 

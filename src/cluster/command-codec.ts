@@ -196,10 +196,11 @@ function readCommand(fields: JsonFields): Command | null {
 }
 
 /** The settings at the end of a command's or a map's list of settings. The list ends with the last one that is set. */
-type OptionalSettings = Pick<MapSettings, 'eviction' | 'storeMergeMs' | 'slowNodes'>;
+type OptionalSettings = Pick<MapSettings, 'eviction' | 'storeMergeMs' | 'slowNodes' | 'usesRelay'>;
 
-export function itemsOfOptionalSettings({ eviction, storeMergeMs, slowNodes }: OptionalSettings): readonly unknown[] {
-  const items = [eviction ?? '', storeMergeMs ?? '', slowNodes ?? ''];
+export function itemsOfOptionalSettings(settings: OptionalSettings): readonly unknown[] {
+  const { eviction, storeMergeMs, slowNodes, usesRelay } = settings;
+  const items = [eviction ?? '', storeMergeMs ?? '', slowNodes ?? '', usesRelay ? 1 : ''];
   return items.slice(0, items.findLastIndex((item) => item !== '') + 1);
 }
 
@@ -209,7 +210,9 @@ export function readOptionalSettings(fields: JsonFields, mergeMsMin: number): Op
   const storeMergeMs = fields.optional(() => fields.integer(WAIT_MS_MAX, mergeMsMin));
   const settings = { ...(eviction && { eviction }), ...(storeMergeMs !== null && { storeMergeMs }) };
   if (storeMergeMs !== null && fields.isAtEnd) return settings;
-  return { ...settings, slowNodes: fields.choice(SLOW_NODE_POLICIES) };
+  const slowNodes = fields.optional(() => fields.choice(SLOW_NODE_POLICIES));
+  if (slowNodes !== null && fields.isAtEnd) return { ...settings, slowNodes };
+  return { ...settings, ...(slowNodes && { slowNodes }), ...(fields.integer(1, 1) === 1 && { usesRelay: true }) };
 }
 
 function readVersion(fields: JsonFields): PartitionVersion {

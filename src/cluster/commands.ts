@@ -195,6 +195,7 @@ export interface SettingsCommand {
   readonly eviction?: EvictionPolicy;
   readonly storeMergeMs?: number;
   readonly slowNodes?: SlowNodePolicy;
+  readonly usesRelay?: true;
 }
 
 /** Raises the epoch of every partition to at least `epoch`, without changing its primary (S26). */
@@ -240,7 +241,7 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
-      if (command.slowNodes !== undefined) return VERSION_7;
+      if (command.slowNodes !== undefined || command.usesRelay) return VERSION_7;
       if (command.storeMergeMs !== undefined) return VERSION_6;
       if (command.eviction !== undefined) return versionOfEviction(command.eviction);
       if (command.countsDowntime !== undefined) return VERSION_5;

@@ -57,6 +57,7 @@ export function changeSettings(
     countsDowntime,
     eviction,
     slowNodes,
+    usesRelay,
     storeMergeMs = clusterMap.settings.storeMergeMs,
   }: SettingsCommand,
 ): Applied {
@@ -68,6 +69,7 @@ export function changeSettings(
     ...(eviction === undefined ? {} : { eviction }),
     ...(storeMergeMs ? { storeMergeMs } : {}),
     ...(slowNodes && { slowNodes }),
+    ...(usesRelay && { usesRelay }),
     replicas: replicas ?? settings.replicas,
     min: min ?? settings.min,
     onLoss: onLoss ?? settings.onLoss,
@@ -89,6 +91,7 @@ export function changeSettings(
   const hasSameFlags =
     next.countsDowntime === countedDowntime &&
     next.storeMergeMs === previousMergeMs &&
+    next.usesRelay === settings.usesRelay &&
     next.slowNodes === settings.slowNodes;
   if (isSame && hasSameFlags && next.replaceAfterMs === settings.replaceAfterMs) return { clusterMap, refused: null };
   const draft = new MapDraft(clusterMap);

@@ -42,7 +42,7 @@ export class Connection implements ChannelHandler {
   user: User = ANONYMOUS;
   protocol: Protocol = 2;
   name = '';
-  /** The prefix of the selected database's keys and locks. It changes only while the connection has no units (X18). */
+  /** The prefix of the selected database's keys and locks. In a block, a queued SELECT changes it provisionally. */
   prefix = '';
   /** True if the last SELECT named a database that does not exist. */
   hasInvalidDatabase = false;
@@ -265,7 +265,7 @@ export class Connection implements ChannelHandler {
 
   /** Resolves when all units have ended. */
   idle(): Promise<void> {
-    return this.#until(() => this.scheduler.size === 0);
+    return this.#until(() => this.scheduler.size + this.#unsubmitted.length === 0);
   }
 
   async #until(isMet: () => boolean): Promise<void> {

@@ -210,6 +210,7 @@ export class RedisGateway {
   #check(): void {
     this.#timer = this.node.context.ports.timers.after(CHECK_MS, () => this.#check());
     this.buffers.rotate();
+    this.broker.checkRelay();
     for (const timeouts of [this.#unauthenticated, this.#closing]) {
       for (const [connection, leftMs] of timeouts) {
         if (leftMs > 0) timeouts.set(connection, leftMs - CHECK_MS);

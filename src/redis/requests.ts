@@ -10,7 +10,7 @@ import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { turnEnd } from '../waiting.ts';
-import type { Args, Call, DataCommand, Effect } from './commands/command.ts';
+import { type Args, type Call, type DataCommand, type Effect, rightsOf } from './commands/command.ts';
 import type { Connection } from './connection.ts';
 import { OutageError, RestrictionError } from './errors.ts';
 import { partlyDoneError } from './execution/executor.ts';
@@ -56,13 +56,14 @@ export function checkKey(user: User, rights: readonly Right[], key: string): voi
 }
 
 /** Checks the permissions of a call (X16). PUBLISH has no keys, and needs its permission for the channel. */
-export function checkCall({ connection, command, args, keys }: Call): void {
-  const rights = typeof command.rights === 'function' ? command.rights(args) : command.rights;
+export function checkCall(call: Call): void {
+  const { connection, prefix, command, args, keys } = call;
+  const rights = rightsOf(call);
   for (const key of keys) checkKey(connection.user, rights, key);
   if (command.effect !== 'publish') return;
   checkKey(connection.user, rights, args[1] as string);
   // The native name needs no permission, but it may be too long.
-  checkKey(SUPERUSER, rights, nativeChannelOf(connection.prefix, args[1] as string));
+  checkKey(SUPERUSER, rights, nativeChannelOf(prefix, args[1] as string));
 }
 
 function withPrefix(prefix: string, args: Args, keyIndexes: readonly number[] = [1]): Args {
@@ -72,14 +73,19 @@ function withPrefix(prefix: string, args: Args, keyIndexes: readonly number[] = 
 }
 
 /**
- * Returns the call of a command in the connection's database.
+ * Returns the call of a command, by default in the connection's database.
  * @throws KeyvalError as `checkKey` does.
  */
-export function callOf(connection: Connection, command: DataCommand, sent: Args): Call {
+export function callOf(
+  connection: Connection,
+  command: DataCommand,
+  sent: Args,
+  prefix: string = connection.prefix,
+): Call {
   const indexes = command.keyIndexes?.(sent);
-  const args = connection.prefix === '' ? sent : withPrefix(connection.prefix, sent, indexes);
+  const args = prefix === '' ? sent : withPrefix(prefix, sent, indexes);
   const keys = indexes?.map((at) => args[at] as string) ?? [args[1] as string];
-  const call = { connection, command, args, keys, script: null, reply: null };
+  const call = { connection, prefix, command, args, keys, script: null, reply: null };
   checkCall(call);
   return call;
 }
@@ -95,8 +101,6 @@ export function submitCall(call: Call): void {
   call.reply = reply;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
   unit.observed = observedBy(connection, unique);
-  // A batch would publish a relayed message after its later writes, and would not report a failure (X10).
-  if (unit.effect === 'publish' && connection.prefix !== '') unit.isAlone = true;
   connection.scheduler.add(unit);
 }
 
@@ -139,9 +143,9 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
   let groupsLeft = groups.length;
   const onUnitEnded = (): void => {
     if (--left > 0) return;
-    if (connection.isClosed) return connection.completeReply(reply, null, bytes);
-    const failure = failureOf(failures, hasWritten);
-    connection.completeReply(reply, failure ?? (isAborted ? NULL_ARRAY : request.merge(replies)), bytes);
+    // A closed connection merges too, because a SELECT in the block applies to the commands that have already arrived.
+    const result = failureOf(failures, hasWritten) ?? (isAborted ? NULL_ARRAY : request.merge(replies));
+    connection.completeReply(reply, connection.isClosed ? null : result, bytes);
   };
   const units = yield* mapInSlices(groups, ({ slot, indexes, keys }) => {
     const own = indexes.map((index) => calls[index] as Call);
@@ -235,8 +239,8 @@ function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
   return groups;
 }
 
-/** A read of several pages can conflict. Database 0 accepts that only for MGET, whose values must show one state. */
-function groupKeysMaxOf({ connection: { prefix, gateway }, command }: Call): number {
+/** Larger groups conflict more often. Database 0 has them only for MGET, whose values must show one state. */
+function groupKeysMaxOf({ connection: { gateway }, prefix, command }: Call): number {
   return prefix === '' && command.name !== 'get' ? ATOMIC_OPERATIONS_MAX : gateway.transactions.limits.operations;
 }
 
@@ -253,8 +257,8 @@ export function slotOf({ gateway }: Connection, key: string): string {
 }
 
 /** In a numbered database, calls without keys use its slot too, which keeps all commands in order. */
-function slotOfCall({ connection, command, args, keys }: Call): string {
-  return slotOf(connection, keys[0] ?? connection.prefix + (command.effect === 'publish' ? (args[1] as string) : ''));
+function slotOfCall({ connection, prefix, command, args, keys }: Call): string {
+  return slotOf(connection, keys[0] ?? prefix + (command.effect === 'publish' ? (args[1] as string) : ''));
 }
 
 /** @throws ReplyError CROSSSLOT unless all keys are in one slot. */
@@ -273,7 +277,7 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
   const problem =
     databasePrefixOf(first) === databasePrefixOf(other)
       ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
-      : 'are in different databases; watch and use the keys of one database';
+      : 'are in different databases; a MULTI block may watch and use the keys of only one database';
   throw new RestrictionError(
     `CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`,
     'its keys span hash tags',

@@ -17,6 +17,7 @@ needs('redis')(
       report.differences.map((difference) => differenceText(difference, 10)),
       [],
     );
+    t.true(report.large > 0);
     t.true((report.accepted.get(STALLED) ?? 0) < (report.commands.get('eval') ?? 0) / 20);
     t.true([...report.commands.keys()].filter((name) => commandOf(name) !== undefined).length >= 60);
   },

@@ -39,7 +39,7 @@ test.serial('commands and scripts use any keys of a database together, and see n
   ]);
 });
 
-test.serial('WATCH applies to the key of its database, and a block cannot change the database', async (t) => {
+test.serial('WATCH applies to the key of its database, and fails a block in another one', async (t) => {
   const client = await selected(t, 4);
   const exec = async (...lines: string[]) => (await pipelined(client, 'MULTI', ...lines, 'EXEC')).at(-1);
   for (const database of [0, 4]) {
@@ -47,7 +47,7 @@ test.serial('WATCH applies to the key of its database, and a block cannot change
     await (await selected(t, database)).call('SET', 'w', '1');
     t.deepEqual(await exec('SELECT 4', 'INCR n'), database === 4 ? null : ['+OK', 1]);
   }
-  t.is(codeOf(await exec('SELECT 0', 'INCR n')), '-EXECABORT');
+  t.is(codeOf(await exec('SELECT 16', 'INCR n')), '-EXECABORT');
   t.deepEqual(await pipelined(client, 'GET n', 'WATCH w', 'SELECT 5'), ['1', '+OK', '+OK']);
   t.regex(`${await exec('INCR n')}`, /^-CROSSSLOT .*different databases/);
 });
@@ -143,4 +143,31 @@ test.serial("permissions for a database's prefix cover its keys and locks, and n
   }
   const replies = await inTurn(client, 'FLUSHALL', 'PUBLISH a 1', 'SUBSCRIBE a', 'PUBLISH news 1');
   t.deepEqual(replies.map(codeOf), ['-NOPERM', '-NOPERM', '-NOPERM', '0']);
+});
+
+test.serial('SELECT in a block applies to the later commands, and lasts only if the block runs', async (t) => {
+  const client = await selected(t, 11);
+  await pipelined(client, 'SET name eleven', 'SELECT 12', 'SET name twelve');
+  const run = async (...lines: string[]) => (await pipelined(client, ...lines, 'GET name')).slice(-2);
+  const script = "EVAL return{KEYS[1],redis.call('get',KEYS[1])} 1 name";
+  t.deepEqual(await run('MULTI', 'SELECT 11', script, 'SELECT 12', 'EXEC'), [
+    ['+OK', ['name', 'eleven'], '+OK'],
+    'twelve',
+  ]);
+  t.deepEqual(await run('MULTI', 'SELECT 11', 'DISCARD'), ['+OK', 'twelve']);
+  t.deepEqual(await run('WATCH w', 'SET w 1', 'MULTI', 'SELECT 11', 'EXEC'), [null, 'twelve']);
+  t.regex(`${await run('MULTI', 'DEL name', 'SELECT 11', 'DEL name', 'EXEC')}`, /only one database,twelve$/);
+  t.deepEqual(await run('MULTI', 'SELECT 11', 'MSET a 1 b 2', 'EXEC'), [['+OK', '+OK'], 'eleven']);
+  t.deepEqual(await run('MULTI', 'SELECT 12', 'EXEC'), [['+OK'], 'twelve']);
+});
+
+test.serial('INFO counts the keys of each database, and estimates a large one', async (t) => {
+  const client = await selected(t, 0, (await readyNode(t, { partitions: 1 })).address);
+  await pipelined(client, 'SET a 1', 'SELECT 1', 'MSET a 1 b 2', 'SELECT 10', 'MSET a 1 b 2 c 3', 'SELECT 2');
+  t.is(await client.call('INFO', 'keyspace'), '# Keyspace\r\ndb0:keys=1\r\ndb1:keys=2\r\ndb10:keys=3\r\n');
+  for (let at = 0; at < 3000; at += 100) {
+    const mset = `MSET ${Array.from({ length: 100 }, (_, offset) => `${at + offset} 1`).join(' ')}`;
+    await pipelined(client, 'SELECT 2', mset, 'SELECT 0', mset);
+  }
+  t.regex(`${await client.call('INFO', 'keyspace')}`, /db0:keys=(29|30)\d\d\r.*db2:keys=(29|30)\d\d\r/s);
 });

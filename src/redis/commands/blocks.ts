@@ -30,6 +30,13 @@ export class Block {
   /** True if a command must wait for the connection's earlier units, so that EXEC must too. */
   hasBarrier = false;
   fence: { readonly key: string; readonly token: bigint } | null = null;
+  changesDatabase = false;
+  /** The database at MULTI, which stays selected unless the block runs. */
+  readonly database: Pick<Connection, 'prefix' | 'hasInvalidDatabase'>;
+
+  constructor({ prefix, hasInvalidDatabase }: Connection) {
+    this.database = { prefix, hasInvalidDatabase };
+  }
 }
 
 /** Adds a command to a block. The connection's later commands wait for a returned promise. */
@@ -96,13 +103,20 @@ function exec(connection: Connection, args: Args): Promise<undefined> | undefine
       return replyOf(replies.slice(end - count, end));
     });
   };
-  return runSlices(
+  const submitting = runSlices(
     connection,
     submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, releases, merge }),
   );
+  if (!block.changesDatabase) return submitting;
+  // The database of the later commands depends on whether the block runs.
+  return Promise.resolve(submitting).then(async (): Promise<undefined> => {
+    connection.resume();
+    await connection.idle();
+  });
 }
 
 function discard(connection: Connection): void {
+  Object.assign(connection, connection.block?.database);
   connection.block = null;
   connection.watched = null;
 }
@@ -148,7 +162,7 @@ export const blockCommands: readonly Command[] = [
     scope: 'control',
     serve(connection) {
       if (connection.block !== null) return new ReplyError('ERR MULTI calls can not be nested');
-      connection.block = new Block();
+      connection.block = new Block(connection);
       return OK;
     },
   },

@@ -3,6 +3,7 @@ import { nativeChannelOf } from '../../base/redis-databases.ts';
 import type { Connection } from '../connection.ts';
 import { keyOf } from '../execution/native-keys.ts';
 import { SUBSCRIPTIONS_PER_CONNECTION_MAX, tooManySubscriptionsError } from '../pubsub/broker.ts';
+import { isRelayUsed } from '../pubsub/relay-use.ts';
 import type { Kind } from '../pubsub/subscriber.ts';
 import { encodePush } from '../reply.ts';
 import { type Args, type Command, type DataCommand, WRITE } from './command.ts';
@@ -14,14 +15,16 @@ const publish: DataCommand = {
   rights: WRITE,
   effect: 'publish',
   keyIndexes: () => [],
-  run(overlay, [, channel = '', text = ''], { connection }) {
-    overlay.publish(nativeChannelOf(connection.prefix, channel), text);
+  run(overlay, [, channel = '', text = ''], { connection, prefix }) {
+    overlay.publish(nativeChannelOf(prefix, channel), text);
     return connection.gateway.broker.countReceivers(channel);
   },
-  send({ client }, [, channel = '', text = ''], { connection }) {
+  send({ client }, [, channel = '', text = ''], { connection, prefix }) {
+    const native = nativeChannelOf(prefix, channel);
+    if (native !== channel && !isRelayUsed(connection.gateway.node.context)) return undefined;
     // A receiver may unsubscribe before the reply, so it is counted first.
     const count = connection.gateway.broker.countReceivers(channel);
-    return client.publish(keyOf(nativeChannelOf(connection.prefix, channel)), text).then(() => count);
+    return client.publish(keyOf(native), text).then(() => count);
   },
 };
 

@@ -28,6 +28,8 @@ export interface DataCommand extends Named {
   readonly effect: Effect | ((args: Args, unixMs: number) => Effect);
   /** True if `run` can take a millisecond, so that the command is paced like a script. */
   readonly isSlow?: boolean;
+  /** True if `run` uses no value although it needs `read`. Without that permission, no command uses one. */
+  readonly ignoresValues?: boolean;
   /** Returns the indexes of the keys in `args`. By default, the first argument is the only key. */
   keyIndexes?(args: Args): readonly number[];
   /** Loads what `run` needs. The connection's later commands wait for a returned promise. */
@@ -77,6 +79,8 @@ export type Command = DataCommand | MultiKeyCommand | ConnectionCommand;
 /** A data command that a client has sent. In `args` and `keys`, each key has the prefix of its database. */
 export interface Call {
   readonly connection: Connection;
+  /** The prefix of the call's database. */
+  readonly prefix: string;
   readonly command: DataCommand;
   readonly args: Args;
   readonly keys: readonly string[];
@@ -89,6 +93,10 @@ export interface Call {
 export const READ: readonly Right[] = ['read'];
 export const WRITE: readonly Right[] = ['write'];
 export const READ_WRITE: readonly Right[] = ['read', 'write'];
+
+export function rightsOf({ command: { rights }, args }: Call): readonly Right[] {
+  return typeof rights === 'function' ? rights(args) : rights;
+}
 
 export function hasValidArity({ arity }: Named, { length }: Args): boolean {
   return arity > 0 ? length === arity : length >= -arity;

@@ -20,6 +20,7 @@ function inspection(
     arity: 2,
     rights: READ,
     effect: 'read',
+    ignoresValues: true,
     run(overlay, [, key = '']) {
       if (!overlay.has(key)) return replyOf(null, overlay.unixMs);
       return replyOf(needsTtl ? overlay.ttlOf(key) : NO_TTL, overlay.unixMs);

@@ -84,7 +84,7 @@ function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Repl
     return (scripts.engine as LuaEngine).run({
       user: connection.user.name,
       script,
-      keys: keys.map((key) => key.slice(connection.prefix.length)),
+      keys: keys.map((key) => key.slice(call.prefix.length)),
       args: args.slice(3 + keys.length),
       call: (called) => callFromScript(overlay, call, findCommand(called[0] ?? ''), called),
       restart,
@@ -122,11 +122,11 @@ function callFromScript(overlay: Overlay, script: Call, command: Command | undef
 }
 
 function checkedCall(script: Call, command: DataCommand, args: Args): Call {
-  const call = callOf(script.connection, command, args);
+  const call = callOf(script.connection, command, args, script.prefix);
   const undeclared = call.keys.find((key) => !script.keys.includes(key));
   if (undeclared === undefined) return call;
   throw new ReplyError(
-    `ERR Script attempted to access the undeclared key ${bytesOfText(nameOf({ key: undeclared.slice(script.connection.prefix.length) }))}; pass every key in KEYS`,
+    `ERR Script attempted to access the undeclared key ${bytesOfText(nameOf({ key: undeclared.slice(script.prefix.length) }))}; pass every key in KEYS`,
   );
 }
 

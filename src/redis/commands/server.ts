@@ -1,9 +1,11 @@
 /** The commands that describe the server. Every node presents itself as one standalone Redis. */
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
-import { ALL_KEYS } from '../../node/access/user.ts';
+import { partitionOf } from '../../gateway/local-reads.ts';
+import { estimateCount } from '../../node/admin/key-counts.ts';
 import { version } from '../../version.ts';
 import type { Connection } from '../connection.ts';
 import { arityError, unknownSubcommandError } from '../errors.ts';
+import { bytesOf } from '../execution/native-keys.ts';
 import { Glob } from '../glob.ts';
 import { type Reply, ReplyError, ReplyMap, Status, verbatim } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
@@ -29,13 +31,19 @@ export function helpOf(command: string, subcommands: readonly string[]): Reply {
   return [`keyval supports these subcommands of ${command}:`, ...subcommands].map((line) => new Status(line));
 }
 
-/** Estimates the number of keys from this node's replicas. It is exact if the node has a replica of every partition. */
-function keyspaceOf({ gateway, user }: Connection): string[] {
-  const { replicas, partitionCount } = gateway.node.context;
+/** Estimates the number of keys in each database that the user may read, from this node's replicas. */
+function keyspaceOf({ gateway: { node }, user }: Connection): string[] {
+  const { replicas, partitionCount } = node.context;
   const sizes = replicas.flatMap((replica) => replica?.state.keys.size ?? []);
-  const total = sizes.reduce((sum, size) => sum + size, 0);
-  if (total === 0 || !user.may('read', ALL_KEYS)) return [];
-  return [`db0:keys=${Math.round((total * partitionCount) / sizes.length)}`];
+  const prefixes = DATABASE_PREFIXES.map(bytesOf);
+  const numbered = prefixes.slice(1).map((prefix) => {
+    const keys = replicas[partitionOf(node, prefix)]?.state.keys;
+    return keys === undefined ? 0 : estimateCount(keys, prefix);
+  });
+  const others = sizes.reduce((sum, size) => sum + size, 0) - numbered.reduce((sum, count) => sum + count);
+  return [Math.round((others * partitionCount) / sizes.length), ...numbered].flatMap((count, database) =>
+    count > 0 && user.may('read', prefixes[database] as Buffer) ? `db${database}:keys=${count}` : [],
+  );
 }
 
 function info(connection: Connection, args: Args): Reply {

@@ -91,6 +91,28 @@ function client(connection: Connection, args: Args): Reply {
   return OK;
 }
 
+function select(connection: Connection, args: Args): Reply | Promise<Reply> {
+  const { block } = connection;
+  const prefix = DATABASE_PREFIXES[Number(integerOf(args[1] as string))];
+  if (prefix === undefined) {
+    // Some clients ignore the error, so their data commands must fail too (X18).
+    connection.hasInvalidDatabase = true;
+    throw new ReplyError('ERR DB index is out of range');
+  }
+  if (prefix === connection.prefix && !connection.hasInvalidDatabase)
+    return block === null ? OK : queueWithoutCalls(block, args);
+  const change = (): Reply => {
+    connection.prefix = prefix;
+    connection.hasInvalidDatabase = false;
+    return OK;
+  };
+  if (block === null) return connection.idle().then(change);
+  block.hasBarrier = true;
+  block.changesDatabase = true;
+  change();
+  return queueWithoutCalls(block, args, change);
+}
+
 const anytime = {
   form: 'connection',
   scope: 'control',
@@ -114,26 +136,7 @@ export const sessionCommands: readonly Command[] = [
   { form: 'connection', name: 'hello', arity: -1, isBarrier: true, isAllowedBeforeLogin: true, serve: hello },
   // It is a barrier because an earlier block, which may set or read the name, does so only when it has ended.
   { form: 'connection', name: 'client', arity: -2, scope: 'block', isBarrier: true, check: checkClient, serve: client },
-  {
-    form: 'connection',
-    name: 'select',
-    arity: 2,
-    scope: 'control',
-    isBarrier: true,
-    serve(connection, args) {
-      const prefix = DATABASE_PREFIXES[Number(integerOf(args[1] as string))];
-      if (connection.block !== null) {
-        if (prefix === connection.prefix && !connection.hasInvalidDatabase)
-          return queueWithoutCalls(connection.block, args);
-        throw new ReplyError('ERR a MULTI block cannot change the database; send SELECT before MULTI');
-      }
-      // Some clients ignore the error, so their data commands must fail too (X18).
-      connection.hasInvalidDatabase = prefix === undefined;
-      if (prefix === undefined) return new ReplyError('ERR DB index is out of range');
-      connection.prefix = prefix;
-      return OK;
-    },
-  },
+  { form: 'connection', name: 'select', arity: 2, scope: 'control', serve: select },
   {
     form: 'connection',
     name: 'ping',

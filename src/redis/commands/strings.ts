@@ -218,6 +218,7 @@ export const stringCommands: readonly Command[] = [
     arity: 2,
     rights: READ,
     effect: 'read',
+    ignoresValues: true,
     run: (overlay, [, key = '']) => overlay.sizeOf(key) ?? 0,
     send: (keys, [, key = '']) => keys.outline(key).then((found) => found?.size ?? 0),
   },

@@ -67,9 +67,10 @@ export class Batches {
     return batches;
   }
 
-  #fits({ keys, effect }: Unit, batch: Batch): boolean {
+  #fits({ keys, effect, isRelayed }: Unit, batch: Batch): boolean {
     const { length } = batch.units;
     if (length >= BATCH_UNITS_MAX || (length > 0 && batch.keys.size + keys.length > BATCH_KEYS_MAX)) return false;
+    if (length > 0 && batch.units[0]?.isRelayed !== isRelayed) return false;
     if (batch.isReadOnly) return effect === 'read';
     return keys.every((key) => batch.keys.has(key) || !(this.#owners.has(key) || this.#reserved.has(key)));
   }

@@ -33,8 +33,11 @@ export type Watched = Pick<ReadEntry, 'revision' | 'deadlineMs'>;
 export const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: NO_TTL };
 const DELETED: Change = { value: null, ttlMs: NO_TTL };
 
+/** Reports that a unit needs a large value that its snapshot omits, but that a transaction could read. */
+export class OmittedValueError extends KeyvalError {}
+
 export class Overlay {
-  /** The wall-clock time, which stands still during a transaction, as it does in a Redis script. */
+  /** The Unix time at which the overlay was created. All its commands use it as the current time. */
   readonly unixMs: number;
   readonly changes: Map<string, Change> = new Map();
   readonly messages: Message[] = [];
@@ -46,8 +49,6 @@ export class Overlay {
   scriptLimit: TimeLimit | null = null;
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
-  /** True if a unit has failed because the snapshot omits a large value that a transaction could read. */
-  lacksValue = false;
   readonly #snapshot: { entryOf(key: string): ReadEntry };
   readonly #limits: AtomicLimits;
   readonly #decoded: Map<string, string> = new Map();
@@ -82,10 +83,8 @@ export class Overlay {
     const { revision, size, value } = this.#read(key);
     if (revision === 0n) return null;
     this.requireFit(key, size);
-    if (value.length < size) {
-      this.lacksValue = true;
-      throw new KeyvalError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
-    }
+    if (value.length < size)
+      throw new OmittedValueError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
     const text = this.#decoded.get(key) ?? latin1Of(value, 0, value.length);
     this.#decoded.set(key, text);
     return text;

@@ -1,22 +1,35 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
 import type { Clock } from '../../base/ports.ts';
+import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import type { Attempt } from '../../client/transactions/attempt.ts';
 import { type Step, tagOf } from '../../client/transactions/operations.ts';
-import { repeat } from '../../client/transactions/run.ts';
+import { repeat, type TransactionParts } from '../../client/transactions/run.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
 import {
   ATOMIC_BYTES_MAX,
+  ATOMIC_LIMITS,
   ATOMIC_OPERATIONS_MAX,
+  ATOMIC_VALUE_BYTES_MAX,
   type AtomicLimits,
   atomicLimitsAt,
 } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import type { Call } from '../commands/command.ts';
+import { type Call, rightsOf } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
+import { announceRelayUse } from '../pubsub/relay-use.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { keyOf, type NativeKeys } from './native-keys.ts';
-import { ABSENT, type Message, NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
+import {
+  ABSENT,
+  type Message,
+  NO_TTL,
+  OmittedValueError,
+  Overlay,
+  stepOfChange,
+  stepOfMessage,
+  type Watched,
+} from './overlay.ts';
 import { Pacer } from './pacer.ts';
 import { Predictions } from './predictions.ts';
 import type { Outcome, Unit } from './unit.ts';
@@ -32,6 +45,8 @@ const CALLS_PER_CLOCK_CHECK = 32;
 /** After a conflict, the transactions of its keys ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
 const CONTENDED_KEYS_MAX = 1024;
+/** The last of these reads has a guard (C42), so another one would probably conflict too. */
+const READ_CONFLICTS_MAX = 3;
 
 export class Transactions {
   readonly #context: NodeContext;
@@ -53,7 +68,7 @@ export class Transactions {
 
   /** Reads the revisions and deadlines of keys in one slot, for WATCH. */
   watch(keys: readonly string[]): Promise<Watched[]> {
-    return repeat({ ...this.#keys.client.transactionParts(), onRead: requireReadable }, ADVICE, async (attempt) => {
+    return repeat(this.#partsFor([], 0), ADVICE, async (attempt) => {
       await attempt.readEntries(keys);
       return keys.map((key) => attempt.entryOf(key)).map(({ revision, deadlineMs }) => ({ revision, deadlineMs }));
     });
@@ -64,6 +79,7 @@ export class Transactions {
    * @throws KeyvalError if the read or the commit fails.
    */
   async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
+    if (keys.length > 1 && units.every(onlyWrites)) return this.#runWithoutRead(units, keys);
     const deadlineMs = this.#context.ports.clock.monotonicMs() + this.#keys.client.timeoutMs;
     for (;;) {
       const isPredictable = isPlain(units, keys) && this.#predictions.isPredictable(firstCallOf(units));
@@ -95,59 +111,106 @@ export class Transactions {
     return revision === null ? null : outcomes;
   }
 
-  /** Values above 64 KiB are read only for a single unit that has proved to need one, once it has memory for them. */
-  async #readAndRun(units: readonly Unit[], keys: readonly string[], readsLarge = false): Promise<Outcome[]> {
-    const { slot, fence, isAlone } = units[0] as Unit;
-    const parts = this.#keys.client.transactionParts(fence === null ? undefined : { fence });
-    parts.onRead = requireReadable;
-    const { deadlineMs } = parts;
-    const isBlind = keys.length > 1 && units.every(onlyWrites);
-    let attempts = 0;
-    let neededBytes = 0;
-    const runOnce = async (attempt: Attempt): Promise<Outcome[]> => {
-      if (attempts++ > 0) this.#markContended(keys);
-      if (!isBlind) await attempt.readEntries(keys);
-      if (readsLarge) {
-        for (const key of keys) attempt.checkTtl(key);
-        await attempt.readOmittedValues(keys);
-      }
-      for (let pause = this.#pause(units, deadlineMs); pause !== null; pause = this.#pause(units, deadlineMs))
-        await pause;
-      const overlay = new Overlay(attempt, this.#keys.unixMs, this.limits);
-      try {
-        return await executeAndCommit(attempt, overlay);
-      } catch (error) {
-        if (error instanceof KeyvalError && error.outcome !== 'unknown') for (const undo of overlay.undos) undo();
-        if (overlay.lacksValue) neededBytes = this.#readableBytes(attempt, keys);
-        throw error;
-      }
-    };
-    const executeAndCommit = async (attempt: Attempt, overlay: Overlay): Promise<Outcome[]> => {
-      const outcomes = this.#execute(units, overlay);
-      const steps = this.#stepsOf(overlay, slot);
-      if (steps.length > 0 || fence !== null) {
-        // A commit needs at least one operation, so a fenced unit without writes checks all keys.
-        if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
-        for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
-        const { revision } = await attempt.commit(steps, []);
-        if (isPlain(units, keys)) this.#learn(firstCallOf(units), keys[0] as string, attempt, overlay, revision);
-      } else if (isPlain(units, keys)) this.#predictions.score(firstCallOf(units), false);
-      if (overlay.messages.length > 0) await this.#publishElsewhere(overlay.messages, slot);
-      return outcomes;
-    };
-    try {
-      return await repeat(parts, ADVICE, runOnce, !isBlind && this.#isContended(units) ? keys : undefined);
-    } catch (error) {
-      if (neededBytes === 0 || readsLarge || !isAlone) throw error;
-    }
-    requireReadable(neededBytes);
-    const { connection, reply } = firstCallOf(units);
-    return connection.withLargeValue(reply, neededBytes, () => this.#readAndRun(units, keys, true));
+  /** Runs plain SETs, which depend on no key's state. */
+  #runWithoutRead(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
+    const parts = this.#keys.client.transactionParts();
+    return repeat(parts, ADVICE, (attempt) => this.#executeAndCommit(units, keys, attempt, parts.deadlineMs));
   }
 
-  #readableBytes(attempt: Attempt, keys: readonly string[]): number {
-    const sizes = keys.map((key) => attempt.entryOf(key).size);
-    return sizes.reduce((sum, size) => (size > this.limits.valueBytes ? sum : sum + size), 0);
+  /** Reads values of up to 64 KiB. A unit that runs alone and needs a larger one starts again with those. */
+  async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
+    let snapshot: Attempt | undefined;
+    try {
+      return await this.#repeat(units, keys, ATOMIC_VALUE_BYTES_MAX, (attempt) => {
+        snapshot = attempt;
+      });
+    } catch (error) {
+      if (!(error instanceof OmittedValueError && units[0]?.isAlone)) throw error;
+      return this.#readLargeAndRun(units, keys, snapshot as Attempt);
+    }
+  }
+
+  /** Reads values of up to 1 MiB, once the connection has memory for the sizes that they have in `snapshot`. */
+  #readLargeAndRun(units: readonly Unit[], keys: readonly string[], snapshot: Attempt): Promise<Outcome[]> {
+    const { valueBytes } = this.limits;
+    const sizes = [...valueKeysOf(units)].map((key) => snapshot.entryOf(key).size);
+    const bytes = sizes.reduce((sum, size) => (size > valueBytes ? sum : sum + size), 0);
+    requireReadable(bytes);
+    const { connection, reply } = firstCallOf(units);
+    return connection.withLargeValue(reply, bytes, () => this.#repeat(units, keys, valueBytes));
+  }
+
+  /** Returns the parts of a transaction that reads only the values that the units may use, of up to `valueBytes` each. */
+  #partsFor(units: readonly Unit[], valueBytes: number): TransactionParts<string> {
+    const fence = units[0]?.fence;
+    const parts = this.#keys.client.transactionParts(fence ? { fence } : undefined);
+    const valueKeys = valueKeysOf(units);
+    parts.onRead = requireReadable;
+    if (this.limits === ATOMIC_LIMITS) parts.valueLimitOf = (key) => (valueKeys.has(key) ? valueBytes : 0);
+    return parts;
+  }
+
+  /**
+   * Reads the keys and runs the units, again after each conflict.
+   * @throws KeyvalError KV_TOO_LARGE if the units may run in parts, and their keys keep changing between the pages of a read.
+   */
+  #repeat(
+    units: readonly Unit[],
+    keys: readonly string[],
+    valueBytes: number,
+    onRead?: (attempt: Attempt) => void,
+  ): Promise<Outcome[]> {
+    const parts = this.#partsFor(units, valueBytes);
+    const run = async (attempt: Attempt): Promise<Outcome[]> => {
+      await attempt.readEntries(keys);
+      onRead?.(attempt);
+      return this.#executeAndCommit(units, keys, attempt, parts.deadlineMs);
+    };
+    let readConflicts = 0;
+    const onConflict = ({ failure }: Attempt): undefined => {
+      this.#markContended(keys);
+      const isDivisible = units.length > 1 || units.every(({ isAtomic, effect }) => !isAtomic && effect === 'read');
+      if (failure.writtenKeys !== null || !isDivisible) return;
+      const leftMs = parts.deadlineMs - parts.ports.clock.monotonicMs();
+      if (++readConflicts >= READ_CONFLICTS_MAX || 2 * leftMs < this.#keys.client.timeoutMs)
+        throw new KeyvalError('KV_TOO_LARGE', 'the keys change faster than they can be read together; use fewer keys');
+    };
+    return repeat(parts, ADVICE, run, this.#isContended(units) ? keys : undefined, onConflict);
+  }
+
+  async #executeAndCommit(
+    units: readonly Unit[],
+    keys: readonly string[],
+    attempt: Attempt,
+    deadlineMs: number,
+  ): Promise<Outcome[]> {
+    for (let pause = this.#pause(units, deadlineMs); pause !== null; pause = this.#pause(units, deadlineMs))
+      await pause;
+    const overlay = new Overlay(attempt, this.#keys.unixMs, this.limits);
+    try {
+      const outcomes = this.#execute(units, overlay);
+      await this.#commit(units, keys, attempt, overlay);
+      return outcomes;
+    } catch (error) {
+      if (error instanceof KeyvalError && error.outcome !== 'unknown') for (const undo of overlay.undos) undo();
+      throw error;
+    }
+  }
+
+  async #commit(units: readonly Unit[], keys: readonly string[], attempt: Attempt, overlay: Overlay): Promise<void> {
+    const first = units[0] as Unit;
+    const slot = first.isRelayed ? tagOf(RELAY_PREFIX) : first.slot;
+    if (overlay.messages.some(({ channel }) => channel.startsWith(RELAY_PREFIX)))
+      await announceRelayUse(this.#context, this.#keys.client.timeoutMs);
+    const steps = this.#stepsOf(overlay, slot);
+    if (steps.length > 0 || first.fence !== null) {
+      // A commit needs at least one operation, so a fenced unit without writes checks all keys.
+      if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
+      for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
+      const { revision } = await attempt.commit(steps, []);
+      if (isPlain(units, keys)) this.#learn(firstCallOf(units), keys[0] as string, attempt, overlay, revision);
+    } else if (isPlain(units, keys)) this.#predictions.score(firstCallOf(units), false);
+    if (overlay.messages.length > 0) await this.#publishElsewhere(overlay.messages, slot);
   }
 
   /** Records whether a prediction would have saved the read of a transaction that has committed, and its result. */
@@ -261,8 +324,17 @@ function isPlain(units: readonly Unit[], keys: readonly string[]): boolean {
 /** @throws KeyvalError KV_TOO_LARGE if a transaction may not read this many bytes. */
 function requireReadable(bytes: number): void {
   if (bytes <= READ_BYTES_MAX) return;
-  const text = `the keys of a command, script or MULTI block may hold at most ${READ_BYTES_MAX} bytes together, but these hold at least ${bytes}; use fewer keys`;
+  const text = `a command, script or MULTI block may read at most ${READ_BYTES_MAX} bytes of values, but its keys hold at least ${bytes}; use fewer keys`;
   throw new KeyvalError('KV_TOO_LARGE', text);
+}
+
+/** Returns the keys whose values the units may use, unlike those that they only overwrite, delete or test. */
+function valueKeysOf(units: readonly Unit[]): Set<string> {
+  const keys = new Set<string>();
+  for (const { calls } of units)
+    for (const call of calls)
+      if (!call.command.ignoresValues && rightsOf(call).includes('read')) for (const key of call.keys) keys.add(key);
+  return keys;
 }
 
 /** Returns true if a unit depends on no key's state, so that its batch needs no read. */

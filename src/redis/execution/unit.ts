@@ -17,6 +17,8 @@ export class Unit {
   readonly onEnded: (outcome: Outcome) => void;
   /** The number of calls whose reply can contain a value. */
   readonly valueCount: number = 0;
+  /** True if the unit only publishes from a numbered database, so that it commits in the relay's partition (X21). */
+  readonly isRelayed: boolean;
   /** False if the calls may take effect one after another, in case they do not fit into a transaction. */
   isAtomic = true;
   /** The keys that must not have changed. A key has null if its WATCH has failed. */
@@ -57,6 +59,7 @@ export class Unit {
     this.calls = calls;
     this.keys = keys;
     this.onEnded = onEnded;
+    this.isRelayed = effect === 'publish' && keys.length === 0 && calls.every(({ prefix }) => prefix !== '');
     for (const { command, script } of calls)
       if (script !== null || command.name.startsWith('get')) this.valueCount += 1;
   }

@@ -7,6 +7,7 @@ import type { Clients } from '../../gateway/clients.ts';
 import { SUPERUSER } from '../../node/access/access.ts';
 import { forbiddenText } from '../../node/access/user.ts';
 import type { NodeContext } from '../../node/context.ts';
+import { withTimeout } from '../../waiting.ts';
 import { READ } from '../commands/command.ts';
 import type { Connection } from '../connection.ts';
 import { bytesOf, codec } from '../execution/native-keys.ts';
@@ -14,6 +15,7 @@ import { Glob } from '../glob.ts';
 import { ReplyError } from '../reply.ts';
 import { checkKey } from '../requests.ts';
 import { FanOut } from './fan-out.ts';
+import { isRelayUsed } from './relay-use.ts';
 import { type Kind, Subscriber } from './subscriber.ts';
 import { type Audience, flatCopyOf, type Open, Relay, type Subscription, Topic } from './topic.ts';
 
@@ -27,6 +29,8 @@ const TOPICS = { bytes: 10 * 1024, min: 1024 } as const;
 const GROUP_SIZE = 64;
 /** The bound on the byte comparisons with which PUBLISH counts receivers. */
 const COUNTING_STEPS_MAX = 100_000;
+/** How long SUBSCRIBE in database 0 waits for a relay through which no client has published yet. */
+const UNUSED_RELAY_WAIT_MS = 1000;
 
 export class Broker {
   readonly #context: NodeContext;
@@ -43,8 +47,12 @@ export class Broker {
   };
   /** It has its own connections, so that a burst of messages does not delay commands. */
   #client: Client<string> | null = null;
-  /** Null while the node has no subscriptions. */
+  /** Null while the node has no subscriptions, and from a gap until the next SUBSCRIBE. */
   #relay: Relay | null = null;
+  /** The wait for the current attempt to start an unused relay. Commands share it, so that an outage delays few. */
+  #relayWait: Promise<void> | null = null;
+  /** The subscribers that have been without the relay at some time, each with the reason (X21). */
+  readonly #uncovered: Map<Subscriber, string> = new Map();
 
   constructor(context: NodeContext, clients: Clients) {
     this.#context = context;
@@ -72,11 +80,13 @@ export class Broker {
       connection.signal.throwIfAborted();
       for (const name of names) if (!own.has(name)) added.push(this.#add(subscriber, kind, name));
       await startAll(added, connection.signal);
-      await this.#relay?.start();
+      await this.#startRelay(connection);
     } catch (error) {
       for (const subscription of added) this.#remove(subscription);
       throw connection.signal.reason ?? error;
     }
+    if (!this.#relay?.hasStarted && subscriber.size > 0)
+      this.#uncovered.set(subscriber, 'it may have missed messages from numbered databases');
     for (const name of names) {
       // A confirmation can exceed the node's limit on buffers, which closes the connection.
       connection.signal.throwIfAborted();
@@ -87,6 +97,29 @@ export class Broker {
       }
       confirm(name);
     }
+  }
+
+  #startRelay({ prefix, signal }: Connection): Promise<void> {
+    signal.throwIfAborted();
+    this.#relay ??= this.#createRelay();
+    const starting = this.#relay.start();
+    if (prefix !== '' || isRelayUsed(this.#context)) return starting;
+    const settled = starting.catch(() => {
+      this.#relayWait = null;
+    });
+    this.#relayWait ??= withTimeout(settled, { timers: this.#context.ports.timers, ms: UNUSED_RELAY_WAIT_MS });
+    return this.#relayWait;
+  }
+
+  #closeRelay(): void {
+    this.#relay?.close();
+    this.#relay = null;
+    this.#relayWait = null;
+  }
+
+  /** Disconnects the subscribers that have been without the relay, if it may have carried a message. */
+  checkRelay(isUsed: boolean = isRelayUsed(this.#context)): void {
+    if (isUsed) for (const [subscriber, reason] of this.#uncovered) subscriber.disconnect(reason);
   }
 
   namesOf(connection: Connection, kind: Kind): string[] {
@@ -159,8 +192,6 @@ export class Broker {
     const audience: Audience = { name, glob, topic, share, subscriptions: new Set(), confirmedCount: 0 };
     if (glob !== null) this.#prefixTopics.set(topic.name, topic);
     topic.audiences.add(audience);
-    this.#relay ??= this.#createRelay();
-    this.#relay.audiences.add(audience);
     this.#audiences[kind].set(name, audience);
     this.#shares[kind].add(share, 1);
     return audience;
@@ -172,10 +203,20 @@ export class Broker {
 
   #createRelay(): Relay {
     const open = this.#openerOf('pattern', RELAY_PREFIX, this.#context.access.shareOf(SUPERUSER));
-    return new Relay(this.#fanOut, open, (channel) => this.#topicsOf(channel));
+    const onBroken = (reason: string): void => {
+      if (this.#relay !== relay) return;
+      this.#closeRelay();
+      for (const subscriber of this.#subscribers.values())
+        if (subscriber.size > 0) this.#uncovered.set(subscriber, reason);
+      this.checkRelay();
+    };
+    const relay = new Relay(this.#fanOut, open, (channel) => this.#topicsOf(channel), onBroken);
+    return relay;
   }
 
   *#topicsOf(channel: string): Iterable<Topic> {
+    // A message can arrive before the cluster map that announces it.
+    this.checkRelay(true);
     const audience = this.#audiences.channel.get(channel);
     if (audience !== undefined) yield audience.topic;
     for (const topic of this.#prefixTopics.values()) if (channel.startsWith(topic.name)) yield topic;
@@ -195,16 +236,13 @@ export class Broker {
     const kind = glob === null ? 'channel' : 'pattern';
     if (!subscriptions.delete(subscription)) return;
     subscriber.subscriptions[kind].delete(name);
+    if (subscriber.size === 0) this.#uncovered.delete(subscriber);
     if (after !== Number.POSITIVE_INFINITY) countConfirmed(subscription, -1);
     this.#shares.subscription.add(share, -1);
     if (subscriptions.size > 0) return;
     this.#audiences[kind].delete(name);
     this.#shares[kind].add(audience.share, -1);
-    this.#relay?.audiences.delete(audience);
-    if (this.#relay?.audiences.size === 0) {
-      this.#relay.close();
-      this.#relay = null;
-    }
+    if (this.#audiences.channel.size + this.#audiences.pattern.size === 0) this.#closeRelay();
     topic.audiences.delete(audience);
     if (topic.audiences.size > 0) return;
     if (glob !== null) this.#prefixTopics.delete(topic.name);

@@ -36,6 +36,7 @@ export class Topic {
   readonly audiences: Set<Audience> = new Set();
   /** The number of messages whose delivery has started. */
   messageCount = 0;
+  hasStarted = false;
   readonly #open: Open;
   readonly #fanOut: FanOut;
   #aborter: AbortController | null = null;
@@ -67,8 +68,8 @@ export class Topic {
     this.#aborter?.abort();
   }
 
-  /** Redis has no way to report missed messages, so the subscribers are disconnected when the stream breaks (X10). */
   async #follow(native: NativeSubscription<string>): Promise<void> {
+    this.hasStarted = true;
     let reason = 'its subscription has ended';
     try {
       for await (const update of native) {
@@ -80,6 +81,11 @@ export class Topic {
     } catch (error) {
       reason = (error as Error).message;
     }
+    this.onBroken(reason);
+  }
+
+  /** Disconnects the subscribers, because Redis has no way to report missed messages (X10). */
+  protected onBroken(reason: string): void {
     for (const { subscriptions } of this.audiences)
       for (const { subscriber } of subscriptions) subscriber.disconnect(reason);
   }
@@ -111,16 +117,20 @@ export class Topic {
   }
 }
 
-/**
- * A node's subscription to the messages from numbered databases. One stream keeps them in order across channels. It has
- * the audiences of all topics, because any of them may miss a message if it breaks.
- */
+/** A node's subscription to the messages from numbered databases. One stream keeps them in order across channels. */
 export class Relay extends Topic {
   readonly #topicsOf: (channel: string) => Iterable<Topic>;
+  protected override readonly onBroken: (reason: string) => void;
 
-  constructor(fanOut: FanOut, open: Open, topicsOf: (channel: string) => Iterable<Topic>) {
+  constructor(
+    fanOut: FanOut,
+    open: Open,
+    topicsOf: (channel: string) => Iterable<Topic>,
+    onBroken: (reason: string) => void,
+  ) {
     super(RELAY_PREFIX, fanOut, open);
     this.#topicsOf = topicsOf;
+    this.onBroken = onBroken;
   }
 
   protected override route(nativeChannel: string, text: string): Delivery {

@@ -28,14 +28,26 @@ scenario('RENAME and scripts handle a value of 1 MiB, and APPEND names that limi
   t.regex(`${await redis.call('APPEND', 'b', 'x')}`, /^-ERR .*at most 1048576/);
 });
 
-scenario('keys that hold more than 8 MiB fail a script, but MGET and DEL run in parts', {}, async (t, c) => {
-  const redis = await new SimGateway(c).connect();
-  const [keys, value] = [keysOf(150), 'x'.repeat(60_000)];
-  for (const key of keys) await c.client.put(key, value);
-  t.regex(`${await redis.call('EVAL', 'return 1', keys.length, ...keys)}`, /^-ERR .*at most 8388608 bytes/);
-  t.is(((await redis.call('MGET', ...keys)) as string[]).filter((one) => one === value).length, 150);
-  t.is(await redis.call('DEL', ...keys), 150);
-});
+scenario(
+  'keys that hold more than 8 MiB fail a script, but neither MGET nor a block that ignores their values',
+  {},
+  async (t, c) => {
+    const redis = await new SimGateway(c).connect();
+    const [keys, value] = [keysOf(150), 'x'.repeat(60_000)];
+    for (const key of keys) await c.client.put(key, value);
+    t.regex(`${await redis.call('EVAL', 'return 1', keys.length, ...keys)}`, /^-ERR .*at most 8388608 bytes/);
+    t.is(((await redis.call('MGET', ...keys)) as string[]).filter((one) => one === value).length, 150);
+    const block = [
+      ['EXISTS', ...keys],
+      ['STRLEN', 'k0'],
+      ['GET', 'k1'],
+      ['SET', 'k2', 1, 'XX'],
+      ['DEL', ...keys],
+    ];
+    const replies = await redis.pipeline(['WATCH', ...keys], ['MULTI'], ...block, ['EXEC']);
+    t.deepEqual(replies.at(-1), [150, value.length, value, '+OK', 150]);
+  },
+);
 
 scenario('an MGET of many keys and a large value shows one state during transfers', ROUND_TRIP_10_MS, async (t, c) => {
   const [reader, writer] = [await new SimGateway(c).connect(), await new SimGateway(c, c.primary).connect()];
@@ -66,3 +78,35 @@ scenario(
     t.is(c.logged('Redis command rejected').length, 1);
   },
 );
+
+const SLOW_LINKS = {
+  network: { quality: { delayMs: 60, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 }, roomBytes: MIB, giveUpMs: 2000 },
+};
+
+for (const [count, size, result] of [
+  [1700, 1000, 'shows one state'],
+  [17, 100_000, 'shows one state'],
+  [800, 10_000, 'finishes'],
+] as const) {
+  scenario(
+    `an MGET of ${count} values of ${size} bytes ${result} on slow links under writes`,
+    SLOW_LINKS,
+    async (t, c) => {
+      const redis = await new SimGateway(c).connect();
+      const [keys, value] = [keysOf(count), 'x'.repeat(size)];
+      await Promise.all(keys.map((key) => c.client.put(key, value)));
+      let isDone = false;
+      const reading = redis.call('MGET', 'first', ...keys, 'last').finally(() => {
+        isDone = true;
+      });
+      const writes: Promise<unknown>[] = [];
+      for (; !isDone; await c.sleep(40))
+        writes.push(c.client.atomic(['first', 'last'].map((put) => ({ put, value: `${writes.length}` }))));
+      await Promise.all(writes);
+      const values = [await reading].flat();
+      t.is(values.filter((one) => one === value).length, count);
+      t.not(values[0], null);
+      if (result === 'shows one state') t.is(values[0], values.at(-1));
+    },
+  );
+}

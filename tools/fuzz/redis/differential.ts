@@ -36,6 +36,8 @@ export class Report {
   readonly accepted: Map<string, number> = new Map();
   readonly differences: Difference[] = [];
   total = 0;
+  /** The number of commands with an argument or a reply above 64 KiB. */
+  large = 0;
 }
 
 function count(counts: Map<string, number>, name: string): void {
@@ -91,6 +93,7 @@ class Conversation implements Disposable {
     if (this.hasDiffered) return;
     this.#sent.push(args);
     this.#report.total += 1;
+    if ([...args, redis].some(({ length }) => length > 65_536)) this.#report.large += 1;
     count(this.#report.commands, nameOf(args));
     if (nameOf(args) === 'multi' && redis === '+OK\r\n') this.#queued = [];
     if (redis === '+QUEUED\r\n') this.#queued.push(args);
@@ -180,8 +183,12 @@ export async function compareServers(
   return report;
 }
 
+function shorten(text: string): string {
+  return text.length > 4096 ? `${text.slice(0, 200)}... (${text.length} bytes)` : text;
+}
+
 export function differenceText({ round, commands, redis, keyval }: Difference, shown: number): string {
-  const lines = commands.slice(-shown).map((args) => `  ${JSON.stringify(args)}`);
-  const replies = [`  Redis:  ${JSON.stringify(redis)}`, `  keyval: ${JSON.stringify(keyval)}`];
+  const lines = commands.slice(-shown).map((args) => `  ${JSON.stringify(args.map(shorten))}`);
+  const replies = [`  Redis:  ${JSON.stringify(shorten(redis))}`, `  keyval: ${JSON.stringify(shorten(keyval))}`];
   return [`The replies to the last of these commands differ in round ${round}:`, ...lines, ...replies].join('\n');
 }

@@ -14,6 +14,9 @@ export interface Step {
 
 const ANY = [...WRITES, ...READS, ...TTL_READS, ...TTL_READS, ...PUBLISH];
 const EPISODES = 20;
+const MIB = 1024 * 1024;
+/** The share of the episodes in a numbered database that use large values. */
+const LARGE_SHARE = 0.005;
 
 const own = (...commands: Args[]): Step => ({ isOther: false, commands });
 const other = (...commands: Args[]): Step => ({ isOther: true, commands });
@@ -98,7 +101,38 @@ function connectionCommand(source: CommandSource): Args {
   ]);
 }
 
+/** Uses a value of up to 1 MiB. It has its own keys, because random commands could exceed the limits with it. */
+function largeValues(source: CommandSource): Step[] {
+  const [from, to, small] = [`${source.prefix}from`, `${source.prefix}to`, source.key()];
+  const size = source.pick([65_536, 65_537, MIB, 1 + source.below(MIB), 1 + source.below(MIB / 4)]);
+  const value = ''.padEnd(size, `<${source.value()}>`);
+  const write = source.pick([
+    [['set', from, value]],
+    [['mset', small, source.value(), from, value]],
+    [['multi'], ['set', from, value, 'ex', source.time('ex')], ['incr', small], ['exec']],
+    [
+      ['set', from, value.slice(1)],
+      ['append', from, '!'],
+    ],
+    [['eval', "return redis.call('set', KEYS[1], ARGV[1])", '1', from, value]],
+  ]);
+  const uses = [
+    [['rename', from, to]],
+    [['getset', from, source.value()]],
+    [['setrange', from, `${source.below(size)}`, '!']],
+    [['set', to, value, 'keepttl', 'get']],
+    [['multi'], ['strlen', from], ['getdel', to], ['get', small], ['get', from], ['exec']],
+    [['eval', "return redis.call('set', KEYS[2], redis.call('get', KEYS[1]) or '')", '2', from, to]],
+    [['publish', source.channel, value]],
+  ];
+  return [
+    own(...write, ...source.several(1, 3, () => source.pick(uses)).flat()),
+    other(['mget', from, small, to], ['del', from, to]),
+  ];
+}
+
 function episode(source: CommandSource): Step[] {
+  if (source.database !== '0' && source.chance(LARGE_SHARE)) return largeValues(source);
   const draw = source.below(100);
   if (draw < 50) return [own(...source.several(1, 20, () => anyCommand(source)))];
   if (draw < 65) return [own(...block(source))];

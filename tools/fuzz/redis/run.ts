@@ -17,7 +17,12 @@ await runTool(
     options: {
       seed: seed('random seed for the commands'),
       commands: integer('number of commands to compare', 100_000),
-      database: integer('Redis database; from 1 on, keys have no hash tags and nodes no flags', 0, 0, 15),
+      database: integer(
+        'Redis database; from 1 on, keys have no tags, nodes no flags, and values up to 1 MiB',
+        0,
+        0,
+        15,
+      ),
       nodes: integer('number of keyval nodes', 3, 1, 9),
       port: integer('lowest port for the nodes', 27_440, 1024, 65_000),
       history: integer('number of commands to print for each difference', 20),
@@ -37,7 +42,7 @@ await runTool(
     for (const difference of report.differences) console.log(differenceText(difference, options.history));
     for (const [name, count] of report.accepted) console.log(`accepted in ${count} replies: ${name}`);
     console.log(
-      `${report.total} commands with ${report.commands.size} names, ${report.differences.length} differences`,
+      `${report.total} commands with ${report.commands.size} names, ${report.large} above 64 KiB, ${report.differences.length} differences`,
     );
     return report.differences.length === 0 ? ExitCode.ok : ExitCode.error;
   },
