@@ -466,18 +466,18 @@ const protocolOptions = {
     type: either('reject', 'split'),
     defaultValue: 'reject',
     describe:
-      'whether a Redis MSET or MULTI block with keys of different hash tags fails (reject) or runs in parts (split)',
+      'whether an MSET or MULTI block spanning tags in Redis database 0 fails (reject) or runs in parts (split)',
   },
   redisOrder: {
     name: 'redis-order',
     type: either('slot', 'strict'),
     defaultValue: 'slot',
-    describe: 'whether pipelined Redis commands take effect in order for each hash tag (slot) or for all keys (strict)',
+    describe: 'whether Redis database 0 orders pipelined commands for each hash tag (slot) or for all keys (strict)',
   },
   redisFlush: {
     name: 'redis-flush',
     type: onOff,
-    describe: 'allow Redis clients to delete all keys with FLUSHDB and FLUSHALL',
+    describe: 'allow the Redis commands FLUSHALL and, in database 0, FLUSHDB',
   },
   ui: { name: 'ui', type: either('on', 'off'), defaultValue: 'on', describe: 'whether to serve the dashboard at /ui/' },
   gossip: {

@@ -3,18 +3,21 @@ import { RELAY_PREFIX } from '../../../src/base/redis-databases.ts';
 import { VERSION_6 } from '../../../src/base/versions.ts';
 import { decodeMap, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import { partitionOf } from '../../../src/gateway/local-reads.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
 import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 import { pipelined } from '../support/clients.ts';
 import { codesOf, keyAt, SimGateway } from '../support/simulated.ts';
 
-const UNREPLICATED: Setup = {
-  partitions: 8,
-  replicas: 1,
-  clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, onLoss: 'empty' },
-};
+const UNREPLICATED: Setup = { partitions: 8, replicas: 1 };
+
+/** Restarts the killed node and its lost partitions, and gives the subscriptions time to notice. */
+async function restartEmpty(c: StoredCluster): Promise<void> {
+  await c.sleep(3000);
+  for (const { node } of c.seats) node?.propose({ kind: 'settings', min: null, onLoss: 'empty', primaries: null });
+  await c.start();
+  await c.sleep(5000);
+}
 
 /** Returns the relay's node, and a gateway and a channel on another node. */
 function apartFromRelay(c: StoredCluster) {
@@ -39,8 +42,7 @@ for (const order of ['before', 'after']) {
       if (order === 'after') c.kill([relay]);
       t.deepEqual(await subscriber.call('SUBSCRIBE', channel), ['subscribe', channel, 1]);
       if (order === 'before') c.kill([relay]);
-      await c.start();
-      await c.sleep(5000);
+      await restartEmpty(c);
       t.is(await publisher.call('PUBLISH', channel, 'plain'), 1);
       t.deepEqual(await subscriber.next(), ['message', channel, 'plain']);
       await pipelined(publisher, 'SELECT 1', `PUBLISH ${channel} missed`);
@@ -60,8 +62,7 @@ scenario('the loss of a relay that has carried a message disconnects the subscri
   t.deepEqual(await subscriber.next(), ['message', channel, 'first']);
   t.true(decodeMap(encodeMap(c.map))?.settings.usesRelay);
   c.kill([relay]);
-  await c.start();
-  await c.sleep(5000);
+  await restartEmpty(c);
   t.false(await c.waits(subscriber.closed));
 });
 
