@@ -172,10 +172,10 @@ test('after KV.FENCE outside MULTI, a connection rejects unfenced writes until R
   t.deepEqual(others, ['1', 1, '+RESET', 2]);
 });
 
-test('a MULTI block may select database 0, and fails if it selects another or has an unknown subcommand', async (t) => {
+test('a MULTI block may select a database, and fails with an unknown database or subcommand', async (t) => {
   const client = await connected(t);
   t.deepEqual((await pipelined(client, 'MULTI', 'SELECT 0', 'EXEC'))[2], ['+OK']);
-  for (const line of ['SELECT 1', 'CLIENT bogus', 'CONFIG GET'])
+  for (const line of ['SELECT 16', 'CLIENT bogus', 'CONFIG GET'])
     t.regex(`${(await pipelined(client, 'MULTI', line, 'SET unselected 1', 'EXEC'))[3]}`, /^-EXECABORT /);
 });
 
