@@ -43,6 +43,10 @@ const FINE_CLASS_BYTES_MAX = 64;
 const FINE_CLASSES = FINE_CLASS_BYTES_MAX / UNIT_BYTES;
 const SIZE_CLASSES = classOf(BLOCK_BYTES_MAX) + 1;
 
+/** The number of discarded blocks that are freed in one slice, and before an allocation takes another chunk. */
+const SWEEP_BLOCKS = 16_384;
+const ALLOCATION_SWEEP_BLOCKS = 1024;
+
 const NONE = -1;
 const PUBLIC_HASH_KEY: HashKey = { low: 0, high: 0 };
 const NO_MEMORY = new Uint8Array(0);
@@ -53,6 +57,9 @@ export class Arena {
   readonly hashKey: HashKey;
   /** The part of `usedBytes` that holds the nodes of ordered key indexes. The indexes maintain it. */
   orderBytes = 0;
+  /** Called when discarded blocks remain to be freed. The owner should then call `sweep` until it returns false. */
+  onSweepDue: () => void = () => undefined;
+  readonly #discarded: Iterator<number>[] = [];
   #chunks: Uint8Array[] = [];
   /** The same chunks as arrays of 32-bit words. */
   #words: Int32Array[] = [];
@@ -110,6 +117,7 @@ export class Arena {
   allocate(bytes: number): number {
     assert(bytes >= 0 && bytes <= BLOCK_BYTES_MAX, 'block size must be from 0 to BLOCK_BYTES_MAX bytes');
     const sizeClass = classOf(bytes);
+    if (this.#open[sizeClass] === NONE) this.sweep(ALLOCATION_SWEEP_BLOCKS);
     let number = this.#open[sizeClass] as number;
     if (number === NONE) number = this.#openChunk(sizeClass);
     const unit = this.#takeUnit(number, sizeClass);
@@ -131,6 +139,30 @@ export class Arena {
     if (live === blocksOfChunk(sizeClass) - 1) this.#link(number, sizeClass);
     if (live === 0) this.#closeChunk(number, sizeClass);
     this.#usedBytes -= bytesOfClass(sizeClass);
+  }
+
+  /**
+   * Frees any number of blocks, whose total size is `bytes`. They stop counting as used immediately, but at most one
+   * slice is freed now. `refs` may read a block until it has yielded it. Negative refs are skipped.
+   */
+  discard(refs: Iterator<number>, bytes: number): void {
+    if (bytes === 0) return;
+    this.#usedBytes -= bytes;
+    // If a sweep is in progress, the blocks join it, so that clearing many tables together is not a long step either.
+    if (this.#discarded.push(refs) === 1 && this.sweep()) this.onSweepDue();
+  }
+
+  /** Frees up to `count` discarded blocks. Returns true if more may remain. */
+  sweep(count: number = SWEEP_BLOCKS): boolean {
+    const discarded = this.#discarded;
+    const usedBytes = this.#usedBytes;
+    for (let left = count; left > 0 && discarded.length > 0; left--) {
+      const ref = (discarded.at(-1) as Iterator<number>).next();
+      if (ref.done) discarded.pop();
+      else if (ref.value >= 0) this.free(ref.value);
+    }
+    this.#usedBytes = usedBytes; // `discard` has already subtracted these blocks.
+    return discarded.length > 0;
   }
 
   /** Returns the array that contains the block, which starts at `offset(ref)`. Valid until the block is freed. */

@@ -14,12 +14,16 @@
  * Removal shifts later buckets back (Knuth's algorithm R), so there are no tombstones. Buckets store the hash, so
  * growing the table reads no keys. The arrays shrink only in `clear`, because slots must not move and a table that was
  * once large tends to grow again.
+ *
+ * The buckets double until they fill one segment. After that, the upper half of a hash selects a segment, and the table
+ * grows by splitting one segment at a time, in order (linear hashing). The hash is keyed with a secret, so the segments
+ * fill evenly.
  */
 
 import { type Arena, BLOCK_BYTES_MAX, blockBytes } from './arena.ts';
-import { copyInto } from './arrays.ts';
 import { assert } from './assert.ts';
 import { bytesEqual, copyBytes, readU16, writeU16 } from './bytes.ts';
+import { IntColumn, powerOfTwoAbove } from './column.ts';
 import { type HashKey, keyedHash } from './keyed-hash.ts';
 
 export const KEY_BYTES_MAX = 65_535;
@@ -33,10 +37,17 @@ const INLINE_KEY_BYTES_MAX = BLOCK_BYTES_MAX / 2;
 /** The size of the key length field at the start of each block. */
 const KEY_LENGTH_BYTES = 2;
 
-const INITIAL_SLOTS = 4;
 const INITIAL_BUCKETS = 8;
 /** The number of integers per bucket: slot + 1, hash and block ref. */
 const BUCKET = 3;
+const BUCKET_BYTES = 4 * BUCKET;
+const SEGMENT_BITS = 16;
+const SEGMENT_BUCKETS = 1 << SEGMENT_BITS;
+/** Growth starts when this share of the buckets is used. */
+const LOAD = 3 / 4;
+/** The insertions that pay for one split. The last segment of a round is thus 25/32 full when it is split. */
+const KEYS_PER_SPLIT = SEGMENT_BUCKETS / 32;
+const SPLIT_BYTES_PER_KEY = (SEGMENT_BUCKETS * BUCKET_BYTES) / KEYS_PER_SPLIT;
 const CACHE_LINE_BYTES = 64;
 const NONE = -1;
 
@@ -48,23 +59,31 @@ export class KeyIndex {
   prefetchedBits = 0;
   readonly #arena: Arena;
   readonly #hashKey: HashKey;
-  #buckets: Int32Array<ArrayBuffer>;
-  #mask: number; // The number of buckets, a power of two, minus 1.
-  #refs: Int32Array<ArrayBuffer>;
+  /** Its length is a power of two. A segment that has yet to be split in this round appears in both halves. */
+  #segments: Int32Array[];
+  #segmentCount: number;
+  #mask: number; // The number of buckets in each segment, a power of two, minus 1.
+  #sizeMax: number; // An insertion beyond this size adds buckets.
+  #refs: IntColumn;
+  #capacity: number;
   #freeSlot: number; // The head of the free list of slots, or NONE.
   #slotsTouched: number; // Slots from this number onwards have never been used.
-  #size: number; // At most three quarters of the number of buckets.
+  #size: number;
   #blockBytes: number; // The total size of all blocks and long keys.
-  #lastSlot: number; // The most recently found or inserted slot, or NONE.
+  #longKeyBytes = 0;
+  #lastSlot: number; // The most recently accessed slot, or NONE.
   #lastRef: number; // The cached block ref of `#lastSlot`.
   readonly #longKeys: Map<number, Uint8Array>;
 
   constructor(arena: Arena) {
     this.#arena = arena;
     this.#hashKey = arena.hashKey;
-    this.#buckets = new Int32Array(BUCKET * INITIAL_BUCKETS);
+    this.#segments = [new Int32Array(BUCKET * INITIAL_BUCKETS)];
+    this.#segmentCount = 1;
     this.#mask = INITIAL_BUCKETS - 1;
-    this.#refs = new Int32Array(INITIAL_SLOTS);
+    this.#sizeMax = INITIAL_BUCKETS * LOAD;
+    this.#refs = new IntColumn();
+    this.#capacity = powerOfTwoAbove(0);
     this.#freeSlot = NONE;
     this.#slotsTouched = 0;
     this.#size = 0;
@@ -79,14 +98,23 @@ export class KeyIndex {
     return this.#size;
   }
 
-  /** The number of allocated slots. Every slot number is less than this. */
+  /** A power of two that is greater than every slot number. */
   get capacity(): number {
-    return this.#refs.length;
+    return this.#capacity;
   }
 
-  /** The memory used by the blocks, long keys, buckets and refs, in bytes. */
+  /**
+   * The memory used by the blocks, long keys, buckets and refs, in bytes. The next segment is counted gradually before
+   * it is allocated, so that a split never takes a node above its memory limit.
+   */
   get bytes(): number {
-    return this.#blockBytes + this.#buckets.byteLength + this.#refs.byteLength;
+    const comingBytes = this.growthBytesPerKey * (this.#size + KEYS_PER_SPLIT - this.#sizeMax);
+    return this.#blockBytes + this.#segmentCount * (this.#mask + 1) * BUCKET_BYTES + comingBytes + this.#refs.bytes;
+  }
+
+  /** The share of the next segment that a new key currently adds to `bytes`. */
+  get growthBytesPerKey(): number {
+    return this.#mask + 1 === SEGMENT_BUCKETS && this.#size + KEYS_PER_SPLIT >= this.#sizeMax ? SPLIT_BYTES_PER_KEY : 0;
   }
 
   /** The part of `bytes` that is freed when the keys are removed. */
@@ -118,7 +146,7 @@ export class KeyIndex {
   insertHashed(key: Uint8Array, start: number, end: number, hash: number, payloadBytes: number): number {
     const length = end - start;
     assert(length >= 1 && length <= KEY_BYTES_MAX, 'key length must be from 1 to 65,535 bytes');
-    if ((this.#size + 1) * 4 > (this.#mask + 1) * 3) this.#growBuckets(2 * (this.#mask + 1));
+    if (this.#size === this.#sizeMax) this.#grow();
     const slot = this.#takeSlot();
     this.#allocateBlock(slot, length, payloadBytes);
     if (length > INLINE_KEY_BYTES_MAX) this.#allocateLongKey(slot, length);
@@ -129,11 +157,11 @@ export class KeyIndex {
     return slot;
   }
 
-  /** Grows the arrays in one step to the size that they would reach after `count` insertions into an empty index. */
+  /** Prepares an empty index for `count` insertions. It allocates at most one segment. */
   reserve(count: number): void {
-    const buckets = powerOfTwoFrom((count * 4) / 3);
-    if (buckets > this.#mask + 1) this.#growBuckets(buckets);
-    if (count > this.capacity) this.#growRefs(powerOfTwoFrom(count));
+    const buckets = powerOfTwoAbove(Math.min(SEGMENT_BUCKETS, Math.ceil(count / LOAD)) - 1);
+    if (buckets > this.#mask + 1) this.#growFirstSegment(buckets);
+    if (count > this.#capacity) this.#capacity = powerOfTwoAbove(count - 1);
   }
 
   /** Resizes a key's payload without preserving its contents. The block may move, but the slot stays the same. */
@@ -142,9 +170,9 @@ export class KeyIndex {
     assert(old >= 0, 'cannot resize the payload of a free slot');
     const length = this.keyLength(slot);
     if (blockBytes(blockLength(length, payloadBytes)) === this.#arena.capacity(old)) return;
-    const bucket = this.#bucketOf(slot);
+    const hash = this.#hashOfSlot(slot);
     this.#allocateBlock(slot, length, payloadBytes);
-    this.#buckets[BUCKET * bucket + 2] = this.#lastRef;
+    this.#segmentOf(hash)[BUCKET * this.#bucketOf(slot, hash) + 2] = this.#lastRef;
     const key = this.#arena.offset(old) + KEY_LENGTH_BYTES;
     copyBytes(this.#arena.chunk(old), key, key + inlineKeyBytes(length), this.chunk(slot), this.#blockOffset(slot));
     this.#freeBlock(old);
@@ -161,13 +189,13 @@ export class KeyIndex {
     const arena = this.#arena;
     const old = slot < this.#slotsTouched ? this.#ref(slot) : NONE;
     if (old < 0 || !arena.isWorthMoving(old)) return 0;
-    const bucket = this.#bucketOf(slot);
+    const hash = this.#hashOfSlot(slot);
     const bytes = arena.capacity(old);
     const ref = arena.allocate(bytes);
     copyBytes(arena.chunk(old), arena.offset(old), arena.offset(old) + bytes, arena.chunk(ref), arena.offset(ref));
     arena.free(old);
-    this.#refs[slot] = ref;
-    this.#buckets[BUCKET * bucket + 2] = ref;
+    this.#refs.set(slot, ref);
+    this.#segmentOf(hash)[BUCKET * this.#bucketOf(slot, hash) + 2] = ref;
     this.#clearSlotCache();
     return bytes;
   }
@@ -176,10 +204,11 @@ export class KeyIndex {
   remove(slot: number): void {
     const ref = this.#ref(slot);
     assert(ref >= 0, 'cannot remove a free slot');
-    this.#emptyBucket(this.#bucketOf(slot));
+    const hash = this.#hashOfSlot(slot);
+    this.#emptyBucket(this.#segmentOf(hash), this.#bucketOf(slot, hash));
     if (this.keyLength(slot) > INLINE_KEY_BYTES_MAX) this.#dropLongKey(slot);
     this.#freeBlock(ref);
-    this.#refs[slot] = NONE - 1 - this.#freeSlot;
+    this.#refs.set(slot, NONE - 1 - this.#freeSlot);
     this.#freeSlot = slot;
     this.#clearSlotCache();
     this.#size--;
@@ -187,10 +216,14 @@ export class KeyIndex {
 
   /** Removes all keys, frees their blocks and shrinks the index to its initial size. */
   clear(): void {
-    for (let slot = this.next(0); slot !== NONE; slot = this.next(slot + 1)) this.#freeBlock(this.#ref(slot));
-    this.#buckets = new Int32Array(BUCKET * INITIAL_BUCKETS);
+    this.#arena.discard(elementsOf(this.#refs, this.#slotsTouched), this.#blockBytes - this.#longKeyBytes);
+    this.#longKeyBytes = 0;
+    this.#segments = [new Int32Array(BUCKET * INITIAL_BUCKETS)];
+    this.#segmentCount = 1;
     this.#mask = INITIAL_BUCKETS - 1;
-    this.#refs = new Int32Array(INITIAL_SLOTS);
+    this.#sizeMax = INITIAL_BUCKETS * LOAD;
+    this.#refs = new IntColumn();
+    this.#capacity = powerOfTwoAbove(0);
     this.#freeSlot = NONE;
     this.#slotsTouched = 0;
     this.#size = 0;
@@ -206,7 +239,7 @@ export class KeyIndex {
   next(slot: number, end: number = this.#slotsTouched): number {
     const stop = Math.min(end, this.#slotsTouched);
     for (let at = slot; at < stop; at++) {
-      if ((this.#refs[at] as number) >= 0) return at;
+      if (this.#refs.at(at) >= 0) return at;
     }
     return NONE;
   }
@@ -219,7 +252,7 @@ export class KeyIndex {
     let bits = 0;
     for (let index = from; index < to; index++) {
       const slot = slots[index] as number;
-      const ref = slot < this.#slotsTouched ? (this.#refs[slot] as number) : NONE;
+      const ref = slot < this.#slotsTouched ? this.#refs.at(slot) : NONE;
       if (ref < 0) continue;
       const chunk = this.#arena.chunk(ref);
       const offset = this.#arena.offset(ref);
@@ -284,7 +317,13 @@ export class KeyIndex {
   }
 
   #ref(slot: number): number {
-    return slot === this.#lastSlot ? this.#lastRef : (this.#refs[slot] as number);
+    return slot === this.#lastSlot ? this.#lastRef : this.#loadRef(slot);
+  }
+
+  #loadRef(slot: number): number {
+    this.#lastSlot = slot;
+    this.#lastRef = this.#refs.at(slot);
+    return this.#lastRef;
   }
 
   #clearSlotCache(): void {
@@ -299,7 +338,7 @@ export class KeyIndex {
 
   /** Like `find`, for a key whose `hashOf` is known. */
   findHashed(key: Uint8Array, start: number, end: number, hash: number): number {
-    const buckets = this.#buckets;
+    const buckets = this.#segmentOf(hash);
     const mask = this.#mask;
     for (let bucket = hash & mask; ; bucket = (bucket + 1) & mask) {
       const slot = (buckets[BUCKET * bucket] as number) - 1;
@@ -316,29 +355,38 @@ export class KeyIndex {
     return this.keyEnd - this.keyStart === end - start && bytesEqual(key, start, chunk, this.keyStart, end - start);
   }
 
-  #bucketOf(slot: number): number {
+  #segmentOf(hash: number): Int32Array {
+    return this.#segments[(hash >>> SEGMENT_BITS) & (this.#segments.length - 1)] as Int32Array;
+  }
+
+  #hashOfSlot(slot: number): number {
     const chunk = this.locateKey(slot);
-    let bucket = keyedHash(chunk, this.keyStart, this.keyEnd, this.#hashKey) & this.#mask;
-    while (this.#buckets[BUCKET * bucket] !== slot + 1) {
-      assert(this.#buckets[BUCKET * bucket] !== 0, 'key is missing from the hash table');
+    return keyedHash(chunk, this.keyStart, this.keyEnd, this.#hashKey);
+  }
+
+  #bucketOf(slot: number, hash: number): number {
+    const buckets = this.#segmentOf(hash);
+    let bucket = hash & this.#mask;
+    while (buckets[BUCKET * bucket] !== slot + 1) {
+      assert(buckets[BUCKET * bucket] !== 0, 'key is missing from the hash table');
       bucket = (bucket + 1) & this.#mask;
     }
     return bucket;
   }
 
   #fillBucket(slot: number, hash: number, ref: number): void {
+    const buckets = this.#segmentOf(hash);
     let bucket = hash & this.#mask;
-    while (this.#buckets[BUCKET * bucket] !== 0) bucket = (bucket + 1) & this.#mask;
-    this.#buckets[BUCKET * bucket] = slot + 1;
-    this.#buckets[BUCKET * bucket + 1] = hash;
-    this.#buckets[BUCKET * bucket + 2] = ref;
+    while (buckets[BUCKET * bucket] !== 0) bucket = (bucket + 1) & this.#mask;
+    buckets[BUCKET * bucket] = slot + 1;
+    buckets[BUCKET * bucket + 1] = hash;
+    buckets[BUCKET * bucket + 2] = ref;
   }
 
   /**
    * Empties a bucket with backward-shift deletion: later buckets of the same probe sequence move up to close the gap.
    */
-  #emptyBucket(emptied: number): void {
-    const buckets = this.#buckets;
+  #emptyBucket(buckets: Int32Array, emptied: number): void {
     const mask = this.#mask;
     let gap = emptied;
     for (let bucket = (gap + 1) & mask; buckets[BUCKET * bucket] !== 0; bucket = (bucket + 1) & mask) {
@@ -351,35 +399,58 @@ export class KeyIndex {
     buckets[BUCKET * gap] = 0;
   }
 
-  #growBuckets(count: number): void {
-    const old = this.#buckets;
-    this.#buckets = new Int32Array(BUCKET * count);
+  #grow(): void {
+    if (this.#mask + 1 < SEGMENT_BUCKETS) this.#growFirstSegment(2 * (this.#mask + 1));
+    else this.#splitSegment();
+  }
+
+  #growFirstSegment(count: number): void {
+    const old = this.#segments[0] as Int32Array;
+    this.#segments[0] = new Int32Array(BUCKET * count);
     this.#mask = count - 1;
-    for (let at = 0; at < old.length; at += BUCKET) {
-      const slot = (old[at] as number) - 1;
-      if (slot !== NONE) this.#fillBucket(slot, old[at + 1] as number, old[at + 2] as number);
+    this.#sizeMax = count * LOAD + (count === SEGMENT_BUCKETS ? KEYS_PER_SPLIT : 0);
+    this.#reinsert(old);
+  }
+
+  #splitSegment(): void {
+    if (this.#segmentCount === this.#segments.length) this.#segments = this.#segments.concat(this.#segments);
+    const old = this.#segments[this.#segmentCount] as Int32Array;
+    this.#segments[this.#segmentCount++] = new Int32Array(old.length);
+    if (this.#segmentCount === this.#segments.length) this.#sizeMax = this.#segmentCount * SEGMENT_BUCKETS * LOAD;
+    this.#sizeMax += KEYS_PER_SPLIT;
+    this.#reinsert(old);
+  }
+
+  /**
+   * Takes each key out of `buckets` and inserts it where it now belongs, which may be the same array. Starting at an
+   * empty bucket ensures that a key's probe sequence never crosses a bucket that is emptied later.
+   */
+  #reinsert(buckets: Int32Array): void {
+    let at = 0;
+    while (buckets[at] !== 0) at += BUCKET;
+    for (let left = buckets.length; left > 0; left -= BUCKET) {
+      const slot = (buckets[at] as number) - 1;
+      buckets[at] = 0;
+      if (slot !== NONE) this.#fillBucket(slot, buckets[at + 1] as number, buckets[at + 2] as number);
+      at = at + BUCKET === buckets.length ? 0 : at + BUCKET;
     }
   }
 
   #takeSlot(): number {
     if (this.#freeSlot === NONE) {
-      if (this.#slotsTouched === this.capacity) this.#growRefs(2 * this.capacity);
+      if (this.#slotsTouched === this.#capacity) this.#capacity *= 2;
       return this.#slotsTouched++;
     }
     const slot = this.#freeSlot;
-    this.#freeSlot = NONE - 1 - (this.#refs[slot] as number);
+    this.#freeSlot = NONE - 1 - this.#refs.at(slot);
     return slot;
-  }
-
-  #growRefs(count: number): void {
-    this.#refs = copyInto(new Int32Array(count), this.#refs);
   }
 
   /** Allocates a new block for the slot. The caller must free the old block, if there is one. */
   #allocateBlock(slot: number, keyLength: number, payloadBytes: number): void {
     const ref = this.#arena.allocate(blockLength(keyLength, payloadBytes));
     writeU16(this.#arena.chunk(ref), this.#arena.offset(ref), keyLength);
-    this.#refs[slot] = ref;
+    this.#refs.set(slot, ref);
     this.#lastSlot = slot;
     this.#lastRef = ref;
     this.#blockBytes += this.#arena.capacity(ref);
@@ -393,10 +464,12 @@ export class KeyIndex {
   #allocateLongKey(slot: number, length: number): void {
     this.#longKeys.set(slot, new Uint8Array(length));
     this.#blockBytes += length;
+    this.#longKeyBytes += length;
   }
 
   #dropLongKey(slot: number): void {
     this.#blockBytes -= this.keyLength(slot);
+    this.#longKeyBytes -= this.keyLength(slot);
     this.#longKeys.delete(slot);
   }
 }
@@ -418,10 +491,8 @@ export function indexBytesNeeded(keyLength: number, payloadBytes: number): numbe
  */
 const COLUMN_BYTES_PER_KEY_MAX = 2 * 4 + (12 * 8) / 3;
 
-function powerOfTwoFrom(count: number): number {
-  let power = 1;
-  while (power < count) power *= 2;
-  return power;
+function* elementsOf(column: IntColumn, length: number): Generator<number> {
+  for (let index = 0; index < length; index++) yield column.get(index);
 }
 
 function blockLength(keyLength: number, payloadBytes: number): number {

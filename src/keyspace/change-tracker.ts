@@ -9,6 +9,7 @@
 
 import { copyInto } from '../base/arrays.ts';
 import { copyBytes, hashBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
+import { IntColumn } from '../base/column.ts';
 import { ChangedHashes } from './changed-hashes.ts';
 import { ChangedPrefixes } from './changed-prefixes.ts';
 import type { KeyRange } from './key-range.ts';
@@ -48,7 +49,7 @@ export class ChangeTracker {
   #positions: Float64Array = new Float64Array(0);
   #count = 0;
   /** For each slot, its index in `#slots` and `#positions` plus 1, or 0 if no change is recorded for it. */
-  #indexBySlot: Int32Array = new Int32Array(0);
+  readonly #indexBySlot: IntColumn = new IntColumn();
   /**
    * The removal records, oldest first, in `[#removalsStart, #removalsEnd)`. Records are never overwritten, because a
    * batch for the durable store may still be reading them while new ones are appended.
@@ -130,7 +131,7 @@ export class ChangeTracker {
   }
 
   get bytes(): number {
-    const written = this.#indexBySlot.byteLength + this.#slots.byteLength + this.#positions.byteLength;
+    const written = this.#indexBySlot.bytes + this.#slots.byteLength + this.#positions.byteLength;
     return written + this.#removals.length + (this.#hashes?.bytes ?? 0) + this.#prefixes.bytes;
   }
 
@@ -139,17 +140,16 @@ export class ChangeTracker {
     return this.#count * 12 + this.#removalsEnd - this.#removalsStart;
   }
 
-  /** Records a write to the key in `slot`. `capacity` is the key table's current number of slots. */
-  written(slot: number, capacity: number): void {
+  /** Records a write to the key in `slot`. */
+  written(slot: number): void {
     this.lastChange = this.position;
-    if (slot >= this.#indexBySlot.length) this.#indexBySlot = copyInto(new Int32Array(capacity), this.#indexBySlot);
-    if (this.#indexBySlot[slot] === 0) {
+    if (this.#indexBySlot.get(slot) === 0) {
       if (this.#count === this.#slots.length) this.#resize();
       this.#slots[this.#count] = slot;
       this.#count += 1;
-      this.#indexBySlot[slot] = this.#count;
+      this.#indexBySlot.set(slot, this.#count);
     }
-    this.#positions[(this.#indexBySlot[slot] as number) - 1] = this.position;
+    this.#positions[this.#indexBySlot.at(slot) - 1] = this.position;
   }
 
   #resize(): void {
@@ -185,7 +185,7 @@ export class ChangeTracker {
 
   /** Returns true if the key in `slot` may have been written after log position `position`. Ignores inherited writes. */
   isWrittenAfter(position: number, slot: number): boolean {
-    const index = slot < this.#indexBySlot.length ? (this.#indexBySlot[slot] as number) : 0;
+    const index = this.#indexBySlot.get(slot);
     return position < (index === 0 ? this.#knownSince : (this.#positions[index - 1] as number));
   }
 
@@ -279,7 +279,7 @@ export class ChangeTracker {
     for (let index = 0; index < before; index += 1) {
       const slot = this.#slots[index] as number;
       const changed = this.#positions[index] as number;
-      this.#indexBySlot[slot] = changed > since ? this.#count + 1 : 0;
+      this.#indexBySlot.set(slot, changed > since ? this.#count + 1 : 0);
       if (changed <= since) continue;
       this.#slots[this.#count] = slot;
       this.#positions[this.#count] = changed;

@@ -117,7 +117,7 @@ export class KeyOrder implements KeyCursor {
 
   /** Removes all slots and frees all nodes. */
   clear(): void {
-    if (this.#root !== NONE) this.#freeTree(this.#root, this.#top);
+    if (this.#root !== NONE) this.#nodes.freeTree(this.#root, this.#top);
     this.#root = NONE;
     this.#top = 0;
     this.#hasPosition = false;
@@ -290,12 +290,6 @@ export class KeyOrder implements KeyCursor {
     else nodes.moveRight(source, target, strideOf(level), count);
     const right = index + Math.max(from, to);
     if (nodes.count(nodes.child(parent, right)) > 0) nodes.updateSeparator(parent, right);
-  }
-
-  #freeTree(node: number, level: number): void {
-    const children = level === 0 ? 0 : this.#nodes.count(node);
-    for (let index = 0; index < children; index++) this.#freeTree(this.#nodes.child(node, index), level - 1);
-    this.#nodes.free(node);
   }
 }
 

@@ -11,7 +11,8 @@
  * A hash table finds a key, and a B+tree (key-order.ts) lists the keys in byte order. Only adding and removing a key
  * touch the tree.
  *
- * Methods allocate only when an array or the arena grows, or when a large value is stored.
+ * Methods allocate only when an array or the arena grows, or when a large value is stored. All arrays are divided
+ * into pages or segments, so no method copies or visits all keys.
  */
 
 import type { Arena } from '../base/arena.ts';
@@ -27,7 +28,7 @@ import {
   valueFitsBlock,
   writeEntryHeader,
 } from './entry.ts';
-import { Expiration, HEAP_PAIR_BYTES_MAX, type VictimsByDeadline } from './expiration.ts';
+import { Expiration, type VictimsByDeadline } from './expiration.ts';
 import { type KeyCursor, KeyOrder, ORDER_BYTES_PER_KEY_MAX } from './key-order.ts';
 
 const NONE = -1;
@@ -59,8 +60,8 @@ export interface UseTracker {
 /** The JavaScript engine's overhead for a large value: the ArrayBuffer, its view and the map entry. */
 const LARGE_VALUE_OVERHEAD_BYTES = 256;
 
-/** The worst-case memory for one deadline, when both the deadline array and the heap have just doubled in size. */
-const DEADLINE_BYTES_MAX = 2 * 8 + 2 * 12;
+/** An upper bound on the memory for one deadline: its column, its trees and the order of use, just after they grew. */
+const DEADLINE_BYTES_MAX = 40;
 
 /**
  * The value that takes the place of a deadline for an ephemeral key (C19), in `put` and in the entries of a snapshot. No
@@ -112,7 +113,7 @@ export class KeyTable {
     return this.#ephemeralSlots;
   }
 
-  /** The number of allocated slots. Every slot number is less than this. */
+  /** Every slot number is less than this. */
   get capacity(): number {
     return this.#index.capacity;
   }
@@ -125,6 +126,11 @@ export class KeyTable {
     const indexBytes = this.#index.bytes + this.#order.bytes + this.ephemeralCount * EPHEMERAL_SLOT_BYTES;
     const trackerBytes = (this.notes?.bytes ?? 0) + (this.uses?.bytes ?? 0);
     return indexBytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + trackerBytes;
+  }
+
+  /** The memory that a new key currently adds beyond `bytesNeeded`, because the hash table is growing. */
+  get growthBytesPerKey(): number {
+    return this.#index.growthBytesPerKey;
   }
 
   /** The part of `bytes` that the ordered index uses. */
@@ -234,7 +240,7 @@ export class KeyTable {
     if (this.#watchers !== null) for (const watcher of this.#watchers) watcher.beforeDeadline(slot);
     this.#uncount(slot);
     this.#setDeadline(slot, deadlineMs);
-    this.notes?.written(slot, this.#index.capacity);
+    this.notes?.written(slot);
   }
 
   /** Removes the existing key in `slot`. The slot may later be reused for another key. */
@@ -242,7 +248,7 @@ export class KeyTable {
     if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
     this.#uncount(slot);
     this.#dropLargeValue(slot);
-    this.#expiration.set(slot, 0, this.#index.capacity);
+    this.#expiration.set(slot, 0);
     if (this.isEphemeral(slot)) this.#setEphemeral(slot, false);
     else this.notes?.removed(this.keyChunk(slot), this.keyOffset(slot), this.keyOffset(slot) + this.keyLength(slot));
     this.#order.remove(slot);
@@ -392,7 +398,7 @@ export class KeyTable {
   /** Returns the memory that removing the key in `slot`, which has a TTL, would free at least. */
   bytesOf(slot: number): number {
     const largeBytes = this.#isLarge(slot) ? largeValueBytes(this.valueLength(slot)) : 0;
-    return this.#index.bytesOf(slot) + largeBytes + HEAP_PAIR_BYTES_MAX;
+    return this.#index.bytesOf(slot) + largeBytes;
   }
 
   /** Moves the key in `slot`, if there is one, out of a sparsely used arena chunk. Returns the bytes moved. */
@@ -424,13 +430,13 @@ export class KeyTable {
     const isEphemeral = deadlineMs === EPHEMERAL;
     if (isEphemeral || this.isEphemeral(slot)) this.#setEphemeral(slot, isEphemeral);
     this.#setDeadline(slot, isEphemeral ? 0 : deadlineMs);
-    if (!isEphemeral) this.notes?.written(slot, this.#index.capacity);
+    if (!isEphemeral) this.notes?.written(slot);
   }
 
   /** Sets the deadline of a key that is not counted in `evictableBytes`, and counts the key if it is evictable. */
   #setDeadline(slot: number, deadlineMs: number): void {
     const isProtected = deadlineMs !== 0 && this.#isProtected(slot);
-    this.#expiration.set(slot, deadlineMs, this.#index.capacity, isProtected);
+    this.#expiration.set(slot, deadlineMs, isProtected);
     if (deadlineMs === 0 || isProtected) return;
     this.evictableBytes += this.bytesOf(slot);
     this.evictableCount += 1;

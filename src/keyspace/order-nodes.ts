@@ -62,6 +62,19 @@ export class OrderNodes {
     this.#arena.free(node);
   }
 
+  /** Frees all nodes, given the root and its level. */
+  freeTree(root: number, level: number): void {
+    this.#arena.orderBytes -= this.bytes;
+    this.#arena.discard(this.#postOrder(root, level), this.bytes);
+    this.bytes = 0;
+  }
+
+  *#postOrder(node: number, level: number): Generator<number> {
+    const children = level === 0 ? 0 : this.count(node);
+    for (let index = 0; index < children; index++) yield* this.#postOrder(this.child(node, index), level - 1);
+    yield node;
+  }
+
   count(node: number): number {
     return this.#arena.words(node)[this.#start(node) + COUNT] as number;
   }

@@ -103,6 +103,7 @@ export class NodeContext {
     this.incarnation = incarnation;
     this.control = control;
     this.arena = new Arena({ low: ports.random.u32(), high: ports.random.u32() });
+    this.arena.onSweepDue = (): void => ports.timers.atTurnEnd(this.#sweep);
     this.memory = new NodeMemory(this.arena, settings.memoryBytesMax);
     this.feedBudget = new FeedBudget(feedBytesFor(settings.memoryBytesMax));
     this.access = new Access(settings.secret, ports, settings);
@@ -113,6 +114,11 @@ export class NodeContext {
     this.#tickedAtMs = this.startedAtMs;
     this.members = new KnownMembers(this);
   }
+
+  /** Frees one slice of the blocks of cleared tables in each event-loop turn. */
+  readonly #sweep = (): void => {
+    if (!this.stopping && this.arena.sweep()) this.ports.timers.atTurnEnd(this.#sweep);
+  };
 
   // ---- time
 

@@ -8,7 +8,7 @@ import { ENTRY_HEAD_BYTES, type ReplicationLog } from './replication-log.ts';
 /** The offset from the start of a log entry to the base of its request's field offsets. */
 export const ENTRY_REQUEST: number = ENTRY_HEAD_BYTES - 4;
 
-/** Returns the base offset in `log.data` for reading the request fields of the entry at `position`. */
+/** Returns the base offset in `log.data(position)` for reading the request fields of the entry at `position`. */
 export function requestStart(log: ReplicationLog, position: number): number {
   return log.offset(position) + ENTRY_REQUEST;
 }

@@ -9,11 +9,15 @@
  *                 │ free │ entries … │ free  │     an entry that does not fit at the end starts at offset 0
  *                 └──────┴───────────┴───────┘
  *
+ * The two buffers form a segment, and double when they are full. Once they are too large to be copied quickly, the log
+ * starts another segment instead.
+ *
  * An entry has the same layout as on the wire: kind u8 | timeMs u48 | body. On the primary, `owner` and `tag` identify
  * the requester that is waiting for the entry's reply.
  */
 import { assert } from '../base/assert.ts';
 import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, readU48, viewOf, writeU48 } from '../base/bytes.ts';
+import { powerOfTwoAbove } from '../base/column.ts';
 
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
@@ -21,8 +25,9 @@ const BYTES_MIN = 2048;
 const RETAINED_BYTES_MAX: number = 16 * 1024;
 /** It then also shrinks its metadata to this many entries. */
 const RETAINED_ENTRIES_MAX = 2048;
-/** A data buffer larger than this is released as soon as the log becomes empty. The largest transactions fit. */
-const BYTES_REUSED_MAX: number = 4 * 1024 * 1024;
+/** The sizes at which a segment stops growing. The largest transactions fit. */
+const SEGMENT_BYTES: number = 4 * 1024 * 1024;
+const SEGMENT_ENTRIES = 65_536;
 /** The size of a log entry's header: kind u8 | timeMs u48. */
 export const ENTRY_HEAD_BYTES = 7;
 
@@ -43,33 +48,55 @@ const CHUNK_BYTES_MAX: number = 64 * 1024;
 let chunk: Uint8Array = new Uint8Array(0);
 let chunkView: DataView = viewOf(chunk);
 
+class Segment {
+  /** The position of the first entry that was appended to this segment. */
+  start = 0;
+  /** The offset just after the last entry's bytes. */
+  tail = 0;
+  readonly data: Uint8Array;
+  readonly view: DataView;
+  readonly rows: Int32Array;
+  readonly owners: (object | null)[];
+  readonly mask: number;
+  readonly bytes: number;
+
+  constructor(bytes: number, entries: number) {
+    this.data = new Uint8Array(bytes);
+    this.view = viewOf(this.data);
+    this.rows = new Int32Array(entries * COLUMNS);
+    this.owners = new Array(entries).fill(null);
+    this.mask = entries - 1;
+    this.bytes = bytes + entries * METADATA_BYTES;
+  }
+}
+
 export class ReplicationLog {
   /** The position of the oldest retained entry. */
   first = 0;
   /** The position that the next appended entry will get. It equals `first` if the log is empty. */
   next = 0;
-  /** The buffer that holds all entries. It is replaced when the log grows, so callers must not cache it. */
-  data: Uint8Array = new Uint8Array(BYTES_MIN);
-  /** A view of `data`. */
-  view: DataView = viewOf(this.data);
-  /** True if `data` has grown for a follower that catches up, and counts against the reserve for slow receivers. */
+  /** True if the log has grown for a follower that catches up, and counts against the reserve for slow receivers. */
   isInReserve = false;
-  #rows: Int32Array = new Int32Array(ENTRIES_MIN * COLUMNS);
-  #owners: (object | null)[] = new Array(ENTRIES_MIN).fill(null);
-  #mask: number = ENTRIES_MIN - 1;
+  /** The segment to which entries are appended, and the earlier ones that still have entries, oldest first. */
+  #last: Segment = new Segment(BYTES_MIN, ENTRIES_MIN);
+  readonly #earlier: Segment[] = [];
+  /** A drained segment, retained until the log is empty so that a constant backlog allocates nothing. */
+  #spare: Segment | null = null;
   #used = 0;
   /** True if a large data buffer is to be released as soon as the log is empty. */
   #isReleaseDue = false;
-  #tail = 0; // The offset just after the last entry's bytes.
 
   /** The memory allocated for the log, in bytes. */
   get bytes(): number {
-    return this.data.length + (this.#mask + 1) * METADATA_BYTES;
+    let bytes = this.#last.bytes + (this.#spare?.bytes ?? 0);
+    for (const segment of this.#earlier) bytes += segment.bytes;
+    return bytes;
   }
 
   /** The part of `bytes` that is released once the log is empty. */
   get temporaryBytes(): number {
-    return this.data.length > RETAINED_BYTES_MAX ? this.data.length - BYTES_MIN : 0;
+    const { data, bytes } = this.#last;
+    return data.length > RETAINED_BYTES_MAX ? this.bytes - bytes + data.length - BYTES_MIN : 0;
   }
 
   /** The total size of the retained entries. */
@@ -85,8 +112,13 @@ export class ReplicationLog {
   /** Returns the approximate size in bytes of the entries from `position` to the end of the log. */
   bytesFrom(position: number): number {
     if (position >= this.next) return 0;
-    const offset = this.offset(position);
-    return this.#tail > offset ? this.#tail - offset : this.data.length - offset + this.#tail;
+    const { rows, mask, tail, data } = this.#segmentOf(position);
+    const offset = rows[(position & mask) * COLUMNS + OFFSET] as number;
+    let bytes = tail > offset ? tail - offset : data.length - offset + tail;
+    if (position >= this.#last.start) return bytes;
+    // Only the oldest segment can have wrapped around.
+    for (const segment of this.#earlier) if (segment.start > position) bytes += segment.tail;
+    return bytes + this.#last.tail;
   }
 
   /** Appends an entry whose body is a copy of `source[start, end)`, and returns its position. */
@@ -100,8 +132,8 @@ export class ReplicationLog {
     end: number,
   ): number {
     const offset = this.#allocate(ENTRY_HEAD_BYTES + end - start);
-    this.data[offset] = kind;
-    writeU48(this.data, offset + 1, timeMs);
+    this.#last.data[offset] = kind;
+    writeU48(this.#last.data, offset + 1, timeMs);
     this.#copy(source, start, end, offset + ENTRY_HEAD_BYTES);
     return this.#register(epoch, operation, offset, ENTRY_HEAD_BYTES + end - start);
   }
@@ -118,28 +150,23 @@ export class ReplicationLog {
 
   #copy(source: Uint8Array, start: number, end: number, offset: number): void {
     if (end - start > COPY_WORDS_BYTES_MAX || source.length < CHUNK_BYTES_MIN || source.length > CHUNK_BYTES_MAX)
-      return copyBytes(source, start, end, this.data, offset);
+      return copyBytes(source, start, end, this.#last.data, offset);
     if (source !== chunk) {
       chunk = source;
       chunkView = viewOf(source);
     }
-    copyWords(chunkView, start, end, this.view, offset);
-  }
-
-  #setData(data: Uint8Array): void {
-    this.data = data;
-    this.view = viewOf(data);
+    copyWords(chunkView, start, end, this.#last.view, offset);
   }
 
   #register(epoch: number, operation: number, offset: number, length: number): number {
     const position = this.next;
-    const rows = this.#rows;
-    const row = this.#rowOf(position);
+    const { rows, mask } = this.#last;
+    const row = (position & mask) * COLUMNS;
     rows[row + OFFSET] = offset;
     rows[row + LENGTH] = length;
     rows[row + EPOCH] = epoch;
     rows[row + OPERATION] = operation;
-    this.#tail = offset + length;
+    this.#last.tail = offset + length;
     this.#used += length;
     this.next = position + 1;
     return position;
@@ -147,100 +174,127 @@ export class ReplicationLog {
 
   /** Finds space for an entry of `length` bytes, growing the buffers if necessary, and returns its offset. */
   #allocate(length: number): number {
-    if (this.next - this.first > this.#mask) this.#growRing();
-    if (this.first === this.next) this.#tail = 0;
-    const head = this.first === this.next ? 0 : this.offset(this.first);
-    const wrapped = this.first !== this.next && this.#tail <= head;
-    if (wrapped) {
-      if (this.#tail + length < head) return this.#tail;
-    } else {
-      if (this.#tail + length <= this.data.length) return this.#tail;
-      if (length < head) return 0;
+    const { start, tail, data, rows, mask } = this.#last;
+    const first = Math.max(this.first, start);
+    if (first === this.next) {
+      if (length <= data.length) return 0;
+    } else if (this.next - first <= mask) {
+      const head = rows[(first & mask) * COLUMNS + OFFSET] as number;
+      const isWrapped = tail <= head;
+      if (isWrapped ? tail + length < head : tail + length <= data.length) return tail;
+      if (!isWrapped && length < head) return 0;
     }
-    this.#growBytes(length);
-    return this.#tail;
+    this.#grow(first, length);
+    return this.#allocate(length);
   }
 
-  /** Copies all entries to the start of a larger buffer that has space for `length` more bytes. */
-  #growBytes(length: number): void {
-    let used = 0;
-    for (let position = this.first; position < this.next; position += 1) used += this.length(position);
-    let size = this.data.length;
-    while (size < used + length) size *= 2;
-    const larger = new Uint8Array(size === this.data.length ? size * 2 : size);
-    let at = 0;
-    for (let position = this.first; position < this.next; position += 1) {
-      const offset = this.offset(position);
-      const bytes = this.length(position);
-      larger.set(this.data.subarray(offset, offset + bytes), at);
-      this.#rows[this.#rowOf(position) + OFFSET] = at;
-      at += bytes;
+  /** Doubles the full buffer of the last segment, whose entries start at `first`, or starts another segment. */
+  #grow(first: number, length: number): void {
+    const { data, mask } = this.#last;
+    if (this.next - first > mask) {
+      if (mask + 1 < SEGMENT_ENTRIES) return this.#resize(data.length, 2 * (mask + 1));
+    } else if (data.length < SEGMENT_BYTES || first === this.next) {
+      return this.#resize(Math.max(2 * data.length, powerOfTwoAbove(length - 1)), mask + 1);
     }
-    this.#setData(larger);
-    this.#tail = at;
+    this.#earlier.push(this.#last);
+    this.#last = this.#spare ?? new Segment(data.length, mask + 1);
+    this.#last.start = this.next;
+    this.#spare = null;
   }
 
-  #growRing(): void {
-    const from = this.#mask;
-    const size = (from + 1) * 2;
-    // A position's new index is its old index in either the first or the second half, so both halves get a copy.
-    const rows = new Int32Array(size * COLUMNS);
-    rows.set(this.#rows);
-    rows.set(this.#rows, this.#rows.length);
-    const owners: (object | null)[] = new Array(size).fill(null);
-    for (let position = this.first; position < this.next; position += 1)
-      owners[position & (size - 1)] = this.#owners[position & from] as object | null;
-    this.#rows = rows;
-    this.#owners = owners;
-    this.#mask = size - 1;
+  /** Replaces the last segment with one of another size, and copies its entries to the start of the new buffer. */
+  #resize(bytes: number, entries: number): void {
+    const old = this.#last;
+    const segment = new Segment(bytes, entries);
+    segment.start = old.start;
+    for (let position = Math.max(this.first, old.start); position < this.next; position += 1) {
+      const from = (position & old.mask) * COLUMNS;
+      const to = (position & segment.mask) * COLUMNS;
+      for (let column = 0; column < COLUMNS; column += 1) segment.rows[to + column] = old.rows[from + column] as number;
+      const offset = old.rows[from + OFFSET] as number;
+      const length = old.rows[from + LENGTH] as number;
+      copyBytes(old.data, offset, offset + length, segment.data, segment.tail);
+      segment.rows[to + OFFSET] = segment.tail;
+      segment.owners[position & segment.mask] = old.owners[position & old.mask] as object | null;
+      segment.tail += length;
+    }
+    this.#last = segment;
   }
 
-  #rowOf(position: number): number {
-    return (position & this.#mask) * COLUMNS;
+  #segmentOf(position: number): Segment {
+    return position >= this.#last.start ? this.#last : this.#earlierSegmentOf(position);
   }
 
-  /** Returns the offset in `data` at which the entry at `position` starts. */
+  #earlierSegmentOf(position: number): Segment {
+    assert(position >= this.first, 'the log entry has been discarded');
+    const earlier = this.#earlier;
+    let index = 0;
+    while (index + 1 < earlier.length && (earlier[index + 1] as Segment).start <= position) index += 1;
+    return earlier[index] as Segment;
+  }
+
+  /** Returns the buffer that holds the entry at `position`. The next append may move the entry. */
+  data(position: number): Uint8Array {
+    return (position >= this.#last.start ? this.#last : this.#earlierSegmentOf(position)).data;
+  }
+
+  /** Returns a view of `data(position)`. */
+  view(position: number): DataView {
+    return (position >= this.#last.start ? this.#last : this.#earlierSegmentOf(position)).view;
+  }
+
+  /** Returns the offset in `data(position)` at which the entry starts. */
   offset(position: number): number {
-    return this.#rows[this.#rowOf(position) + OFFSET] as number;
+    const { rows, mask } = this.#segmentOf(position);
+    return rows[(position & mask) * COLUMNS + OFFSET] as number;
   }
 
   length(position: number): number {
-    return this.#rows[this.#rowOf(position) + LENGTH] as number;
+    const { rows, mask } = this.#segmentOf(position);
+    return rows[(position & mask) * COLUMNS + LENGTH] as number;
   }
 
   epoch(position: number): number {
-    return (this.#rows[this.#rowOf(position) + EPOCH] as number) >>> 0;
+    const { rows, mask } = this.#segmentOf(position);
+    return (rows[(position & mask) * COLUMNS + EPOCH] as number) >>> 0;
   }
 
   operation(position: number): number {
-    return this.#rows[this.#rowOf(position) + OPERATION] as number;
+    const { rows, mask } = this.#segmentOf(position);
+    return rows[(position & mask) * COLUMNS + OPERATION] as number;
   }
 
   kind(position: number): number {
-    return this.data[this.offset(position)] as number;
+    const { data, rows, mask } = this.#segmentOf(position);
+    return data[rows[(position & mask) * COLUMNS + OFFSET] as number] as number;
   }
 
   timeMs(position: number): number {
-    return readU48(this.data, this.offset(position) + 1);
+    const { data, rows, mask } = this.#segmentOf(position);
+    return readU48(data, (rows[(position & mask) * COLUMNS + OFFSET] as number) + 1);
   }
 
   owner(position: number): object | null {
-    return this.#owners[position & this.#mask] as object | null;
+    const { owners, mask } = this.#segmentOf(position);
+    return owners[position & mask] as object | null;
   }
 
   tag(position: number): number {
-    return this.#rows[this.#rowOf(position) + TAG] as number;
+    const { rows, mask } = this.#segmentOf(position);
+    return rows[(position & mask) * COLUMNS + TAG] as number;
   }
 
   /** Sets the requester that is waiting for the reply to the entry at `position`, or clears it if `owner` is null. */
   setOwner(position: number, owner: object | null, tag: number): void {
-    this.#owners[position & this.#mask] = owner;
-    this.#rows[this.#rowOf(position) + TAG] = tag;
+    const { owners, rows, mask } = this.#segmentOf(position);
+    owners[position & mask] = owner;
+    rows[(position & mask) * COLUMNS + TAG] = tag;
   }
 
   /** Discards all entries and restarts the log at `position`. */
   startAt(position: number): void {
     this.dropBefore(this.next);
+    this.#last.start = position;
     this.first = position;
     this.next = position;
   }
@@ -249,10 +303,19 @@ export class ReplicationLog {
   dropBefore(position: number): void {
     assert(position <= this.next, 'cannot discard entries beyond the end of the log');
     for (; this.first < position; this.first += 1) {
-      this.#owners[this.first & this.#mask] = null;
-      this.#used -= this.length(this.first);
+      this.#forget(this.first);
+      if (this.#earlier.length > 0 && this.first + 1 === (this.#earlier[1] ?? this.#last).start) {
+        this.#spare = this.#earlier.shift() as Segment;
+        this.#isReleaseDue = true;
+      }
     }
-    if (this.#isReleaseDue || this.data.length > BYTES_REUSED_MAX) this.releaseSpareBytes();
+    if (this.#isReleaseDue || this.#last.data.length > SEGMENT_BYTES) this.releaseSpareBytes();
+  }
+
+  #forget(position: number): void {
+    const { owners, rows, mask } = this.#segmentOf(position);
+    owners[position & mask] = null;
+    this.#used -= rows[(position & mask) * COLUMNS + LENGTH] as number;
   }
 
   /**
@@ -260,26 +323,23 @@ export class ReplicationLog {
    * time that the log becomes empty would allocate a new buffer for every batch of a bulk write.
    */
   releaseSpareBytes(): void {
-    const isLarge = this.data.length > RETAINED_BYTES_MAX;
+    const isLarge = this.#last.data.length > RETAINED_BYTES_MAX;
     this.#isReleaseDue = isLarge && this.first !== this.next;
     this.isInReserve &&= this.#isReleaseDue;
     if (!isLarge || this.#isReleaseDue) return;
-    this.#setData(new Uint8Array(BYTES_MIN));
-    if (this.#mask < RETAINED_ENTRIES_MAX) return;
-    this.#rows = this.#rows.slice(0, RETAINED_ENTRIES_MAX * COLUMNS);
-    this.#owners.length = RETAINED_ENTRIES_MAX;
-    this.#mask = RETAINED_ENTRIES_MAX - 1;
+    this.#spare = null;
+    this.#resize(BYTES_MIN, Math.min(this.#last.mask + 1, RETAINED_ENTRIES_MAX));
   }
 
   /** Discards the entry at `position` and all later entries (R15). */
   truncate(position: number): void {
     assert(position >= this.first && position <= this.next, 'truncation position is outside the log');
     if (position === this.next) return;
-    this.#tail = this.offset(position);
-    for (let at = position; at < this.next; at += 1) {
-      this.#owners[at & this.#mask] = null;
-      this.#used -= this.length(at);
+    for (let at = this.next - 1; at >= position; at -= 1) {
+      if (at < this.#last.start) this.#last = this.#earlier.pop() as Segment;
+      this.#forget(at);
     }
+    this.#last.tail = this.offset(position);
     this.next = position;
   }
 }

@@ -21,8 +21,8 @@ export class EntryView {
 
   read(log: ReplicationLog, position: number): void {
     const offset = log.offset(position);
-    this.data = log.data;
-    this.#view = log.view;
+    this.data = log.data(position);
+    this.#view = log.view(position);
     this.request = offset + ENTRY_REQUEST;
     this.body = offset + ENTRY_HEAD_BYTES;
     this.end = offset + log.length(position);

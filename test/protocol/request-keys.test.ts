@@ -5,6 +5,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { Arena } from '../../src/base/arena.ts';
+import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { keyHashOf, writtenHashesOf } from '../../src/node/durable/held-replies.ts';
 import { bytesAddedBy } from '../../src/node/partition/admission.ts';
 import { AtomicKind } from '../../src/protocol/atomic-codec.ts';
@@ -211,7 +213,8 @@ for (const row of multiKeyRows) {
   test(`a node includes the second key of a multi-key ${name} request when it estimates the request's memory use and lists the keys that it writes`, (t) => {
     const long = SECOND.padEnd(2000, 'x');
     const [short, body] = [bodyOf(row, writing(SECOND)), bodyOf(row, writing(long))];
-    t.true(bytesAddedBy(row, body, 0, body.length) > bytesAddedBy(row, short, 0, short.length) + 1900);
+    const table = new KeyTable(new Arena());
+    t.true(bytesAddedBy(row, table, body, 0, body.length) > bytesAddedBy(row, table, short, 0, short.length) + 1900);
     const hashes = writtenHashesOf(row.entryKind as number, body, 0, body.length) as readonly number[];
     t.true(hashes.includes(keyHashOf(Buffer.from(long), 0, long.length)));
   });

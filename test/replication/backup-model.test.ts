@@ -51,7 +51,7 @@ class World {
     const end = offset + log.length(position);
     const receiver = this.backups[backup] as Backup;
     const [epoch, operation] = [log.epoch(position), log.operation(position)];
-    const status = receiver.accept(EPOCH, epoch, operation, log.data, offset, end, 0);
+    const status = receiver.accept(EPOCH, epoch, operation, log.data(position), offset, end, 0);
     if (status === AcceptStatus.mismatch) {
       const { lacking } = receiver;
       this.primary.onMismatch(this.#follower(backup), lacking.epoch, lacking.operation);
@@ -84,7 +84,7 @@ class World {
 
   entry(log: ReplicationLog, position: number): string {
     const offset = log.offset(position);
-    const bytes = Buffer.from(log.data.subarray(offset, offset + log.length(position)));
+    const bytes = Buffer.from(log.data(position).subarray(offset, offset + log.length(position)));
     return `${log.epoch(position)}.${log.operation(position)} ${bytes.toString('hex')}`;
   }
 }

@@ -43,8 +43,11 @@ test('the log entry of a write request contains the request without its timeout 
   const request = bodies.write({ attachment: 7n, sequence: 3, key: 'key', payload: Buffer.from('v') });
   const position = log.append(1, 1, WriteKind.put, 1000, request, 4, request.length);
   const start = requestStart(log, position);
-  t.is(log.data[start + WRITE_SEQUENCE + 3], 3);
-  t.is(Buffer.from(log.data.subarray(start + WRITE_KEY, keyEndOf(log.data, start))).toString(), 'key');
+  t.is(log.data(position)[start + WRITE_SEQUENCE + 3], 3);
+  t.is(
+    Buffer.from(log.data(position).subarray(start + WRITE_KEY, keyEndOf(log.data(position), start))).toString(),
+    'key',
+  );
 });
 
 test('the replication log and the wire protocol agree on the entry header size and the ack status codes', (t) => {

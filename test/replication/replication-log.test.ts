@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import test from 'ava';
 import { writeU48 } from '../../src/base/bytes.ts';
 import { ENTRY_HEAD_BYTES, ReplicationLog } from '../../src/replication/replication-log.ts';
@@ -33,7 +34,7 @@ function entryAt(log: ReplicationLog, position: number): Entry {
     operation: log.operation(position),
     kind: log.kind(position),
     timeMs: log.timeMs(position),
-    body: log.data.slice(offset + ENTRY_HEAD_BYTES, offset + log.length(position)),
+    body: log.data(position).slice(offset + ENTRY_HEAD_BYTES, offset + log.length(position)),
     owner: log.owner(position),
     tag: log.owner(position) === null ? 0 : log.tag(position),
   };
@@ -206,11 +207,11 @@ test('after a large entry is dropped, the log keeps its enlarged buffer for reus
   const bytesAtFirst = log.bytes;
   const batch = new Uint8Array(50_000).fill(7);
   log.append(1, 1, 2, 6, batch, 0, batch.length);
-  const { data } = log;
+  const data = log.data(0);
   log.dropBefore(1);
   log.append(1, 2, 2, 6, batch, 0, batch.length);
   log.releaseSpareBytes();
-  t.true(log.data === data);
+  t.true(log.data(1) === data);
   t.deepEqual(entryAt(log, 1).body, batch);
   log.dropBefore(2);
   t.is(log.bytes, bytesAtFirst, 'the postponed release happens when the log is empty');
@@ -229,5 +230,64 @@ test('a log that was long releases its metadata when it is empty, and then grows
     log.dropBefore(log.next);
     log.releaseSpareBytes();
     t.true(log.bytes < 100_000, `${log.bytes} bytes`);
+  }
+});
+
+test('a log of several segments agrees with an array after random appends, drops and truncations', (t) => {
+  const source = Buffer.alloc(5_000_000, 'a pattern whose period is prime');
+  const batch = fc.constantFrom([1, 10], [3, 900_000], [100, 50_000], [1, 4_500_000], [40_000, 4]);
+  const share = fc.constantFrom(0, 0, 0, 0.01, 0.5, 1);
+  const run = fc.property(fc.array(fc.tuple(batch, share, share), { minLength: 8, maxLength: 12 }), (rounds) => {
+    const log = new ReplicationLog();
+    const model: { readonly start: number; readonly end: number }[] = [];
+    for (const [[count, length], dropped, truncated] of rounds) {
+      for (let start = 0; start < count; start += 1) {
+        const entry = { start, end: start + length };
+        log.setOwner(log.append(1, model.push(entry), 2, start, source, start, entry.end), entry, start);
+      }
+      log.dropBefore(log.first + Math.floor(dropped * (log.next - log.first)));
+      model.length -= Math.floor(truncated * (log.next - log.first));
+      log.truncate(model.length);
+      let bytes = 0;
+      for (let position = model.length - 1; position >= log.first; position -= 1) {
+        const { start, end } = model[position] as (typeof model)[number];
+        const at = log.offset(position);
+        bytes += ENTRY_HEAD_BYTES + end - start;
+        assert.equal(log.owner(position), model[position]);
+        assert.equal(log.operation(position), position + 1);
+        assert.equal(log.timeMs(position), start);
+        assert.equal(
+          source.compare(log.data(position), at + ENTRY_HEAD_BYTES, at + log.length(position), start, end),
+          0,
+        );
+        assert.ok(log.bytesFrom(position) >= bytes && log.bytesFrom(position) < bytes + source.length);
+      }
+      t.is(log.usedBytes, bytes);
+    }
+    log.dropBefore(log.next);
+    log.releaseSpareBytes();
+    t.true(log.bytes < 100_000, `${log.bytes} bytes`);
+  });
+  fc.assert(run, { numRuns: 10 });
+});
+
+test('a large log grows without moving its entries, and reuses its buffers while its size is constant', (t) => {
+  for (const [count, length] of [
+    [200, 60_000],
+    [150_000, 1],
+  ] as const) {
+    const log = new ReplicationLog();
+    const bytes = new Uint8Array(length);
+    const append = (): number => log.append(1, 1, 1, 0, bytes, 0, length);
+    while (log.next < count / 2) append();
+    const data = log.data(0);
+    while (log.next < count) append();
+    t.true(log.data(0) === data);
+    const buffers = new Set<Uint8Array>();
+    while (log.next < 4 * count) {
+      buffers.add(log.data(append()));
+      log.dropBefore(log.first + 1);
+    }
+    t.is(buffers.size, 4);
   }
 });

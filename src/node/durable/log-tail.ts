@@ -11,7 +11,8 @@ import type { PartitionReplica } from '../partition/partition-replica.ts';
 /** Returns the position after the last unapplied entry before `end` that writes a key, or 0 if there is none. */
 export function lastUnappliedWrite({ log, applied }: PartitionReplica, end: number): number {
   for (let position = Math.min(end, log.next) - 1; position >= applied; position -= 1) {
-    if (writesKey(operationOfEntry(log.kind(position)), log.data, requestStart(log, position))) return position + 1;
+    if (writesKey(operationOfEntry(log.kind(position)), log.data(position), requestStart(log, position)))
+      return position + 1;
   }
   return 0;
 }

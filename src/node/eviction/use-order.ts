@@ -2,11 +2,13 @@
  * Orders the evictable keys of one replica by their last use, for `eviction=lru` (C37). The order is local to the node:
  * it is not in the log, in snapshots or in the store, but a primary can send it to other replicas (order-transfer.ts).
  *
- * The keys form a circular, doubly linked list in one array that is indexed by slot. Recording a use and finding the
+ * The keys form a circular, doubly linked list in one column that is indexed by slot. Recording a use and finding the
  * next victim therefore take constant time, however many other keys the table has.
  */
-import { BinaryHeap } from '../../base/binary-heap.ts';
-import { HEAP_PAIR_BYTES_MAX, type Victims } from '../../keyspace/expiration.ts';
+
+import { FloatColumn, IntColumn } from '../../base/column.ts';
+import { DeadlineTree } from '../../keyspace/deadline-tree.ts';
+import type { Victims } from '../../keyspace/expiration.ts';
 import type { KeyTable, UseTracker } from '../../keyspace/key-table.ts';
 
 /** The largest idle time that a frame can carry. It also stands for an idle time that is not known yet. */
@@ -14,19 +16,21 @@ export const IDLE_MS_MAX: number = 2 ** 32 - 1;
 
 /**
  * A link is `previous | next | time of the last use`, and the link of a slot starts at `(slot + 1) * LINK`. The link at
- * offset 0 closes the circle: its next link is the oldest key, and its previous link is the newest.
+ * offset 0 closes the circle: its next link is the oldest key, and its previous link is the newest. Any other
+ * link whose next link is 0 is not in the list.
  */
 const LINK = 3;
 const PREVIOUS = 0;
 const NEXT = 1;
 const USED_AT = 2;
 const ENDS = 0;
-const UNLINKED = -1;
 /** Times are stored in 32 bits in this unit, so an idle time is correct for 497 days. */
 const TICK_MS = 10;
 /** The maximum number of keys that one report of the primary moves. */
 const MOVES_MAX = 1024;
 const TWO_TO_32 = 0x1_0000_0000;
+/** Makes the relative age of a revision positive, as the tree requires. */
+const BASE_AGE: number = 2 ** 52;
 
 interface Time {
   readonly nowMs: number;
@@ -35,11 +39,11 @@ interface Time {
 export class UseOrder implements UseTracker, Victims {
   readonly #keys: KeyTable;
   readonly #time: Time;
-  #links: Int32Array = new Int32Array(LINK);
+  readonly #links: IntColumn = new IntColumn(grownLength);
   /** The time that counts as the last use of the keys that the table already had. */
   readonly #createdAt: number;
   /** Those keys, from when `build` has found them until it links them, newest revision first. */
-  #found: BinaryHeap | null = null;
+  #found: DeadlineTree | null = null;
   /** The next slot that `build` examines, or -1 if it has examined all of them. */
   #scanSlot: number;
   /** The epoch of the first key that `build` found. Other epochs are relative to it, so that revisions fit a number. */
@@ -60,12 +64,13 @@ export class UseOrder implements UseTracker, Victims {
   constructor(keys: KeyTable, time: Time) {
     this.#keys = keys;
     this.#time = time;
+    this.#links.set(ENDS, ENDS);
     this.#createdAt = this.#now;
     this.#scanSlot = keys.evictableCount === 0 ? -1 : 0;
   }
 
   get bytes(): number {
-    return this.#links.byteLength + (this.#found?.size ?? 0) * HEAP_PAIR_BYTES_MAX;
+    return this.#links.bytes + (this.#found === null ? 0 : this.#found.bytes + this.#found.deadlines.bytes);
   }
 
   get isBuilt(): boolean {
@@ -75,7 +80,7 @@ export class UseOrder implements UseTracker, Victims {
   /** For how long the least recently used key has not been used on this node. */
   get oldestIdleMs(): number {
     if (!this.isBuilt) return this.#msSince(this.#createdAt);
-    const oldest = this.#links[ENDS + NEXT] as number;
+    const oldest = this.#links.get(ENDS + NEXT);
     return oldest === ENDS ? 0 : this.#idleMsAt(oldest);
   }
 
@@ -106,7 +111,7 @@ export class UseOrder implements UseTracker, Victims {
   onPrimaryReport(idleMs: number): void {
     this.#reportedUseMs = this.#time.nowMs - idleMs;
     for (let moves = 0; moves < MOVES_MAX && this.isBuilt && this.oldestIdleMs > idleMs + TICK_MS; moves += 1)
-      this.#moveToNewest(this.#links[ENDS + NEXT] as number);
+      this.#moveToNewest(this.#links.get(ENDS + NEXT));
   }
 
   startSending(): void {
@@ -115,7 +120,7 @@ export class UseOrder implements UseTracker, Victims {
 
   /** Returns the slot of the oldest key that has not been sent, or -1 if there is none. */
   takeUnsent(): number {
-    this.#sent = this.#links[this.#sent + NEXT] as number;
+    this.#sent = this.#links.get(this.#sent + NEXT);
     return this.#sent / LINK - 1;
   }
 
@@ -149,7 +154,7 @@ export class UseOrder implements UseTracker, Victims {
     let left = steps;
     for (; left > 0 && this.#scanSlot >= 0; left -= 1) this.#scanNext();
     for (; left > 0 && this.#found !== null; left -= 1) {
-      const slot = this.#found.pop();
+      const slot = this.#found.take();
       if (slot < 0) this.#found = null;
       else if (this.#keys.isEvictable(slot) && !this.#isLinked(linkOf(slot)))
         this.#link(linkOf(slot), this.#placed, this.#createdAt);
@@ -163,8 +168,10 @@ export class UseOrder implements UseTracker, Victims {
     this.#scanSlot = slot + 1 < keys.capacity ? slot + 1 : -1;
     if (!keys.isEvictable(slot)) return;
     if (this.#found === null) this.#baseEpoch = keys.epoch(slot);
-    this.#found ??= new BinaryHeap();
-    this.#found.push((this.#baseEpoch - keys.epoch(slot)) * TWO_TO_32 - keys.operation(slot), slot);
+    this.#found ??= new DeadlineTree(new FloatColumn(), 1);
+    const age = Math.max(1, BASE_AGE + (this.#baseEpoch - keys.epoch(slot)) * TWO_TO_32 - keys.operation(slot));
+    this.#found.deadlines.set(slot, age);
+    this.#found.add(slot, age);
   }
 
   /** Starts an iteration over the keys that have not been used for at least `idleMs`, oldest first. */
@@ -174,7 +181,7 @@ export class UseOrder implements UseTracker, Victims {
   }
 
   take(): number {
-    const link = this.#links[this.#victim + NEXT] as number;
+    const link = this.#links.get(this.#victim + NEXT);
     if (link === ENDS || !this.isBuilt || this.#idleMsAt(link) < this.#victimIdleMs) return -1;
     this.#victim = link;
     return link / LINK - 1;
@@ -193,46 +200,43 @@ export class UseOrder implements UseTracker, Victims {
   }
 
   #idleMsAt(link: number): number {
-    return this.#msSince(this.#links[link + USED_AT] as number);
+    return this.#msSince(this.#links.get(link + USED_AT));
   }
 
   #isLinked(link: number): boolean {
-    return link < this.#links.length && this.#links[link + NEXT] !== UNLINKED;
+    return this.#links.get(link + NEXT) !== ENDS || this.#links.get(ENDS + PREVIOUS) === link;
   }
 
   #moveToNewest(link: number): void {
     if (this.#isLinked(link)) this.#unlink(link);
-    this.#link(link, this.#links[ENDS + PREVIOUS] as number, this.#now);
+    this.#link(link, this.#links.get(ENDS + PREVIOUS), this.#now);
   }
 
   #link(link: number, previous: number, usedAt: number): void {
-    if (link >= this.#links.length) this.#grow(link);
     const links = this.#links;
-    const next = links[previous + NEXT] as number;
-    links[link + PREVIOUS] = previous;
-    links[link + NEXT] = next;
-    links[link + USED_AT] = usedAt;
-    links[previous + NEXT] = link;
-    links[next + PREVIOUS] = link;
+    const next = links.get(previous + NEXT);
+    links.set(link + PREVIOUS, previous);
+    links.set(link + NEXT, next);
+    links.set(link + USED_AT, usedAt);
+    links.replace(previous + NEXT, link);
+    links.replace(next + PREVIOUS, link);
   }
 
   #unlink(link: number): void {
     const links = this.#links;
-    const previous = links[link + PREVIOUS] as number;
-    const next = links[link + NEXT] as number;
-    links[previous + NEXT] = next;
-    links[next + PREVIOUS] = previous;
-    links[link + NEXT] = UNLINKED;
+    const previous = links.at(link + PREVIOUS);
+    const next = links.at(link + NEXT);
+    links.replace(previous + NEXT, next);
+    links.replace(next + PREVIOUS, previous);
+    links.replace(link + NEXT, ENDS);
     if (link === this.#sent) this.#sent = previous;
     if (link === this.#placed) this.#placed = previous;
   }
+}
 
-  /** Grows the array by an eighth instead of doubling it, because its spare capacity displaces cached keys. */
-  #grow(link: number): void {
-    const grown = new Int32Array(link + LINK * (8 + ((link / LINK) >>> 3))).fill(UNLINKED);
-    grown.set(this.#links);
-    this.#links = grown;
-  }
+/** Grows the column by an eighth instead of doubling it, because its spare capacity displaces cached keys. */
+function grownLength(link: number): number {
+  return link === ENDS ? LINK : link + LINK * (8 + ((link / LINK) >>> 3));
 }
 
 function linkOf(slot: number): number {

@@ -1,5 +1,5 @@
 /**
- * Finds the evictable keys that are closest to expiry over several partitions, by merging their deadline heaps (C34).
+ * Finds the evictable keys that are closest to expiry over several partitions, by merging their deadline trees (C34).
  * Each partition has its own log clock, so the search compares the remaining TTLs.
  */
 import { BinaryHeap } from '../../base/binary-heap.ts';

@@ -27,7 +27,7 @@ const KEY: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 
 /** Returns whether the lock request in the log entry at `position` asks for the value of its key. */
 export function fetchesAt(log: ReplicationLog, position: number): boolean {
-  return hasFlag(log.data, requestStart(log, position), WriteFlag.wantsValue);
+  return hasFlag(log.data(position), requestStart(log, position), WriteFlag.wantsValue);
 }
 
 export class GrantReplies {
@@ -43,11 +43,12 @@ export class GrantReplies {
    */
   grantedAt(position: number, to: ReplyTarget, messageId: number): void {
     const { log, state } = this.#partition;
+    const data = log.data(position);
     const request = requestStart(log, position);
-    const keyEnd = keyEndOf(log.data, request);
-    if (lockFlagsOf(log.data, keyEnd, state.entry.end) === LOCK_TAKES_PERMITS) return this.#permitsAt(to, messageId);
+    const keyEnd = keyEndOf(data, request);
+    if (lockFlagsOf(data, keyEnd, state.entry.end) === LOCK_TAKES_PERMITS) return this.#permitsAt(to, messageId);
     if (!fetchesAt(log, position)) return replyLocked(to, messageId, state.epoch, state.operation);
-    this.#granted(to, messageId, state.epoch, state.operation, log.data, request + WRITE_KEY, keyEnd);
+    this.#granted(to, messageId, state.epoch, state.operation, data, request + WRITE_KEY, keyEnd);
   }
 
   /** Sends the grant reply for `request`, including the key's value if `fetches` is true. */

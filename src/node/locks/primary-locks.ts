@@ -65,7 +65,7 @@ export class PrimaryLocks {
   /** Registers `request` as waiting after the log entry at `position` has queued it. */
   queued(request: number, to: ReplyTarget | null, messageId: number, position: number): void {
     const { log } = this.#partition;
-    const span = readU48(log.data, layout.requestStart(log, position) + WRITE_SPAN);
+    const span = readU48(log.data(position), layout.requestStart(log, position) + WRITE_SPAN);
     this.waits.queued(request, to, messageId, fetchesAt(log, position), log.timeMs(position), span);
     this.#notices.queued(request);
   }

@@ -136,13 +136,14 @@ export function hasDelay(bytes: Uint8Array, start: number, end: number): boolean
  * Returns the most memory that the write in `bytes[start, end)` can add as a lock or a key. A write for which this
  * returns 0 is accepted by a full node, except that a new deadline has its own limit (see `addsDeadline`).
  */
-export function bytesAddedBy(row: OperationRow, bytes: Uint8Array, start: number, end: number): number {
+export function bytesAddedBy(row: OperationRow, keys: KeyTable, bytes: Uint8Array, start: number, end: number): number {
   if (row.memory === 'lock') return LOCK_BYTES + end - start;
   if (row.memory !== 'key' || !writesKey(row, bytes, start)) return 0;
-  if (row.keys === null) return bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
+  const growth = keys.growthBytesPerKey;
+  if (row.keys === null) return growth + bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
   let needed = 0;
   for (const key = row.keys.keysIn(bytes, keyEndOf(bytes, start), end); key.next(); )
-    if (key.valueBytes !== NO_VALUE) needed += bytesNeeded(key.keyEnd - key.keyStart, key.valueBytes);
+    if (key.valueBytes !== NO_VALUE) needed += growth + bytesNeeded(key.keyEnd - key.keyStart, key.valueBytes);
   return needed;
 }
 

@@ -152,7 +152,7 @@ export class LoggedReads {
 
   #scan(position: number): void {
     const { log } = this.#partition;
-    const { data } = log;
+    const data = log.data(position);
     const row = operationOfEntry(log.kind(position));
     const request = requestStart(log, position);
     if (row === null || !writesKey(row, data, request)) return;
@@ -172,7 +172,7 @@ export class LoggedReads {
     let size = 0;
     while (valueBytes > (SIZE_CLASSES[size] as number)) size += 1;
     this.#writtenUntil ??= new Float64Array(KEY_BUCKETS * SIZE_CLASSES.length);
-    this.#writtenUntil[rowOf(this.#partition.log.data, keyStart, keyEnd) + size] = position + 1;
+    this.#writtenUntil[rowOf(this.#partition.log.data(position), keyStart, keyEnd) + size] = position + 1;
   }
 
   /** Replies to the read at `position`, which has just been applied. */

@@ -342,7 +342,7 @@ export class PartitionPrimary {
   #rejectForMemory(kind: number, to: ReplyTarget, id: number, bytes: Uint8Array, start: number, end: number): false {
     const { evictor } = this.#host;
     const row = operationOfEntry(kind) as OperationRow;
-    const code = evictor.onRejected(bytesAddedBy(row, bytes, start, end), this);
+    const code = evictor.onRejected(bytesAddedBy(row, this.state.keys, bytes, start, end), this);
     return reject(to, id, code, memoryText(code, evictor.isOn, reserveOf(row, bytes, start, end)));
   }
 
@@ -386,7 +386,7 @@ export class PartitionPrimary {
     const { followers } = this.#host;
     // An uploaded value was admitted before it was sent to the backups, and is already in their memory.
     if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
-    const needed = bytesAddedBy(row, bytes, start, end);
+    const needed = bytesAddedBy(row, this.state.keys, bytes, start, end);
     const { memory, shares } = this.#context;
     if (memory.chargedBytes > memory.limits.deadlines && addsDeadline(row, this.state.keys, bytes, start, end))
       return false;
@@ -498,8 +498,8 @@ export class PartitionPrimary {
       if (status === ApplyStatus.granted) this.locks.grants.grantedAt(position, to, messageId);
       else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
       const request = requestStart(log, position);
-      const { end } = state.entry;
-      this.#gateFor(kind, log.data, request, end)?.holdWrite(to, at, kind, log.data, request, end);
+      const { data, end } = state.entry;
+      this.#gateFor(kind, data, request, end)?.holdWrite(to, at, kind, data, request, end);
     }
     this.locks.onApplied(kind);
   }

@@ -201,7 +201,7 @@ export class PartitionReplica {
    * Returns the number of the uploaded large value that the log entry at `position` refers to, or −1 if there is none.
    */
   uploadAt(position: number): number {
-    return uploadOfEntry(this.log.data, this.log.offset(position));
+    return uploadOfEntry(this.log.data(position), this.log.offset(position));
   }
 
   // ---- replacing the state

@@ -129,7 +129,8 @@ export class Replicator {
         frames,
         log.epoch(position),
         log.operation(position),
-        log.data,
+        log.data(position),
+        log.view(position),
         offset,
         offset + log.length(position),
       );
@@ -144,6 +145,7 @@ export class Replicator {
     epoch: number,
     operation: number,
     data: Uint8Array,
+    dataView: DataView | null,
     start: number,
     end: number,
   ): void {
@@ -151,15 +153,15 @@ export class Replicator {
     const bytes = codec.RECORD_KIND + end - start;
     frames.reserve(bytes);
     const { buffer, view, length: at } = frames;
-    const { primary, log } = partition;
+    const { primary } = partition;
     view.setUint32(at, bytes - 4);
     view.setUint16(at + codec.RECORD_PARTITION, partition.id);
     view.setUint32(at + codec.RECORD_CONFIGURATION, primary.epoch);
     view.setUint32(at + codec.RECORD_EPOCH, epoch);
     view.setUint32(at + codec.RECORD_OPERATION, operation);
     view.setUint32(at + codec.RECORD_COMMIT, epoch === primary.epoch ? primary.commitOperation : 0);
-    if (data === log.data && end - start <= COPY_WORDS_BYTES_MAX)
-      copyWords(log.view, start, end, view, at + codec.RECORD_KIND);
+    if (dataView !== null && end - start <= COPY_WORDS_BYTES_MAX)
+      copyWords(dataView, start, end, view, at + codec.RECORD_KIND);
     else copyBytes(data, start, end, buffer, at + codec.RECORD_KIND);
     frames.length = at + bytes;
     if (frames.frameBytes > BATCH_BYTES_MAX) this.#closeBatch(peer);
@@ -193,6 +195,7 @@ export class Replicator {
         primary.epoch,
         primary.commitOperation,
         COMMIT_ONLY,
+        null,
         0,
         COMMIT_ONLY.length,
       );

@@ -53,5 +53,7 @@ export function faultOfEviction(
 
 function keyOf(log: ReplicationLog, position: number): Uint8Array {
   const body = log.offset(position) + ENTRY_HEAD_BYTES;
-  return log.data.subarray(body + EXPIRE_KEY, body + EXPIRE_KEY + readU16(log.data, body + EXPIRE_KEY_LENGTH));
+  return log
+    .data(position)
+    .subarray(body + EXPIRE_KEY, body + EXPIRE_KEY + readU16(log.data(position), body + EXPIRE_KEY_LENGTH));
 }

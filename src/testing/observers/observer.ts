@@ -456,13 +456,14 @@ function uploadedAt(host: string, node: Node): string[] {
 
 /** Returns true if the detach entry at `position` was caused by the session's lease expiring. */
 function isSessionExpiry(log: ReplicationLog, position: number): boolean {
-  return log.data[log.offset(position) + ENTRY_HEAD_BYTES + DETACH_LOST] === 1;
+  return log.data(position)[log.offset(position) + ENTRY_HEAD_BYTES + DETACH_LOST] === 1;
 }
 
 function entryHash(log: ReplicationLog, position: number): number {
   const end = log.offset(position) + log.length(position);
   let hash = log.length(position);
-  for (let at = log.offset(position); at < end; at += 1) hash = (Math.imul(hash, 31) + (log.data[at] as number)) | 0;
+  for (let at = log.offset(position); at < end; at += 1)
+    hash = (Math.imul(hash, 31) + (log.data(position)[at] as number)) | 0;
   return hash;
 }
 

@@ -176,7 +176,7 @@ export class PartitionWorld {
     const to = Math.min(log.next, from + entriesMax);
     for (let position = from; position < to; position += 1) {
       const offset = log.offset(position);
-      const entry = log.data.subarray(offset, offset + log.length(position));
+      const entry = log.data(position).subarray(offset, offset + log.length(position));
       this.#record(backup, log.epoch(position), log.operation(position), entry);
     }
     follower.sent = to;

@@ -44,7 +44,7 @@ export function fill(replica: Replica, epoch: number, operation: number): Replic
 export function describeEntry(log: ReplicationLog, position: number): string {
   const words: number[] = [];
   const end = log.offset(position) + log.length(position);
-  for (let at = log.offset(position) + ENTRY_HEAD_BYTES; at < end; at += 4) words.push(readU32(log.data, at));
+  for (let at = log.offset(position) + ENTRY_HEAD_BYTES; at < end; at += 4) words.push(readU32(log.data(position), at));
   const kind = log.kind(position) === EntryKind.barrier ? 'barrier' : 'entry';
   return `${log.epoch(position)}.${log.operation(position)} ${kind} ${words.join('.')}`;
 }

@@ -148,7 +148,7 @@ export class Member {
     const { log } = this.replica;
     const epoch = log.epoch(position);
     const offset = log.offset(position);
-    const raw = log.data.slice(offset, offset + log.length(position));
+    const raw = log.data(position).slice(offset, offset + log.length(position));
     return { epoch, operation: log.operation(position), raw, commit: epoch === serving ? commitOperation : 0 };
   }
 

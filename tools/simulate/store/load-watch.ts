@@ -111,7 +111,7 @@ export class LoadWatch extends RunPart<RunContext> {
       const kind = log.kind(position);
       const endsEphemeralKey =
         state.keys.ephemeralCount < ephemeralCount &&
-        !writesKey(operationOfEntry(kind), log.data, requestStart(log, position));
+        !writesKey(operationOfEntry(kind), log.data(position), requestStart(log, position));
       this.#changed(partition, state, kind !== EntryKind.expireKey && !endsEphemeralKey);
     };
   }

@@ -1,0 +1,96 @@
+/**
+ * Measures the longest step of one large partition's key table and log, in CPU time of the thread, which includes its
+ * garbage collection pauses. A step is a batch of operations, like the one that a node handles in an event-loop turn.
+ */
+import { Arena } from '../../src/base/arena.ts';
+import { KeyTable } from '../../src/keyspace/key-table.ts';
+import { SnapshotState, TableSnapshot } from '../../src/keyspace/table-snapshot.ts';
+import { UseOrder } from '../../src/node/eviction/use-order.ts';
+import { ReplicationLog } from '../../src/replication/replication-log.ts';
+import { integer, runTool } from '../options.ts';
+
+const BATCH = 256;
+const HOUR_MS = 3_600_000;
+const LOG_BYTES = 128 * 1024 * 1024;
+const VALUE = new Uint8Array(32);
+const key = Buffer.from('{shop}/key/0000');
+
+/** Calls `step` until it returns false, and prints the longest and the total CPU time. */
+function measure(phase: string, step: () => boolean): void {
+  let longestMs = 0;
+  let totalMs = 0;
+  for (let hasMore = true; hasMore; ) {
+    const before = process.threadCpuUsage();
+    hasMore = step();
+    const { user, system } = process.threadCpuUsage(before);
+    longestMs = Math.max(longestMs, (user + system) / 1000);
+    totalMs += (user + system) / 1000;
+  }
+  process.stdout.write(`${phase.padEnd(14)} ${longestMs.toFixed(0).padStart(5)} ms of ${totalMs.toFixed(0)} ms\n`);
+}
+
+/** Measures `operate` for the first `count` keys. Each step also looks for expired keys, as a primary does. */
+function measureKeys(phase: string, table: KeyTable, count: number, operate: (index: number) => void): void {
+  let index = 0;
+  measure(phase, () => {
+    for (const end = Math.min(count, index + BATCH); index < end; index++) {
+      key.writeInt32BE(Math.imul(index, 0x9e3779b1), key.length - 4);
+      operate(index);
+    }
+    table.dueSlot(0);
+    return index < count;
+  });
+}
+
+function measureTable(keys: number): void {
+  const arena = new Arena();
+  const table = new KeyTable(arena);
+  const put = (deadlineMs: number): number => table.put(key, 0, key.length, VALUE, 0, VALUE.length, 1, 1, deadlineMs);
+  const scattered = (index: number): number => (index * 7919 + 1) % HOUR_MS;
+  measureKeys('fill', table, keys, (index) => put(HOUR_MS + scattered(index)));
+  measureKeys('overwrite TTLs', table, keys, (index) => put(2 * HOUR_MS + scattered(index)));
+  const order = new UseOrder(table, { nowMs: 0 });
+  table.uses = order;
+  measure('order by use', () => order.build(BATCH) === BATCH);
+  let snapshot: TableSnapshot | undefined;
+  measure('snapshot', () => {
+    snapshot ??= new TableSnapshot(table, 1, 1, () => true);
+    return snapshot.page({ entry: () => true }) === SnapshotState.open;
+  });
+  measureKeys('delete', table, keys / 2, () => table.remove(table.find(key, 0, key.length)));
+  const due = new Int32Array(BATCH);
+  measure('expire', () => {
+    for (const slot of due.subarray(0, table.dueSlots(3 * HOUR_MS, due))) table.remove(slot);
+    return table.size > 0;
+  });
+  measureKeys('refill', table, keys, (index) => put(HOUR_MS + index));
+  measure('clear', () => {
+    if (table.size > 0) table.clear();
+    return arena.sweep();
+  });
+}
+
+function measureLog(): void {
+  const log = new ReplicationLog();
+  measure('grow the log', () => {
+    for (let count = 0; count < BATCH; count++) log.append(1, log.next, 1, 0, VALUE, 0, VALUE.length);
+    return log.occupiedBytes < LOG_BYTES;
+  });
+  measure('drop the log', () => {
+    log.dropBefore(log.next);
+    return false;
+  });
+}
+
+await runTool(
+  {
+    name: 'bench -- longest-step',
+    about: 'Measures the longest step of a partition whose keys all have TTLs.',
+    options: { keys: integer('the number of keys', 10_000_000) },
+  },
+  async ({ keys }) => {
+    measureTable(keys);
+    measureLog();
+    return 0;
+  },
+);
