@@ -108,7 +108,8 @@ export interface BatchPart {
   readonly to: Watermark;
   /**
    * True if the batch carries all rows of the partition rather than only the changes. The store then writes the rows
-   * that differ in any field, and deletes stored rows that the batch lacks (S3).
+   * that differ in any field, and deletes stored rows that the batch lacks (S3). It may also rewrite a row that is not
+   * in key order.
    */
   readonly isWhole: boolean;
   /**
@@ -127,6 +128,11 @@ export interface BatchPart {
 export interface Page {
   readonly rows: Uint8Array;
   readonly isLast: boolean;
+  /**
+   * Set if this page ends the rows of an `isWhole` part whose partition has changed since the batch started. It replaces
+   * that part, also in `Batch.parts`. The partition's further rows are a difference that leads to the new watermark.
+   */
+  readonly compared?: BatchPart;
 }
 
 export interface Batch {
@@ -137,8 +143,8 @@ export interface Batch {
   /** How long a local store under heavy load may leave the rows in its change log (S38). The default is 0. */
   readonly deferMs?: number;
   /**
-   * Returns the next page of rows, which may be empty. Rows follow the order of `parts`, and within a part removals
-   * come first. A key may be removed several times but is written at most once.
+   * Returns the next page of rows, which may be empty. Rows follow the order of `parts`, and within a difference
+   * removals come first. A difference may remove a key several times but writes it at most once.
    *
    * Returns null to abort the batch. The store then rolls back and reports every part as skipped.
    */

@@ -3,13 +3,13 @@
  * batch's partitions (S1, S3).
  */
 
-import { hashBytes } from '../../base/bytes.ts';
 import { type BatchPart, type Page, type RejectedRow, StoreError } from '../../durable/store-port.ts';
 import { PAGE_BYTES, RowReader, splitByPartition } from '../../durable/stored-rows.ts';
 import type { ChangeLog } from './change-log.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database, Row } from './database.ts';
-import { type Changes, checksumOf, indexKey, markRow, putOf } from './tables.ts';
+import { StoredCursor } from './stored-cursor.ts';
+import { type Changes, indexKey, markRow, putOf } from './tables.ts';
 
 /** Buffered changes are sent to the database once this many bytes of rows have arrived. */
 const FLUSH_BYTES = 512 * 1024;
@@ -28,13 +28,15 @@ export async function deleteRows(database: Database, partition: number): Promise
 }
 
 export class BatchWrite {
-  readonly refused: RejectedRow[] = [];
+  /** The rows that the database rejected, by `rowName`. */
+  readonly #refused: Map<string, RejectedRow> = new Map();
   readonly #database: Database;
   readonly #log: ChangeLog | null;
-  readonly #parts: readonly BatchPart[];
+  readonly #parts: BatchPart[];
   /** The index in `#parts` of the part whose rows are currently arriving. */
   #partIndex = -1;
-  #comparison: Comparison | null = null;
+  /** The first stored row that the current comparison has not passed, or null if there is nothing to compare. */
+  #stored: StoredCursor | null = null;
   #changes: Changes = { removals: [], puts: [] };
   /** The pages of the current part that have not been offered to the change log yet. */
   readonly #pages: Uint8Array[] = [];
@@ -45,7 +47,11 @@ export class BatchWrite {
   constructor(database: Database, log: ChangeLog | null, parts: readonly BatchPart[]) {
     this.#log = log;
     this.#database = database;
-    this.#parts = parts;
+    this.#parts = [...parts];
+  }
+
+  get refused(): RejectedRow[] {
+    return [...this.#refused.values()];
   }
 
   /**
@@ -55,8 +61,12 @@ export class BatchWrite {
   async run(next: () => Promise<Page | null>): Promise<boolean> {
     for (;;) {
       const page = await next();
-      if (page === null) return false;
+      if (page === null) {
+        await this.#stored?.close();
+        return false;
+      }
       await this.#addPage(page.rows);
+      if (page.compared) await this.#onCompared(page.compared);
       if (page.isLast) break;
       if (this.#bytes >= FLUSH_BYTES || performance.now() - this.#flushedMs >= FLUSH_MS) await this.#flush();
     }
@@ -68,10 +78,10 @@ export class BatchWrite {
   async #addPage(page: Uint8Array): Promise<void> {
     this.#bytes += page.length;
     for (const { partition, rows } of splitByPartition(page)) {
-      while ((this.#parts[this.#partIndex + 1]?.partition ?? Infinity) <= partition) await this.#nextPart();
-      const part = this.#parts[this.#partIndex];
-      if (part?.partition !== partition) continue;
-      if (part.isWhole || this.#log === null) this.#addRows(rows);
+      const part = await this.#moveTo(partition);
+      if (part === null) continue;
+      if (this.#stored !== null) await this.#compareRows(rows, this.#stored);
+      else if (part.isWhole || this.#log === null) this.#addRows(rows);
       else if (this.#pages.push(rows) === OFFERED_PAGES_MAX || rows.length > 2 * PAGE_BYTES) await this.#offerPages();
     }
   }
@@ -83,12 +93,53 @@ export class BatchWrite {
     for (const rows of pages) this.#addRows(rows);
   }
 
+  /** Finishes the parts before `partition`. Returns its part, or null if the store has not accepted it. */
+  async #moveTo(partition: number): Promise<BatchPart | null> {
+    while ((this.#parts[this.#partIndex + 1]?.partition ?? Infinity) <= partition) await this.#nextPart();
+    const part = this.#parts[this.#partIndex];
+    return part?.partition === partition ? part : null;
+  }
+
   #addRows(rows: Uint8Array): void {
     for (const row = new RowReader(rows); row.next(); ) {
-      if (!row.isRemoval) {
-        if (!this.#comparison?.match(row)) this.#changes.puts.push(putOf(row));
-      } else if (this.#comparison === null) this.#remove(rows.subarray(row.keyStart, row.keyEnd));
+      if (this.#refused.size > 0) this.#refused.delete(rowName(row.partition, rows.subarray(row.keyStart, row.keyEnd)));
+      if (row.isRemoval) this.#remove(rows.subarray(row.keyStart, row.keyEnd));
+      else this.#changes.puts.push(putOf(row));
     }
+  }
+
+  /**
+   * Writes the rows that differ, and deletes the stored rows between them. A row that arrives after a greater one, as
+   * keys that are indexed by a hash can, has been deleted by then and is written again.
+   */
+  async #compareRows(rows: Uint8Array, stored: StoredCursor): Promise<void> {
+    for (const row = new RowReader(rows); row.next(); ) {
+      if (!stored.equals(row)) {
+        while (stored.compare(row) < 0) await this.#removeStored(stored);
+        if (!stored.equals(row)) this.#changes.puts.push(putOf(row));
+        if (stored.compare(row) > 0) continue;
+      }
+      if (!stored.nextRow()) await stored.nextPage();
+    }
+  }
+
+  async #removeStored(stored: StoredCursor): Promise<void> {
+    this.#remove(stored.copyKey());
+    if (this.#changes.removals.length >= REMOVALS_MAX) await this.#flush();
+    if (!stored.nextRow()) await stored.nextPage();
+  }
+
+  async #endComparison(): Promise<void> {
+    while (this.#stored?.isDone === false) await this.#removeStored(this.#stored);
+    this.#stored = null;
+  }
+
+  async #onCompared(part: BatchPart): Promise<void> {
+    if ((await this.#moveTo(part.partition)) === null) return;
+    this.#parts[this.#partIndex] = part;
+    await this.#endComparison();
+    // The difference that follows may name the same keys as the buffered changes.
+    await this.#flush();
   }
 
   #remove(key: Uint8Array): void {
@@ -100,27 +151,26 @@ export class BatchWrite {
 
   async #nextPart(): Promise<void> {
     await this.#offerPages();
-    for (const key of this.#comparison?.staleKeys() ?? []) {
-      this.#remove(key);
-      if (this.#changes.removals.length >= REMOVALS_MAX) await this.#flush();
-    }
-    this.#comparison = null;
+    if (this.#stored !== null) await this.#endComparison();
     this.#partIndex += 1;
     const part = this.#parts[this.#partIndex];
     if (!part?.isWhole) return;
     await this.#log?.discard(part.partition);
-    const comparison = new Comparison();
+    // Even the key of a corrupt row cannot be trusted, so all rows of the partition are then deleted and rewritten. That
+    // must be known before the first row is skipped as unchanged.
     const scan = new CopyScan(this.#database, part.partition);
-    await scan.run((rows) => comparison.add(rows));
-    // Even the key of a corrupt row cannot be trusted, so all rows of the partition are deleted and rewritten.
+    await scan.run(() => undefined);
     if (scan.damaged > 0) await deleteRows(this.#database, part.partition);
-    else if (scan.intact > 0) this.#comparison = comparison;
+    else if (scan.intact > 0) this.#stored = new StoredCursor(this.#database, part.partition, scan.intact);
+    await this.#stored?.nextPage();
   }
 
   async #flush(): Promise<void> {
-    for (const row of await this.#database.apply(this.#changes)) this.refused.push(row);
-    if (this.refused[0] && this.#parts.some(({ isRequired }) => isRequired))
-      throw new StoreError('unfit', `the database rejected a key: ${this.refused[0].reason}`);
+    for (const row of await this.#database.apply(this.#changes)) {
+      if (this.#parts.some(({ isRequired }) => isRequired))
+        throw new StoreError('unfit', `the database rejected a key: ${row.reason}`);
+      this.#refused.set(rowName(row.partition, row.key), row);
+    }
     this.#changes = { removals: [], puts: [] };
     this.#bytes = 0;
     this.#flushedMs = performance.now();
@@ -134,56 +184,6 @@ export class BatchWrite {
   }
 }
 
-/**
- * The index is sharded over this many Maps, because a Map holds at most 2^24 entries and a partition may have more
- * keys.
- */
-const SHARDS = 16;
-
-/**
- * Compares a partition's in-memory state with its stored rows, to find the rows that must be written and the stale rows
- * that must be deleted (S3). It indexes the revision and checksum of each stored key, but not its value.
- */
-class Comparison {
-  /** Maps each stored key to the index in `#rowInfo` at which its epoch, operation and checksum start. */
-  readonly #indexes: Map<string, number>[] = Array.from({ length: SHARDS }, () => new Map());
-  readonly #rowInfo: number[] = [];
-  #page: Uint8Array | null = null;
-  #buffer: Buffer = Buffer.alloc(0);
-
-  /** Adds a page of intact stored rows to the index. */
-  add(rows: Uint8Array): void {
-    for (const row = new RowReader(rows); row.next(); ) {
-      this.#indexFor(row).set(this.#keyOf(row), this.#rowInfo.length);
-      this.#rowInfo.push(row.epoch, row.operation, checksumOf(row));
-    }
-  }
-
-  /** Records that the row's key exists in memory. Returns true if the store already has an identical row. */
-  match(row: RowReader): boolean {
-    const rowInfo = this.#rowInfo;
-    const at = this.#indexFor(row).get(this.#keyOf(row));
-    if (at === undefined) return false;
-    const isSame =
-      rowInfo[at] === row.epoch && rowInfo[at + 1] === row.operation && rowInfo[at + 2] === checksumOf(row);
-    rowInfo[at] = -1;
-    return isSame;
-  }
-
-  /** Yields the stored keys that were never passed to `match`, and thus no longer exist in memory. */
-  *staleKeys(): Generator<Uint8Array> {
-    for (const index of this.#indexes) {
-      for (const [key, at] of index) if (this.#rowInfo[at] !== -1) yield Buffer.from(key, 'latin1');
-    }
-  }
-
-  #indexFor({ bytes, keyStart, keyEnd }: RowReader): Map<string, number> {
-    return this.#indexes[hashBytes(bytes, keyStart, keyEnd) & (SHARDS - 1)] as Map<string, number>;
-  }
-
-  #keyOf({ bytes, keyStart, keyEnd }: RowReader): string {
-    if (bytes !== this.#page) this.#buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
-    this.#page = bytes;
-    return this.#buffer.toString('latin1', keyStart, keyEnd);
-  }
+function rowName(partition: number, key: Uint8Array): string {
+  return `${partition} ${Buffer.from(key).toString('latin1')}`;
 }

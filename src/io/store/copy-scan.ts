@@ -22,29 +22,36 @@ export class CopyScan {
    * `take` still receives the intact rows read before the failure.
    */
   async run(take: TakePage): Promise<void> {
+    for await (const rows of this.pages()) await take(rows);
+  }
+
+  /** Yields the pages of `run`, none of which is empty. */
+  async *pages(): AsyncGenerator<Uint8Array, void> {
     const page = this.#page;
     try {
       for await (const chunk of this.#database.scan(page.partition)) {
         if ('count' in chunk) {
           this.intact += chunk.count;
-          await this.#flush(take);
-          await take(chunk.rows);
+          yield* this.#flush();
+          yield chunk.rows;
           continue;
         }
         for (const row of chunk) {
           if (this.#add(row, row[7] ?? (await this.#readChunkedValue(row)))) this.intact += 1;
           else this.damaged += 1;
-          if (page.isFull) await take(page.take());
+          if (page.isFull) yield page.take();
         }
       }
-    } finally {
-      await this.#flush(take);
+    } catch (cause) {
+      yield* this.#flush();
+      throw cause;
     }
+    yield* this.#flush();
   }
 
-  async #flush(take: TakePage): Promise<void> {
+  *#flush(): Generator<Uint8Array> {
     const rows = this.#page.take();
-    if (rows.length > 0) await take(rows);
+    if (rows.length > 0) yield rows;
   }
 
   /**

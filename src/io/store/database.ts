@@ -41,7 +41,7 @@ export interface Database {
    * `mayOwn`, so that the call fails if they would hide an inaccessible store of this cluster.
    */
   tables(mayOwn?: MayOwn): Promise<string[]>;
-  /** Yields all stored rows of a partition, in chunks of at most a few MiB. */
+  /** Yields all stored rows of a partition in key order, in chunks of at most a few MiB. */
   scan(partition: number): AsyncIterable<ScanChunk>;
   apply(changes: Changes): Promise<RejectedRow[]>;
   /**

@@ -235,6 +235,8 @@ export class Postgres implements Database {
       .flatMap(({ partition, key, value }) =>
         piecesOf(value).map((bytes, piece): Statement => [INSERT_PIECE, partition, key, piece, bytes]),
       );
+    // A comparison can write a key twice in one transaction.
+    this.#hasPieces ||= pieces.length > 0;
     return [...this.#removePieceStatements(puts), [PUT, ...putColumns(puts)], ...pieces];
   }
 

@@ -107,7 +107,7 @@ export function upsertSql(table: string, columns: readonly string[], keyColumns:
 }
 
 /** Longer keys are indexed by a hash, because a PostgreSQL index entry is limited to 2,704 bytes. */
-const KEY_BYTES_MAX = 1000;
+export const KEY_BYTES_MAX = 1000;
 /**
  * The length of the prefix that is retained from a long key. With the 32-byte hash, the result is one byte longer than
  * any unhashed key, so the two cannot collide.
@@ -153,7 +153,7 @@ export function indexKey(key: Uint8Array): Uint8Array {
   return Buffer.concat([key.subarray(0, KEY_START_BYTES), createHash('sha256').update(key).digest()]);
 }
 
-export function checksumOf({ bytes, start, end }: RowReader): number {
+function checksumOf({ bytes, start, end }: RowReader): number {
   return crc32(bytes.subarray(start, end));
 }
 

@@ -19,11 +19,6 @@ import type { StoreSession } from './store-session.ts';
 const STALLED_MS = 2000;
 /** The copies are discarded once none has been read or claimed for this long, as when a load needs an operator. */
 const UNUSED_MS = 60_000;
-/**
- * A copy with more keys is not preloaded. Its arrays are allocated before its rows are read, so a corrupt key count
- * must be bounded even without a memory limit.
- */
-const KEYS_MAX = 2 ** 24;
 
 /** Returns true if both watermarks identify the same stored state. */
 export function isSameCopy(one: Watermark, other: Watermark | null): boolean {
@@ -157,7 +152,7 @@ export class CopyPreloader {
     const isUnread = (): boolean => this.#unread?.has(partition) === true;
     // Staying below the threshold for spare memory ensures that preloading never makes the node reject writes.
     const fits = (bytes: number): boolean => memory.admit(bytes, memory.limits.spare);
-    if (mark.keys > KEYS_MAX || !fits(mark.keys * bytesNeeded(1, 0))) return this.discard(partition);
+    if (!fits(mark.keys * bytesNeeded(1, 0))) return this.discard(partition);
     const { target } = (clusterMap as ClusterMap).partitions[partition] as MapPartition;
     const copy = new BaseCopy(arena, mark, target.length > 1);
     this.#reading = copy;

@@ -84,6 +84,10 @@ export class CopyWriter {
     return this.#isWriting || failure === null || this.#context.nowMs - failingSinceMs < OUTAGE_MS;
   }
 
+  isOversized({ id }: DurablePartition): boolean {
+    return this.#oversized.has(id);
+  }
+
   get #clusterMap(): ClusterMap {
     return this.#context.clusterMap as ClusterMap;
   }
@@ -338,7 +342,7 @@ export class CopyWriter {
    */
   #add(batch: TableBatch, partition: DurablePartition): RejectedRow[] {
     const { id, entry, replica, notes } = partition;
-    const { keys, appliedEpoch: epoch, appliedOperation: operation } = replica.state;
+    const { keys } = replica.state;
     const from = this.#session.markOf(id);
     const position = from?.position ?? 0;
     const known = this.#knownDifference(partition);
@@ -347,17 +351,7 @@ export class CopyWriter {
       const slot = keys.find(key, 0, key.length);
       return !isWhole && slot >= 0 && !keys.isEphemeral(slot) && !notes.isWrittenAfter(position, slot);
     });
-    const { logMs, unixMs } = partition.markTimes();
-    const to: Watermark = {
-      cluster: this.#clusterMap.settings.clusterId,
-      epoch,
-      operation,
-      position: replica.applied,
-      logMs,
-      unixMs,
-      keys: keys.persistentSize,
-      refused: refused.length,
-    };
+    const to = this.#currentMark(partition, refused.length);
     const part: BatchPart = {
       partition: id,
       writerEpoch: entry.epoch,
@@ -366,7 +360,8 @@ export class CopyWriter {
       isWhole,
       rescueAbove: isWhole ? this.#rescueAbove(id) : null,
     };
-    if (known === null) batch.add(part, keys, position);
+    if (isWhole) batch.addAll(part, keys, () => (partition.notes === notes ? this.#laterMark(partition, part) : null));
+    else if (known === null) batch.add(part, keys, position);
     else batch.addKnown(part, keys, known);
     partition.writtenAtMs = this.#context.nowMs;
     if (isWhole) {
@@ -374,6 +369,25 @@ export class CopyWriter {
       partition.comparingAt = to.position;
     }
     return refused;
+  }
+
+  #currentMark(partition: DurablePartition, refused: number): Watermark {
+    const { state, applied: position } = partition.replica;
+    const { keys, appliedEpoch: epoch, appliedOperation: operation } = state;
+    const { logMs, unixMs } = partition.markTimes();
+    const cluster = this.#clusterMap.settings.clusterId;
+    return { cluster, epoch, operation, position, logMs, unixMs, keys: keys.persistentSize, refused };
+  }
+
+  /**
+   * Returns the current watermark for the comparison that started as `part`, or null if it must not store this state.
+   * The state must be committed (S31) and of the same history, and the claim of a shared copy must cover it (S6).
+   */
+  #laterMark(partition: DurablePartition, part: BatchPart): Watermark | null {
+    this.#context.touch();
+    const mark = this.#currentMark(partition, 0);
+    if (mark.position > partition.replica.core.commit || mark.cluster !== part.to.cluster) return null;
+    return this.#session.store.kind === 'local' || mark.epoch <= part.writerEpoch ? mark : null;
   }
 
   /**

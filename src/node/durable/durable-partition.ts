@@ -57,9 +57,7 @@ export class DurablePartition {
    */
   writtenAtMs: number;
   comparedAtMs: number;
-  /**
-   * The log position of the state that a running full comparison is writing to the store, or null if none is running.
-   */
+  /** The log position at which the running comparison started, or null if none is running. */
   comparingAt: number | null = null;
   /** In write-through mode, the log position of the latest change for which a batch has been planned. */
   plannedChange = 0;

@@ -18,9 +18,7 @@ const LIMIT_BYTES_UNLIMITED: number = 4 * BUDGET_BYTES_UNLIMITED;
 
 export interface NotedPartition {
   readonly notes: { readonly notedBytes: number; readonly lastChange: number };
-  /**
-   * The log position of the state that a running full comparison is writing to the store, or null if none is running.
-   */
+  /** The log position at which the running comparison started, or null if none is running. */
   readonly comparingAt: number | null;
   /**
    * Drops the records of the keys that changed up to `position`. Storing those changes then requires a full comparison.
@@ -34,6 +32,8 @@ export interface NotesReader<P> {
   readonly isProgressing: boolean;
   isWriterOf(partition: P): boolean;
   needsComparison(partition: P): boolean;
+  /** Returns true if the partition's last batch ran out of memory even though it contained no other partition. */
+  isOversized(partition: P): boolean;
 }
 
 /**
@@ -79,5 +79,6 @@ export function trimNotes<P extends NotedPartition>(
   const hasMemory = memoryBytesMax === 0 ? bytes <= LIMIT_BYTES_UNLIMITED : memory.hasMemory(bytes + budget);
   if (writer?.isProgressing && hasMemory) return;
   for (const partition of written) if (bytes > budget && partition.comparingAt === null) drop(partition);
-  for (const partition of written) if (bytes > budget) drop(partition);
+  // This aborts a running comparison, whose next attempt must be able to finish.
+  for (const partition of written) if (bytes > budget && !writer?.isOversized(partition)) drop(partition);
 }

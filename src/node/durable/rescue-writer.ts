@@ -63,7 +63,8 @@ function* pagesOf({ partition, since, mark }: RescuePart, { replica }: DurablePa
   // The key table no longer changes, so the batch never needs memory to preserve an overwritten entry.
   const batch = new TableBatch(() => true);
   const part = { partition, writerEpoch: 0, from: null, to: mark, isWhole: since === null, rescueAbove: null };
-  batch.add(part, replica.state.keys, since ?? 0);
+  if (since === null) batch.addAll(part, replica.state.keys, () => mark);
+  else batch.add(part, replica.state.keys, since);
   for (let isLast = false; !isLast; ) {
     const page = batch.next();
     assert(page !== null, 'rescue: the key table of a stopped node must not change');

@@ -1,14 +1,15 @@
 /**
- * A write batch for the durable store that takes point-in-time snapshots of several partitions' key tables. It yields
- * their rows page by page while the partitions keep changing (S1).
+ * A write batch for the durable store. It yields the rows of several partitions page by page while they keep changing
+ * (S1). A difference reads a point-in-time snapshot. A comparison reads the live table and ends with a difference.
  */
 import { concatBytes } from '../../base/bytes.ts';
-import type { Batch, BatchPart, Page } from '../../durable/store-port.ts';
+import type { Batch, BatchPart, Page, Watermark } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
-import { type ChangeTracker, NO_REMOVALS, REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
+import { type ChangeTracker, REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { emitSlot, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import type { StoredDifference } from '../../state/snapshot/base-copy.ts';
+import { LiveWalk } from './live-walk.ts';
 
 /** A difference is copied immediately if it fits these limits, because that costs less than a snapshot. */
 const SMALL_SLOTS: Int32Array = new Int32Array(256);
@@ -21,17 +22,23 @@ interface PartCursor {
   removalAt: number;
 }
 
+interface ComparisonCursor {
+  readonly partition: number;
+  readonly walk: LiveWalk;
+  readonly currentMark: () => Watermark | null;
+}
+
 export class TableBatch implements Batch {
   readonly parts: BatchPart[] = [];
   readonly mayJournal: boolean;
   readonly deferMs: number;
   /**
-   * True if the batch was aborted because there was no memory to preserve the keys that changed while it was being
+   * True if the batch was aborted because there was no memory to track the keys that changed while it was being
    * read.
    */
   isOutOfMemory = false;
   /** The parts that have not been copied yet. They follow all the parts that were copied immediately. */
-  readonly #cursors: PartCursor[] = [];
+  readonly #cursors: (PartCursor | ComparisonCursor)[] = [];
   readonly #rows: RowWriter = new RowWriter();
   readonly #reserve: (bytes: number) => boolean;
   #cursorIndex = 0;
@@ -43,20 +50,29 @@ export class TableBatch implements Batch {
   }
 
   /**
-   * Adds a partition to the batch: all its keys if `part.isWhole` is true, and otherwise only the keys that changed
-   * after the log position `position`.
+   * Adds a partition to the batch with all its keys. `currentMark` returns the watermark of the table's current state,
+   * or null to abort the batch.
    */
-  add(part: BatchPart, keys: KeyTable, position: number): void {
-    const notes = part.isWhole ? null : keys.notes;
-    const { partition, to } = part;
-    const removals = notes?.removalsAfter(position) ?? NO_REMOVALS;
+  addAll(part: BatchPart, keys: KeyTable, currentMark: () => Watermark | null): void {
     this.parts.push(part);
-    if (notes !== null && this.#cursors.length === 0 && !this.#rows.isFull) {
-      this.#rows.partition = partition;
+    this.#cursors.push({ partition: part.partition, walk: new LiveWalk(keys), currentMark });
+  }
+
+  /** Adds a partition to the batch with the keys that changed after the log position `position`. */
+  add(part: BatchPart, keys: KeyTable, position: number): void {
+    const notes = keys.notes as ChangeTracker;
+    const removals = notes.removalsAfter(position);
+    this.parts.push(part);
+    if (this.#cursors.length === 0 && !this.#rows.isFull) {
+      this.#rows.partition = part.partition;
       if (this.#copyIfSmall(keys, removals, notes.copySlotsAfter(position, SMALL_SLOTS))) return;
     }
-    const snapshot = new TableSnapshot(keys, to.epoch, to.operation, this.#reserve, notes?.slotsAfter(position));
-    this.#cursors.push({ partition, snapshot: snapshot.withoutEphemeral(), removals, removalAt: 0 });
+    this.#cursors.push(this.#cursorOf(part, keys, notes.slotsAfter(position), removals));
+  }
+
+  #cursorOf({ partition, to }: BatchPart, keys: KeyTable, slots: Int32Array, removals: Uint8Array): PartCursor {
+    const snapshot = new TableSnapshot(keys, to.epoch, to.operation, this.#reserve, slots).withoutEphemeral();
+    return { partition, snapshot, removals, removalAt: 0 };
   }
 
   /** Adds a partition to the batch with the keys in `known` and the keys that changed after it (S36). */
@@ -64,9 +80,8 @@ export class TableBatch implements Batch {
     const notes = keys.notes as ChangeTracker;
     const slots = unionOf(known.slots, notes.slotsAfter(known.position));
     const removals = concatBytes(known.removals, notes.removalsAfter(known.position));
-    const snapshot = new TableSnapshot(keys, part.to.epoch, part.to.operation, this.#reserve, slots);
     this.parts.push(part);
-    this.#cursors.push({ partition: part.partition, snapshot: snapshot.withoutEphemeral(), removals, removalAt: 0 });
+    this.#cursors.push(this.#cursorOf(part, keys, slots, removals));
   }
 
   /** Copies the removals and the first `count` of `SMALL_SLOTS` to the page. Returns false if they are too large. */
@@ -90,14 +105,39 @@ export class TableBatch implements Batch {
 
   next(): Page | null {
     for (; this.#cursorIndex < this.#cursors.length && !this.#rows.isFull; this.#cursorIndex += 1) {
-      const cursor = this.#cursors[this.#cursorIndex] as PartCursor;
+      const cursor = this.#cursors[this.#cursorIndex] as PartCursor | ComparisonCursor;
       this.#rows.partition = cursor.partition;
+      if ('walk' in cursor) {
+        const { walk } = cursor;
+        const to = cursor.currentMark();
+        this.isOutOfMemory = to !== null && walk.notes.since > walk.since;
+        if (to === null || this.isOutOfMemory) return null;
+        if (!walk.page(this.#rows)) break;
+        const compared = this.#startDifference(cursor, to);
+        if (compared === null) continue;
+        return { rows: this.#rows.take(), isLast: false, compared };
+      }
       const state = this.#read(cursor);
       if (state === SnapshotState.open) break;
       this.isOutOfMemory = state === SnapshotState.noRoom;
       if (state !== SnapshotState.done) return null;
     }
     return { rows: this.#rows.take(), isLast: this.#cursorIndex === this.#cursors.length };
+  }
+
+  /**
+   * Continues a finished walk with the keys that changed during it. Returns the part with the new watermark `to`, or null
+   * if no key has changed since the batch started.
+   */
+  #startDifference({ partition, walk }: ComparisonCursor, to: Watermark): BatchPart | null {
+    const { keys, notes, since } = walk;
+    const index = this.parts.findIndex((part) => part.partition === partition);
+    const started = this.parts[index] as BatchPart;
+    if (notes.lastChange <= started.to.position) return null;
+    const part = { ...started, to };
+    this.parts[index] = part;
+    this.#cursors[this.#cursorIndex] = this.#cursorOf(part, keys, notes.slotsAfter(since), notes.removalsAfter(since));
+    return part;
   }
 
   #read(cursor: PartCursor): number {
@@ -111,7 +151,7 @@ export class TableBatch implements Batch {
   }
 
   close(): void {
-    for (const { snapshot } of this.#cursors) snapshot.close();
+    for (const cursor of this.#cursors) if ('snapshot' in cursor) cursor.snapshot.close();
   }
 }
 

@@ -5,7 +5,7 @@
  */
 
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_7 } from '../../base/versions.ts';
 import { BucketDigest } from '../../keyspace/bucket-digest.ts';
 import { SNAP, SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -77,7 +77,8 @@ export class BaseQuestions {
     // Any other status means that the follower does not know this epoch yet. It is asked again later.
     if (question === undefined || bytes[start + codec.SNAPPED_STATUS] !== codec.SnapStatus.more) return null;
     const digest = BucketDigest.decode(bytes.subarray(start + codec.SNAPPED_DIGEST, end));
-    question.offer = digest && { keys: readU32(bytes, start + codec.SNAPPED_KEYS), digest };
+    const removesInOneTurn = peer.protocolVersion < VERSION_7;
+    question.offer = digest && { keys: readU32(bytes, start + codec.SNAPPED_KEYS), digest, removesInOneTurn };
     return [partition, follower];
   }
 

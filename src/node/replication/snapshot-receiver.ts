@@ -105,7 +105,7 @@ export class SnapshotReceiver {
     const slice = messageId === codec.SNAP_COMPRESSED ? decompress(body) : body;
     if (slice === null) return false;
     const status = this.#receiveSlice(peer, backup, number, new Uint8Array(slice));
-    return this.#replyStatus(peer, partition, configuration, number, status);
+    return status === null || this.#replyStatus(peer, partition, configuration, number, status);
   }
 
   #replyStatus(peer: Peer, partition: number, configuration: number, number: number, status: number): true {
@@ -118,7 +118,8 @@ export class SnapshotReceiver {
     return true;
   }
 
-  #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
+  /** Returns the status for the primary, or null if `#finishSoon` sends it. */
+  #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number | null {
     const known = this.#loading.get(backup.id);
     const isContinuation =
       known !== undefined && known.number === number && known.peer === peer && known.backup === backup;
@@ -130,8 +131,26 @@ export class SnapshotReceiver {
       return codec.SnapStatus.again;
     }
     if (!this.#hasMemory(loading, slice.length)) return this.#reject(loading);
+    return this.#advance(loading, () => loading.loader.take(slice));
+  }
+
+  /** Removes the obsolete keys of a base copy, one step per event-loop turn, and then replies to the last slice (S36). */
+  #finishSoon(loading: Loading): null {
+    const { peer, backup, loader, number } = loading;
+    this.#context.ports.timers.atTurnEnd(() => {
+      if (!loader.isFinishing) return;
+      loading.heardAtMs = this.#context.touch();
+      const status = this.#advance(loading, () => loader.finishStep());
+      if (status !== null) this.#replyStatus(peer, backup.id, backup.epoch, number, status);
+    });
+    return null;
+  }
+
+  /** Runs a step of the loader, and installs the snapshot if that completes it. */
+  #advance(loading: Loading, step: () => void): number | null {
+    const { peer, backup } = loading;
     try {
-      loading.loader.take(slice);
+      step();
     } catch (error) {
       if (!(error instanceof KeyvalError)) throw error;
       this.#loading.delete(backup.id);
@@ -144,6 +163,7 @@ export class SnapshotReceiver {
     }
     // A differential snapshot has taken the base copy in its first slice, and a complete one makes it useless.
     this.#bases?.discard(backup.id);
+    if (loading.loader.isFinishing) return this.#finishSoon(loading);
     if (!loading.loader.done) return this.#freeMemoryFor(loading);
     this.#loading.delete(backup.id);
     this.#withoutMemory.delete(backup.id);

@@ -12,8 +12,8 @@ import { BASE_BYTES, Part } from './layout.ts';
 const STEP_BYTES = 512 * 1024;
 const ENTRY_BYTES = 100;
 /**
- * The base copy is not used if the differing buckets hold more of its keys, because the follower may have to remove all
- * of them in one event-loop turn.
+ * A follower below version 7 removes the keys of the differing buckets in one event-loop turn. It gets a complete
+ * snapshot if these buckets hold more of its keys.
  */
 const REPLACED_KEYS_MAX = 100_000;
 
@@ -21,6 +21,8 @@ const REPLACED_KEYS_MAX = 100_000;
 export interface BaseOffer {
   readonly keys: number;
   readonly digest: BucketDigest;
+  /** True if the follower's version is below 7. */
+  readonly removesInOneTurn?: boolean;
   /** The digest of the primary's own keys, if it is already known. */
   readonly ownDigest?: BucketDigest | null;
 }
@@ -75,7 +77,7 @@ export class BaseComparison implements EntrySink {
   result(): Replacement | null {
     const digest = this.#digest;
     const { count, bitmap } = digest.differingBuckets(this.#offer.digest);
-    if ((count / digest.buckets) * this.#offer.keys > REPLACED_KEYS_MAX) return null;
+    if (this.#offer.removesInOneTurn && (count / digest.buckets) * this.#offer.keys > REPLACED_KEYS_MAX) return null;
     const writer = new ByteWriter();
     beginPart(writer, Part.base, BASE_BYTES + bitmap.length);
     for (const half of digest.total()) writer.u32(half);

@@ -4,6 +4,7 @@
  * replaces only the buckets of keys in which they differ from the primary's state (S36).
  */
 import type { Arena } from '../../base/arena.ts';
+import { copyInto } from '../../base/arrays.ts';
 import { bytesEqual, viewOf } from '../../base/bytes.ts';
 import type { Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
@@ -11,6 +12,14 @@ import { BucketDigest, bucketCountFor, hasBucket } from '../../keyspace/bucket-d
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { EPHEMERAL, KeyTable } from '../../keyspace/key-table.ts';
 import { expect } from './layout.ts';
+
+/** A watermark's number of keys may be corrupt, so memory for further keys is allocated only as their rows arrive. */
+const RESERVED_KEYS_MAX = 2 ** 24;
+/** The number of slots that one step of a patch visits. A removal counts as `REMOVAL_COST` further visits. */
+const STEP_VISITS = 200_000;
+const REMOVAL_COST = 100;
+/** A patch stops recording its changes at this size, and leaves it to a comparison to find them (S3). */
+const NOTED_BYTES_MAX = 2 * 1024 * 1024;
 
 /** How the keys of a replica differ from a stored copy, in the form in which `ChangeTracker` reports changes. */
 export interface StoredDifference {
@@ -27,15 +36,14 @@ export class BaseCopy {
   /** The digest of the keys, or null if the partition has no other replica to compare them with. */
   readonly digest: BucketDigest | null;
   /** The bucket of each key, by slot. */
-  readonly bucketBySlot: Uint16Array;
+  bucketBySlot: Uint16Array = new Uint16Array(0);
 
   /** Creates an empty copy with room for the `mark.keys` rows that the store is expected to return. */
   constructor(arena: Arena, mark: Watermark, hasDigest: boolean) {
     this.mark = mark;
     this.keys = new KeyTable(arena);
-    this.keys.reserve(mark.keys);
+    this.keys.reserve(Math.min(mark.keys, RESERVED_KEYS_MAX));
     this.digest = hasDigest ? new BucketDigest(bucketCountFor(mark.keys)) : null;
-    this.bucketBySlot = new Uint16Array(hasDigest ? mark.keys : 0);
   }
 
   get bytes(): number {
@@ -48,14 +56,16 @@ export class BaseCopy {
 
   /** Adds a page of stored rows. */
   add(bytes: Uint8Array): void {
-    const { keys, digest, bucketBySlot } = this;
+    const { keys, digest, mark } = this;
     const page = viewOf(bytes);
     for (const row = new RowReader(bytes); row.next(); ) {
       const { keyStart, keyEnd, end, epoch, operation, deadlineMs } = row;
       const slot = keys.put(bytes, keyStart, keyEnd, bytes, keyEnd, end, epoch, operation, deadlineMs);
       if (digest === null) continue;
       digest.addRow(page, keyStart, keyEnd, end, epoch, operation, deadlineMs);
-      bucketBySlot[slot] = digest.lastBucket;
+      if (slot === this.bucketBySlot.length && slot < mark.keys)
+        this.bucketBySlot = copyInto(new Uint16Array(Math.min(mark.keys, 2 * slot + 1)), this.bucketBySlot);
+      this.bucketBySlot[slot] = digest.lastBucket;
     }
   }
 }
@@ -68,6 +78,8 @@ export class BasePatch {
   readonly #total: readonly number[];
   /** Holds 1 for each slot of the base copy whose key the snapshot has sent. */
   readonly #isSent: Uint8Array;
+  /** The first slot that `removeUnsent` has not visited. */
+  #nextSlot = 0;
 
   /**
    * @param replaced The bitmap of the buckets whose entries the snapshot contains.
@@ -103,6 +115,7 @@ export class BasePatch {
     deadlineMs: number,
   ): boolean {
     const { keys } = this.#base;
+    this.#limitNotes();
     this.#digest.entry(key, keyStart, keyEnd, value, valueStart, valueEnd, epoch, operation, deadlineMs);
     expect(hasBucket(this.#replaced, this.#digest.lastBucket), 'a key is not in a replaced bucket');
     const slot = keys.find(key, keyStart, keyEnd);
@@ -118,18 +131,33 @@ export class BasePatch {
     return !bytesEqual(value, valueStart, keys.valueChunk(slot), keys.valueOffset(slot), length);
   }
 
+  #limitNotes(): void {
+    const { keys } = this.#base;
+    if (keys.notes !== null && keys.notes.notedBytes > NOTED_BYTES_MAX) keys.notes = null;
+  }
+
+  /** Removes the next keys of the replaced buckets that the snapshot did not send. Returns true once none is left. */
+  removeUnsent(): boolean {
+    const { keys, bucketBySlot } = this.#base;
+    for (let visits = 0; visits < STEP_VISITS && this.#nextSlot < bucketBySlot.length; visits += 1) {
+      const slot = this.#nextSlot++;
+      if (this.#isSent[slot] === 1 || !hasBucket(this.#replaced, bucketBySlot[slot] as number)) continue;
+      keys.remove(slot);
+      visits += REMOVAL_COST;
+    }
+    this.#limitNotes();
+    return this.#nextSlot === bucketBySlot.length;
+  }
+
   /**
-   * Removes the keys of the replaced buckets that the snapshot did not send, and returns all changes to the base copy.
-   * `position` is the log position of the snapshot.
+   * Returns all changes to the base copy, or null if there were too many. `position` is the log position of the snapshot.
    * @throws KeyvalError KV_BAD_FRAME if the result is not the primary's state.
    */
-  finish(position: number): StoredDifference {
-    const { keys, bucketBySlot, mark } = this.#base;
+  finish(position: number): StoredDifference | null {
+    const { keys, mark } = this.#base;
     expect(this.#digest.total().join() === this.#total.join(), 'the base copy is not the one that the sender compared');
-    for (let slot = 0; slot < bucketBySlot.length; slot += 1)
-      if (this.#isSent[slot] === 0 && hasBucket(this.#replaced, bucketBySlot[slot] as number)) keys.remove(slot);
-    const notes = keys.notes as ChangeTracker;
+    const { notes } = keys;
     keys.notes = null;
-    return { mark, position, slots: notes.slotsAfter(0), removals: notes.removalsAfter(0) };
+    return notes && { mark, position, slots: notes.slotsAfter(0), removals: notes.removalsAfter(0) };
   }
 }

@@ -87,6 +87,8 @@ export class StateLoader {
   #sequence = 0;
   #checksum = 0;
   #section: number = Section.none;
+  /** The numbers of sessions, locks, waiters and keys in the end part, or null until that part has arrived. */
+  #announced: number[] | null = null;
   #done = false;
 
   /**
@@ -107,6 +109,11 @@ export class StateLoader {
     return this.#done;
   }
 
+  /** True if all slices have arrived, but `finishStep` has yet to remove keys from the base copy (S36). */
+  get isFinishing(): boolean {
+    return this.#announced !== null && this.#state !== null && !this.#done;
+  }
+
   /** The memory in bytes that the partly loaded state uses. */
   get bytes(): number {
     const changeBytes = (this.unsettled?.hashes.length ?? 0) * 2 * Float64Array.BYTES_PER_ELEMENT;
@@ -118,8 +125,17 @@ export class StateLoader {
    * @throws KeyvalError KV_BAD_FRAME if the slice is corrupt or out of order. The loader has then freed all its memory.
    */
   take(slice: Uint8Array): void {
+    this.#abandonOnError(() => this.#take(slice));
+  }
+
+  /** Does a bounded part of the work that remains while `isFinishing`. It throws like `take`. */
+  finishStep(): void {
+    this.#abandonOnError(() => this.#finishStep());
+  }
+
+  #abandonOnError(work: () => void): void {
     try {
-      this.#take(slice);
+      work();
     } catch (error) {
       this.abandon();
       throw error;
@@ -147,7 +163,7 @@ export class StateLoader {
   }
 
   #take(slice: Uint8Array): void {
-    expect(this.#state !== null && !this.done, 'received a slice after the end or after a failure');
+    expect(this.#state !== null && this.#announced === null, 'received a slice after the end or after a failure');
     expect(slice.length >= layout.SLICE_HEAD_BYTES, `a slice of ${slice.length} bytes is too short`);
     const sequence = readU32(slice, 4);
     expect(sequence === this.#sequence, `expected slice ${this.#sequence}, got slice ${sequence}`);
@@ -265,12 +281,18 @@ export class StateLoader {
   }
 
   #readEnd(bytes: Uint8Array, start: number, end: number): void {
-    const state = this.#state as PartitionState;
-    const { attachments, locks, keys } = state;
     const reader = new ByteReader(bytes, start, end);
-    const announced = [reader.u32(), reader.u32(), reader.u32(), reader.u32()];
+    this.#announced = [reader.u32(), reader.u32(), reader.u32(), reader.u32()];
     expect(reader.isComplete && end === bytes.length, 'the end part has the wrong length or is followed by more data');
     expect(this.#keys.isComplete, 'the value of the last key is truncated');
+    this.#finishStep();
+  }
+
+  #finishStep(): void {
+    if (this.#patch?.removeUnsent() === false) return;
+    const state = this.#state as PartitionState;
+    const { attachments, locks, keys } = state;
+    const announced = this.#announced as number[];
     state.storedDifference = this.#patch?.finish((this.head as SnapshotHead).position) ?? null;
     const found = [attachments.size, locks.size, locks.waiting, keys.size];
     expect(announced.join() === found.join(), `expected ${announced} sessions, locks, waiters and keys, got ${found}`);

@@ -27,9 +27,10 @@ export type StoreFailureMode = 'down' | 'full' | 'stalled' | 'slow' | 'unanswere
 export interface StoreEvents {
   /**
    * Called when a node starts writing a partition to the store. If the batch commits, the returned callback receives
-   * the stored partition before and after the write.
+   * the stored partition before and after the write. A comparison that advances its watermark calls it again with
+   * `isAdvanced`, and only that callback is used.
    */
-  writing(part: BatchPart): (before: SimCopy, after: SimCopy) => void;
+  writing(part: BatchPart, isAdvanced: boolean): (before: SimCopy, after: SimCopy) => void;
 }
 
 const WRITES_PER_SYNC = 50;

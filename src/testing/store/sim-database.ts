@@ -100,9 +100,9 @@ export class SimDatabase {
     const copy = this.copyOf(partition);
     const rows = new Map(isWhole ? [] : [...copy.rows].filter(([, row]) => to.refused > 0 || !row.isRefused));
     const refused: RejectedRow[] = [];
-    for (const row of changes.filter((one) => one.partition === partition)) {
+    const latest = new Map(changes.filter((row) => row.partition === partition).map((row) => [nameOf(row), row]));
+    for (const [name, row] of latest) {
       const { epoch, operation } = row;
-      const name = nameOf(row);
       const isRefused = operation > 0 && this.refuses(name);
       if (isRefused)
         refused.push({ partition, epoch, operation, key: keyOf(row), reason: 'the row violates a constraint' });

@@ -78,12 +78,16 @@ class SimStore<Kind extends StoreKind> {
   write(batch: Batch): Promise<BatchResult> {
     const database = this.#database;
     const all = batch.parts.map(({ partition }) => partition);
-    const watchers = new Map(batch.parts.map((part) => [part, this.#machine.events?.writing(part)]));
+    const watchers = new Map(batch.parts.map((part) => [part, this.#machine.events?.writing(part, false)]));
     return this.#call(async ({ incarnation }) => {
       await this.#step(all);
       this.#checkWritable();
       const parts = batch.parts.filter((part) => database.expects(part, this.kind === 'shared' ? incarnation : null));
-      const rows = await this.#receive(batch, parts);
+      const rows = await this.#receive(batch, parts, (part) => {
+        const index = parts.findIndex(({ partition }) => partition === part.partition);
+        if (index >= 0) parts[index] = part;
+        watchers.set(part, this.#machine.events?.writing(part, true));
+      });
       if (rows === null) return { leftOut: all, refused: [], rescued: [] };
       return this.#commit(parts, () => ({
         leftOut: all.filter((id) => parts.every(({ partition }) => partition !== id)),
@@ -101,7 +105,11 @@ class SimStore<Kind extends StoreKind> {
   /**
    * Reads all rows of a batch while holding the locks on its partitions. Returns null if the node abandoned the batch.
    */
-  async #receive(batch: Batch, parts: readonly BatchPart[]): Promise<SimRow[] | null> {
+  async #receive(
+    batch: Batch,
+    parts: readonly BatchPart[],
+    onCompared: (part: BatchPart) => void,
+  ): Promise<SimRow[] | null> {
     const { world } = this.#machine;
     const rows: SimRow[] = [];
     let activeMs = world.nowMs;
@@ -111,6 +119,7 @@ class SimStore<Kind extends StoreKind> {
     try {
       for (let page = batch.next(); page !== null; page = batch.next()) {
         pushAll(rows, rowsOf(page.rows));
+        if (page.compared) onCompared(page.compared);
         await this.#step();
         for (const { isWhole, to } of page.isLast && this.#machine.comparedRowMs > 0 ? parts : []) {
           if (!lock.holds()) break;

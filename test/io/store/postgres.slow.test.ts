@@ -11,6 +11,7 @@ import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { PostgresServer, queryPostgres } from '../../../tools/postgres.ts';
 import { needs } from '../../helpers/needs.ts';
 import { A, B, C, compliance } from './support/compliance.ts';
+import { LiveTable } from './support/live-table.ts';
 import { pooledDatabase } from './support/pgbouncer.ts';
 import {
   batchOf,
@@ -266,6 +267,28 @@ test('S26: a batch writes nothing if the store skips a required part', async (t)
     leftOut: [0, 1],
   });
   t.deepEqual(await marksOf(store), []);
+});
+
+test('S13: a row that PostgreSQL rejects during a comparison is not reported if its key changes before the commit', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, [A])));
+  await site.sql("ALTER TABLE keyval_keys ADD CONSTRAINT polite CHECK (value <> 'rude')");
+  const table = new LiveTable([...['a', 'b', 'c', 'd'].map((key): Row => [key, 'rude', 1]), ...manyRows(200, 1000)]);
+  const { refused } = await store.write(
+    table.compare((page) => {
+      if (page !== 1) return;
+      table.put('a', 'polite');
+      table.remove('b');
+      table.put('c', 'rude');
+    }),
+  );
+  t.deepEqual(refused.map(({ key }) => `${Buffer.from(key)}`).sort(), ['c', 'd']);
+  await holds(
+    t,
+    store,
+    table.compared.rows.filter(([, value]) => value !== 'rude'),
+  );
 });
 
 test('S13: a full disk fails the entire batch instead of being blamed on one row', async (t) => {

@@ -18,9 +18,9 @@ scenario(
     const events = primary.store.events as StoreEvents;
     let openBatches = 0;
     primary.store.events = {
-      writing: (part) => {
-        const onCommit = events.writing(part);
-        openBatches += 1;
+      writing: (part, isAdvanced) => {
+        const onCommit = events.writing(part, isAdvanced);
+        if (!isAdvanced) openBatches += 1;
         return (before, after) => {
           openBatches -= 1;
           onCommit(before, after);

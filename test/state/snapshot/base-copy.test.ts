@@ -124,10 +124,28 @@ test('an incremental snapshot is rejected if the receiver no longer has the base
   }
 });
 
-test('a full snapshot is sent instead of an incremental one if too many keys would have to be deleted', (t) => {
-  const offer = { ...offerOf(baseOf(new Arena(), manyKeys(100))), keys: 1_000_000 };
+test('a full snapshot is sent instead of an incremental one if an older follower would have to delete too many keys', (t) => {
+  const offer = { ...offerOf(baseOf(new Arena(), manyKeys(100))), keys: 1_000_000, removesInOneTurn: true };
   const state = load(new Arena(), null, slicesOf(stateOf(manyKeys(3)), offer));
   t.deepEqual([state.keys.size, state.storedDifference], [3, null]);
+});
+
+test('an incremental snapshot removes more than 100,000 keys in small steps', (t) => {
+  const arena = new Arena();
+  const base = baseOf(arena, manyKeys(150_000));
+  const primary = stateOf(manyKeys(3));
+  const loader = new StateLoader(arena, emptyState, () => base);
+  const sizes = [base.keys.size];
+  for (const slice of slicesOf(primary, offerOf(base))) loader.take(slice);
+  for (sizes.push(base.keys.size); loader.isFinishing; sizes.push(base.keys.size)) loader.finishStep();
+  t.true(sizes.every((size, step) => size - (sizes[step + 1] ?? 3) <= 2000));
+  const { keys, storedDifference } = loader.state();
+  t.is(contentDigest(keys), contentDigest(primary.keys));
+  t.is(storedDifference, null);
+});
+
+test('a base copy does not allocate memory for all the keys that a corrupt watermark claims', (t) => {
+  t.true(new BaseCopy(new Arena(), { keys: 2 ** 40 } as Watermark, true).bytes < 2 ** 30);
 });
 
 test('`BucketDigest`, the checksum that replicas use to compare their keys, matches a known test vector and rejects encodings of invalid length', (t) => {

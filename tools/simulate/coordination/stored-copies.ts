@@ -34,8 +34,8 @@ export class StoredCopies extends RunPart {
     const { events } = store;
     if (!events) return;
     store.events = {
-      writing: (part) => {
-        const written = events.writing(part);
+      writing: (part, isAdvanced) => {
+        const written = events.writing(part, isAdvanced);
         return (before, after) => {
           written(before, after);
           const rows = textsOf(after.rows);

@@ -38,11 +38,16 @@ export class CopyWatch extends RunPart<RunContext> {
   }
 
   started(seat: Seat, node: Node): void {
-    seat.store.events = { writing: (part) => this.#writing(seat, node, part) };
+    seat.store.events = { writing: (part, isAdvanced) => this.#writing(seat, node, part, isAdvanced) };
     this.#loads.started(seat, node);
   }
 
-  #writing(seat: Seat, node: Node, { partition, to, isWhole }: BatchPart): ReturnType<StoreEvents['writing']> {
+  #writing(
+    seat: Seat,
+    node: Node,
+    { partition, to, isWhole, writerEpoch }: BatchPart,
+    isAdvanced: boolean,
+  ): ReturnType<StoreEvents['writing']> {
     const { replicas, primaries, clusterMap } = node.context;
     const replica = replicas[partition];
     if (!replica?.applied) return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
@@ -50,7 +55,8 @@ export class CopyWatch extends RunPart<RunContext> {
       this.world.fail(rule, `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`);
     const { appliedEpoch: epoch, appliedOperation: operation } = replica.state;
     if (compareRevisions(to, { epoch, operation }) !== 0) fail('S1', `is of the state at ${epoch}/${operation}`);
-    if (clusterMap?.store?.kind === 'shared' && !primaries[partition]) fail('S2', 'is not from a primary');
+    const isFromPrimary = isAdvanced ? epoch <= writerEpoch : Boolean(primaries[partition]);
+    if (clusterMap?.store?.kind === 'shared' && !isFromPrimary) fail('S2', 'is not from a primary');
     const digest = keysDigest(replica.state);
     return (before, { rows, mark }) => {
       const refused = [...rows.values()].filter(({ isRefused }) => isRefused).length;

@@ -9,6 +9,7 @@ import ava, { type ExecutionContext } from 'ava';
 import { BackupWriter } from '../../../../src/durable/backup-writer.ts';
 import { openStoreReader } from '../../../../src/io/store/store-reader.ts';
 import type { Declare } from '../../../helpers/needs.ts';
+import { LiveTable } from './live-table.ts';
 import {
   batchOf,
   copyIn,
@@ -150,9 +151,55 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
         : `CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN ${note} RETURN NULL; END'; ${trigger} EXECUTE FUNCTION note()`,
     );
     const state: Row[] = [A, ['b', 'TWO', 1], ['c', 'three', 1], ['d', 'v', 1, 5], ['e', 'new', 1]];
-    await store.write(batchOf(step(1, state.toReversed(), { isWhole: true })));
+    await store.write(batchOf(step(1, state, { isWhole: true })));
     await holds(t, store, state);
     t.deepEqual(await site.sql('SELECT length FROM written ORDER BY length'), ['1', '3', '5']);
+  });
+
+  test('S3: a comparison stores rows that are not in the order of the database', async (t, site) => {
+    const store = await opened(t, site);
+    const long = manyRows(400, 1).map(([key]): Row => ['l'.repeat(1000) + key, 'long', 1]);
+    const rows = [...manyRows(3000, 100), ...long];
+    await store.write(
+      batchOf(
+        step(
+          0,
+          rows.filter((_, at) => at % 3 > 0),
+        ),
+      ),
+    );
+    const half = rows.filter((_, at) => at % 2 > 0);
+    await store.write(batchOf(step(1, half, { isWhole: true })));
+    await holds(t, store, half);
+    await store.write(batchOf(step(2, rows.toReversed(), { isWhole: true })));
+    await holds(t, store, rows);
+  });
+
+  test('S3: a comparison commits one state or nothing while keys change on both sides of its cursor', async (t, site) => {
+    const store = await opened(t, site);
+    const rows = manyRows(6000, 200);
+    const before = rows.filter((_, at) => at % 7 > 0);
+    await store.write(batchOf(step(0, before)));
+    const table = new LiveTable([['big', noise(MIB + 1), 1], ...rows.filter((_, at) => at % 5 > 0)]);
+    const change = (page: number): void => {
+      for (const first of [1_000_001 + 5 * page, 1_005_991 - 5 * page]) {
+        table.put(`k${first}`, 'changed');
+        table.put(`k${first}+`, 'new');
+        table.remove(`k${first + 1}`);
+        table.setDeadline(`k${first + 2}`, 7000);
+      }
+      if (page === 1) table.put('big', noise(MIB + 2));
+    };
+    const aborted = table.compare(() => undefined);
+    const { leftOut } = await store.write({
+      parts: aborted.parts,
+      next: () => [aborted.next()].find((page) => !page?.isLast) ?? null,
+    });
+    t.deepEqual([leftOut, await marksOf(store)], [[0], [1]]);
+    await holds(t, store, before);
+    await store.write(table.compare(change));
+    await holds(t, store, table.compared.rows);
+    t.deepEqual(await marksOf(store), [table.compared.operation]);
   });
 
   test('S24: corrupt and missing rows are detected, and storing a snapshot of the partition repairs them', async (t, site) => {
