@@ -28,6 +28,8 @@ export interface HealthReport {
   /** The duration of the fastest recent batch of its local write-through store, or 0 if that is unknown. */
   readonly storeMs: number;
   readonly links: readonly LinkFault[];
+  /** The member's free memory and its two largest partitions. `secondKib` is 0 unless `second` is large (H31). */
+  readonly sizes?: Readonly<Record<'freeKib' | 'largestKib' | 'secondKib' | 'second', number>>;
 }
 
 /** The members' current reports, by slot. */

@@ -16,6 +16,7 @@ import { type CutOffReport, CutOffs } from './cut-offs.ts';
 import { allMembers, lossPolicyOf } from './electorate.ts';
 import { type Observation, SILENT_MS, Silence } from './failure-detector.ts';
 import { Healing } from './healing.ts';
+import { LargePartitions } from './large-partitions.ts';
 import { placingOf } from './placing.ts';
 import { drainedMembers } from './removals.ts';
 import { Revivals } from './revivals.ts';
@@ -53,6 +54,7 @@ export class Commander {
   readonly #revivals = new Revivals();
   readonly #absences = new Absences();
   readonly #healing = new Healing();
+  readonly #largePartitions = new LargePartitions();
   readonly #transferRequests = new TransferRequests();
   readonly #proposed = new Map<string, Proposed>();
   #placed: { readonly clusterMap: ClusterMap | null; readonly commands: Command[] } = {
@@ -89,6 +91,7 @@ export class Commander {
       ...this.#placing(clusterMap, withoutStore),
       ...ownSettings(clusterMap, observation),
       ...this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore),
+      ...this.#largePartitions.commands(clusterMap, observation),
       ...drainedMembers(clusterMap, observation),
     ];
     return {

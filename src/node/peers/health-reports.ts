@@ -5,6 +5,7 @@
 import { ByteReader } from '../../base/byte-reader.ts';
 import { copyBytes, readU16, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
 import { ALWAYS, type HealthReport, type LinkFault } from '../../cluster/blame.ts';
+import { LARGE_SHARE } from '../../cluster/large-partitions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
@@ -17,11 +18,14 @@ const LATE_MS = 25;
 const SYNC_MEMORY_MS = 10_000;
 /** A node that got no CPU for `ms` records no stall or lapse for `memoryMs`, because all nodes may be starved. */
 const STARVED = { ms: 85, memoryMs: 3000 } as const;
+const SIZES_INTERVAL_MS = 2000;
 const U16_MAX = 0xffff;
 
 /** The latest report of one node. Its links stay encoded, because only the commander reads them. */
 class Report {
   readonly links: Uint8Array = new Uint8Array(codec.LINKS_MAX * codec.LINK_BYTES);
+  readonly sizes: Uint8Array = new Uint8Array(codec.SIZES_BYTES);
+  hasSizes = false;
   count = 0;
   syncWaitMs = 0;
   storeMs = 0;
@@ -44,7 +48,11 @@ class Report {
       const [slot, roundTripMs] = [reader.u16(), reader.u16()];
       links.push({ slot, roundTripMs, latency: reader.u32(), leases: reader.u32(), flapping: reader.u8() && ALWAYS });
     }
-    return { syncWaitMs: this.syncWaitMs, slowestSyncMs: this.#slowestSyncMs, storeMs: this.storeMs, links };
+    const report = { syncWaitMs: this.syncWaitMs, slowestSyncMs: this.#slowestSyncMs, storeMs: this.storeMs, links };
+    if (!this.hasSizes) return report;
+    const reader = new ByteReader(this.sizes, 0, codec.SIZES_BYTES);
+    const sizes = { freeKib: reader.u32(), largestKib: reader.u32(), secondKib: reader.u32(), second: reader.u16() };
+    return { ...report, sizes };
   }
 }
 
@@ -56,6 +64,7 @@ export class HealthReports {
   #busyMs = 0;
   #previousBusyMs = 0;
   #previousPauseMs = 0;
+  #sizesDueMs = 0;
   #starvedUntilMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext) {
@@ -93,6 +102,23 @@ export class HealthReports {
     // A batch also waits for the event loop.
     this.#own.storeMs = this.#busyMs < HEARTBEAT_MS / 2 ? Math.min(U16_MAX, Math.ceil(storeMs)) : 0;
     this.#own.update(count, Math.min(U16_MAX, Math.round(control.syncWaitMs)), nowMs);
+    if (nowMs >= this.#sizesDueMs) this.#updateSizes();
+  }
+
+  #updateSizes(): void {
+    const { clusterMap, memory, replicas, nowMs } = this.#context;
+    const { writes, spare } = memory.limits;
+    this.#sizesDueMs = nowMs + SIZES_INTERVAL_MS;
+    this.#own.hasSizes =
+      clusterMap !== null && clusterMap.members.length >= 2 * clusterMap.settings.replicas && Number.isFinite(writes);
+    if (!this.#own.hasSizes) return;
+    const held = replicas.filter((replica) => replica !== null).map(({ id, state }) => ({ id, bytes: state.bytes }));
+    const [largest, second] = held.sort((one, other) => other.bytes - one.bytes);
+    const { sizes } = this.#own;
+    writeU32(sizes, 0, Math.floor(Math.max(0, spare - memory.chargedBytes) / 1024));
+    writeU32(sizes, 4, Math.floor((largest?.bytes ?? 0) / 1024));
+    writeU32(sizes, 8, second && second.bytes >= LARGE_SHARE * writes ? Math.floor(second.bytes / 1024) : 0);
+    writeU16(sizes, 12, second?.id ?? 0);
   }
 
   /** Writes the link to `peer` at `index` of this node's report, and returns true, if the link has a fault. */
@@ -123,6 +149,7 @@ export class HealthReports {
     frames.u16(storeMs);
     frames.u8(count);
     frames.bytes(links, 0, count * codec.LINK_BYTES);
+    if (this.#own.hasSizes) frames.bytes(this.#own.sizes, 0, codec.SIZES_BYTES);
   }
 
   /** Handles the `health` fields at `bytes[start]`. Returns false if they are malformed. */
@@ -135,6 +162,8 @@ export class HealthReports {
     if (!this.#received.has(peer)) this.#received.set(peer, new Report());
     const report = this.#received.get(peer) as Report;
     copyBytes(bytes, start + codec.HEALTH_LINKS, after, report.links, 0);
+    report.hasSizes = after + codec.SIZES_BYTES <= end;
+    if (report.hasSizes) copyBytes(bytes, after, after + codec.SIZES_BYTES, report.sizes, 0);
     report.storeMs = readU16(bytes, start + codec.HEALTH_STORE);
     report.update(count, readU16(bytes, start + codec.HEALTH_SYNC_WAIT), nowMs);
     return true;
