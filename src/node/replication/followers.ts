@@ -7,14 +7,15 @@ import type { NodeContext } from '../context.ts';
 import { PENDING_BYTES_MAX } from '../partition/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
+import { logReserveOf } from './write-pace.ts';
 
-/**
- * The primary retains log entries for a disconnected follower for this long, but only while the log and its large
- * values are within RETAINED_FOR_ABSENT_BYTES.
- */
+/** The primary retains log entries for a disconnected follower for this long. */
 const EXPECTED_BACK_MS = 30_000;
-const RETAINED_FOR_ABSENT_BYTES: number = 256 * 1024;
-/** The most that a partition and a node retain of large values for followers that lag, even without a memory limit. */
+/** A log of this size, with its large values, is retained for an absent follower without using the reserve. */
+const SHORT_LOG_BYTES: number = 256 * 1024;
+/** The share of the log's reserve for followers without a snapshot. One that returns needs space while it replays. */
+const RESERVE_SHARE = { absent: 1 / 2, connected: 3 / 4 } as const;
+/** The most large values that are retained for lagging followers: by a partition without a memory limit, and by a node. */
 const LARGE_PER_PARTITION_BYTES: number = 64 * 1024 * 1024;
 const LARGE_PER_NODE_BYTES: number = 1024 * 1024 * 1024;
 /** The log size at which writes are about to outrun a follower that is catching up. */
@@ -87,15 +88,17 @@ export class Followers {
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null) return false;
     if (peer.control !== null && peer.state !== 'silent') {
-      if (exceedsLogLimit(follower, partition)) return false;
+      if (exceedsLogLimit(follower, partition, this.#context.memory)) return false;
       return !retainsTooMuch(partition, this.#context.memory) || this.#holdsWritesFor(follower);
     }
     // With eviction, writers wait for memory, so a log that no follower is reading must not occupy it (C35).
     const { pinnedBytes, chargedBytes, limits } = this.#context.memory;
     if (pinnedBytes !== null && chargedBytes > limits.spare) return false;
-    const logBytes = log.usedBytes + replica.retainedBytes;
-    if (peer.control !== null) return logBytes <= RETAINED_FOR_ABSENT_BYTES;
-    return logBytes <= RETAINED_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
+    if (peer.control === null && this.#context.nowMs - peer.lostAtMs >= EXPECTED_BACK_MS) return false;
+    if (log.usedBytes + replica.retainedBytes <= SHORT_LOG_BYTES && !log.isInReserve) return true;
+    // The rest of a log is useless without its start, and large values count against the limit for writes.
+    if (follower.neededFrom < log.first || (replica.retainedBytes > 0 && chargedBytes > limits.spare)) return false;
+    return claimReserve(partition, this.#context.memory, RESERVE_SHARE.absent);
   }
 
   /**
@@ -108,10 +111,13 @@ export class Followers {
     this.#hasHistory =
       clusterMap?.members.some((member) => member?.aside) === true && memory.chargedBytes <= memory.limits.spare;
     if (clusterMap === null || !(hadHistory || this.#hasHistory)) return;
-    const bytes = Math.ceil(Math.min(HISTORY.bytes, memory.limits.writes * HISTORY.share) / replicas.length);
+    const nodeBytes = Math.min(HISTORY.bytes, memory.limits.writes * HISTORY.share);
+    const stateBytes = replicas.reduce((sum, replica) => sum + (replica?.state.bytes ?? 0), 1);
     const isAside = (slot: number): boolean => clusterMap.members[slot]?.aside !== undefined;
     for (const replica of replicas) {
       if (replica === null) continue;
+      // Half is divided by size, because the snapshot of a large partition takes longest.
+      const bytes = Math.ceil((nodeBytes / 2) * (1 / replicas.length + replica.state.bytes / stateBytes));
       replica.historyBytes = this.#hasHistory && clusterMap.partitions[replica.id]?.target.some(isAside) ? bytes : 0;
       if (backups[replica.id] !== null) replica.trimHistory();
     }
@@ -135,10 +141,20 @@ export class Followers {
   }
 }
 
-/** Returns whether the log is too long to retain for a connected follower. After a snapshot, it may use the reserve. */
-function exceedsLogLimit(follower: Follower, { log, paces }: PartitionPrimary): boolean {
+/** Returns whether the log is too long to retain for a connected follower. */
+function exceedsLogLimit(follower: Follower, partition: PartitionPrimary, memory: NodeContext['memory']): boolean {
+  const { log, paces } = partition;
   for (const pace of paces) if (pace.follower === follower) return log.occupiedBytes > pace.reserveBytes;
-  return log.usedBytes > PENDING_BYTES_MAX;
+  return log.usedBytes > PENDING_BYTES_MAX && !claimReserve(partition, memory, RESERVE_SHARE.connected);
+}
+
+/** Counts a log against the reserve for slow receivers, and returns true, if all that the node retains fits `share`. */
+function claimReserve({ log }: PartitionPrimary, memory: NodeContext['memory'], share: number): boolean {
+  const otherLogBytes = Math.max(0, memory.reservedLogBytes - (log.isInReserve ? log.bytes : 0));
+  const bytesMax = share * Math.min(logReserveOf(memory.limits), memory.bufferBytesMax);
+  if (otherLogBytes + log.occupiedBytes + memory.retained.bytes > bytesMax) return false;
+  log.isInReserve = true;
+  return true;
 }
 
 /** Returns a follower that must hold every write of the partition and has reached its memory limit, or null. */
@@ -162,5 +178,6 @@ export function retainsTooMuch(
 ): boolean {
   if (retainedBytes === 0) return false;
   const nodeBytesMax = Math.min(LARGE_PER_NODE_BYTES, memory.limits.buffers, memory.bufferBytesMax);
-  return retainedBytes > LARGE_PER_PARTITION_BYTES || memory.retained.bytes > nodeBytesMax;
+  if (!Number.isFinite(memory.limits.buffers) && retainedBytes > LARGE_PER_PARTITION_BYTES) return true;
+  return memory.retained.bytes > nodeBytesMax;
 }

@@ -6,16 +6,27 @@ import { Follower } from '../../../src/replication/follower.ts';
 
 const MIB = 1024 * 1024;
 
-function isKept(logMib: number, peer: object | null, memory: object = { pinnedBytes: null }, largeMib = 0): boolean {
+function isKept(logMib: number, peer: object | null, changes: object = {}, largeMib = 0, first = 0): boolean {
+  const memory = {
+    pinnedBytes: null,
+    reservedLogBytes: 0,
+    retained: { bytes: largeMib * MIB },
+    limits: { buffers: 32 * MIB, spare: 90 },
+    bufferBytesMax: Number.POSITIVE_INFINITY,
+    ...changes,
+  };
   const context = { nowMs: 60_000, memory, members: { peerOf: () => peer } };
-  const partition = { paces: [], log: { usedBytes: logMib * MIB }, replica: { retainedBytes: largeMib * MIB } };
+  const log = { first, usedBytes: logMib * MIB, occupiedBytes: logMib * MIB };
+  const partition = { paces: [], log, replica: { retainedBytes: largeMib * MIB } };
   return new Followers(context as unknown as NodeContext).shouldRetainLogFor(
     new Follower(1),
     partition as unknown as PartitionPrimary,
   );
 }
 
-test('H7: the primary retains at most 32 MiB of log for a lagging follower', (t) => {
+test('H7: the primary retains 32 MiB of log for a lagging follower, or more within its reserve', (t) => {
+  t.true(isKept(96, { control: {}, state: 'up' }, { limits: { buffers: 128 * MIB } }));
+  t.false(isKept(97, { control: {}, state: 'up' }, { limits: { buffers: 128 * MIB } }));
   t.true(isKept(32, { control: {}, state: 'up' }));
   t.false(isKept(33, { control: {}, state: 'up' }));
 });
@@ -35,8 +46,7 @@ test('H7: excess large values are retained for 2 s of a snapshot, and twice as l
   t.deepEqual([3000, 6999, 7000].map(isRetainedAt), [true, true, false]);
 });
 
-test('the primary retains under 1 MiB of log for an unresponsive follower, and none for a node that has left the cluster', (t) => {
-  t.false(isKept(1, { control: {}, state: 'silent' }));
+test('the primary retains log for a disconnected follower for 30 s, and none for a node that has left the cluster', (t) => {
   t.true(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 40_000 }));
   t.false(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 20_000 }));
   t.false(isKept(0, null));
@@ -48,9 +58,15 @@ test('C35: when eviction is enabled and memory is nearly full, a primary retains
   t.false(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 91, limits: { spare: 90 } }));
 });
 
-test('H9: the primary does not retain log entries with large values for an unreachable follower', (t) => {
-  t.false(isKept(0, { control: {}, state: 'silent' }, undefined, 1));
-  t.false(isKept(0, { control: null, state: 'connecting', lostAtMs: 40_000 }, undefined, 1));
+test('H9: the logs and large values for absent followers share half of the reserve', (t) => {
+  const peer = { control: {}, state: 'silent' };
+  t.true(isKept(16, peer));
+  t.false(isKept(17, peer));
+  t.true(isKept(8, peer, { reservedLogBytes: 4 * MIB }, 4));
+  t.false(isKept(8, peer, { reservedLogBytes: 5 * MIB }, 4));
+  t.false(isKept(8, peer, { bufferBytesMax: 8 * MIB }));
+  t.false(isKept(0, peer, { chargedBytes: 91 }, 1), 'the node is nearly full');
+  t.false(isKept(1, peer, {}, 0, 1), 'the follower needs a snapshot anyway');
 });
 
 test('H9: all partitions share one memory limit for the large values that they retain for slow followers', (t) => {

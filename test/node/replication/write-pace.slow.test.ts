@@ -62,3 +62,22 @@ for (const writes of ['puts', 'releases with values'])
       t.is(backup.node?.dataPlane.catchUp.receiver.installed, 1);
     },
   );
+
+scenario(
+  'H9: a backup that misses 8 MB of writes to a nearly full node catches up from the log',
+  { memoryBytesMax: LIMIT_BYTES, isObserved: false, network: NETWORK },
+  async (t, c) => {
+    c.sim.world.noteBytes = () => undefined;
+    const [backup] = c.backups;
+    for (let key = 0; key < KEYS; key += 1) await c.client.put(`key${key}`, VALUE);
+    backup.process?.pause();
+    for (let key = 0; key < 500; key += 1) await c.client.put(`key${key}`, VALUE);
+    await c.sleep(1000);
+    t.is(c.map.partitions[0]?.isr.length, 2);
+    backup.process?.resume();
+    await c.until(() => c.map.partitions[0]?.isr.length === 3);
+    await c.sleep(3000);
+    t.is(backup.node?.dataPlane.catchUp.receiver.installed, 0);
+    t.is(c.primary.node?.context.memory.reservedLogBytes, 0);
+  },
+);
