@@ -2,6 +2,8 @@
  * A ring buffer of the locks that were most recently lost in one partition, with the cause of each loss, for operators
  * to inspect (L14). A normal release does not count as a loss. The buffer is filled from the partition's log, so it is
  * identical on all replicas. Keys and strings are truncated to bound its size.
+ *
+ * Losses that leave the buffer stay in an archive, whose capacity the partitions of a node share. Snapshots omit it.
  */
 import { assert } from '../base/assert.ts';
 
@@ -56,7 +58,21 @@ export interface Loss {
   readonly by: string;
 }
 
+/** With these, one partition can retain as many losses as the buffers of 32. */
+const ARCHIVED_MAX: number = 31 * LOSSES_MAX;
+
+interface Archive {
+  readonly losses: Loss[];
+  /** The log time since which the archive is complete. */
+  sinceMs: number;
+}
+
+/** For each node, the archive that holds each of its archived losses, oldest first. */
+const archiveOrders: WeakMap<object, Archive[]> = new WeakMap();
+
 export class Losses {
+  readonly #archive: Archive = { losses: [], sinceMs: 0 };
+  readonly #archiveOrder: Archive[];
   readonly #ring: Loss[] = [];
   /** The total number of losses recorded, including those that have been evicted from the buffer. */
   added = 0;
@@ -66,8 +82,19 @@ export class Losses {
   /** Receives each new loss. One entry can cause more losses than the buffer retains. */
   listener: ((loss: Loss) => void) | null = null;
 
+  /** Instances with the same `node`, which can be any object, share the capacity of their archives. */
+  constructor(node: object = {}) {
+    this.#archiveOrder = archiveOrders.get(node) ?? [];
+    archiveOrders.set(node, this.#archiveOrder);
+  }
+
   get bytes(): number {
-    return this.#ring.length * LOSS_BYTES;
+    return (this.#ring.length + this.#archive.losses.length) * LOSS_BYTES;
+  }
+
+  /** Like `sinceMs`, but including the archive. */
+  get knownSinceMs(): number {
+    return this.#archive.losses.length > 0 ? this.#archive.sinceMs : this.sinceMs;
   }
 
   add(loss: Loss): void {
@@ -75,6 +102,7 @@ export class Losses {
     if (this.#ring.length < LOSSES_MAX) this.#ring.push(truncated);
     else {
       const at = this.added % LOSSES_MAX;
+      this.#moveToArchive(this.#ring[at] as Loss, loss);
       this.sinceMs = (this.#ring[at] as Loss).atMs;
       this.#ring[at] = truncated;
     }
@@ -82,16 +110,34 @@ export class Losses {
     this.listener?.(truncated);
   }
 
-  /** Yields the retained losses, oldest first, skipping the first `count` losses ever recorded. */
+  #moveToArchive(loss: Loss, newest: Loss): void {
+    // A session that fills the buffer in one step may have lost further locks without a record (session-ends.ts).
+    const mayHaveGap = loss.atMs === newest.atMs && loss.session === newest.session;
+    this.#archive.sinceMs = mayHaveGap ? loss.atMs : this.knownSinceMs;
+    this.#archive.losses.push(loss);
+    if (this.#archiveOrder.push(this.#archive) <= ARCHIVED_MAX) return;
+    const oldest = this.#archiveOrder.shift() as Archive;
+    oldest.sinceMs = Math.max(oldest.sinceMs, (oldest.losses.shift() as Loss).atMs);
+  }
+
+  /** Returns the losses of the archive and the buffer, oldest first. */
+  all(): Loss[] {
+    return [...this.#archive.losses, ...this.from(0)];
+  }
+
+  /** Yields the losses in the buffer, oldest first, skipping the first `count` losses ever recorded. */
   *from(count: number): Generator<Loss> {
     const oldest = this.added - this.#ring.length;
     for (let number = Math.max(count, oldest); number < this.added; number += 1)
       yield this.#ring[number % LOSSES_MAX] as Loss;
   }
 
-  /** Returns the retained losses of the lock on `key`, newest first. */
+  /** Returns the latest losses of the lock on `key`, newest first. */
   of(key: Uint8Array): Loss[] {
-    return [...this.from(0)].filter((loss) => matchesKey(loss, key)).reverse();
+    return this.all()
+      .filter((loss) => matchesKey(loss, key))
+      .slice(-LOSSES_MAX)
+      .reverse();
   }
 
   // ---- for snapshots

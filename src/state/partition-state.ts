@@ -76,7 +76,7 @@ export class PartitionState {
   readonly locks: LockTable;
   readonly attachments: Attachments;
   /** The recent history of locks that their holders lost, for operators to inspect (L14). */
-  readonly losses: Losses = new Losses();
+  readonly losses: Losses;
   /** The entry that is being applied, or that was applied last. */
   readonly entry: EntryView = new EntryView();
   readonly lockEntries: LockEntries;
@@ -114,6 +114,7 @@ export class PartitionState {
     this.attachments = new Attachments(arena);
     this.#takeUpload = takeUpload;
     this.lockEntries = new LockEntries(this.locks, this.entry, this);
+    this.losses = new Losses(arena);
     this.feeds = new FeedTable(arena, feedBudget, this);
     this.locks.onExclusiveEnd = (slot): void => {
       if (this.keys.ephemeralCount > 0) removeEphemeral(this, slot);

@@ -33,7 +33,7 @@ test('the history of locks that ended without a normal release, such as by lease
   t.deepEqual(times(losses.of(Buffer.from('c'))), []);
 });
 
-test('the history of locks that ended without a normal release, such as by lease expiry, retains only the latest 64 records', (t) => {
+test('the history of locks that ended without a normal release, such as by lease expiry, replicates only the latest 64 records', (t) => {
   const losses = new Losses();
   losses.sinceMs = 1;
   for (let at = 1; at <= LOSSES_MAX + 10; at += 1) losses.add(loss('k', at * 100));
@@ -67,4 +67,19 @@ test("restore() reproduces another replica's history of the locks that ended wit
     t.deepEqual([...copy.from(0)], [...losses.from(0)]);
     t.is(copy.sinceMs, losses.sinceMs);
   }
+});
+
+test('one partition retains 2,048 losses, until newer ones of another partition displace them', (t) => {
+  const node = {};
+  const [one, other] = [new Losses(node), new Losses(node)];
+  for (let at = 1; at <= 2050; at += 1) one.add(loss(`k${at}`, at));
+  t.deepEqual([one.all().length, one.knownSinceMs, times(one.of(Buffer.from('k3')))], [2048, 2, [3]]);
+  for (let at = 1; at <= 2048; at += 1) other.add(loss('k', at));
+  t.deepEqual([one.all().length, one.knownSinceMs], [LOSSES_MAX, 2050 - LOSSES_MAX]);
+});
+
+test('the history is not reported as complete before the end of a session with very many locks', (t) => {
+  const losses = new Losses();
+  for (let count = 0; count < 2 * LOSSES_MAX; count += 1) losses.add(loss(`k${count}`, 7));
+  t.is(losses.knownSinceMs, 7);
 });

@@ -160,7 +160,7 @@ function lockAnswer(partition: PartitionPrimary, key: Uint8Array): LockAnswer {
     lock: lockOf(partition, key),
     partition: partition.id,
     losses: losses.of(key).map((loss) => lossFacts(loss, now)),
-    lossesKnownMs: Math.max(0, now - losses.sinceMs),
+    lossesKnownMs: Math.max(0, now - losses.knownSinceMs),
   };
 }
 

@@ -130,7 +130,7 @@ export class LockBreaks {
    */
   onSessionReconnected(attachment: Attachment): void {
     const { losses } = this.#partition.state;
-    for (const loss of losses.from(0))
+    for (const loss of losses.all())
       if (loss.cause === LossCause.broken && loss.session === attachment.session) this.#sendLost(attachment, loss);
   }
 

@@ -3,6 +3,7 @@
  */
 
 import { readU16, readU48 } from '../../base/bytes.ts';
+import { VERSION_7 } from '../../base/versions.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { LOCK_BYTES, type LockTable } from '../../lock/lock-table.ts';
 import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
@@ -22,6 +23,7 @@ import {
 } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { selfContainedKey } from '../../state/operations/ephemeral.ts';
+import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { WritePace } from '../replication/write-pace.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
@@ -45,9 +47,17 @@ export const CONGESTED_BYTES: number = 4 * 1024 * 1024;
 const CONGESTED_BYTES_PER_MS: number = 768 * 1024;
 /** A release that stores a larger value is paced like a put, or such releases could abort every snapshot (H7). */
 const UNPACED_VALUE_BYTES_MAX = 1024;
-/** The maximum number of queued lock requests in a partition, per session and in total. */
+/** The maximum number of queued lock requests in a partition, per session and in total, before `limitScaleOf`. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
+
+/**
+ * Returns the factor for a partition's limits on lock waiters and feeds. It lets one partition serve an entire
+ * application, once no older node can become its primary and find those limits exceeded.
+ */
+export function limitScaleOf({ clusterMap }: Pick<NodeContext, 'clusterMap'>): number {
+  return (clusterMap?.settings.clusterVersion ?? 0) >= VERSION_7 ? 32 : 1;
+}
 
 /** Returns whether a partition's replication backlog is too large to accept more writes. */
 export function isBackedUp(log: ReplicationLog, applied: number): boolean {
@@ -111,8 +121,8 @@ export function isCongested(partitions: readonly (PartitionPrimary | null)[], pe
   return entries > CONGESTED_ENTRIES || bytes > Math.min(CONGESTED_BYTES, roundTripMs * CONGESTED_BYTES_PER_MS);
 }
 
-export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {
-  return locks.waitCount(attachment) >= WAITS_PER_SESSION_MAX || locks.waiting >= WAITS_MAX;
+export function hasTooManyWaits(locks: LockTable, attachment: number, scale = 1): boolean {
+  return locks.waitCount(attachment) >= scale * WAITS_PER_SESSION_MAX || locks.waiting >= scale * WAITS_MAX;
 }
 
 /** Returns whether a partition can queue another lock request of the session in slot `attachment` (L12). */
@@ -123,8 +133,9 @@ export function mayWait(
 ): boolean {
   const { state } = partition;
   if (state.locks.waiting === 0) return true;
-  if (hasTooManyWaits(state.locks, attachment)) return false;
-  return shares.admitWait(state.attachments.user(attachment), state, partition.log.next - partition.applied);
+  const scale = state.locks.waiting < WAITS_PER_SESSION_MAX ? 1 : partition.limitScale;
+  if (hasTooManyWaits(state.locks, attachment, scale)) return false;
+  return shares.admitWait(state.attachments.user(attachment), state, partition.log.next - partition.applied, scale);
 }
 
 /** Returns whether the lock request in `bytes[start, end)` specifies a lock-delay. */

@@ -49,6 +49,7 @@ import {
   hasDelay,
   isBackedUp,
   isPaced,
+  limitScaleOf,
   mayWait,
   reserveOf,
 } from './admission.ts';
@@ -57,6 +58,7 @@ import { rejectWithoutEntry } from './fast-rejection.ts';
 import { KeyExpiry } from './key-expiry.ts';
 import { LoggedReads } from './logged-reads.ts';
 import { replyOutcome } from './outcome.ts';
+import { PacedWrites } from './paced-writes.ts';
 import { PartitionReads } from './partition-reads.ts';
 import type { PartitionReplica } from './partition-replica.ts';
 import { PartitionSessions } from './partition-sessions.ts';
@@ -114,6 +116,7 @@ export class PartitionPrimary {
   /** The log time up to which expired keys are being removed. Each tick advances it. */
   #clearedUntilMs = 0;
   readonly #retries: Retries;
+  readonly #paced: PacedWrites;
   readonly #loggedReads: LoggedReads;
 
   /** Starts a new epoch as primary. The caller then adds the followers. */
@@ -138,6 +141,7 @@ export class PartitionPrimary {
     this.expiry = new KeyExpiry(state.keys, this.primary, replica.log);
     this.locks = new PrimaryLocks(this, host.losses, this.#context.lockWaits);
     this.#retries = new Retries(this);
+    this.#paced = new PacedWrites(context);
     this.#loggedReads = new LoggedReads(this, host, this.#retries);
     state.attachments.forgetEpoch();
   }
@@ -157,6 +161,10 @@ export class PartitionPrimary {
 
   get isBackedUp(): boolean {
     return isBackedUp(this.log, this.applied);
+  }
+
+  get limitScale(): number {
+    return limitScaleOf(this.#context);
   }
 
   get nowMs(): number {
@@ -294,6 +302,8 @@ export class PartitionPrimary {
     if (kind === WriteKind.read || kind === WriteKind.multiRead)
       return this.#loggedReads.handle(kind, attachment, to, messageId, bytes, start, end);
     const sequence = readI32(bytes, start + WRITE_SEQUENCE);
+    const paced = this.#paced.bySession.size > 0 ? this.#paced.bySession.get(attachment) : undefined;
+    paced?.delete(sequence);
     const gate = this.#gateFor(kind, bytes, start, end);
     const retryAt = to.frames.length;
     if (this.#retries.handleIfRetry(kind, attachment, sequence, to, messageId, bytes, start)) {
@@ -305,6 +315,7 @@ export class PartitionPrimary {
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const rejection = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
     if (rejection === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
+    if (paced !== undefined && isEarly && rejection === null) this.#paced.add(kind, attachment, bytes, start);
     if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection));
     if (isEarly) return replyEarly(to, messageId);
     if (!this.expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
@@ -361,8 +372,14 @@ export class PartitionPrimary {
   ): Code | null {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
     if (this.isBackedUp) return 'KV_OVERLOADED';
-    if (this.paces.length > 0 && isPaced(this, kind, bytes, start, end)) return 'KV_OVERLOADED';
-    if (exceedsBatchBacklog(kind, end - start, this.log, this.applied)) return 'KV_OVERLOADED';
+    if (
+      (this.paces.length > 0 && isPaced(this, kind, bytes, start, end)) ||
+      (this.#paced.bySession.size > 0 && this.#paced.blocks(kind, attachment, bytes, start, end)) ||
+      exceedsBatchBacklog(kind, end - start, this.log, this.applied)
+    ) {
+      this.#paced.add(kind, attachment, bytes, start);
+      return 'KV_OVERLOADED';
+    }
     if (!this.hasMemoryForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
@@ -557,6 +574,7 @@ export class PartitionPrimary {
   tick(): void {
     if (this.log.first < this.applied) dropAcknowledged(this, this.#host);
     this.sessions.tick();
+    if (this.#paced.bySession.size > 0) this.#paced.forgetAbandoned();
     if (!this.serving || !this.lease.isInContact) return;
     this.#clearedUntilMs = this.logTimeMs();
     this.#clearMore();

@@ -13,8 +13,9 @@ import { WatchShares } from '../../state/feeds/watch-shares.ts';
 import type { Rejection } from '../connection/rejections.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
+/** This limit and the next are multiplied by the primary's `limitScale`. */
 export const FEEDS_MAX = 16_384;
-/** A snapshot copies all ranges in one step. */
+/** A snapshot copies all ranges in one step, so they exceed this size only within the node's reserve for feeds. */
 const RANGE_BYTES_MAX: number = 4 * 1024 * 1024;
 /**
  * A feed is dropped when it has had no poll for this long. After a limit was reached, the time is `crowded`, or
@@ -34,6 +35,7 @@ export interface WatchedRange {
 }
 
 export interface KeeperHost {
+  readonly feedReserveBytes: number;
   /** Returns whether a poll for the range is waiting on this node. */
   isPolled(kind: number, range: Uint8Array): boolean;
   /** Returns whether the node has memory for another feed of `owner`, and counts it if so. */
@@ -110,9 +112,11 @@ export class FeedKeeper {
   /** Describes the limit that another feed of `owner` would exceed, or returns null if there is none. */
   #limitFor(owner: number, length: number): string | null {
     const { counts, rangeBytes } = this.primary.state.feeds;
-    if (!counts.admits(owner, 1, FEEDS_MAX, this.#pendingCounts))
+    const { limitScale } = this.primary;
+    const bytesMax = Math.max(RANGE_BYTES_MAX, Math.min(limitScale * RANGE_BYTES_MAX, this.#host.feedReserveBytes));
+    if (!counts.admits(owner, 1, limitScale * FEEDS_MAX, this.#pendingCounts))
       return `already has ${counts.used} watched keys and prefixes, and this user has ${counts.heldBy(owner)} of them`;
-    if (!rangeBytes.admits(owner, length, RANGE_BYTES_MAX, this.#pendingBytes))
+    if (!rangeBytes.admits(owner, length, bytesMax, this.#pendingBytes))
       return `already has ${rangeBytes.used} bytes of watched keys and prefixes, and this user has ${rangeBytes.heldBy(owner)} of them`;
     return null;
   }
@@ -137,8 +141,10 @@ export class FeedKeeper {
     if (feeds.size === 0) return;
     if (this.#crowdedSteps <= 0) this.#crowdingCount = Number.POSITIVE_INFINITY;
     const pace = this.#crowdedSteps > 0 ? 'crowded' : 'usual';
-    const steps = Math.min(SWEEP_STEPS[pace], feeds.capacity);
-    const until = primary.log.next + DROPS_MAX;
+    // A large table is swept as quickly as if its feeds were spread over several partitions.
+    const scale = Math.max(1, Math.floor(feeds.size / FEEDS_MAX));
+    const steps = Math.min(scale * SWEEP_STEPS[pace], feeds.capacity);
+    const until = primary.log.next + scale * DROPS_MAX;
     for (let step = 0; step < steps && primary.log.next < until && primary.writable && !primary.isBackedUp; step += 1) {
       this.#crowdedSteps -= 1;
       this.#sweepAt = this.#sweepAt + 1 < feeds.capacity ? this.#sweepAt + 1 : 0;

@@ -148,6 +148,10 @@ export class Polls implements KeeperHost {
     return isAdmitted;
   }
 
+  get feedReserveBytes(): number {
+    return this.#context.memory.limits.feedReserve;
+  }
+
   #countFeedBytes(): WatchShares {
     const bytes = new WatchShares();
     for (const keeper of this.#keepers) keeper?.addBytesTo(bytes);

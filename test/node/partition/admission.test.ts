@@ -6,6 +6,7 @@ import { LockTable } from '../../../src/lock/lock-table.ts';
 import {
   hasTooManyWaits,
   isCongested,
+  limitScaleOf,
   WAITS_MAX,
   WAITS_PER_SESSION_MAX,
 } from '../../../src/node/partition/admission.ts';
@@ -55,4 +56,16 @@ test('a node allows more uncommitted bytes on a long link than on a LAN, up to 4
   };
   t.deepEqual([isCongestedAt(500_000, 0.1), isCongestedAt(1_000_000, 0.1)], [false, true]);
   t.deepEqual([isCongestedAt(4_000_000, 10), isCongestedAt(5_000_000, 80)], [false, true]);
+});
+
+test('L12: the limits on queued lock requests are 32 times higher from cluster version 7', (t) => {
+  const isFull = (clusterVersion: number, own: number, waiting: number): boolean => {
+    const scale = limitScaleOf({ clusterMap: { settings: { clusterVersion } } as never });
+    return hasTooManyWaits({ waiting, waitCount: () => own } as unknown as LockTable, 1, scale);
+  };
+  t.deepEqual([isFull(6, 16_384, 16_384), isFull(6, 0, 131_072)], [true, true]);
+  t.deepEqual(
+    [isFull(7, 524_287, 4_194_303), isFull(7, 524_288, 524_288), isFull(7, 0, 4_194_304)],
+    [false, true, true],
+  );
 });

@@ -94,7 +94,7 @@ scenario(
 
 scenario(
   "C32: one user at a partition's watch limit does not block other users, even after the primary changes",
-  {},
+  { memoryBytesMax: 80 * MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();
     const { watches, code } = await openAll(client, GREEDY, 65_535);
@@ -147,5 +147,14 @@ scenario(
     t.not(feedOf(c.primary, 'other/'), null);
     t.not(feedOf(c.primary, prefixOf(0)), null);
     t.true((kept as Watch).isSynced);
+  },
+);
+
+scenario(
+  'C7: the ranges of one partition may fill the reserve for feeds',
+  { memoryBytesMax: 100 * MIB },
+  async (t, c) => {
+    const { watches, code } = await openAll(c.sim.addClient().client, GREEDY, 65_535);
+    t.deepEqual([watches.length, code], [80, 'KV_OVERLOADED']);
   },
 );
