@@ -96,8 +96,9 @@ export class Followers {
     if (pinnedBytes !== null && chargedBytes > limits.spare) return false;
     if (peer.control === null && this.#context.nowMs - peer.lostAtMs >= EXPECTED_BACK_MS) return false;
     if (log.usedBytes + replica.retainedBytes <= SHORT_LOG_BYTES && !log.isInReserve) return true;
-    // The rest of a log is useless without its start, and large values count against the limit for writes.
-    if (follower.neededFrom < log.first || (replica.retainedBytes > 0 && chargedBytes > limits.spare)) return false;
+    if (follower.neededFrom < log.first) return false;
+    // Large values count against the limit for writes, and a follower without a connection has probably crashed.
+    if (replica.retainedBytes > 0 && (peer.control === null || chargedBytes > limits.spare)) return false;
     return claimReserve(partition, this.#context.memory, RESERVE_SHARE.absent);
   }
 

@@ -66,6 +66,7 @@ test('H9: the logs and large values for absent followers share half of the reser
   t.false(isKept(8, peer, { reservedLogBytes: 5 * MIB }, 4));
   t.false(isKept(8, peer, { bufferBytesMax: 8 * MIB }));
   t.false(isKept(0, peer, { chargedBytes: 91 }, 1), 'the node is nearly full');
+  t.false(isKept(0, { control: null, state: 'connecting', lostAtMs: 40_000 }, {}, 1));
   t.false(isKept(1, peer, {}, 0, 1), 'the follower needs a snapshot anyway');
 });
 

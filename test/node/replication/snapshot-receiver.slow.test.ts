@@ -43,6 +43,8 @@ scenario(
     if (backup.node === null) return t.fail('the backup is not running');
     const { context, dataPlane } = backup.node;
     Object.assign(context.memory.limits, { twoStates: 0 });
+    // The writes that the backup misses must not fit into the retained log.
+    Object.assign(primary.node?.context.memory.limits ?? {}, { buffers: KEYS * VALUE.length });
     await c.client.put('old', 'v');
     await c.stored();
     const reconnect = c.cutOff(backup);
