@@ -11,7 +11,6 @@ import { Certificates } from '../../tools/certificates.ts';
 import { RelayNetwork } from '../../tools/chaos/relay.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { RespClient } from '../../tools/resp-client.ts';
-import { LocalCluster } from '../helpers/local-cluster.ts';
 import { readyNode } from '../helpers/node.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 import { ROUND_TRIP_10_MS, setAside } from '../node/support/conditions.ts';
@@ -25,7 +24,7 @@ const SHARDED = { partitions: 4 };
 const KEYS = Array.from({ length: 3000 }, (_, index) => `k${index}`);
 const LARGE = 'x'.repeat(2 ** 20);
 const SCRIPT = "EVAL return(redis.call('incrby',KEYS[1],redis.call('get',KEYS[2]))) 2 k1 k2";
-const PATIENT = { timeoutMs: 60_000 };
+const PATIENT = { timeoutMs: 60_000, connectTimeoutMs: 60_000 };
 
 /** Adds 1 to thousands of keys, and writes a value of 1 MiB, in one fenced transaction. */
 function incrementAll(kv: Client, fence: Fence): Promise<void> {
@@ -138,12 +137,10 @@ test.serial('the application works over TLS as a user who may access only its da
   using certificates = new Certificates();
   const users = join(certificates.folder, 'users.json');
   writeFileSync(users, usersText([{ name: 'app', read: [DATABASE], write: [DATABASE], lock: [DATABASE] }]));
-  const cluster = await LocalCluster.start({ ...certificates.options, secret: 'secret', users });
-  t.teardown(() => cluster.close());
+  const { address } = await readyNode(t, { ...certificates.options, secret: 'secret', users });
   const tls = { ca: readFileSync(certificates.options.tlsCa) };
-  await using kv = await connect(cluster.addresses, { ...PATIENT, tls, user: 'app', password: PASSWORD });
-  const { primary } = await kv.locate(DATABASE);
-  const port = Number(cluster.addresses.find((address) => address !== primary)?.split(':')[1]);
+  await using kv = await connect(address, { ...PATIENT, tls, user: 'app', password: PASSWORD });
+  const port = Number(address.split(':')[1]);
   using redis = new RespClient(connectTls({ host: '127.0.0.1', port, ...tls }));
   await redis.call('AUTH', 'app', bytesOfText(PASSWORD));
   // The last key is in the same partition, but outside the database.

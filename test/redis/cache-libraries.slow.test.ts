@@ -111,7 +111,7 @@ for (const [library, open, { serial }] of [
   ] as const) {
     serial(`${library} ${claim} while the primary is killed`, async (t) => {
       const cluster = await servingCluster(t, 27_480, { entry: await buildEntry() });
-      await using kv = await cluster.connect({ timeoutMs: 60_000 });
+      await using kv = await cluster.connect({ timeoutMs: 60_000, connectTimeoutMs: 60_000 });
       const gateway = (await partitionOfDatabase(kv)).target.at(-1) as string;
       const cache = open(`redis://${gateway}/1`);
       t.teardown(async () => void (await cache.close()));
