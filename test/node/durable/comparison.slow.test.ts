@@ -66,15 +66,18 @@ scenario(
 );
 
 scenario('S6: a comparison does not store the writes of the next primary', { store: SHARED_BEHIND }, async (t, c) => {
-  await startComparison(c);
+  const speedUp = await startComparison(c);
   const previous = c.primary;
   const partition = contextOf(c).replicas[0]?.durable;
+  const { appliedEpoch = 0 } = partition?.replica.state ?? {};
   const resume = c.suffer('stalled', [previous]);
-  const reconnect = c.cutOff(previous);
-  await c.until(() => c.backups.includes(previous) && c.primary !== undefined);
-  reconnect();
+  c.sim.stopNode(previous);
+  await c.until(() => partition?.replica.state.appliedEpoch !== appliedEpoch);
+  await changeBothEnds(c, 0);
+  t.not(partition?.comparingAt, null);
+  speedUp();
   resume();
-  for (let round = 0; partition?.comparingAt !== null; round += 1) await changeBothEnds(c, round);
+  await c.until(() => previous.node === null);
   await c.stored();
   t.true(c.storedKeys().includes('z'));
 });
