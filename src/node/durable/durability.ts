@@ -104,8 +104,16 @@ export class Durability implements Flushable {
   }
 
   get bytes(): number {
-    const loadingBytes = (this.#own?.loader.bytes ?? 0) + (this.#own?.preloader?.bytes ?? 0);
-    return this.durablePartitions.reduce((sum, { held }) => sum + held.bytes, loadingBytes);
+    return (this.#own?.loader.bytes ?? 0) + (this.#own?.preloader?.bytes ?? 0) + this.heldBytes;
+  }
+
+  /** The size of all replies that wait for the store. */
+  get heldBytes(): number {
+    const partitions = this.durablePartitions;
+    let bytes = 0;
+    for (let index = 0; index < partitions.length; index += 1)
+      bytes += (partitions[index] as DurablePartition).held.bytes;
+    return bytes;
   }
 
   /** The duration of the fastest recent batch of a local write-through store, or 0 if there is none (H27). */
@@ -190,7 +198,7 @@ export class Durability implements Flushable {
     if (known?.replica === replica && known.firstEpoch === known.entry.firstEpoch) return;
     if (known !== undefined) this.#removePartition(known);
     if (replica === null) return;
-    const partition = new DurablePartition(this.#context, replica, this.#ages);
+    const partition = new DurablePartition(this.#context, replica, this.#ages, this);
     replica.durable = partition;
     replica.gate = clusterMap?.store?.mode === 'through' ? partition : null;
     this.#partitions.set(id, partition);

@@ -24,10 +24,12 @@ import type { StaleReads } from '../partition/stale-reads.ts';
 import { HeldReplies, keyHashOf, READ, writtenHashesOf } from './held-replies.ts';
 
 /**
- * The limit on the size of a partition's replies that wait for the store. Above it, further requests that would have to
- * wait are rejected.
+ * The size of the replies that may always wait for the store in one partition. Above it, further requests that would
+ * have to wait are rejected once the replies of all partitions exceed `HELD_BYTES_MAX` or `HELD_SHARE` of --max-memory.
  */
-const HELD_BYTES_MAX: number = 4 * 1024 * 1024;
+const OWN_HELD_BYTES: number = 4 * 1024 * 1024;
+const HELD_BYTES_MAX: number = 128 * 1024 * 1024;
+const HELD_SHARE: number = 1 / 8;
 const FULL_TEXT = 'too many replies are waiting for the store; retry later';
 
 /** When there are more samples than this, adjacent samples in the older half are merged. */
@@ -65,10 +67,12 @@ export class DurablePartition {
   readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;
   readonly #ages: StaleReads;
+  readonly #node: { readonly heldBytes: number };
   /** The last time at which this replica was known to be up to date, or null if it never was. */
   #upToDateAtMs: number | null = null;
 
-  constructor(context: NodeContext, replica: PartitionReplica, ages: StaleReads) {
+  constructor(context: NodeContext, replica: PartitionReplica, ages: StaleReads, node: { readonly heldBytes: number }) {
+    this.#node = node;
     this.#ages = ages;
     this.#context = context;
     this.id = replica.id;
@@ -218,7 +222,9 @@ export class DurablePartition {
 
   /** True if the store is stalled or too many replies are already waiting for it (R7, S12). */
   get isRejecting(): boolean {
-    return this.stall !== null || this.held.bytes > HELD_BYTES_MAX;
+    if (this.stall !== null) return true;
+    if (this.held.bytes <= OWN_HELD_BYTES) return false;
+    return this.#node.heldBytes > Math.min(HELD_BYTES_MAX, this.#context.memory.limits.writes * HELD_SHARE);
   }
 
   /** Sends an error reply and returns true if `isRejecting`. */

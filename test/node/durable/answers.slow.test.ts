@@ -174,3 +174,22 @@ for (const trouble of ['down', 'stalled'] as const) {
     },
   );
 }
+
+scenario(
+  'S11: the replies that wait for the store in one partition may use an eighth of --max-memory',
+  { store: LOCAL_THROUGH, nodes: 1, memoryBytesMax: 64 * 2 ** 20 },
+  async (t, c) => {
+    const value = 'v'.repeat(10_000);
+    const mend = c.suffer('stalled');
+    const write = c.client.put('a', value);
+    t.true(await c.waits(write));
+    const { client } = c.sim.addClient();
+    const reads = Array.from({ length: 900 }, () => client.get('a'));
+    const gate = c.primary.node?.context.replicas[0]?.gate ?? t.fail();
+    await c.until(() => gate.isRejecting);
+    t.is(Math.round(gate.held.bytes / 2 ** 20), 8);
+    mend();
+    await write;
+    t.true((await Promise.all(reads)).every((read) => read === value));
+  },
+);
