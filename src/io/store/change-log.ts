@@ -25,7 +25,9 @@ const RANGE_SHARE = 1 / 16;
  * partition never has more, because older releases read its entire log into memory.
  */
 const RANGES_MAX = 32;
-/** Chunks are small, because a merge rewrites those that cross the end of its range. */
+/** A partition with this share of the log is expected to need several ranges. */
+const LARGE_SHARE = 1 / 8;
+/** Sorted chunks are small, because a merge rewrites those that cross the end of its range. */
 const CHUNKS_PER_RANGE = 512;
 /** The time that is planned for merging one range. */
 const RANGE_MS = 1000;
@@ -137,7 +139,7 @@ export class ChangeLog {
     return Math.max(own / (RANGES_MAX * this.#rangeBytes), (this.#totalBytes + added) / this.#bytesMax);
   }
 
-  /** Appends the rows in key order, so that each chunk spans few keys. */
+  /** Appends rows. Those of a log that may grow beyond one range are sorted, so that each chunk spans few keys. */
   async #append(partition: number, pages: readonly Uint8Array[]): Promise<void> {
     if (this.#sizes === null) await this.#table.create();
     this.#sizes ??= new Map();
@@ -149,8 +151,8 @@ export class ChangeLog {
       // Each partition has its own moment in the cycle, so that the merges are spread evenly.
       dueMs -= (dueMs + (partition * cycleMs) / this.#partitions) % cycleMs;
     }
-    const chunkBytes = this.#rangeBytes / CHUNKS_PER_RANGE;
-    const chunks = sizeOf(pages) <= chunkBytes ? [Buffer.concat(pages)] : new NetChanges(pages).chunks(chunkBytes);
+    const isLarge = (this.#sizes.get(partition) ?? 0) >= Math.min(this.#rangeBytes, this.#totalBytes * LARGE_SHARE);
+    const chunks = isLarge ? new NetChanges(pages).chunks(this.#rangeBytes / CHUNKS_PER_RANGE) : [Buffer.concat(pages)];
     for (const rows of chunks) await this.#insert(partition, rows, dueMs);
   }
 

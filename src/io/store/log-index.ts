@@ -12,6 +12,7 @@ import { KEY_START_BYTES } from './tables.ts';
  */
 type Bound = string;
 export const LOG_START: Bound = '';
+const HIGHEST: Bound = '\xff'.repeat(KEY_START_BYTES);
 export const LOG_END: Bound = '\u0100';
 
 /** The keys from `from` up to, but not including, `to`. */
@@ -27,6 +28,7 @@ export interface StoredChunk {
 }
 
 export interface IndexedChunk extends StoredChunk {
+  /** With `highest`, the span of the chunk's keys. An unsorted chunk spans all keys. */
   readonly lowest: Bound;
   readonly highest: Bound;
   /** The key at a pseudo-random offset. The size of a range is estimated from the chunks whose samples it contains. */
@@ -54,17 +56,16 @@ export class LogIndex {
       text.toString('latin1', start, Math.min(end, start + KEY_START_BYTES));
     const sampleAt = checksum % bytes;
     let sample = LOG_START;
+    let isSorted = true;
     row.next();
-    let { keyStart: low, keyEnd: lowEnd, keyStart: high, keyEnd: highEnd } = row;
+    let { keyStart, keyEnd } = row;
+    const first = boundOf(keyStart, keyEnd);
     do {
-      const { keyStart, keyEnd } = row;
+      isSorted &&= compareBytes(rows, keyStart, keyEnd, rows, row.keyStart, row.keyEnd) <= 0;
+      ({ keyStart, keyEnd } = row);
       if (row.start <= sampleAt && sampleAt < row.end) sample = boundOf(keyStart, keyEnd);
-      if (compareBytes(rows, keyStart, keyEnd, rows, high, highEnd) >= 0) {
-        high = keyStart;
-        highEnd = keyEnd;
-      } else if (compareBytes(rows, keyStart, keyEnd, rows, low, lowEnd) < 0) [low, lowEnd] = [keyStart, keyEnd];
     } while (row.next());
-    const [lowest, highest] = [boundOf(low, lowEnd), boundOf(high, highEnd)];
+    const [lowest, highest] = isSorted ? [first, boundOf(keyStart, keyEnd)] : [LOG_START, HIGHEST];
     this.chunks.push({ id, bytes, checksum, lowest, highest, sample, dueMs });
     this.bytes += bytes;
     this.checksum += checksum;

@@ -78,7 +78,7 @@ async function manualStore(t: ExecutionContext, more: Partial<StoreLimits> = {},
   return { site, database, write, read, store, mergeSlice: () => store.mergeLog(true) };
 }
 
-/** A key range has 32 KiB, and a chunk has about three rows of `withRanges`. */
+/** A key range has 32 KiB, and a sorted chunk has about three rows of `withRanges`. */
 const SMALL_RANGES = { logBytes: 2 ** 19 };
 
 /** Returns a store whose log has several key ranges, and a function that logs further puts and removals in all of them. */
@@ -101,7 +101,10 @@ async function withRanges(t: ExecutionContext) {
   };
   const expected = (): Row[] =>
     [...model.values()].filter((row) => row[2] > 0).sort(([one], [other]) => (one < other ? -1 : 1));
+  // While another partition has most of the log, the chunks of this one are not sorted.
+  for (const part of [step(0, []), step(1, manyRows(200, 1000))]) await store.write({ ...part, partition: 1 });
   for (let batches = 0; batches < 10; batches += 1) await change(400);
+  await store.store.drop(1, null);
   return { ...store, change, expected };
 }
 
