@@ -29,8 +29,6 @@ const RANGES_MAX = 32;
 const LARGE_SHARE = 1 / 8;
 /** Sorted chunks are small, because a merge rewrites those that cross the end of its range. */
 const CHUNKS_PER_RANGE = 512;
-/** The time that is planned for merging one range. */
-const RANGE_MS = 1000;
 /** A log is merged early once it has this share of its limit. */
 const URGENT_SHARE = 0.75;
 /** Each key is merged once in this share of the permitted delay, which leaves time for the merge itself. */
@@ -261,7 +259,8 @@ export class ChangeLog {
     if (partition === this.#pass?.partition) return Number.NEGATIVE_INFINITY;
     const index = this.#indexes.get(partition);
     if (index === undefined || index.bytes !== this.#sizes?.get(partition)) return 0;
-    return index.dueMs(Math.min(RANGE_MS, this.#deferMs * (1 - CYCLE_SHARE)));
+    // Spreading the ranges lowers the peak size of the log, which a restart must read. A slower pace shortens the cycle.
+    return index.dueMs((this.#deferMs * CYCLE_SHARE * this.#rangeBytes) / (3 * index.bytes));
   }
 
   /**
