@@ -44,7 +44,7 @@ export class Connection implements ChannelHandler {
   name = '';
   /** The prefix of the selected database's keys and locks. In a block, a queued SELECT changes it provisionally. */
   prefix = '';
-  /** True if the last SELECT named a database that does not exist. */
+  /** True if the last SELECT named a database that does not exist, or was in a block that failed. */
   hasInvalidDatabase = false;
   /** The commands since MULTI, or null outside a block. */
   block: Block | null = null;

@@ -47,7 +47,9 @@ function checkState(connection: Connection, command: Command): void {
       `ERR Can't execute '${command.name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`,
     );
   if (connection.hasInvalidDatabase && (own === null || own.usesDatabase))
-    throw new ReplyError('ERR the selected database does not exist; select one from 0 to 15');
+    throw new ReplyError(
+      'ERR the selected database does not exist, or the block that selected it failed; select one from 0 to 15',
+    );
   if (connection.hasStrayFence && !connection.block?.fence && mayWrite(command))
     throw new ReplyError(
       'ERR this connection has sent KV.FENCE outside MULTI, so it rejects unfenced writes; send MULTI before KV.FENCE, and send RESET or reconnect to allow other writes',

@@ -41,6 +41,8 @@ export interface Request {
   readonly watched?: ReadonlyMap<string, Watched | null> | null;
   readonly fence?: { readonly key: string; readonly token: bigint } | null;
   readonly releases?: readonly Release[];
+  /** Is called if a watched key has changed, so that the request does not run. */
+  readonly onAborted?: (() => void) | null;
   /** Returns the reply, given that of each call. */
   merge(replies: readonly Reply[]): Reply;
 }
@@ -143,6 +145,7 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
   let groupsLeft = groups.length;
   const onUnitEnded = (): void => {
     if (--left > 0) return;
+    if (isAborted) request.onAborted?.();
     // A closed connection merges too, because a SELECT in the block applies to the commands that have already arrived.
     const result = failureOf(failures, hasWritten) ?? (isAborted ? NULL_ARRAY : request.merge(replies));
     connection.completeReply(reply, connection.isClosed ? null : result, bytes);
@@ -150,6 +153,8 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
   const units = yield* mapInSlices(groups, ({ slot, indexes, keys }) => {
     const own = indexes.map((index) => calls[index] as Call);
     const effect = combinedEffect(own);
+    if (slot === '' && request.isSplittable && keyWithOtherTag([...keys]) !== undefined)
+      connection.gateway.node.context.transactions.crossTag.split += 1;
     const unit = new Unit(slot, effect, own, [...keys], (outcome) => {
       if (outcome === null) isAborted = true;
       else if (outcome instanceof ReplyError) failures.push(outcome);
@@ -261,12 +266,17 @@ function slotOfCall({ connection, prefix, command, args, keys }: Call): string {
   return slotOf(connection, keys[0] ?? prefix + (command.effect === 'publish' ? (args[1] as string) : ''));
 }
 
+/** Returns a key whose hash tag differs from that of the first key. */
+function keyWithOtherTag(keys: readonly string[]): string | undefined {
+  const tag = tagOf(keys[0] ?? '');
+  return keys.find((key) => tagOf(key) !== tag);
+}
+
 /** @throws ReplyError CROSSSLOT unless all keys are in one slot. */
 function sharedSlot(connection: Connection, keys: readonly string[], couldBeSplit: boolean): string {
   const first = keys[0] as string;
   const slot = slotOf(connection, first);
-  const tag = tagOf(first);
-  const other = keys.find((key) => tagOf(key) !== tag);
+  const other = keyWithOtherTag(keys);
   if (other === undefined) return slot;
   if (slotOf(connection, other) === slot) {
     connection.gateway.node.context.transactions.crossTag.redis += 1;

@@ -156,7 +156,10 @@ test.serial('SELECT in a block applies to the later commands, and lasts only if 
   ]);
   t.deepEqual(await run('MULTI', 'SELECT 11', 'DISCARD'), ['+OK', 'twelve']);
   t.deepEqual(await run('WATCH w', 'SET w 1', 'MULTI', 'SELECT 11', 'EXEC'), [null, 'twelve']);
-  t.regex(`${await run('MULTI', 'DEL name', 'SELECT 11', 'DEL name', 'EXEC')}`, /only one database,twelve$/);
+  t.regex(
+    `${await run('MULTI', 'DEL name', 'SELECT 11', 'DEL name', 'EXEC')}`,
+    /only one database,-ERR .* the block that selected it failed/,
+  );
   t.deepEqual(await run('MULTI', 'SELECT 11', 'MSET a 1 b 2', 'EXEC'), [['+OK', '+OK'], 'eleven']);
   t.deepEqual(await run('MULTI', 'SELECT 12', 'EXEC'), [['+OK'], 'twelve']);
 });

@@ -192,10 +192,11 @@ function writeCoordinationMetrics(out: Exposition, node: Node): void {
     'outcome',
     { committed: transactions.committed, rejected: transactions.rejected },
   ]);
-  out.counter('keyval_cross_tag_requests_total', 'Requests that span hash tags and could fail with more partitions.', [
-    'kind',
-    transactions.crossTag,
-  ]);
+  out.counter(
+    'keyval_cross_tag_requests_total',
+    'Requests that span hash tags and could fail or be split with more partitions.',
+    ['kind', transactions.crossTag],
+  );
   out.gauge(
     'keyval_ephemeral_keys',
     'Ephemeral keys in the partitions for which this node is primary.',

@@ -6,7 +6,12 @@ export class TransactionStats {
   /** The transactions that wrote nothing because of a check, an increment, the fence or an ephemeral key. */
   rejected = 0;
   /** The requests from this node's clients that work only because different hash tags share a partition. */
-  readonly crossTag: Record<'transaction' | 'fence' | 'redis', number> = { transaction: 0, fence: 0, redis: 0 };
+  readonly crossTag: Record<'transaction' | 'fence' | 'redis' | 'split', number> = {
+    transaction: 0,
+    fence: 0,
+    redis: 0,
+    split: 0,
+  };
 
   /** Counts the transaction that `state` has just applied. */
   record({ status, epoch, operation, entry }: PartitionState): void {

@@ -81,7 +81,7 @@ function callsOf(connection: Connection, command: Command, args: Args): Call[] {
 }
 
 function exec(connection: Connection, args: Args): Promise<undefined> | undefined {
-  const { block, watched } = connection;
+  const { block, watched, prefix } = connection;
   if (args.length > 1) {
     discard(connection);
     throw new ReplyError("EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command");
@@ -103,9 +103,12 @@ function exec(connection: Connection, args: Args): Promise<undefined> | undefine
       return replyOf(replies.slice(end - count, end));
     });
   };
+  // After an error that Redis does not have, the client cannot know which database is selected (X18).
+  if (prefix !== connection.prefix) connection.hasInvalidDatabase = true;
+  const onAborted = block.changesDatabase ? () => Object.assign(connection, block.database) : null;
   const submitting = runSlices(
     connection,
-    submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, releases, merge }),
+    submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, releases, merge, onAborted }),
   );
   if (!block.changesDatabase) return submitting;
   // The database of the later commands depends on whether the block runs.

@@ -117,9 +117,10 @@ export class Broker {
     this.#relayWait = null;
   }
 
-  /** Disconnects the subscribers that have been without the relay, if it may have carried a message. */
+  /** Disconnects the subscribers that have been without the relay. Those in database 0 stay while it is unused. */
   checkRelay(isUsed: boolean = isRelayUsed(this.#context)): void {
-    if (isUsed) for (const [subscriber, reason] of this.#uncovered) subscriber.disconnect(reason);
+    for (const [subscriber, reason] of this.#uncovered)
+      if (isUsed || subscriber.connection.prefix !== '') subscriber.disconnect(reason);
   }
 
   namesOf(connection: Connection, kind: Kind): string[] {

@@ -15,13 +15,13 @@ scenario('transactions and fences are counted only if they span hash tags', {}, 
     await kv.lock('a', (fence) => kv.put(other, 'x'.repeat(100_000), { fence }));
     await kv.lock(['a', other], (fence) => kv.incr('a', 1, { fence }));
     await Promise.all([kv.getMany(['x', 'y']), kv.deleteMany(['x', 'y'])]);
-    t.deepEqual(crossTag, { transaction: count, fence: count, redis: 0 });
+    t.deepEqual(crossTag, { transaction: count, fence: count, redis: 0, split: 0 });
   }
 });
 
 scenario('Redis blocks and scripts that span hash tags are counted, but batched commands are not', {}, async (t, c) => {
   const redis = await new SimGateway(c).connect();
-  const total = (kind: 'transaction' | 'redis'): number =>
+  const total = (kind: 'transaction' | 'redis' | 'split'): number =>
     c.seats.reduce((sum, seat) => sum + nodeOf(seat).context.transactions.crossTag[kind], 0);
   for (const [other, count] of [
     ['{a}2', 0],
@@ -34,4 +34,5 @@ scenario('Redis blocks and scripts that span hash tags are counted, but batched 
     await redis.call('RENAME', 'a', other);
     t.deepEqual([total('redis'), total('transaction')], [count, 0]);
   }
+  t.is(total('split'), 4, 'each MGET and DEL would lose its atomicity');
 });

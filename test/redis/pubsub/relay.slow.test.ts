@@ -54,6 +54,15 @@ for (const order of ['before', 'after']) {
   );
 }
 
+scenario('the loss of an unused relay disconnects a subscriber in a numbered database', UNREPLICATED, async (t, c) => {
+  const { relay, gateway, channel } = apartFromRelay(c);
+  const subscriber = await gateway.connect();
+  await pipelined(subscriber, 'SELECT 1', `SUBSCRIBE ${channel}`);
+  c.kill([relay]);
+  await restartEmpty(c);
+  t.false(await c.waits(subscriber.closed));
+});
+
 scenario('the loss of a relay that has carried a message disconnects the subscribers', UNREPLICATED, async (t, c) => {
   const { relay, gateway, channel } = apartFromRelay(c);
   const [subscriber, publisher] = [await gateway.connect(), await gateway.connect()];
