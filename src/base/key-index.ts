@@ -322,7 +322,7 @@ export class KeyIndex {
 
   #loadRef(slot: number): number {
     this.#lastSlot = slot;
-    this.#lastRef = this.#refs.at(slot);
+    this.#lastRef = slot >= 0 && slot < this.#slotsTouched ? this.#refs.at(slot) : NONE;
     return this.#lastRef;
   }
 
