@@ -141,10 +141,10 @@ export class FeedKeeper {
     if (feeds.size === 0) return;
     if (this.#crowdedSteps <= 0) this.#crowdingCount = Number.POSITIVE_INFINITY;
     const pace = this.#crowdedSteps > 0 ? 'crowded' : 'usual';
-    // A large table is swept as quickly as if its feeds were spread over several partitions.
+    // A large table is examined as quickly as if its feeds were spread over several partitions.
     const scale = Math.max(1, Math.floor(feeds.size / FEEDS_MAX));
     const steps = Math.min(scale * SWEEP_STEPS[pace], feeds.capacity);
-    const until = primary.log.next + scale * DROPS_MAX;
+    const until = primary.log.next + DROPS_MAX;
     for (let step = 0; step < steps && primary.log.next < until && primary.writable && !primary.isBackedUp; step += 1) {
       this.#crowdedSteps -= 1;
       this.#sweepAt = this.#sweepAt + 1 < feeds.capacity ? this.#sweepAt + 1 : 0;

@@ -6,11 +6,19 @@
 import type { Feed } from './feed.ts';
 import type { RangeMap } from './range-map.ts';
 
+const BLOCK_BITS = 9;
+/** A block is split when it reaches this size, which bounds the IDs that an insertion or removal moves. */
+const BLOCK_SIZE: number = 1 << BLOCK_BITS;
+
 export class PrefixIndex {
   readonly #ranges: RangeMap<Feed>;
-  /** The IDs of the feeds. Inserting into an array of objects would be several times slower during garbage collection. */
-  #sorted: Int32Array = new Int32Array(0);
-  #size = 0;
+  /**
+   * The sorted IDs of the feeds, in blocks that are not empty. Each block has `BLOCK_SIZE` indexes, and the unused ones
+   * repeat its last ID, so that one binary search covers all blocks.
+   */
+  readonly #blocks: number[][] = [];
+  /** The index after the last feed. */
+  #end = 0;
 
   constructor(ranges: RangeMap<Feed>) {
     this.#ranges = ranges;
@@ -37,61 +45,74 @@ export class PrefixIndex {
   }
 
   #lastUpTo(name: Uint8Array, start: number, end: number): Feed | null {
-    return this.#feedAt(this.#countUpTo(name, start, end, false) - 1);
+    return this.#feedAt(this.#indexAfter(name, start, end, false) - 1);
   }
 
   #feedAt(index: number): Feed | null {
-    return index < 0 || index >= this.#size ? null : this.#ranges.at(this.#sorted[index] as number);
+    return index < 0 || index >= this.#end ? null : this.#ranges.at(this.#idAt(index));
+  }
+
+  #idAt(index: number): number {
+    const block = this.#blocks[index >> BLOCK_BITS] as number[];
+    return block[Math.min(index % BLOCK_SIZE, block.length - 1)] as number;
   }
 
   /** Adds a feed whose prefix is in the range map. */
   add(feed: Feed): void {
     const prefix = this.#ranges.rangeAt(feed.id);
-    const index = this.#countUpTo(prefix, 0, prefix.length, false);
+    const index = this.#indexAfter(prefix, 0, prefix.length, false);
     feed.parent = this.#longestMatchFrom(this.#feedAt(index - 1), prefix, 0, prefix.length);
     this.#moveChildren(prefix, index, feed.parent, feed);
-    if (this.#size === this.#sorted.length) {
-      const larger = new Int32Array(Math.max(4, 2 * this.#size));
-      larger.set(this.#sorted);
-      this.#sorted = larger;
-    }
-    this.#sorted.copyWithin(index + 1, index, this.#size);
-    this.#sorted[index] = feed.id;
-    this.#size += 1;
+    if (this.#end === 0) this.#blocks.push([]);
+    this.#blocks[index >> BLOCK_BITS]?.splice(index % BLOCK_SIZE, 0, feed.id);
+    this.#onResized(index >> BLOCK_BITS);
   }
 
   /** Removes a feed whose prefix is still in the range map. */
   remove(feed: Feed): void {
     const prefix = this.#ranges.rangeAt(feed.id);
-    const next = this.#countUpTo(prefix, 0, prefix.length, false);
+    const next = this.#indexAfter(prefix, 0, prefix.length, false);
     this.#moveChildren(prefix, next, feed, feed.parent);
-    this.#sorted.copyWithin(next - 1, next, this.#size);
-    this.#size -= 1;
+    const at = (next - 1) >> BLOCK_BITS;
+    const block = this.#blocks[at] as number[];
+    block.splice(block.indexOf(feed.id), 1);
+    this.#onResized(at);
+  }
+
+  /** Splits the block number `at` if it is full, and removes it if it is empty. */
+  #onResized(at: number): void {
+    const blocks = this.#blocks;
+    const block = blocks[at] as number[];
+    if (block.length === BLOCK_SIZE) blocks.splice(at + 1, 0, block.splice(BLOCK_SIZE / 2));
+    else if (block.length === 0) blocks.splice(at, 1);
+    const last = blocks.at(-1);
+    this.#end = last === undefined ? 0 : (blocks.length - 1) * BLOCK_SIZE + last.length;
   }
 
   /** Replaces the parent `from` with `to` in the feeds that extend `prefix`, which start at the index `first`. */
   #moveChildren(prefix: Uint8Array, first: number, from: Feed | null, to: Feed | null): void {
     const next = this.#feedAt(first);
     if (next === null || this.#ranges.commonLength(next.id, prefix, 0, prefix.length) < prefix.length) return;
-    const end = this.#countUpTo(prefix, 0, prefix.length, true);
+    const end = this.#indexAfter(prefix, 0, prefix.length, true);
     for (let index = first; index < end; index += 1) {
       const feed = this.#feedAt(index) as Feed;
       if (feed.parent === from) feed.parent = to;
+      if (feed.id === this.#blocks[index >> BLOCK_BITS]?.at(-1)) index |= BLOCK_SIZE - 1; // Skips the unused indexes.
     }
   }
 
-  /** Counts the prefixes that do not sort after `name[start, end)`, and optionally those that start with it. */
-  #countUpTo(name: Uint8Array, start: number, end: number, includesLonger: boolean): number {
+  /** Returns the index after the prefixes up to `name[start, end)`, and optionally after those that start with it. */
+  #indexAfter(name: Uint8Array, start: number, end: number, includesLonger: boolean): number {
     const ranges = this.#ranges;
     let low = 0;
-    for (let high = this.#size; low < high; ) {
+    for (let high = this.#end; low < high; ) {
       const middle = (low + high) >>> 1;
-      const id = this.#sorted[middle] as number;
+      const id = this.#idAt(middle);
       const common = ranges.commonLength(id, name, start, end);
-      const isCounted =
+      const isBefore =
         common === ranges.lengthAt(id) ||
         (start + common === end ? includesLonger : ranges.byteAt(id, common) < (name[start + common] as number));
-      if (isCounted) low = middle + 1;
+      if (isBefore) low = middle + 1;
       else high = middle;
     }
     return low;

@@ -68,6 +68,32 @@ test('for any key, PrefixIndex finds exactly the watched prefixes that match it,
   fc.assert(property, { numRuns: 100 });
 });
 
+test('PrefixIndex finds all matches while thousands of nested prefixes are added and removed', (t) => {
+  const map = new RangeMap<Feed>(new Arena());
+  const index = new PrefixIndex(map);
+  const scattered = Array.from({ length: 3000 }, (_, at) => Buffer.from(String((at * 1237) % 3000)));
+  const sorted = scattered.toSorted(Buffer.compare);
+  const isMatched = (key: Buffer): boolean => {
+    let found = index.longestMatch(key, 0, key.length);
+    for (let end = key.length; end > 0; end -= 1) {
+      const feed = map.get(1, key, 0, end);
+      if (feed === null) continue;
+      if (feed !== found) return false;
+      found = feed.parent;
+    }
+    return found === null;
+  };
+  for (const [step, bytes] of [...scattered, ...sorted, ...sorted, ...scattered].entries()) {
+    const feed = map.get(1, bytes, 0, bytes.length);
+    if (feed === null) index.add(map.add(1, bytes, 0, bytes.length, (id) => new Feed(id, 1, 1)));
+    else {
+      index.remove(feed);
+      map.remove(feed.id);
+    }
+    if (step % 500 === 499) t.true(sorted.every(isMatched), `after step ${step}`);
+  }
+});
+
 function batchesOf(feed: Feed): number[] {
   if (feed.headOperation === feed.floorOperation) return [];
   const reader = new FeedReader().seek(feed, feed.floorEpoch, feed.floorOperation);
