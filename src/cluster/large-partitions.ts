@@ -1,6 +1,7 @@
 /**
  * Separates large partitions that share a member (H31). One of them swaps its members with a small partition, which
- * preserves the replica counts, zones and copysets, so that the placement has no reason to undo it.
+ * preserves the replica counts, zones and copysets, so that the placement has no reason to undo it. Like a placement,
+ * a swap overrides an operator's choice of primary, which the cluster map does not distinguish from its own.
  */
 import type { ClusterMap } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
