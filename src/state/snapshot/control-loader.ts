@@ -55,7 +55,7 @@ export class ControlLoader {
   /** The slot of the most recently loaded session, to which the following `record` parts belong. */
   #session: number = NONE;
   #lock: number = NONE;
-  /** The modes of the holders of the current lock that have been loaded so far. */
+  /** The distinct modes of the holders of the current lock that have been loaded so far. */
   readonly #modes: number[] = [];
   /** The loaded lock requests by request number. They are buffered until all have arrived. */
   readonly #requests: Map<number, LoadedRequest> = new Map();
@@ -174,7 +174,7 @@ export class ControlLoader {
         this.#modes.every((other) => isCompatible(other, mode)),
         'a lock is held in incompatible modes',
       );
-      this.#modes.push(mode);
+      if (!this.#modes.includes(mode)) this.#modes.push(mode);
     }
     const info = { attachment, sequence, mode, flow };
     const request = { number, state, lock, info, epoch, operation, sinceMs, delayMs, untilMs, label };
@@ -260,10 +260,10 @@ export class ControlLoader {
   }
 }
 
-/** Returns true if both lists contain the same numbers, without duplicates. */
+/** Returns true if `listed` is a permutation of `wanted`. */
 function hasSameNumbers(listed: readonly number[], wanted: readonly number[]): boolean {
-  const set = new Set(listed);
-  return listed.length === wanted.length && set.size === listed.length && wanted.every((number) => set.has(number));
+  const sorted = new Uint32Array(listed).sort();
+  return listed.length === wanted.length && new Uint32Array(wanted).sort().every((number, at) => number === sorted[at]);
 }
 
 /** Appends the numbers of a list part to `into`. */

@@ -1,14 +1,15 @@
 /**
- * Encodes a partition's sessions, locks and feeds as parts of a snapshot (layout.ts). They are small compared with the keys,
- * so they are copied in one step when the snapshot is taken.
+ * Encodes a partition's sessions, locks and feeds as parts of a snapshot (layout.ts). They are copied in one step when
+ * the snapshot is taken, so an ordinary lock must be encoded without allocating.
  */
 
 import { assert } from '../../base/assert.ts';
-import { ByteWriter } from '../../base/byte-writer.ts';
+import type { ByteWriter } from '../../base/byte-writer.ts';
 import { NO_USER } from '../../base/shares.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { Requests } from '../../lock/requests.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Attachment, Attachments } from '../../replication/attachments.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
@@ -16,12 +17,15 @@ import { writeFeeds } from './feed-parts.ts';
 import * as layout from './layout.ts';
 import { Part, RequestState } from './layout.ts';
 import { writeLosses } from './loss-parts.ts';
+import { PartWriter } from './part-writer.ts';
 
 const NONE = -1;
 const utf8 = new TextEncoder();
+/** Holds one key or label at a time. */
+const scratch: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 
-export function controlParts(state: PartitionState): Uint8Array {
-  const writer = new ByteWriter();
+export function controlParts(state: PartitionState): Uint8Array[] {
+  const writer = new PartWriter();
   writeList(writer, Part.freeSlots, state.attachments.freeSlots);
   for (const attachment of state.attachments) writeSession(writer, attachment, state.attachments);
   writeLocks(writer, state.locks);
@@ -29,9 +33,9 @@ export function controlParts(state: PartitionState): Uint8Array {
   writeList(writer, Part.waits, waitsInOrder(state));
   writeList(writer, Part.freeRequests, state.locks.requests.freed);
   writeLosses(writer, state.losses);
-  if (state.lockEntries.hasOnlyEarlyLocks) beginPart(writer, Part.earlyLocks, 0);
+  if (state.lockEntries.hasOnlyEarlyLocks) writer.begin(Part.earlyLocks, 0);
   writeFeeds(writer, state.feeds);
-  return writer.finish();
+  return writer.chunks();
 }
 
 export function beginPart(writer: ByteWriter, tag: number, length: number): void {
@@ -39,20 +43,20 @@ export function beginPart(writer: ByteWriter, tag: number, length: number): void
   writer.u32(length);
 }
 
-function writeList(writer: ByteWriter, tag: number, numbers: readonly number[]): void {
+function writeList(writer: PartWriter, tag: number, numbers: readonly number[]): void {
   for (let from = 0; from < numbers.length; from += layout.LIST_PART_MAX) {
     const end = Math.min(numbers.length, from + layout.LIST_PART_MAX);
-    beginPart(writer, tag, (end - from) * 4);
+    writer.begin(tag, (end - from) * 4);
     for (let index = from; index < end; index += 1) writer.u32(numbers[index] as number);
   }
 }
 
-function writeSession(writer: ByteWriter, attachment: Attachment, attachments: Attachments): void {
+function writeSession(writer: PartWriter, attachment: Attachment, attachments: Attachments): void {
   const { outcomes } = attachments;
   const { slot } = attachment;
   const lowestUnanswered = outcomes.lowestUnanswered(slot);
   const name = utf8.encode(attachment.name);
-  beginPart(writer, Part.session, layout.SESSION_BYTES + name.length);
+  writer.begin(Part.session, layout.SESSION_BYTES + name.length);
   writer.u32(slot);
   writer.u32(attachment.epoch);
   writer.u32(attachment.operation);
@@ -67,19 +71,19 @@ function writeSession(writer: ByteWriter, attachment: Attachment, attachments: A
       writeRecord(writer, outcomes, slot, ahead);
 }
 
-function writeHex(writer: ByteWriter, digits: string): void {
+function writeHex(writer: PartWriter, digits: string): void {
   assert(digits.length === layout.SESSION_ID_BYTES * 2, 'snapshot: a session ID must have 16 bytes');
   for (let at = 0; at < digits.length; at += 8) writer.u32(Number.parseInt(digits.slice(at, at + 8), 16));
 }
 
-function writeRecord(writer: ByteWriter, outcomes: Outcomes, slot: number, ahead: number): void {
+function writeRecord(writer: PartWriter, outcomes: Outcomes, slot: number, ahead: number): void {
   const sequence = (outcomes.lowestUnanswered(slot) + ahead) | 0;
   if (outcomes.status(slot, sequence) === RecordStatus.read) {
-    beginPart(writer, Part.reply, 2 + outcomes.payloadHigh(slot, sequence));
+    writer.begin(Part.reply, 2 + outcomes.payloadHigh(slot, sequence));
     writer.u16(ahead);
     return outcomes.writeReply(slot, sequence, writer);
   }
-  beginPart(writer, Part.record, layout.RECORD_BYTES);
+  writer.begin(Part.record, layout.RECORD_BYTES);
   writer.u16(ahead);
   writer.u8(outcomes.status(slot, sequence));
   writer.u32(outcomes.epoch(slot, sequence));
@@ -88,12 +92,12 @@ function writeRecord(writer: ByteWriter, outcomes: Outcomes, slot: number, ahead
   writer.u32(outcomes.payloadLow(slot, sequence));
 }
 
-function writeLocks(writer: ByteWriter, locks: LockTable): void {
+function writeLocks(writer: PartWriter, locks: LockTable): void {
   for (let slot = locks.next(0); slot !== NONE; slot = locks.next(slot + 1)) {
-    const key = new Uint8Array(locks.keyLength(slot));
-    locks.copyKey(slot, key, 0);
-    beginPart(writer, Part.lock, key.length);
-    writer.bytes(key);
+    const length = locks.keyLength(slot);
+    locks.copyKey(slot, scratch, 0);
+    writer.begin(Part.lock, length);
+    writer.bytes(scratch, 0, length);
     for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held))
       writeRequest(writer, locks, held);
     for (let waiter = locks.firstWaiter(slot); waiter !== NONE; waiter = locks.waiterAfter(waiter)) {
@@ -107,11 +111,12 @@ function writeLocks(writer: ByteWriter, locks: LockTable): void {
   }
 }
 
-function writeRequest(writer: ByteWriter, locks: LockTable, request: number): void {
+function writeRequest(writer: PartWriter, locks: LockTable, request: number): void {
   const { requests } = locks;
-  const label = utf8.encode(requests.label(request));
+  const label = requests.label(request);
+  const labelBytes = label === '' ? 0 : utf8.encodeInto(label, scratch).written;
   const attachment = requests.attachment(request);
-  beginPart(writer, Part.request, layout.REQUEST_BYTES + label.length);
+  writer.begin(Part.request, layout.REQUEST_BYTES + labelBytes);
   writer.u32(request);
   writer.u8(stateOf(requests, request));
   writer.u32(attachment < 0 ? layout.NO_SESSION : attachment);
@@ -123,13 +128,13 @@ function writeRequest(writer: ByteWriter, locks: LockTable, request: number): vo
   writer.u32(requests.flow(request));
   writer.u32(requests.delayMs(request));
   writer.u48(requests.untilMs(request));
-  writer.bytes(label);
+  writer.bytes(scratch, 0, labelBytes);
   if (requests.permits(request) > 0) writePermits(writer, locks, request);
 }
 
-function writePermits(writer: ByteWriter, { requests, permits }: LockTable, request: number): void {
+function writePermits(writer: PartWriter, { requests, permits }: LockTable, request: number): void {
   const slots = requests.isWaiting(request) ? 0 : requests.permits(request);
-  beginPart(writer, Part.permits, 4 + 2 * slots);
+  writer.begin(Part.permits, 4 + 2 * slots);
   writer.u16(requests.permitLimit(request));
   writer.u16(requests.permits(request));
   for (let left = slots, slot = NONE; left > 0; left -= 1) {
@@ -143,9 +148,9 @@ function stateOf(requests: Requests, request: number): number {
   return requests.isAbandoned(request) ? RequestState.abandoned : RequestState.granted;
 }
 
-function writeConversion(writer: ByteWriter, request: number, one: Conversion | undefined, isPrevious: boolean): void {
+function writeConversion(writer: PartWriter, request: number, one: Conversion | undefined, isPrevious: boolean): void {
   if (one === undefined) return;
-  beginPart(writer, Part.conversion, layout.CONVERSION_BYTES);
+  writer.begin(Part.conversion, layout.CONVERSION_BYTES);
   writer.u32(request);
   writer.u8(isPrevious ? 1 : 0);
   writer.u8(one.mode);

@@ -12,7 +12,7 @@
 import { crc32 } from 'node:zlib';
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
-import { concatBytes, readU32, writeU32 } from '../../base/bytes.ts';
+import { readU32, writeU32 } from '../../base/bytes.ts';
 import { valueFitsBlock } from '../../keyspace/entry.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import type { PartitionState } from '../partition-state.ts';
@@ -44,9 +44,8 @@ export class StateSnapshot implements EntrySink {
   #comparison: BaseComparison | null;
   /** The keys to send, or null if all are sent. */
   #replacement: Replacement | null = null;
-  /** The encoded header, sessions and locks. The bytes before `#preparedAt` have already been sent. */
-  #prepared: Uint8Array = EMPTY;
-  #preparedAt = 0;
+  /** The unsent chunks of the encoded header, sessions and locks. */
+  #prepared: Uint8Array[];
   readonly #end: Uint8Array;
   /** The unsent remainder of a value that did not fit into the previous slice. */
   #rest: Uint8Array = EMPTY;
@@ -75,8 +74,8 @@ export class StateSnapshot implements EntrySink {
       head.epoch === appliedEpoch && head.operation === appliedOperation,
       'snapshot: the header must match the applied revision',
     );
-    const control = unsettled === null ? controlParts(state) : concatBytes(controlParts(state), changeParts(unsettled));
-    this.#prepared = concatBytes(headPart(state, head), control);
+    this.#prepared = [headPart(state, head), ...controlParts(state)];
+    if (unsettled !== null) this.#prepared.push(changeParts(unsettled));
     this.#end = endPart(state);
     this.#table = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
     this.#comparison =
@@ -100,9 +99,7 @@ export class StateSnapshot implements EntrySink {
     this.#comparison = null;
     if (replacement === null) return;
     this.#replacement = replacement;
-    const headEnd = layout.PART_HEAD_BYTES + readU32(this.#prepared, 1);
-    const head = concatBytes(this.#prepared.subarray(0, headEnd), replacement.part);
-    this.#prepared = concatBytes(head, this.#prepared.subarray(headEnd));
+    this.#prepared.splice(1, 0, replacement.part);
     if (replacement.isEmpty) this.#table.close();
   }
 
@@ -111,7 +108,7 @@ export class StateSnapshot implements EntrySink {
    * them.
    */
   get bytes(): number {
-    return this.#prepared.length + this.#rest.length;
+    return this.#prepared.reduce((sum, chunk) => sum + chunk.length, this.#rest.length);
   }
 
   /**
@@ -131,11 +128,7 @@ export class StateSnapshot implements EntrySink {
     if (this.#ended) return null;
     this.#beginSlice(bytesMax);
     this.#writePrepared();
-    if (this.#preparedAt === this.#prepared.length) {
-      this.#prepared = EMPTY;
-      this.#preparedAt = 0;
-      this.#writeKeys();
-    }
+    if (this.#prepared.length === 0) this.#writeKeys();
     return this.failed ? null : this.#finishSlice();
   }
 
@@ -158,8 +151,7 @@ export class StateSnapshot implements EntrySink {
   close(): void {
     this.#table.close();
     this.#comparison?.table.close();
-    this.#prepared = EMPTY;
-    this.#preparedAt = 0;
+    this.#prepared = [];
     this.#rest = EMPTY;
     this.#slice = new ByteWriter();
     this.#ended = true;
@@ -188,16 +180,16 @@ export class StateSnapshot implements EntrySink {
 
   /** Copies as many of the encoded header, session and lock parts into the slice as fit, and at least one. */
   #writePrepared(): void {
-    const bytes = this.#prepared;
-    const from = this.#preparedAt;
-    let to = from;
-    while (to < bytes.length) {
-      const end = to + layout.PART_HEAD_BYTES + readU32(bytes, to + 1);
-      if (to > from && end - from > this.#freeBytes()) break;
-      to = end;
+    for (let chunk = this.#prepared.shift(); chunk !== undefined; chunk = this.#prepared.shift()) {
+      let to = 0;
+      while (to < chunk.length) {
+        const end = to + layout.PART_HEAD_BYTES + readU32(chunk, to + 1);
+        if (end > this.#freeBytes() && this.#slice.length + to > layout.SLICE_HEAD_BYTES) break;
+        to = end;
+      }
+      this.#slice.bytes(chunk, 0, to);
+      if (to < chunk.length) return void this.#prepared.unshift(chunk.subarray(to));
     }
-    this.#slice.bytes(bytes, from, to);
-    this.#preparedAt = to;
   }
 
   #writeKeys(): void {
