@@ -294,6 +294,9 @@ export class CopyWriter {
     const mayJournal = store?.mode === 'through' && settings.clusterVersion >= VERSION_5;
     const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal, settings.storeMergeMs);
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
+    batch.onCompared = ({ partition, to }): void => {
+      (partitions.find(({ id }) => id === partition) as DurablePartition).comparingAt = to.position;
+    };
     this.#isWriting = true;
     let result: BatchResult;
     try {

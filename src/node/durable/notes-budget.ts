@@ -18,7 +18,7 @@ const LIMIT_BYTES_UNLIMITED: number = 4 * BUDGET_BYTES_UNLIMITED;
 
 export interface NotedPartition {
   readonly notes: { readonly notedBytes: number; readonly lastChange: number };
-  /** The log position at which the running comparison started, or null if none is running. */
+  /** The log position up to which the running comparison needs no notes, or null if none is running. */
   readonly comparingAt: number | null;
   /**
    * Drops the records of the keys that changed up to `position`. Storing those changes then requires a full comparison.

@@ -37,6 +37,8 @@ export class TableBatch implements Batch {
    * read.
    */
   isOutOfMemory = false;
+  /** Called when a comparison has captured all changes up to `part.to`, and no longer needs their notes. */
+  onCompared: ((part: BatchPart) => void) | null = null;
   /** The parts that have not been copied yet. They follow all the parts that were copied immediately. */
   readonly #cursors: (PartCursor | ComparisonCursor)[] = [];
   readonly #rows: RowWriter = new RowWriter();
@@ -137,6 +139,7 @@ export class TableBatch implements Batch {
     const part = { ...started, to };
     this.parts[index] = part;
     this.#cursors[this.#cursorIndex] = this.#cursorOf(part, keys, notes.slotsAfter(since), notes.removalsAfter(since));
+    this.onCompared?.(part);
     return part;
   }
 

@@ -100,6 +100,30 @@ scenario(
 );
 
 scenario(
+  'S4: a comparison is not repeated if the notes exceed their budget during its closing difference',
+  { store: LOCAL_BEHIND, nodes: 1, memoryBytesMax: MEMORY_BYTES },
+  async (t, c) => {
+    const speedUp = await startComparison(c);
+    const { memory, replicas } = contextOf(c);
+    const partition = replicas[0]?.durable;
+    const startedAt = partition?.comparingAt;
+    const { copiesCompared } = c.counters.happened;
+    await c.sleep(700);
+    for (let index = 0; index < 50; index += 1) await c.client.put(`${index}`.padEnd(7500, '.'), '1', { ttlMs: 10 });
+    await c.until(() => partition?.comparingAt !== startedAt);
+    t.true(Number(partition?.notes.notedBytes) > MEMORY_BYTES / 32);
+    const hasMemory = memory.hasMemory.bind(memory);
+    memory.hasMemory = (bytes): boolean => bytes < MEMORY_BYTES / 32 && hasMemory(bytes);
+    await c.client.put('later', '1');
+    await c.until(() => Number(partition?.notes.notedBytes) < MEMORY_BYTES / 32);
+    t.not(partition?.comparingAt, null);
+    speedUp();
+    await c.stored();
+    t.is(c.counters.happened.copiesCompared, copiesCompared + 1);
+  },
+);
+
+scenario(
   'S36: a follower removes thousands of keys from its base copy without a comparison',
   { store: LOCAL_BEHIND },
   async (t, c) => {
