@@ -39,8 +39,8 @@ interface Pass {
   readonly partition: number;
   readonly index: LogIndex;
   readonly range: KeyRange;
-  /** The chunks that `changes` was read from. */
-  readonly chunks: readonly IndexedChunk[];
+  /** The chunks that `changes` was read from and that still have rows in the range, oldest first. */
+  readonly chunks: IndexedChunk[];
   readonly changes: NetChanges;
   readonly schemaVersion: number;
 }
@@ -60,6 +60,8 @@ export class ChangeLog {
   readonly #indexes: Map<number, LogIndex> = new Map();
   /** The partitions whose rows the current transaction writes directly. Logging later rows could reorder them. */
   readonly #direct: Set<number> = new Set();
+  /** The size above which a partition's log must be merged before it takes rows that would not start a log. */
+  readonly #ceilings: Map<number, number> = new Map();
   #pass: Pass | null = null;
   #deferMs = 0;
   /** The size limit of the entire log. */
@@ -121,20 +123,32 @@ export class ChangeLog {
     const aheadMs = Math.max(0, this.#evenAtMs - nowMs) + count / LIGHT_ROWS_PER_MS;
     this.#evenAtMs = nowMs + Math.min(aheadMs, this.#burstMs + HEAVY_MS);
     if (this.#direct.has(partition)) return false;
+    const isWorthLogging = this.#isDeferring && bytes <= count * ROW_BYTES_MAX;
+    // Other rows lower the ceiling, so that the log ends even if they arrive faster than the background merges run.
+    const previous = Math.min(this.#ceilings.get(partition) ?? Infinity, this.#bytesOf(partition) + this.#rangeBytes);
+    const ceiling = previous + (isWorthLogging ? bytes : -bytes);
+    this.#ceilings.set(partition, ceiling);
+    const ownMax = isWorthLogging || this.damaged.has(partition) ? Infinity : ceiling;
     // If the merges have not kept up, this batch waits until enough ranges are merged. That bounds the size of the log.
-    const fits = (): boolean => this.#usedShare(partition, bytes) <= 1;
+    const fits = (): boolean => this.#bytesOf(partition) + bytes <= ownMax && this.#usedShare(partition, bytes) <= 1;
     while (this.#sizes?.has(partition) && !fits()) await this.#merge(partition, Number.POSITIVE_INFINITY);
-    const mayStart = this.#isDeferring && bytes <= count * ROW_BYTES_MAX && fits();
+    const mayStart = isWorthLogging && fits();
     const isLogged = this.#sizes?.has(partition) || (mayStart && (await this.#table.hasCopy(partition)));
     if (isLogged) await this.#append(partition, pages);
     else this.#direct.add(partition);
     return isLogged;
   }
 
+  #bytesOf(partition: number): number {
+    return this.#sizes?.get(partition) ?? 0;
+  }
+
   /** Returns the share of its limit that the partition's log or the entire log would use with `added` more bytes. */
   #usedShare(partition: number, added: number): number {
-    const own = (this.#sizes?.get(partition) ?? 0) + added;
-    return Math.max(own / (RANGES_MAX * this.#rangeBytes), (this.#totalBytes + added) / this.#bytesMax);
+    const own = this.#bytesOf(partition);
+    const longKeyBytes = Math.min(own, this.#indexes.get(partition)?.longKeyBytes ?? 0);
+    const ownShare = Math.max((own + added) / RANGES_MAX, longKeyBytes) / this.#rangeBytes;
+    return Math.max(ownShare, (this.#totalBytes + added) / this.#bytesMax);
   }
 
   /** Appends rows. Those of a log that may grow beyond one range are sorted, so that each chunk spans few keys. */
@@ -146,10 +160,11 @@ export class ChangeLog {
     let dueMs = performance.now() + cycleMs;
     if (!this.#sizes.has(partition)) {
       this.#indexes.set(partition, new LogIndex(this.#rangeBytes));
+      this.#ceilings.delete(partition);
       // Each partition has its own moment in the cycle, so that the merges are spread evenly.
       dueMs -= (dueMs + (partition * cycleMs) / this.#partitions) % cycleMs;
     }
-    const isLarge = (this.#sizes.get(partition) ?? 0) >= Math.min(this.#rangeBytes, this.#totalBytes * LARGE_SHARE);
+    const isLarge = this.#bytesOf(partition) >= Math.min(this.#rangeBytes, this.#totalBytes * LARGE_SHARE);
     const chunks = isLarge ? new NetChanges(pages).chunks(this.#rangeBytes / CHUNKS_PER_RANGE) : [Buffer.concat(pages)];
     for (const rows of chunks) await this.#insert(partition, rows, dueMs);
   }
@@ -162,7 +177,7 @@ export class ChangeLog {
   }
 
   #resize(partition: number, added: number): void {
-    const bytes = (this.#sizes?.get(partition) ?? 0) + added;
+    const bytes = this.#bytesOf(partition) + added;
     this.#totalBytes += added;
     if (bytes === 0) this.#sizes?.delete(partition);
     else this.#sizes?.set(partition, bytes);
@@ -175,7 +190,7 @@ export class ChangeLog {
     this.damaged.delete(partition);
     this.#indexes.delete(partition);
     await this.#table.clear(partition);
-    this.#resize(partition, -(this.#sizes.get(partition) ?? 0));
+    this.#resize(partition, -this.#bytesOf(partition));
   }
 
   /**
@@ -258,7 +273,7 @@ export class ChangeLog {
   #dueMsOf(partition: number): number {
     if (partition === this.#pass?.partition) return Number.NEGATIVE_INFINITY;
     const index = this.#indexes.get(partition);
-    if (index === undefined || index.bytes !== this.#sizes?.get(partition)) return 0;
+    if (index === undefined || index.bytes < this.#bytesOf(partition)) return 0;
     // Spreading the ranges lowers the peak size of the log, which a restart must read. A slower pace shortens the cycle.
     return index.dueMs((this.#deferMs * CYCLE_SHARE * this.#rangeBytes) / (3 * index.bytes));
   }
@@ -276,8 +291,8 @@ export class ChangeLog {
       const pass = running?.schemaVersion === schemaVersion ? running : await this.#startPass(partition, schemaVersion);
       do await this.#database.apply(pass.changes.next());
       while (!pass.changes.isDone && performance.now() < untilMs);
-      if (pass.changes.isDone) await this.#finishPass(pass);
-      else this.#pass = pass;
+      if (pass.changes.isDone) await this.#removeMerged(pass, untilMs);
+      if (pass.chunks.length > 0) this.#pass = pass;
     } catch (error) {
       if (!(error instanceof DamagedLog)) throw error;
       this.damaged.add(partition);
@@ -291,33 +306,31 @@ export class ChangeLog {
   }
 
   async #startPass(partition: number, schemaVersion: number): Promise<Pass> {
-    const index = await this.#currentIndex(partition);
+    const index = this.#indexes.get(partition) ?? new LogIndex(this.#rangeBytes);
+    await this.#table.reconcile(partition, index);
+    this.#indexes.set(partition, index);
     const range = index.rangeFrom(index.cursor);
     const chunks = index.chunksIn(range);
     const changes = new NetChanges(await this.#readRange(partition, chunks, range));
     return { partition, index, range, chunks, changes, schemaVersion };
   }
 
-  async #currentIndex(partition: number): Promise<LogIndex> {
-    const known = this.#indexes.get(partition);
-    if (known !== undefined && (await this.#table.matches(partition, known))) return known;
-    const index = new LogIndex(this.#rangeBytes);
-    const damage = await this.#table.scan(partition, (chunk, rows) => index.add(chunk, rows, 0));
-    if (damage !== null) throw new DamagedLog(partition);
-    this.#indexes.set(partition, index);
-    return index;
-  }
-
-  /** Removes the merged rows from all chunks, because one that remained would override a later row in the tables. */
-  async #finishPass({ partition, index, range, chunks }: Pass): Promise<void> {
-    index.remove(chunks);
-    for (const chunk of chunks) {
+  /**
+   * Removes the merged rows from the chunks until the time `untilMs`. It starts with the oldest chunk, because a row that
+   * outlasted a later row of its key would override that row in the tables.
+   */
+  async #removeMerged({ partition, index, range, chunks }: Pass, untilMs: number): Promise<void> {
+    let count = 0;
+    for (let bytes = 0; count < chunks.length && (bytes < PAGE_BYTES || performance.now() < untilMs); count += 1) {
+      const chunk = chunks[count] as IndexedChunk;
+      bytes += chunk.bytes;
       const rows = isWithin(chunk, range) ? null : await this.#table.read(partition, chunk);
       await this.#table.remove(partition, chunk);
       this.#resize(partition, -chunk.bytes);
       if (rows !== null) await this.#insert(partition, selectRows(rows, 'outside', range), chunk.dueMs, chunk.id);
     }
-    index.cursor = range.to === LOG_END ? LOG_START : range.to;
+    index.remove(chunks.splice(0, count));
+    if (chunks.length === 0) index.cursor = range.to === LOG_END ? LOG_START : range.to;
   }
 }
 

@@ -1,6 +1,6 @@
 /**
  * Records which keys each chunk of a partition's change log spans, so that the log can be merged and read one key range
- * at a time (S38). The index exists only in memory, and is rebuilt from the chunks if it disagrees with the database.
+ * at a time (S38). The index exists only in memory, and is corrected from the chunks if it disagrees with the database.
  */
 import { compareBytes } from '../../base/byte-order.ts';
 import { RowReader, RowWriter } from '../../durable/stored-rows.ts';
@@ -40,6 +40,8 @@ export interface IndexedChunk extends StoredChunk {
 export class LogIndex {
   bytes = 0;
   checksum = 0;
+  /** The estimated size of the rows whose keys fill a `Bound`. They may be indivisible, so they must fit into one range. */
+  longKeyBytes = 0;
   /** Where the next merge starts. Merges cycle through the keys, so that each range collects changes for equally long. */
   cursor: Bound = LOG_START;
   chunks: IndexedChunk[] = [];
@@ -67,6 +69,7 @@ export class LogIndex {
     } while (row.next());
     const [lowest, highest] = isSorted ? [first, boundOf(keyStart, keyEnd)] : [LOG_START, HIGHEST];
     this.chunks.push({ id, bytes, checksum, lowest, highest, sample, dueMs });
+    if (sample.length === KEY_START_BYTES) this.longKeyBytes += bytes;
     this.bytes += bytes;
     this.checksum += checksum;
   }
@@ -74,7 +77,8 @@ export class LogIndex {
   remove(chunks: readonly IndexedChunk[]): void {
     const removed = new Set(chunks);
     this.chunks = this.chunks.filter((chunk) => !removed.has(chunk));
-    for (const { bytes, checksum } of chunks) {
+    for (const { bytes, checksum, sample } of chunks) {
+      if (sample.length === KEY_START_BYTES) this.longKeyBytes -= bytes;
       this.bytes -= bytes;
       this.checksum -= checksum;
     }

@@ -23,6 +23,7 @@ const ADD_TO_SUMS = `UPDATE keyval_partitions SET log_bytes = log_bytes + ?, log
   WHERE partition = ?`;
 const SELECT_SUMS = `SELECT ${SUM_COLUMNS.join()} FROM keyval_partitions WHERE partition = ?`;
 const SELECT_NEXT = 'SELECT id, checksum, rows FROM keyval_log WHERE partition = ? AND id > ? ORDER BY id LIMIT 8';
+const SELECT_CHECKSUMS = 'SELECT id, checksum FROM keyval_log WHERE partition = ?';
 const MISSING_TEXT =
   'the table keyval_log, which holds the latest writes, or its columns in keyval_partitions are missing';
 
@@ -34,6 +35,10 @@ export class DamagedLog extends StoreError {
       `the table keyval_log, which holds the latest writes, has missing, corrupt or foreign rows for partition ${partition}`,
     );
   }
+}
+
+function isIntact(rows: Value | undefined, checksum: number): rows is Uint8Array {
+  return rows instanceof Uint8Array && crc32(rows) === checksum && hasCompleteRows(rows);
 }
 
 export class LogTable {
@@ -104,9 +109,9 @@ export class LogTable {
     const found = { bytes: 0, checksum: 0 };
     for (let after: Value | undefined = Number.NEGATIVE_INFINITY; after !== undefined; ) {
       const chunks = await this.#database.query(SELECT_NEXT, partition, after);
-      for (const [id, checksum, rows] of chunks) {
-        if (!(rows instanceof Uint8Array) || crc32(rows) !== checksum || !hasCompleteRows(rows)) continue;
-        take?.({ id: id as number, bytes: rows.length, checksum }, rows);
+      for (const [id, checksum, rows] of chunks as [number, number, Value][]) {
+        if (!isIntact(rows, checksum)) continue;
+        take?.({ id, bytes: rows.length, checksum }, rows);
         found.bytes += rows.length;
         found.checksum += checksum;
       }
@@ -120,10 +125,21 @@ export class LogTable {
     return bytes === expected.bytes && checksum === expected.checksum;
   }
 
-  /** Returns true if `index` describes the partition's log. A rollback or a restored database makes it outdated. */
-  async matches(partition: number, index: LogIndex): Promise<boolean> {
+  /**
+   * Updates `index` after a rollback or a restore, reading only the chunks that it lacks. Deletes stray corrupt rows.
+   * @throws DamagedLog if the log lacks writes. The caller must then roll back.
+   */
+  async reconcile(partition: number, index: LogIndex): Promise<void> {
     const [[count] = []] = await this.#database.query('SELECT count(*) FROM keyval_log WHERE partition = ?', partition);
-    return count === index.chunks.length && this.#hasSums(partition, index);
+    if (count === index.chunks.length && (await this.#hasSums(partition, index))) return;
+    const unknown = new Map((await this.#database.query(SELECT_CHECKSUMS, partition)) as [number, number][]);
+    index.remove(index.chunks.filter(({ id, checksum }) => !(unknown.get(id) === checksum && unknown.delete(id))));
+    for (const [id, checksum] of unknown) {
+      const [[rows] = []] = await this.#database.query('SELECT rows FROM keyval_log WHERE id = ?', id);
+      if (isIntact(rows, checksum)) index.add({ id, bytes: rows.length, checksum }, rows, 0);
+      else await this.#database.query('DELETE FROM keyval_log WHERE id = ?', id);
+    }
+    if (!(await this.#hasSums(partition, index))) throw new DamagedLog(partition);
   }
 
   /** @throws DamagedLog if the chunk is missing or has changed. */

@@ -91,7 +91,7 @@ async function withRanges(t: ExecutionContext) {
     const rows = Array.from({ length: count }, (): Row => {
       const index = random.below(1000);
       // The tables order long keys with a common start by their hashes.
-      const key = index % 100 === 0 ? `${index}`.padStart(1100, '5') : `${index}`;
+      const key = index % 200 === 0 ? `${index}`.padStart(1100, '5') : `${index}`;
       return random.below(5) === 0 ? [key, '', 0] : [key, `${from}`, from + 1];
     });
     for (const row of rows) model.set(row[0], row);
@@ -103,7 +103,7 @@ async function withRanges(t: ExecutionContext) {
     [...model.values()].filter((row) => row[2] > 0).sort(([one], [other]) => (one < other ? -1 : 1));
   // While another partition has most of the log, the chunks of this one are not sorted.
   for (const part of [step(0, []), step(1, manyRows(200, 1000))]) await store.write({ ...part, partition: 1 });
-  for (let batches = 0; batches < 10; batches += 1) await change(400);
+  for (let batches = 0; batches < 13; batches += 1) await change(400);
   await store.store.drop(1, null);
   return { ...store, change, expected };
 }
@@ -220,6 +220,73 @@ test('S38: an aborted batch that had to wait for merges leaves the log intact', 
   t.like(await manual.store.write(batch.parts, next, 30_000), { leftOut: [0, 1] });
   while ((await manual.mergeSlice()) !== 'done');
   await holds(t, manual, rows);
+});
+
+test('S38: after an aborted batch, no merge is due and the next one reads only its key range', async (t) => {
+  const { site, store, database, write, mergeSlice } = await manualStore(t, SMALL_RANGES, FOREVER_MS);
+  const rows = manyRows(200, 1000);
+  await write(step(1, rows));
+  const batch = batchOf(step(2, [A]), step(0, [A], { partition: 1 }));
+  const pages = [{ rows: batch.next()?.rows as Uint8Array, isLast: false }];
+  await store.write(batch.parts, async () => pages.pop() ?? null, FOREVER_MS);
+  const query = database.query.bind(database);
+  let chunksRead = 0;
+  database.query = async (text, ...values) => {
+    const result = await query(text, ...values);
+    if (text.includes('rows FROM keyval_log')) chunksRead += result.length;
+    return result;
+  };
+  t.is(await store.mergeLog(false), 'later');
+  await mergeSlice();
+  t.deepEqual([chunksRead, (await keysInTables(site)).length], [32, 32]);
+});
+
+test('S38: a merge deletes a corrupt row that does not belong to the log', async (t) => {
+  const store = await manualStore(t, SMALL_RANGES);
+  const rows = manyRows(100, 1000);
+  await store.write(step(1, rows));
+  await store.site.sql("INSERT INTO keyval_log VALUES (999, 0, 1, x'00')");
+  await store.mergeSlice();
+  t.deepEqual(await store.site.sql('SELECT id FROM keyval_log WHERE id = 999'), []);
+  await holds(t, store, rows);
+});
+
+test('S38: large rows and store-merge=immediate drain a log without any background merge', async (t) => {
+  for (const [valueBytes, deferMs] of [
+    [3000, 30_000],
+    [1000, 0],
+  ] as const) {
+    const manual = await manualStore(t, SMALL_RANGES);
+    const [rows, later] = [manyRows(100, 1000), manyRows(20, valueBytes)];
+    await manual.write(step(1, rows));
+    for (let from = 2; from < 10; from += 1) {
+      const batch = batchOf(step(from, later, { keys: 100 }));
+      await manual.store.write(batch.parts, async () => batch.next(), deferMs);
+    }
+    t.is(await loggedBytes(manual.site), 0);
+    await holds(t, manual, [...later, ...rows.slice(20)]);
+  }
+});
+
+test('S38: merged rows leave the log in several slices, and each slice leaves the latest rows', async (t) => {
+  const { site, write, read, mergeSlice } = await manualStore(t);
+  for (let from = 1; from <= 4; from += 1) await write(step(from, manyRows(200, 1000 + from)));
+  const sizes = new Set<number>();
+  while ((await mergeSlice()) !== 'done') {
+    sizes.add(await loggedBytes(site));
+    await holds(t, { read }, manyRows(200, 1004));
+  }
+  t.true(sizes.size > 2);
+});
+
+test('S38: keys that no range can separate fill only about one range of the log', async (t) => {
+  const { site, write } = await manualStore(t, SMALL_RANGES);
+  for (let from = 1; from <= 10; from += 1) {
+    const rows = manyRows(10, 1).map(([key]): Row => [`${from}${key}`.padStart(1000, '.'), '', from + 1]);
+    await write(step(from, rows, { keys: 10 * from }));
+    t.true((await loggedBytes(site)) < 1.5 * 2 ** 15);
+  }
+  t.like(await readOffline(site), { damage: null });
 });
 
 test('S38: the latest row of a hot key survives if its rows alone exceed a key range', async (t) => {
