@@ -7,7 +7,7 @@
 import { copyInto } from './arrays.ts';
 
 const PAGE_BITS = 16;
-const PAGE_LENGTH = 1 << PAGE_BITS;
+export const PAGE_LENGTH: number = 1 << PAGE_BITS;
 const PAGE_MASK = PAGE_LENGTH - 1;
 const LENGTH_MIN = 4;
 const NO_INTEGERS = new Int32Array(0);
@@ -27,6 +27,19 @@ class Column<Page extends Int32Array | Float64Array> {
   constructor(empty: Page) {
     this.pages = [empty];
     this.#empty = empty;
+  }
+
+  /** Returns the page of an element that has been set. By default, the element is at `index & (page.length - 1)`. */
+  pageOf(index: number): Page {
+    return this.pages[index >>> PAGE_BITS] as Page;
+  }
+
+  /** Releases the memory of the elements from index `length` on, which become 0. */
+  truncate(length: number): void {
+    const number = length >>> PAGE_BITS;
+    const dropped = this.pages.splice(number);
+    if (dropped[0] !== undefined) this.pages.push(dropped[0].slice(0, length & PAGE_MASK) as Page);
+    this.bytes = this.pages.reduce((sum, page) => sum + page.byteLength, 0);
   }
 
   /** Extends the page of `index` up to the index `end` or to its full length, and returns it. */
@@ -75,11 +88,6 @@ export class IntColumn extends Column<Int32Array> {
 export class FloatColumn extends Column<Float64Array> {
   constructor() {
     super(NO_FLOATS);
-  }
-
-  /** Returns the page of an element that has been set. The element is at `index & (page.length - 1)`. */
-  pageOf(index: number): Float64Array {
-    return this.pages[index >>> PAGE_BITS] as Float64Array;
   }
 
   get(index: number): number {

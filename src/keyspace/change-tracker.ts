@@ -9,7 +9,8 @@
 
 import { copyInto } from '../base/arrays.ts';
 import { copyBytes, hashBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
-import { IntColumn } from '../base/column.ts';
+import { FloatColumn, IntColumn, PAGE_LENGTH, powerOfTwoAbove } from '../base/column.ts';
+import { NumberSet } from '../base/number-set.ts';
 import { ChangedHashes } from './changed-hashes.ts';
 import { ChangedPrefixes } from './changed-prefixes.ts';
 import type { KeyRange } from './key-range.ts';
@@ -19,9 +20,15 @@ import type { KeyTable } from './key-table.ts';
 export const REMOVAL_KEY = 8;
 const REMOVAL_KEY_LENGTH = 6;
 const SPARE_BYTES = 4096;
-const INITIAL_CAPACITY = 64;
+const SPARE_RECORDS = 64;
 /** If the removal records exceed this size, a check of a range summarizes them instead of reading them every time. */
 const SEARCHED_BYTES_MAX = 64 * 1024;
+/** At this size, they are summarized even without a check, so that no single step has to summarize more. */
+const UNSUMMARIZED_BYTES_MAX = 256 * 1024;
+/** A summary or a check of a range reads at most this many changed keys. With more, every key counts as changed. */
+const EXAMINED_KEYS_MAX = 32_768;
+/** A check of a range also gives up if it would have to find these keys among more records than this. */
+const SEARCHED_RECORDS_MAX = 2 ** 20;
 export const NO_REMOVALS: Uint8Array = new Uint8Array(0);
 
 /** Describes a table's recent changes without its slots, so that another replica's tracker can continue from them. */
@@ -36,6 +43,7 @@ export interface ChangeSummary {
   readonly prefixes: ChangedPrefixes;
 }
 
+const examinedSlots = new Int32Array(EXAMINED_KEYS_MAX);
 const never = (): boolean => false;
 
 export class ChangeTracker {
@@ -45,10 +53,10 @@ export class ChangeTracker {
   since: number;
   /** The log position of the most recent change. */
   lastChange: number;
-  #slots: Int32Array = new Int32Array(0);
-  #positions: Float64Array = new Float64Array(0);
+  readonly #slots: IntColumn = new IntColumn();
+  readonly #positions: FloatColumn = new FloatColumn();
   #count = 0;
-  /** For each slot, its index in `#slots` and `#positions` plus 1, or 0 if no change is recorded for it. */
+  /** For each slot, its index in `#slots` and `#positions` (see `#indexOf`). `forget` leaves obsolete indexes behind. */
   readonly #indexBySlot: IntColumn = new IntColumn();
   /**
    * The removal records, oldest first, in `[#removalsStart, #removalsEnd)`. Records are never overwritten, because a
@@ -93,15 +101,16 @@ export class ChangeTracker {
     const hashes: number[] = [];
     const positions: number[] = [];
     const prefixes = new ChangedPrefixes();
-    if (this.#hashes === null) return { knownSince: lastChange, lastChange, hashes, positions, prefixes };
     const knownSince = Math.max(this.#knownSince, Math.min(position, lastChange));
-    this.#hashes.listAfter(knownSince, hashes, positions);
+    this.#hashes?.listAfter(knownSince, hashes, positions, EXAMINED_KEYS_MAX);
+    const count = this.#hashes === null ? -1 : this.copySlotsAfter(knownSince, examinedSlots);
+    if (count < 0 || count + hashes.length > EXAMINED_KEYS_MAX)
+      return { knownSince: lastChange, lastChange, hashes: [], positions: [], prefixes };
     prefixes.addAll(this.#prefixes, knownSince);
     this.#addRemovedNames(prefixes, knownSince, this.#removalsEnd);
-    for (let index = 0; index < this.#count; index += 1) {
-      const changed = this.#positions[index] as number;
-      const slot = this.#slots[index] as number;
-      if (changed <= knownSince || !hasPersistentKey(table, slot)) continue;
+    for (const slot of examinedSlots.subarray(0, count)) {
+      if (!hasPersistentKey(table, slot)) continue;
+      const changed = this.#positions.get(this.#indexOf(slot));
       const start = table.keyOffset(slot);
       const end = start + table.keyLength(slot);
       hashes.push(hashBytes(table.keyChunk(slot), start, end));
@@ -125,13 +134,14 @@ export class ChangeTracker {
   inherit({ knownSince, lastChange, hashes, positions, prefixes }: ChangeSummary): void {
     this.lastChange = lastChange;
     this.#inheritedUntil = lastChange;
-    this.#knownSince = this.#hashes === null ? lastChange : knownSince;
+    this.#knownSince = this.#hashes === null || hashes.length > EXAMINED_KEYS_MAX ? lastChange : knownSince;
+    if (this.#knownSince === lastChange) return;
     this.#hashes?.reset(hashes, positions);
     this.#prefixes.addAll(prefixes, this.#knownSince);
   }
 
   get bytes(): number {
-    const written = this.#indexBySlot.bytes + this.#slots.byteLength + this.#positions.byteLength;
+    const written = this.#indexBySlot.bytes + this.#slots.bytes + this.#positions.bytes;
     return written + this.#removals.length + (this.#hashes?.bytes ?? 0) + this.#prefixes.bytes;
   }
 
@@ -143,19 +153,19 @@ export class ChangeTracker {
   /** Records a write to the key in `slot`. */
   written(slot: number): void {
     this.lastChange = this.position;
-    if (this.#indexBySlot.get(slot) === 0) {
-      if (this.#count === this.#slots.length) this.#resize();
-      this.#slots[this.#count] = slot;
-      this.#count += 1;
-      this.#indexBySlot.set(slot, this.#count);
+    let index = this.#indexOf(slot);
+    if (index < 0) {
+      index = this.#count++;
+      this.#slots.set(index, slot);
+      this.#indexBySlot.set(slot, index);
     }
-    this.#positions[this.#indexBySlot.at(slot) - 1] = this.position;
+    this.#positions.set(index, this.position);
   }
 
-  #resize(): void {
-    const length = Math.max(INITIAL_CAPACITY, this.#count * 2);
-    this.#slots = copyInto(new Int32Array(length), this.#slots.subarray(0, this.#count));
-    this.#positions = copyInto(new Float64Array(length), this.#positions.subarray(0, this.#count));
+  /** Returns the index of the record of `slot`, or −1 if it has none. */
+  #indexOf(slot: number): number {
+    const index = this.#indexBySlot.get(slot);
+    return index < this.#count && this.#slots.at(index) === slot ? index : -1;
   }
 
   removed(key: Uint8Array, start: number, end: number): void {
@@ -168,6 +178,7 @@ export class ChangeTracker {
     copyBytes(key, start, end, this.#removals, at + REMOVAL_KEY);
     this.#removalsEnd = at + needed;
     this.#hashes?.add(key, start, end, this.position);
+    if (at - this.#summarizedEnd > UNSUMMARIZED_BYTES_MAX) this.#summarizeRemovals(at);
   }
 
   /** Reports a write or removal of the ephemeral key `key[start, end)`. To a store, both are a removal. */
@@ -185,8 +196,8 @@ export class ChangeTracker {
 
   /** Returns true if the key in `slot` may have been written after log position `position`. Ignores inherited writes. */
   isWrittenAfter(position: number, slot: number): boolean {
-    const index = this.#indexBySlot.get(slot);
-    return position < (index === 0 ? this.#knownSince : (this.#positions[index - 1] as number));
+    const index = this.#indexOf(slot);
+    return position < (index < 0 ? this.#knownSince : this.#positions.get(index));
   }
 
   /**
@@ -209,9 +220,11 @@ export class ChangeTracker {
     if (position < this.#knownSince || this.#hashes === null) return true;
     if (this.#removalsEnd - this.#summarizedEnd > SEARCHED_BYTES_MAX) this.#summarizeRemovals(this.#removalsEnd);
     if (this.#prefixes.overlaps(range, position)) return true;
-    for (let index = 0; index < this.#count; index += 1) {
-      const slot = this.#slots[index] as number;
-      if ((this.#positions[index] as number) <= position || !hasPersistentKey(table, slot)) continue;
+    const count = this.#count > SEARCHED_RECORDS_MAX ? -1 : this.copySlotsAfter(position, examinedSlots);
+    if (count < 0) return true;
+    for (let index = 0; index < count; index += 1) {
+      const slot = examinedSlots[index] as number;
+      if (!hasPersistentKey(table, slot)) continue;
       const start = table.keyOffset(slot);
       if (range.includesKey(table.keyChunk(slot), start, start + table.keyLength(slot))) return true;
     }
@@ -229,12 +242,13 @@ export class ChangeTracker {
 
   /** Returns the slots written after log position `position`, in ascending order. Some may have been freed since. */
   slotsAfter(position: number): Int32Array {
-    const slots = new Int32Array(this.#count);
-    let count = 0;
-    for (let index = 0; index < this.#count; index += 1) {
-      if ((this.#positions[index] as number) > position) slots[count++] = this.#slots[index] as number;
-    }
-    return slots.subarray(0, count).sort();
+    const count = this.#count > EXAMINED_KEYS_MAX ? -1 : this.copySlotsAfter(position, examinedSlots);
+    if (count >= 0) return examinedSlots.slice(0, count).sort();
+    const slots = new NumberSet();
+    const pageSlots = new Int32Array(PAGE_LENGTH);
+    for (let first = 0; first < this.#count; first += PAGE_LENGTH)
+      addAll(slots, pageSlots, this.#copyPage(first, position, pageSlots, 0));
+    return slots.toArray();
   }
 
   /**
@@ -243,10 +257,20 @@ export class ChangeTracker {
    */
   copySlotsAfter(position: number, target: Int32Array): number {
     let count = 0;
-    for (let index = 0; index < this.#count; index += 1) {
-      if ((this.#positions[index] as number) <= position) continue;
+    for (let first = 0; first < this.#count && count >= 0; first += PAGE_LENGTH)
+      count = this.#copyPage(first, position, target, count);
+    return count;
+  }
+
+  /** Continues `copySlotsAfter`, which has copied `copied` slots, with the page of records that starts at `first`. */
+  #copyPage(first: number, position: number, target: Int32Array, copied: number): number {
+    const positions = this.#positions.pageOf(first);
+    const slots = this.#slots.pageOf(first);
+    let count = copied;
+    for (let index = 0, end = Math.min(PAGE_LENGTH, this.#count - first); index < end; index += 1) {
+      if ((positions[index] as number) <= position) continue;
       if (count === target.length) return -1;
-      target[count++] = this.#slots[index] as number;
+      target[count++] = slots[index] as number;
     }
     return count;
   }
@@ -261,7 +285,7 @@ export class ChangeTracker {
   }
 
   #firstRemovalAfter(position: number, from: number = this.#removalsStart): number {
-    let at = from;
+    let at = position >= this.lastChange ? this.#removalsEnd : from;
     while (at < this.#removalsEnd && readU48(this.#removals, at) <= position) at = removalEnd(this.#removals, at);
     return at;
   }
@@ -274,18 +298,20 @@ export class ChangeTracker {
     this.#hashes?.forget(since);
     this.#prefixes.forget(since);
     this.forgetRemovedNames(since);
-    const before = this.#count;
-    this.#count = 0;
-    for (let index = 0; index < before; index += 1) {
-      const slot = this.#slots[index] as number;
-      const changed = this.#positions[index] as number;
-      this.#indexBySlot.set(slot, changed > since ? this.#count + 1 : 0);
-      if (changed <= since) continue;
-      this.#slots[this.#count] = slot;
-      this.#positions[this.#count] = changed;
-      this.#count += 1;
+    let count = since === this.lastChange ? 0 : this.#count;
+    for (let index = 0; index < count; index += 1) {
+      if (this.#positions.get(index) > since) continue;
+      // The last record that remains fills the gap, so that as few records as possible move.
+      do count -= 1;
+      while (count > index && this.#positions.get(count) <= since);
+      this.#slots.replace(index, this.#slots.at(count));
+      this.#positions.set(index, this.#positions.get(count));
+      this.#indexBySlot.replace(this.#slots.at(index), index);
     }
-    if (this.#slots.length > 4 * (this.#count + INITIAL_CAPACITY)) this.#resize();
+    this.#count = count;
+    if (this.#slots.bytes <= 4 * (count + SPARE_RECORDS) * Int32Array.BYTES_PER_ELEMENT) return;
+    this.#slots.truncate(powerOfTwoAbove(count + SPARE_RECORDS));
+    this.#positions.truncate(powerOfTwoAbove(count + SPARE_RECORDS));
   }
 
   /**
@@ -305,6 +331,10 @@ export class ChangeTracker {
 /** Returns the end offset of the removal record that starts at offset `at`. This is also the end of its key. */
 export function removalEnd(removals: Uint8Array, at: number): number {
   return at + REMOVAL_KEY + readU16(removals, at + REMOVAL_KEY_LENGTH);
+}
+
+function addAll(set: NumberSet, numbers: Int32Array, count: number): void {
+  for (let index = 0; index < count; index += 1) set.add(numbers[index] as number);
 }
 
 /** Returns false if the key that was written to `slot` has been removed since. It then has a removal record. */

@@ -8,6 +8,8 @@ import { hashBytes } from '../base/bytes.ts';
 
 const CAPACITY_MIN = 16;
 const LOAD_MAX = 0.75;
+/** A table of this capacity takes too long to rebuild, so another one is started when it is full. */
+const CAPACITY_MAX = 2 ** 19;
 
 export class ChangedHashes {
   /** An open-addressing table with linear probing. Position 0 marks a free cell. */
@@ -17,9 +19,11 @@ export class ChangedHashes {
   #newest = 0;
   /** Cells with a log position up to this one are obsolete and are dropped by the next rebuild. */
   #forgotten = 0;
+  /** The full table that preceded this one. */
+  #older: ChangedHashes | null = null;
 
   get bytes(): number {
-    return this.#hashes.byteLength + this.#positions.byteLength;
+    return this.#hashes.byteLength + this.#positions.byteLength + (this.#older?.bytes ?? 0);
   }
 
   /** Records that `key[start, end)` was removed at `position`. Positions are positive and never decrease. */
@@ -29,7 +33,7 @@ export class ChangedHashes {
     this.#newest = position;
   }
 
-  /** Replaces all records. The two arrays are parallel, and may list a hash several times and in any order. */
+  /** Fills an empty table. The two arrays are parallel, and may list a hash several times and in any order. */
   reset(hashes: readonly number[], positions: readonly number[]): void {
     this.#allocate(capacityFor(hashes.length));
     for (const [index, hash] of hashes.entries()) {
@@ -39,9 +43,11 @@ export class ChangedHashes {
     }
   }
 
-  /** Appends the records after log position `position` to the two parallel arrays. */
-  listAfter(position: number, hashes: number[], positions: number[]): void {
-    for (let cell = 0; cell < this.#positions.length; cell += 1) {
+  /** Appends the records after log position `position` to the two parallel arrays, until they exceed `limit`. */
+  listAfter(position: number, hashes: number[], positions: number[], limit: number): void {
+    if (position >= this.#newest) return;
+    this.#older?.listAfter(position, hashes, positions, limit);
+    for (let cell = 0; cell < this.#positions.length && hashes.length <= limit; cell += 1) {
       if ((this.#positions[cell] as number) <= position) continue;
       hashes.push(this.#hashes[cell] as number);
       positions.push(this.#positions[cell] as number);
@@ -50,12 +56,14 @@ export class ChangedHashes {
 
   /** Returns the position of the last change of the key, or 0 if none is recorded. */
   positionOf(key: Uint8Array, start: number, end: number): number {
-    return this.#positions[this.#cellOf(hashBytes(key, start, end))] as number;
+    return this.#positions[this.#cellOf(hashBytes(key, start, end))] || (this.#older?.positionOf(key, start, end) ?? 0);
   }
 
   /** Marks the records up to log position `position` as obsolete, so that their memory can be reclaimed. */
   forget(position: number): void {
     this.#forgotten = position;
+    if (this.#older !== null && position >= this.#older.#newest) this.#older = null;
+    this.#older?.forget(position);
     if (position >= this.#newest && this.#hashes.length > CAPACITY_MIN) this.#allocate(CAPACITY_MIN);
   }
 
@@ -73,7 +81,18 @@ export class ChangedHashes {
     this.#positions[cell] = position;
   }
 
+  #startTable(): void {
+    const full = new ChangedHashes();
+    full.#hashes = this.#hashes;
+    full.#positions = this.#positions;
+    full.#newest = this.#newest;
+    full.#older = this.#older;
+    this.#older = full;
+    this.#allocate(CAPACITY_MIN);
+  }
+
   #rebuild(): void {
+    if (this.#hashes.length >= CAPACITY_MAX) return this.#startTable();
     const hashes = this.#hashes;
     const positions = this.#positions;
     let live = 0;

@@ -18,6 +18,7 @@
 import type { Arena } from '../base/arena.ts';
 import { bytesEqual, copyBytes } from '../base/bytes.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
+import { NumberSet } from '../base/number-set.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
 import type { ChangeTracker } from './change-tracker.ts';
 import {
@@ -68,7 +69,6 @@ const DEADLINE_BYTES_MAX = 40;
  * real deadline is this late.
  */
 export const EPHEMERAL: number = Number.MAX_SAFE_INTEGER;
-const EPHEMERAL_SLOT_BYTES = 32;
 
 export class KeyTable {
   /** Records changed keys for the durable store. Null if the cluster has no durable store. */
@@ -80,7 +80,7 @@ export class KeyTable {
   /** The memory that removing all evictable keys would free, at least. */
   evictableBytes = 0;
   evictableCount = 0;
-  readonly #ephemeralSlots: Set<number> = new Set();
+  #ephemeralSlots: NumberSet = new NumberSet();
   readonly #index: KeyIndex;
   readonly #order: KeyOrder;
   readonly #expiration: Expiration;
@@ -109,8 +109,8 @@ export class KeyTable {
     return this.#index.size - this.ephemeralCount;
   }
 
-  get ephemeralSlots(): ReadonlySet<number> {
-    return this.#ephemeralSlots;
+  ephemeralSlots(): Int32Array {
+    return this.#ephemeralSlots.toArray();
   }
 
   /** Every slot number is less than this. */
@@ -123,7 +123,7 @@ export class KeyTable {
    * data retained by snapshots.
    */
   get bytes(): number {
-    const indexBytes = this.#index.bytes + this.#order.bytes + this.ephemeralCount * EPHEMERAL_SLOT_BYTES;
+    const indexBytes = this.#index.bytes + this.#order.bytes + this.#ephemeralSlots.bytes;
     const trackerBytes = (this.notes?.bytes ?? 0) + (this.uses?.bytes ?? 0);
     return indexBytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + trackerBytes;
   }
@@ -261,7 +261,7 @@ export class KeyTable {
     this.#order.clear();
     this.#index.clear();
     this.#expiration.clear();
-    this.#ephemeralSlots.clear();
+    this.#ephemeralSlots = new NumberSet();
     this.ephemeralCount = 0;
     this.evictableBytes = 0;
     this.evictableCount = 0;

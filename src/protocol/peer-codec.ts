@@ -68,6 +68,7 @@
  *   SNPD   partition u16 | configuration u32 | number u32 | status u8
  *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory. The reply to number
  *          0 has status 0, and continues with keys u32 | sum u32 u32 × buckets, if the sender has a base copy.
+ *          After the last chunk, status 0 is repeated as a sign of progress while obsolete keys are removed.
  *   STLL   incarnation 8 bytes | nodeId u48 | stalledMs u32
  *          Reports how long the sender's main thread has been blocked. Another thread sends it on the liveness
  *          link. A report is valid for 300 ms and is repeated while the stall lasts.

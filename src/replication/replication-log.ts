@@ -80,7 +80,7 @@ export class ReplicationLog {
   /** The segment to which entries are appended, and the earlier ones that still have entries, oldest first. */
   #last: Segment = new Segment(BYTES_MIN, ENTRIES_MIN);
   readonly #earlier: Segment[] = [];
-  /** A drained segment, retained until the log is empty so that a constant backlog allocates nothing. */
+  /** A drained segment, retained until the log is short so that a constant backlog allocates nothing. */
   #spare: Segment | null = null;
   #used = 0;
   /** True if a large data buffer is to be released as soon as the log is empty. */
@@ -233,7 +233,7 @@ export class ReplicationLog {
     return earlier[index] as Segment;
   }
 
-  /** Returns the buffer that holds the entry at `position`. The next append may move the entry. */
+  /** Returns the buffer that holds the entry at `position`. Any change of the log may move the entry. */
   data(position: number): Uint8Array {
     return (position >= this.#last.start ? this.#last : this.#earlierSegmentOf(position)).data;
   }
@@ -320,15 +320,22 @@ export class ReplicationLog {
 
   /**
    * Releases a large data buffer, either now or when the log is next empty. Call it periodically. Releasing it every
-   * time that the log becomes empty would allocate a new buffer for every batch of a bulk write.
+   * time that the log becomes empty would allocate a new buffer for every batch of a bulk write. A log may never
+   * be empty under pipelined writes, so one that has held a backlog shrinks as soon as it is short.
    */
   releaseSpareBytes(): void {
-    const isLarge = this.#last.data.length > RETAINED_BYTES_MAX;
-    this.#isReleaseDue = isLarge && this.first !== this.next;
-    this.isInReserve &&= this.#isReleaseDue;
-    if (!isLarge || this.#isReleaseDue) return;
+    const { data, mask } = this.#last;
+    const count = this.next - this.first;
+    const isLarge = data.length > RETAINED_BYTES_MAX;
+    const hadBacklog = this.isInReserve || this.#spare !== null || data.length >= SEGMENT_BYTES;
+    const isShort = hadBacklog && this.#earlier.length === 0 && 4 * this.#used < data.length;
+    this.#isReleaseDue = isLarge && count > 0;
+    if (this.#isReleaseDue && !isShort) return;
+    this.isInReserve = false;
+    if (!isLarge) return;
     this.#spare = null;
-    this.#resize(BYTES_MIN, Math.min(this.#last.mask + 1, RETAINED_ENTRIES_MAX));
+    const entries = Math.min(mask + 1, Math.max(RETAINED_ENTRIES_MAX, powerOfTwoAbove(count)));
+    this.#resize(Math.max(BYTES_MIN, powerOfTwoAbove(this.#used)), entries);
   }
 
   /** Discards the entry at `position` and all later entries (R15). */

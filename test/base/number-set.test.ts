@@ -15,6 +15,7 @@ test('NumberSet agrees with a Set after random adds and deletes', (t) => {
       } else t.is(numbers.delete(number), model.delete(number));
       t.is(numbers.size, model.size);
     }
+    t.deepEqual(numbers.toArray(), Int32Array.from(model).sort());
   });
   fc.assert(run);
 });

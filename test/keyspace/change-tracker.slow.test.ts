@@ -226,3 +226,62 @@ test('C21: writing or removing an ephemeral key is not recorded as a change', (t
   t.is(subject.notes.lastChange, 1);
   t.false(isPrefixChanged(subject, 0, 'service/'));
 });
+
+test('S3: the change tracker lists exactly the remaining slots of many writes after each partial discard', (t) => {
+  const notes = new ChangeTracker(0, false);
+  const positions = new Int32Array(300_000);
+  const slots = positions.map((_, slot) => slot);
+  for (const [writes, remaining] of [
+    [400_000, 200_000],
+    [1000, 60_000],
+    [150_000, 100],
+    [70_000, 0],
+  ] as const) {
+    for (let count = 0; count < writes; count += 1) {
+      const slot = (++notes.position * 7919) % slots.length;
+      positions[slot] = notes.position;
+      notes.written(slot);
+    }
+    const stored = notes.position - remaining;
+    notes.forget(stored);
+    const expected = slots.filter((slot) => (positions[slot] as number) > stored).join();
+    t.true(notes.slotsAfter(0).join() === expected);
+    t.true(slots.filter((slot) => notes.isWrittenAfter(stored, slot)).join() === expected);
+    t.true(notes.bytes < 5 * slots.length + 4 * notes.notedBytes);
+  }
+});
+
+test('S37: with too many unsettled keys to examine, every key counts as changed until they are settled', (t) => {
+  const subject = new Subject();
+  subject.apply(Array.from({ length: 70_000 }, (_, index) => ({ kind: 'put', key: 7 * index + 1, bytes: 0 })));
+  t.deepEqual(
+    [0, 69_000].map((settled) => isPrefixChanged(subject, settled, 'other')),
+    [true, false],
+  );
+  t.is(subject.notes.summarize(69_000, subject.table).hashes.length, 1000);
+  subject.restart(0);
+  for (const key of [1, 2])
+    t.deepEqual(
+      [0, 70_000].map((settled) => subject.isChangedAfter(settled, key)),
+      [true, false],
+    );
+});
+
+test('S11: the change tracker finds the last removal of a key among more removals than one hash table holds', (t) => {
+  const { notes, table } = new Subject();
+  const key = Buffer.alloc(4);
+  const remove = (id: number): void => {
+    notes.position += 1;
+    notes.removed(key, 0, key.writeInt32BE(id));
+  };
+  const lastRemovalOf = (id: number): number => notes.lastRemovalOf(key, 0, key.writeInt32BE(id));
+  for (let id = 1; id <= 400_000; id += 1) remove(id);
+  remove(7);
+  notes.forget(2);
+  t.deepEqual([0, 6, 7, 400_000].map(lastRemovalOf), [2, 6, 400_001, 400_000]);
+  t.is(notes.summarize(380_001, table).hashes.length, 20_000);
+  t.is(notes.summarize(2, table).knownSince, 400_001);
+  notes.forget(400_000);
+  t.is(lastRemovalOf(7), 400_001);
+  t.true(notes.bytes < 500_000);
+});

@@ -156,12 +156,13 @@ test('the log grows to store an entry that is larger than its buffer', (t) => {
   t.true(log.bytes > 100_000);
 });
 
-test('the log frees the memory of a burst of large entries once all of them are dropped', (t) => {
+test('the log frees the memory of a burst of large entries as they are dropped', (t) => {
   const log = new ReplicationLog();
   const large = new Uint8Array(64 * 1024);
   for (let count = 1; count <= 100; count += 1) log.append(1, count, 2, 6, large, 0, large.length);
-  log.dropBefore(99);
   t.true(log.bytes > 100 * large.length);
+  log.dropBefore(99);
+  t.true(log.bytes < 3 * large.length);
   t.is(log.length(99), ENTRY_HEAD_BYTES + large.length);
   log.dropBefore(100);
   t.true(log.bytes < 100_000);
@@ -289,5 +290,21 @@ test('a large log grows without moving its entries, and reuses its buffers while
       log.dropBefore(log.first + 1);
     }
     t.is(buffers.size, 4);
+  }
+});
+
+test('a log that is never empty leaves the reserve and releases its buffers after a backlog', (t) => {
+  for (const backlog of [500, 3000, 10_000]) {
+    const log = new ReplicationLog();
+    while (log.next < backlog) log.append(1, log.next, 1, log.next, new Uint8Array(1000), 0, 1000);
+    log.setOwner(backlog - 1, t, 1);
+    log.isInReserve = true;
+    log.releaseSpareBytes();
+    t.true(log.isInReserve);
+    log.dropBefore(backlog - 10);
+    t.false(log.isInReserve);
+    t.true(log.bytes < 100_000, `${log.bytes} bytes`);
+    for (let position = log.first; position < backlog; position += 1) t.is(log.timeMs(position), position);
+    t.true(log.owner(backlog - 1) === t);
   }
 });

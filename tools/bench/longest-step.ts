@@ -3,6 +3,8 @@
  * garbage collection pauses. A step is a batch of operations, like the one that a node handles in an event-loop turn.
  */
 import { Arena } from '../../src/base/arena.ts';
+import { ChangeTracker } from '../../src/keyspace/change-tracker.ts';
+import { KeyRange } from '../../src/keyspace/key-range.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { SnapshotState, TableSnapshot } from '../../src/keyspace/table-snapshot.ts';
 import { UseOrder } from '../../src/node/eviction/use-order.ts';
@@ -13,6 +15,7 @@ const BATCH = 256;
 const HOUR_MS = 3_600_000;
 const LOG_BYTES = 128 * 1024 * 1024;
 const VALUE = new Uint8Array(32);
+const UNCHANGED = new KeyRange().setPrefix(Buffer.from('other'), 0, 5);
 const key = Buffer.from('{shop}/key/0000');
 
 /** Calls `step` until it returns false, and prints the longest and the total CPU time. */
@@ -42,6 +45,37 @@ function measureKeys(phase: string, table: KeyTable, count: number, operate: (in
   });
 }
 
+function measureOnce(phase: string, step: () => void): void {
+  measure(phase, () => {
+    step();
+    return false;
+  });
+}
+
+/** Measures the change notes of a write-through store that lags by `count` writes, and then by as many removals. */
+function measureNotes(table: KeyTable, count: number, put: () => void): void {
+  const notes = new ChangeTracker(0, true);
+  table.notes = notes;
+  for (const [name, change] of [
+    ['writes', put],
+    ['removals', () => table.remove(table.find(key, 0, key.length))],
+  ] as const) {
+    const stored = notes.position;
+    measureKeys(`note ${name}`, table, count, () => {
+      notes.position += 1;
+      change();
+    });
+    for (const settled of [stored, Math.max(stored, notes.position - 32_000)]) {
+      measureOnce('  summarize', () => notes.restartedAt(notes.position).inherit(notes.summarize(settled, table)));
+      measureOnce('  check range', () => notes.isRangeChangedAfter(settled, UNCHANGED, table));
+    }
+    measureOnce('  start batch', () => [notes.slotsAfter(stored), notes.removalsAfter(stored)]);
+    measureOnce('  forget half', () => notes.forget(stored + Math.ceil(count / 2)));
+    measureOnce('  forget all', () => notes.forget(notes.position));
+  }
+  table.notes = null;
+}
+
 function measureTable(keys: number): void {
   const arena = new Arena();
   const table = new KeyTable(arena);
@@ -64,6 +98,7 @@ function measureTable(keys: number): void {
     return table.size > 0;
   });
   measureKeys('refill', table, keys, (index) => put(HOUR_MS + index));
+  measureNotes(table, Math.ceil(keys / 3), () => put(HOUR_MS));
   measure('clear', () => {
     if (table.size > 0) table.clear();
     return arena.sweep();
@@ -76,10 +111,7 @@ function measureLog(): void {
     for (let count = 0; count < BATCH; count++) log.append(1, log.next, 1, 0, VALUE, 0, VALUE.length);
     return log.occupiedBytes < LOG_BYTES;
   });
-  measure('drop the log', () => {
-    log.dropBefore(log.next);
-    return false;
-  });
+  measureOnce('drop the log', () => log.dropBefore(log.next));
 }
 
 await runTool(

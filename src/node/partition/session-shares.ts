@@ -168,7 +168,7 @@ export class SessionShares {
   /** Counts the small or the large ephemeral keys. In a cluster with several users, a key belongs to its lock's holder. */
   #countEphemeral(state: PartitionState, tally: Tally, isLarge: boolean): number {
     const { keys } = state;
-    for (const slot of keys.ephemeralSlots) {
+    for (const slot of keys.ephemeralSlots()) {
       const bytes = bytesNeeded(keys.keyLength(slot), keys.valueLength(slot));
       if (bytes > SMALL_EPHEMERAL_BYTES_MAX !== isLarge) continue;
       const user = this.#context.access.isShared ? ownerOf(state, slot) : NO_USER;

@@ -376,12 +376,12 @@ export class CatchUp {
 
   #onSliceAcknowledged(transfer: Transfer): void {
     const { nowMs } = this.#context;
-    const sentAtMs = transfer.open.shift();
-    if (sentAtMs === undefined) return;
-    transfer.window.answered(nowMs - sentAtMs);
-    transfer.taken += 1;
     transfer.progressAtMs = nowMs;
     transfer.pace.onProgress();
+    const sentAtMs = transfer.open.shift();
+    if (sentAtMs === undefined) return; // The follower has all slices, and is removing obsolete keys (S36).
+    transfer.window.answered(nowMs - sentAtMs);
+    transfer.taken += 1;
     if (!transfer.window.isLong) return this.#sendSoon(transfer);
     for (const other of this.#sending)
       if (other.window === transfer.window && !other.snapshot.isPreparing && this.#isWanted(other))

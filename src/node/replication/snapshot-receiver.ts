@@ -105,7 +105,7 @@ export class SnapshotReceiver {
     const slice = messageId === codec.SNAP_COMPRESSED ? decompress(body) : body;
     if (slice === null) return false;
     const status = this.#receiveSlice(peer, backup, number, new Uint8Array(slice));
-    return status === null || this.#replyStatus(peer, partition, configuration, number, status);
+    return this.#replyStatus(peer, partition, configuration, number, status);
   }
 
   #replyStatus(peer: Peer, partition: number, configuration: number, number: number, status: number): true {
@@ -118,8 +118,8 @@ export class SnapshotReceiver {
     return true;
   }
 
-  /** Returns the status for the primary, or null if `#finishSoon` sends it. */
-  #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number | null {
+  /** Returns the status for the primary. */
+  #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
     const known = this.#loading.get(backup.id);
     const isContinuation =
       known !== undefined && known.number === number && known.peer === peer && known.backup === backup;
@@ -134,20 +134,20 @@ export class SnapshotReceiver {
     return this.#advance(loading, () => loading.loader.take(slice));
   }
 
-  /** Removes the obsolete keys of a base copy, one step per event-loop turn, and then replies to the last slice (S36). */
-  #finishSoon(loading: Loading): null {
+  /** Removes the obsolete keys of a base copy, one step per event-loop turn, and reports each step as progress (S36). */
+  #finishSoon(loading: Loading): number {
     const { peer, backup, loader, number } = loading;
     this.#context.ports.timers.atTurnEnd(() => {
       if (!loader.isFinishing) return;
       loading.heardAtMs = this.#context.touch();
       const status = this.#advance(loading, () => loader.finishStep());
-      if (status !== null) this.#replyStatus(peer, backup.id, backup.epoch, number, status);
+      this.#replyStatus(peer, backup.id, backup.epoch, number, status);
     });
-    return null;
+    return codec.SnapStatus.more;
   }
 
   /** Runs a step of the loader, and installs the snapshot if that completes it. */
-  #advance(loading: Loading, step: () => void): number | null {
+  #advance(loading: Loading, step: () => void): number {
     const { peer, backup } = loading;
     try {
       step();

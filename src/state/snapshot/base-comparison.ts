@@ -16,6 +16,8 @@ const ENTRY_BYTES = 100;
  * snapshot if these buckets hold more of its keys.
  */
 const REPLACED_KEYS_MAX = 100_000;
+/** So does any follower if this share of the buckets differs too, because it holds their old and new keys together. */
+const REPLACED_SHARE_MAX = 1 / 4;
 
 /** A follower's description of its base copy. */
 export interface BaseOffer {
@@ -77,7 +79,9 @@ export class BaseComparison implements EntrySink {
   result(): Replacement | null {
     const digest = this.#digest;
     const { count, bitmap } = digest.differingBuckets(this.#offer.digest);
-    if (this.#offer.removesInOneTurn && (count / digest.buckets) * this.#offer.keys > REPLACED_KEYS_MAX) return null;
+    const { keys, removesInOneTurn } = this.#offer;
+    const share = count / digest.buckets;
+    if (share * keys > REPLACED_KEYS_MAX && (removesInOneTurn || share > REPLACED_SHARE_MAX)) return null;
     const writer = new ByteWriter();
     beginPart(writer, Part.base, BASE_BYTES + bitmap.length);
     for (const half of digest.total()) writer.u32(half);

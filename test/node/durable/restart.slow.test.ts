@@ -1,6 +1,8 @@
 // A restarted node reads its local store once, and receives and stores only the keys that differ (S35, S36).
 import type { Watermark } from '../../../src/durable/store-port.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
+import { WritePace } from '../../../src/node/replication/write-pace.ts';
+import { BasePatch } from '../../../src/state/snapshot/base-copy.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { checksumOf, type SimRow } from '../../../src/testing/store/sim-rows.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
@@ -278,5 +280,37 @@ scenario(
     t.like(c.logged(' reading the store').at(0), { keys: KEYS, partitions: 4 });
     t.like(c.logged('finished reading the store').at(-1), { keys: KEYS, partitions: 4 });
     t.is(primary.node && nodeStatus(primary.node).keptIn, 'store');
+  },
+);
+
+scenario(
+  'H7: each step in which a follower removes obsolete keys counts as progress',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    await c.killAndStart();
+    await c.stored();
+    const [follower] = c.backups;
+    await c.stop([follower]);
+    await change(c);
+    const { removeUnsent } = BasePatch.prototype;
+    const { onProgress } = WritePace.prototype;
+    t.teardown(() => {
+      BasePatch.prototype.removeUnsent = removeUnsent;
+      WritePace.prototype.onProgress = onProgress;
+    });
+    let steps = 0;
+    let reports = 0;
+    BasePatch.prototype.removeUnsent = function () {
+      return ++steps > 100 && removeUnsent.call(this);
+    };
+    WritePace.prototype.onProgress = function () {
+      reports += 1;
+      onProgress.call(this);
+    };
+    await c.start();
+    await c.until(() => !c.storedKeys(follower).includes('k2'));
+    t.true(reports > 100, `${reports} reports`);
+    t.deepEqual(c.logged('snapshot given up'), []);
   },
 );

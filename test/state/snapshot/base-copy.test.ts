@@ -130,13 +130,24 @@ test('a full snapshot is sent instead of an incremental one if an older follower
   t.deepEqual([state.keys.size, state.storedDifference], [3, null]);
 });
 
+test('a large base copy is replaced by a full snapshot only if more than a quarter of its buckets differ', (t) => {
+  const isIncremental = (remaining: number): boolean => {
+    const arena = new Arena();
+    const base = baseOf(arena, manyKeys(100));
+    const slices = slicesOf(stateOf(manyKeys(remaining)), { ...offerOf(base), keys: 10_000_000 });
+    return load(arena, base, slices).storedDifference !== null;
+  };
+  t.deepEqual([98, 80].map(isIncremental), [true, false]);
+});
+
 test('an incremental snapshot removes more than 100,000 keys in small steps', (t) => {
   const arena = new Arena();
   const base = baseOf(arena, manyKeys(150_000));
   const primary = stateOf(manyKeys(3));
   const loader = new StateLoader(arena, emptyState, () => base);
+  const offer = { ...offerOf(base), keys: 1 }; // With the true number, the primary would send a full snapshot.
   const sizes = [base.keys.size];
-  for (const slice of slicesOf(primary, offerOf(base))) loader.take(slice);
+  for (const slice of slicesOf(primary, offer)) loader.take(slice);
   for (sizes.push(base.keys.size); loader.isFinishing; sizes.push(base.keys.size)) loader.finishStep();
   t.true(sizes.every((size, step) => size - (sizes[step + 1] ?? 3) <= 2000));
   const { keys, storedDifference } = loader.state();
