@@ -65,6 +65,8 @@ export class LockTable {
   endedCount = 0;
   /** Called with a lock's slot just before an exclusive grant is released, downgraded or abandoned. */
   onExclusiveEnd: (slot: number) => void = () => undefined;
+  /** The open snapshots. Every method that changes a lock or its requests must first let them save it. */
+  readonly snapshots: Set<{ save(slot: number): void }> = new Set();
 
   constructor(arena: Arena) {
     this.index = new KeyIndex(arena);
@@ -403,6 +405,10 @@ export class LockTable {
     this.endedCount = 0;
   }
 
+  #save(slot: number): void {
+    for (const snapshot of this.snapshots) snapshot.save(slot);
+  }
+
   // ---- acquiring
 
   /**
@@ -437,6 +443,7 @@ export class LockTable {
   }
 
   #assign(request: number, slot: number): void {
+    if (this.snapshots.size > 0) this.#save(slot);
     this.requests.setLock(request, slot);
     if (this.requests.permits(request) > 0) this.permits.join(request);
   }
@@ -453,6 +460,7 @@ export class LockTable {
     nowMs: number,
     onRemove: (held: number) => void,
   ): void {
+    if (this.snapshots.size > 0) this.#save(slot);
     for (let held = this.firstGranted(slot), next = NONE; held !== NONE; held = next) {
       next = this.grantedAfter(held);
       if (this.requests.mode(held) === LockMode.null) continue;
@@ -519,6 +527,7 @@ export class LockTable {
     const slot = requests.lock(request);
     const held = requests.mode(request);
     assert(this.conversions.pending(request) === undefined, 'the lock already has a pending conversion');
+    if (this.snapshots.size > 0) this.#save(slot);
     if (isDownward(held, mode)) {
       this.#downgrade(request, mode);
       this.#grantToWaiters(slot, epoch, operation, nowMs);
@@ -624,6 +633,7 @@ export class LockTable {
    * operation). The newly granted requests are added to `granted`.
    */
   release(request: number, epoch: number, operation: number, nowMs: number): void {
+    if (this.snapshots.size > 0) this.#save(this.requests.lock(request));
     const slot = this.requests.lock(request);
     this.#removeHolder(request);
     this.#grantToWaiters(slot, epoch, operation, nowMs);
@@ -652,6 +662,7 @@ export class LockTable {
    * call `release` (L13).
    */
   abandon(request: number, untilMs: number): void {
+    if (this.snapshots.size > 0) this.#save(this.requests.lock(request));
     if (this.requests.mode(request) === LockMode.exclusive) this.onExclusiveEnd(this.requests.lock(request));
     if (this.conversions.pending(request) !== undefined) this.#endConversion(request);
     this.held.remove(this.requests.attachment(request), request);
@@ -671,6 +682,7 @@ export class LockTable {
    * caller must call `settle` afterwards.
    */
   endWait(request: number): void {
+    if (this.snapshots.size > 0) this.#save(this.requests.lock(request));
     if (this.conversions.pending(request) !== undefined) return this.#endConversion(request);
     assert(this.requests.isWaiting(request), 'cannot cancel a lock request that is not waiting');
     this.queues.remove(this.requests.lock(request), request);
@@ -692,6 +704,7 @@ export class LockTable {
 
   /** Undoes a granted conversion that the client never learned of, restoring the previous mode and fencing token. */
   revert(request: number, epoch: number, operation: number, nowMs: number): void {
+    if (this.snapshots.size > 0) this.#save(this.requests.lock(request));
     const previous = this.conversions.previous(request) as Conversion;
     const { requests } = this;
     this.conversions.forget(request);
@@ -703,6 +716,7 @@ export class LockTable {
 
   /** Grants the lock in `slot` to the next waiters if possible. Does nothing if the lock no longer exists. */
   settle(slot: number, epoch: number, operation: number, nowMs: number): void {
+    if (this.snapshots.size > 0) this.#save(slot);
     if (this.firstGranted(slot) !== NONE || this.queues.first(slot) !== NONE)
       this.#grantToWaiters(slot, epoch, operation, nowMs);
   }

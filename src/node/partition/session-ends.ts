@@ -85,7 +85,7 @@ export class SessionEnds {
   releaseFirst(slot: number): void {
     const held = this.#locks.firstHeld(slot);
     if (held === NONE || !this.#partition.writable) return;
-    this.#appendRelease(slot, held);
+    this.#appendCancel(slot, held, true);
     this.#partition.changed();
   }
 
@@ -102,7 +102,7 @@ export class SessionEnds {
     let appended = 0;
     let wait = this.#locks.firstWait(ending.slot);
     for (; wait !== NONE && appended < limit && !this.#partition.primary.exhausted; appended += 1) {
-      this.#appendCancel(ending.slot, this.#locks.waitSequence(wait), false);
+      this.#appendCancel(ending.slot, wait, false);
       wait = this.#locks.waitAfter(wait);
     }
     ending.from = this.#partition.log.next;
@@ -119,7 +119,7 @@ export class SessionEnds {
     for (let examined = 0; request !== NONE && appended < count && examined < EXAMINED_MAX; examined += 1) {
       if (this.#partition.primary.exhausted) return appended;
       if (this.#canReleaseAlone(ending, request)) {
-        this.#appendRelease(slot, request);
+        this.#appendCancel(slot, request, true);
         appended += 1;
       }
       request = this.#locks.heldAfter(request);
@@ -156,12 +156,9 @@ export class SessionEnds {
     return slots;
   }
 
-  #appendRelease(slot: number, request: number): void {
-    this.#appendCancel(slot, this.#locks.requests.sequence(request), true);
-  }
-
-  #appendCancel(slot: number, sequence: number, releases: boolean): void {
+  #appendCancel(slot: number, request: number, releases: boolean): void {
     const body = this.#bodyFor(slot, CANCEL_BYTES);
+    const sequence = releases ? this.#locks.requests.sequence(request) : this.#locks.waitSequence(request);
     writeU32(body, CANCEL_SEQUENCE, sequence);
     body[CANCEL_RELEASE] = releases ? 1 : 0;
     this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
@@ -203,7 +200,7 @@ export class SessionEnds {
       const slot = locks.requests.attachment(request);
       const ending = this.#endings.find((one) => one.slot === slot);
       if (ending === undefined) continue;
-      if (this.#canReleaseAlone(ending, request)) this.#appendRelease(slot, request);
+      if (this.#canReleaseAlone(ending, request)) this.#appendCancel(slot, request, true);
       else this.#finish(ending);
     }
   }

@@ -1,6 +1,6 @@
 /**
  * Takes a snapshot of a partition's committed state at one revision, and encodes it in slices of bounded size while
- * further log entries are applied (R21). Sessions and locks are copied up front. Keys are copy-on-write: a key is
+ * further log entries are applied (R21). Sessions are copied up front. Locks and keys are copy-on-write: each is
  * copied before it changes, unless it has already been sent (table-snapshot.ts). A differential snapshot omits the keys
  * that the receiver already has (base-comparison.ts).
  *
@@ -18,9 +18,10 @@ import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/tab
 import type { PartitionState } from '../partition-state.ts';
 import { BaseComparison, type BaseOffer, type Replacement } from './base-comparison.ts';
 import { changeParts, type UnsettledChanges } from './change-parts.ts';
-import { beginPart, controlParts } from './control-parts.ts';
+import { beginPart, partsAfterLocks, partsBeforeLocks } from './control-parts.ts';
 import * as layout from './layout.ts';
 import { Part } from './layout.ts';
+import { LockSnapshot } from './lock-snapshot.ts';
 
 export interface SnapshotHead {
   readonly partition: number;
@@ -44,8 +45,8 @@ export class StateSnapshot implements EntrySink {
   #comparison: BaseComparison | null;
   /** The keys to send, or null if all are sent. */
   #replacement: Replacement | null = null;
-  /** The unsent chunks of the encoded header, sessions and locks. */
-  #prepared: Uint8Array[];
+  /** The unsent parts that precede the keys. */
+  readonly #prepared: (Uint8Array | LockSnapshot)[];
   readonly #end: Uint8Array;
   /** The unsent remainder of a value that did not fit into the previous slice. */
   #rest: Uint8Array = EMPTY;
@@ -74,7 +75,8 @@ export class StateSnapshot implements EntrySink {
       head.epoch === appliedEpoch && head.operation === appliedOperation,
       'snapshot: the header must match the applied revision',
     );
-    this.#prepared = [headPart(state, head), ...controlParts(state)];
+    const locks = new LockSnapshot(state.locks);
+    this.#prepared = [headPart(state, head), partsBeforeLocks(state), locks, partsAfterLocks(state)];
     if (unsettled !== null) this.#prepared.push(changeParts(unsettled));
     this.#end = endPart(state);
     this.#table = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
@@ -108,7 +110,8 @@ export class StateSnapshot implements EntrySink {
    * them.
    */
   get bytes(): number {
-    return this.#prepared.reduce((sum, chunk) => sum + chunk.length, this.#rest.length);
+    const sizes = this.#prepared.map((one) => (one instanceof LockSnapshot ? one.bytes : one.buffer.byteLength));
+    return sizes.reduce((sum, bytes) => sum + bytes, this.#rest.length);
   }
 
   /**
@@ -151,7 +154,7 @@ export class StateSnapshot implements EntrySink {
   close(): void {
     this.#table.close();
     this.#comparison?.table.close();
-    this.#prepared = [];
+    for (const one of this.#prepared.splice(0)) if (one instanceof LockSnapshot) one.close();
     this.#rest = EMPTY;
     this.#slice = new ByteWriter();
     this.#ended = true;
@@ -181,6 +184,12 @@ export class StateSnapshot implements EntrySink {
   /** Copies as many of the encoded header, session and lock parts into the slice as fit, and at least one. */
   #writePrepared(): void {
     for (let chunk = this.#prepared.shift(); chunk !== undefined; chunk = this.#prepared.shift()) {
+      if (chunk instanceof LockSnapshot) {
+        const parts = chunk.next(this.#sliceEnd);
+        if (parts === null) chunk.close();
+        else this.#prepared.unshift(parts, chunk);
+        continue;
+      }
       let to = 0;
       while (to < chunk.length) {
         const end = to + layout.PART_HEAD_BYTES + readU32(chunk, to + 1);

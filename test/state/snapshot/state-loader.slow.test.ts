@@ -7,11 +7,11 @@ import { writeU32 } from '../../../src/base/bytes.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { LockTable } from '../../../src/lock/lock-table.ts';
-import { controlParts } from '../../../src/state/snapshot/control-parts.ts';
 import { RequestState } from '../../../src/state/snapshot/layout.ts';
 import { StateLoader } from '../../../src/state/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/state/snapshot/state-snapshot.ts';
 import fc from '../../helpers/fast-check.ts';
+import { controlParts } from './support/control-parts.ts';
 import { emptyState, History, type Step } from './support/history.ts';
 import { wholeState } from './support/whole-state.ts';
 

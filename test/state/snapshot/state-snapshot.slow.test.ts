@@ -4,10 +4,10 @@
  */
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
-import { controlParts } from '../../../src/state/snapshot/control-parts.ts';
 import { StateLoader } from '../../../src/state/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/state/snapshot/state-snapshot.ts';
 import fc from '../../helpers/fast-check.ts';
+import { controlParts } from './support/control-parts.ts';
 import { type Entry, emptyState, History, Replica, type Step, step } from './support/history.ts';
 import { wholeState } from './support/whole-state.ts';
 
