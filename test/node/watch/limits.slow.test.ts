@@ -134,7 +134,7 @@ scenario(
 
 scenario(
   "C7: when a user reaches the limit on watches, the node makes room by discarding the changes that it had retained for that user's closed watches",
-  { nodes: 1 },
+  { nodes: 1, memoryBytesMax: 80 * MIB },
   async (t, c) => {
     const { client } = c.sim.addClient();
     const other = (await open(client, OTHER, 'other/')) as Watch;
