@@ -42,6 +42,8 @@ export class Connection implements ChannelHandler {
   user: User = ANONYMOUS;
   protocol: Protocol = 2;
   name = '';
+  /** The name of the command that started last. */
+  command = '';
   /** The prefix of the selected database's keys and locks. In a block, a queued SELECT changes it provisionally. */
   prefix = '';
   /** True if the last SELECT named a database that does not exist, or was in a block that failed. */
@@ -278,7 +280,7 @@ export class Connection implements ChannelHandler {
   // ---- output
 
   reply(reply: Reply): void {
-    this.#output.add(this.#encode(reply, this.protocol));
+    this.#output.add(this.#encode(reply, this));
   }
 
   /** Sends an encoded message that is no reply to a command, after the pending replies. */
@@ -290,7 +292,10 @@ export class Connection implements ChannelHandler {
   /** Reserves the position of a reply, and counts `bytes` of memory until it is passed to `completeReply`. */
   reserveReply(bytes: number): PendingReply {
     this.#heldBytes += bytes;
-    return this.#output.reserve(this.protocol);
+    const pending = this.#output.reserve(this.protocol);
+    pending.command = this.command;
+    pending.prefix = this.prefix;
+    return pending;
   }
 
   /** Counts more memory for a reserved reply, and returns `bytes`. */
@@ -302,7 +307,7 @@ export class Connection implements ChannelHandler {
 
   completeReply(pending: PendingReply, reply: Reply, heldBytes: number): void {
     this.#heldBytes -= heldBytes;
-    this.#output.complete(pending, this.#encode(reply, pending.protocol));
+    this.#output.complete(pending, this.#encode(reply, pending));
     this.resume();
   }
 
@@ -312,8 +317,8 @@ export class Connection implements ChannelHandler {
     void work.catch(this.gateway.toReply).then((reply) => this.completeReply(pending, reply, bytes));
   }
 
-  #encode(reply: Reply, protocol: Protocol): Parts {
-    if (reply instanceof ReplyError) this.gateway.onErrorReply(reply, this);
+  #encode(reply: Reply, { protocol, command, prefix }: Connection | PendingReply): Parts {
+    if (reply instanceof ReplyError) this.gateway.onErrorReply(reply, this.remoteHost, command, prefix);
     try {
       return encodeParts(reply, protocol);
     } catch {

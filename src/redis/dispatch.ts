@@ -23,6 +23,7 @@ import { callOf, mapInSlices, runSlices, slotOf, submitCall, submitRequest } fro
 export function dispatch(connection: Connection, args: Args): Promise<void> | void {
   const command = commandOf(args[0] as string);
   if (command === undefined) throw unknownCommandError(args);
+  connection.command = command.name;
   if (command.name === 'kv.fence' && connection.block === null) connection.hasStrayFence = true;
   if (!hasValidArity(command, args)) throw arityError(command.name);
   checkState(connection, command);

@@ -1,6 +1,7 @@
 /** Serves the Redis protocol on a node. It admits connections and holds what they share. */
 import { isLoopback } from '../base/address.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
+import { DATABASE_PREFIXES } from '../base/redis-databases.ts';
 import { Shares } from '../base/shares.ts';
 import { KeyvalError } from '../errors.ts';
 import type { Clients } from '../gateway/clients.ts';
@@ -95,14 +96,15 @@ export class RedisGateway {
   }
 
   /** Counts an error reply. Cache libraries ignore errors, so it also logs restrictions, at most once a minute. */
-  onErrorReply(reply: ReplyError, { remoteHost }: Connection): void {
+  onErrorReply(reply: ReplyError, from: string, command: string, prefix: string): void {
     this.stats.countError(reply.message);
     if (!(reply instanceof RestrictionError)) return;
     const total = ++this.stats.rejections;
     const { log, nowMs } = this.node.context;
     if (nowMs < this.#nextWarningMs) return;
     this.#nextWarningMs = nowMs + WARN_AGAIN_MS;
-    log.write('warn', 'Redis command rejected', { from: remoteHost, reason: reply.reason, total });
+    const database = DATABASE_PREFIXES.indexOf(prefix);
+    log.write('warn', 'Redis command rejected', { from, command, database, reason: reply.reason, total });
   }
 
   /** Returns the reply for an error, and logs an error that is a bug. */

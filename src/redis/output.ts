@@ -25,6 +25,9 @@ function lengthOf(text: Parts): number {
 export class PendingReply {
   /** The protocol that was in use when the command arrived. */
   readonly protocol: Protocol;
+  /** The command's name and the prefix of its database, for the log. */
+  command = '';
+  prefix = '';
   /** The encoded reply, once it is known. */
   text: Parts | null = null;
   next: PendingReply | null = null;

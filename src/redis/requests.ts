@@ -1,6 +1,6 @@
 /** Checks data commands and MULTI blocks, divides them into units by slot (X6), and assembles their replies. */
 
-import { databasePrefixOf, nativeChannelOf } from '../base/redis-databases.ts';
+import { databasePrefixOf, nativeChannelOf, RELAY_PREFIX } from '../base/redis-databases.ts';
 import type { Steps } from '../base/steps.ts';
 import type { Fence } from '../client/input/fence.ts';
 import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.ts';
@@ -49,8 +49,11 @@ export interface Request {
 
 /** @throws KeyvalError KV_BAD_KEY if a key or channel is invalid, or KV_FORBIDDEN if the user lacks a permission for it. */
 export function checkKey(user: User, rights: readonly Right[], key: string): void {
-  if (key.length === 0 || key.length > KEY_BYTES_MAX)
-    throw new KeyvalError('KV_BAD_KEY', `a key or channel must have 1 to ${KEY_BYTES_MAX} bytes, got ${key.length}`);
+  if (key.length === 0 || key.length > KEY_BYTES_MAX) {
+    const prefix = key.startsWith(RELAY_PREFIX) ? RELAY_PREFIX : databasePrefixOf(key);
+    const size = prefix === '' ? key.length : `${key.length}, including ${prefix.length} for the prefix '${prefix}'`;
+    throw new KeyvalError('KV_BAD_KEY', `a key or channel must have 1 to ${KEY_BYTES_MAX} bytes, got ${size}`);
+  }
   if (user === SUPERUSER) return;
   const bytes = bytesOf(key);
   const missing = rights.find((right) => !user.may(right, bytes));

@@ -108,7 +108,8 @@ export function criticalZoneText(zone: string): string {
   return `zone ${zone} is a single point of failure: the voters outside it are not a majority`;
 }
 
-export const REDIS_REJECTIONS_FIX = "find the client in the node's log, and use database 1 or smaller commands";
+export const REDIS_REJECTIONS_FIX =
+  "search the node's log for 'Redis command rejected'; split commands that are too large, and avoid CROSSSLOT by using one numbered database";
 
 /** Describes the Redis commands that a node has rejected for their hash tags or size, or returns null. */
 export function redisRejectionsText({ endpoint, redisRejections }: UpNode): string | null {

@@ -3,13 +3,15 @@
  * fencing token when it applies the write, so a previous holder cannot modify data, however long it was paused.
  */
 import { highU32, lowU32 } from '../../base/bytes.ts';
-import { describeValue } from '../../base/option-table.ts';
+import { describeValue, bytes as keyKind } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { FENCE_TAIL_BYTES, GROUP_FENCE_FLAGS, WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Key } from './key-buffer.ts';
 import { formatKey } from './key-in-errors.ts';
+
+const INVALID_GROUP_TEXT = "fence.locks must be a list of { key, token } that starts with the fence's own lock";
 
 /**
  * Identifies the lock that guards a write. A `Lock` or `LockGroup` can be used as a `Fence`. The lock's key and the
@@ -20,16 +22,17 @@ export interface Fence {
   readonly key: Key;
   /** The fencing token with which the lock was granted. */
   readonly token: bigint;
-}
-
-/** A fence with full keys. If it has `locks`, all of them guard the write. */
-export interface FullFence extends Fence {
+  /** The locks of a group, all of which must be held. `key` and `token` are then those of the first. */
   readonly locks?: readonly Fence[];
 }
 
 /** @internal Returns the fence with its full keys. The keys of a namespace's locks are relative. */
-export function fullFenceOf(fence: Fence): FullFence {
-  return (fence as { readonly unscoped?: FullFence }).unscoped ?? fence;
+export function fullFenceOf(fence: Fence): Fence {
+  if (fence.locks === undefined) return (fence as { readonly unscoped?: Fence }).unscoped ?? fence;
+  const locks = fence.locks.map(fullFenceOf);
+  const first = locks[0] as Fence;
+  // In a request, the token 0 marks a group.
+  return locks.length === 1 ? first : { key: first.key, token: 0n, locks };
 }
 
 /** @internal Returns a fence for the lock whose `key` is `name`, which may be relative to a namespace. */
@@ -38,7 +41,7 @@ export function fenceNamed(name: string, { key, token }: Fence): Fence & { reado
 }
 
 /** @internal */
-export function locksOf(fence: FullFence): readonly Fence[] {
+export function locksOf(fence: Fence): readonly Fence[] {
   return fence.locks ?? [fence];
 }
 
@@ -65,13 +68,19 @@ export function fenceProblem(fence: Fence): string | null {
   if (fence === null) return 'fence is null; check the result of tryLock, which returns null if the lock is busy';
   if (typeof fence !== 'object') return `fence must be a lock or { key, token }, got ${describeValue(fence)}`;
   if ('then' in fence) return 'fence is a promise: await the lock first';
-  if (Array.isArray(fence) || ('locks' in fence && !('unscoped' in fence)))
+  if (Array.isArray(fence))
     return 'fence must be a lock or a group, got a list of locks; pass the result of lock(keys)';
-  const { token } = fence;
+  const { token, locks } = fence;
   if (typeof token === 'string')
     return `fence.token must be a bigint, got the string '${token}'; convert it with BigInt(token)`;
   if (typeof token !== 'bigint' || BigInt.asUintN(64, token) !== token || token === 0n)
     return `fence.token must be a positive 64-bit bigint, got ${describeValue(token)}`;
+  if (locks === undefined) return null;
+  if (!Array.isArray(locks) || locks[0]?.token !== token) return INVALID_GROUP_TEXT;
+  for (const lock of locks) {
+    const problem = keyKind.accepts(lock?.key) && lock.locks === undefined ? fenceProblem(lock) : INVALID_GROUP_TEXT;
+    if (problem !== null) return problem;
+  }
   return null;
 }
 

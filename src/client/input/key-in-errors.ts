@@ -9,6 +9,7 @@ import type { Key } from './key-buffer.ts';
 
 /** The maximum number of characters of a key that an error message shows. */
 const SHOWN_MAX = 64;
+const LOCKS_SHOWN_MAX = 4;
 const utf8 = new TextDecoder('utf-8', { fatal: true });
 
 /**
@@ -18,7 +19,17 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
 export function withKeyInMessage(error: KeyvalError, key: Key): KeyvalError {
   const name = formatKey(key);
   const message = name === '' ? null : appendKey(error.message, name);
-  if (message === null) return error;
+  return message === null ? error : withMessage(error, message);
+}
+
+/** Returns a copy of `error` that names the first few locks of a fence. A node does not report which one failed. */
+export function withLocksInMessage(error: KeyvalError, locks: readonly { readonly key: Key }[]): KeyvalError {
+  const names = locks.slice(0, LOCKS_SHOWN_MAX).map(({ key }) => formatKey(key));
+  const rest = locks.length > names.length ? ` and ${locks.length - names.length} more` : '';
+  return withMessage(error, `${error.message} (fenced by ${names.join(', ')}${rest})`);
+}
+
+function withMessage(error: KeyvalError, message: string): KeyvalError {
   const { outcome, revision, cycle, index, cause } = error;
   const shared = { outcome, cycle, index, cause };
   const copy = new KeyvalError(error.code, message, revision === undefined ? shared : { ...shared, revision });

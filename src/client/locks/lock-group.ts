@@ -7,7 +7,6 @@ import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
 import { usage } from '../../errors.ts';
-import type { FullFence } from '../input/fence.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { LockSettings } from '../input/lock-options.ts';
@@ -77,7 +76,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
     return this.#byKey.get(name) ?? null;
   }
 
-  /** The key of the first lock. To fence a write with all locks, pass the group itself. */
+  /** The key of the first lock. To fence a write with all locks, pass the group or `{ key, token, locks }`. */
   get key(): Key {
     return (this.locks[0] as Lock<V, Input>).key;
   }
@@ -85,13 +84,6 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   /** The fencing token of the first lock. */
   get token(): bigint {
     return (this.locks[0] as Lock<V, Input>).token;
-  }
-
-  /** @internal The fence with the full keys. */
-  get unscoped(): FullFence {
-    const locks = this.locks.map(({ unscoped }) => unscoped);
-    const first = locks[0] as Lock<V, Input>;
-    return locks.length === 1 ? first : { key: first.key, token: 0n, locks };
   }
 
   /** True until any lock of the group is released or lost. */

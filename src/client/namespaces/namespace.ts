@@ -204,7 +204,7 @@ export class Namespace<V = string, Input = V> {
    * @throws KeyvalError KV_USAGE if `prefix` is empty.
    */
   async deletePrefix(prefix: Key, options?: RequestOptions): Promise<number> {
-    requireDeletablePrefix('deletePrefix', prefix);
+    requireDeletablePrefix('deletePrefix', prefix, 'use clear() to empty the namespace');
     return this.#host.bytes.deletePrefix(this.#scope.keyOf(prefix), options);
   }
 

@@ -120,13 +120,16 @@ export class Scope<V> {
   }
 
   /**
-   * Returns the options with the full key in a fence of the form `{ key, token }`. A lock, group, permit, leadership or run,
+   * Returns the options with the full keys in a fence that is plain data. A lock, group, permit, leadership or run,
    * each of which has a signal, identifies its lock by itself.
    */
   withFence<T extends WriteOptions | undefined>(options: T): T {
     const fence = options?.fence;
-    if (!keyKind.accepts(fence?.key) || 'signal' in (fence as Fence)) return options;
-    return { ...options, fence: { key: this.keyOf((fence as Fence).key), token: fence?.token } };
+    if (!isPlainFence(fence)) return options;
+    const resolve = (lock: Fence): Fence =>
+      isPlainFence(lock) ? { ...lock, key: this.keyOf(lock.key), token: lock.token } : lock;
+    const { locks } = fence;
+    return { ...options, fence: { ...resolve(fence), locks: Array.isArray(locks) ? locks.map(resolve) : locks } };
   }
 
   /**
@@ -228,4 +231,8 @@ export function whenAll(validations: readonly Promise<unknown>[]): Promise<unkno
   const all = Promise.all(validations);
   all.catch(() => undefined);
   return all;
+}
+
+function isPlainFence(fence: Fence | undefined): fence is Fence {
+  return keyKind.accepts(fence?.key) && !('signal' in (fence as Fence));
 }

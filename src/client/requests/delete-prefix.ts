@@ -9,10 +9,10 @@ import { awaitAllWrites } from './many-keys.ts';
 const KEYS_PER_BATCH = 1000;
 
 /** @throws KeyvalError KV_USAGE unless `prefix` is a string or bytes, and is not empty. */
-export function requireDeletablePrefix(method: string, prefix: Key): void {
+export function requireDeletablePrefix(method: string, prefix: Key, fix = "use a prefix such as 'cache/'"): void {
   if (!bytes.accepts(prefix)) throw usage(`${method}: the prefix must be ${bytes.words}, got ${describeValue(prefix)}`);
   if (prefix.length === 0) {
-    const text = `${method}: the prefix must not be empty, because that would delete every key; use a prefix such as 'cache/'`;
+    const text = `${method}: the prefix must not be empty, because that would delete every key; ${fix}`;
     throw usage(text);
   }
 }

@@ -3,7 +3,8 @@ import { KeyvalError } from '../../errors.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
-import { withKeyInMessage } from '../input/key-in-errors.ts';
+import { locksOf } from '../input/fence.ts';
+import { withKeyInMessage, withLocksInMessage } from '../input/key-in-errors.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { ambiguous, isHandledByCaller, leavesWriteInDoubt, toPublicError } from './error-classification.ts';
 import type { Operation } from './operation.ts';
@@ -52,7 +53,9 @@ export class Endings {
     this.forget(operation);
     if (operation.done) return;
     operation.done = true;
-    operation.reject(namesFirstKey(operation, error) ? withKeyInMessage(error, operation.key) : error);
+    const { key, fence } = operation;
+    const named = namesFirstKey(operation, error) ? withKeyInMessage(error, key) : error;
+    operation.reject(error.code === 'KV_FENCED' && fence !== null ? withLocksInMessage(named, locksOf(fence)) : named);
   }
 
   rejectUnknown(operation: Operation, why: string): void {

@@ -20,7 +20,7 @@ import type { CachedRead } from '../cache/cached-reads.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Outline } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
-import type { FullFence } from '../input/fence.ts';
+import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockProgress } from '../input/lock-options.ts';
 import type { KeyUse } from '../order/key-lists.ts';
@@ -73,7 +73,7 @@ export class Operation {
   epoch = 0;
   operation = 0;
   /** The lock and fencing token that must still be held for the write to be applied. Null for an unfenced write. */
-  fence: FullFence | null = null;
+  fence: Fence | null = null;
   /**
    * The minimum lease for a lock request. The request fails if the cluster's limit has lowered the session's lease
    * below this value.

@@ -18,7 +18,7 @@ import {
   WRITE_SPAN,
   WriteFlag,
 } from '../../protocol/write.ts';
-import type { FullFence } from '../input/fence.ts';
+import type { Fence } from '../input/fence.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from './operation.ts';
 
@@ -103,7 +103,7 @@ export class RequestEncoder {
   }
 
   /** Appends the fence of a write, and returns its length. A lock's key is omitted if it is the key being written. */
-  #fence(frames: FrameWriter, key: Key, { key: lock, token, locks }: FullFence): number {
+  #fence(frames: FrameWriter, key: Key, { key: lock, token, locks }: Fence): number {
     let length = 0;
     if (locks !== undefined) for (const one of locks) length += this.#fence(frames, key, one);
     else if (lock !== key) {

@@ -29,8 +29,11 @@ export class NewStore {
     this.#url = url;
     this.#location = location;
     this.#warn = warn;
-    const existing = location.kind === 'local' && FILE_SUFFIXES.map((end) => location.path + end).find(existsSync);
-    if (existing) throw this.#error(`${existing} already exists; ${NEVER_OVERWRITES}`);
+    const existing =
+      location.kind === 'local' ? FILE_SUFFIXES.map((end) => location.path + end).filter(existsSync) : [];
+    if (existing.length === 0) return;
+    const retry = `to repeat an interrupted restore, first delete ${existing.join(', ')}`;
+    throw this.#error(`${existing[0]} already exists; ${NEVER_OVERWRITES}; ${retry}`);
   }
 
   /**

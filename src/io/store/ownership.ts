@@ -70,7 +70,7 @@ function checkOwner({ cluster, partitions }: Owner, user: StoreIdentity, adopt: 
   if (partitions === user.partitions) return;
   throw new StoreError(
     'unfit',
-    `the store has ${counted(partitions, 'partition')}, but this cluster has ${user.partitions}; bootstrap the cluster with --partitions ${partitions}, or move the keys with keyval backup --store and keyval restore --store`,
+    `the store has ${counted(partitions, 'partition')}, but this cluster has ${user.partitions}; the count is fixed at the first start, so if this cluster is new, stop all nodes, empty their state directories and restart them with --partitions ${partitions}; otherwise move the keys with keyval backup --store and keyval restore --store`,
   );
 }
 

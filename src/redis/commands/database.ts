@@ -98,7 +98,7 @@ async function flush(connection: Connection, args: Args): Promise<Reply> {
   const prefix = spansDatabases ? '' : connection.prefix;
   if (prefix === '' && !settings.allowsFlush)
     throw new ReplyError(
-      `ERR ${optionOf(args[0]).toUpperCase()} is disabled, because it would also delete lock keys; use FLUSHDB in a database from 1 to 15, or start the nodes with --redis-flush to allow it`,
+      `ERR ${optionOf(args[0]).toUpperCase()} is disabled, because it would also delete other applications' keys, including their SET NX locks; use FLUSHDB in a database from 1 to 15, or start the nodes with --redis-flush to allow it`,
     );
   const walk: Walk = { connection, right: 'write', prefix, spansDatabases };
   await listings.run(walk, () => listings.deleteAll(walk));

@@ -76,7 +76,7 @@ test.serial(
     const lock = await client.lock('{job}');
     const held = ['--fence', `${lock.token}`, '--lock-key', '{job}'];
     const former = ['--fence', `${lock.token - 1n}`, '--lock-key', '{job}'];
-    const refused = failure(6, `KV_FENCED: ${FENCED} (key '{job}.at')`);
+    const refused = failure(6, `KV_FENCED: ${FENCED} (key '{job}.at') (fenced by '{job}')`);
     t.is((await run(t, ['put', '{job}.at', '17', ...held])).code, 0);
     t.deepEqual(await run(t, ['put', '{job}.at', '18', ...former]), refused);
     t.deepEqual(await run(t, ['incr', '{job}.at', ...held]), ok('18\n'));

@@ -116,3 +116,24 @@ test('an invalid fence option is rejected with an explanation and writes nothing
   await t.throwsAsync(kv.put('k', 'v', { fence: { key: '', token: 1n } }), { code: 'KV_BAD_KEY' });
   t.is(await kv.get('k'), null);
 });
+
+test('a group passed as plain data fences with all its locks, and the error names them', async (t) => {
+  const other = await file.client();
+  for (const prefix of ['', 'shop/']) {
+    const [holder, writer] = [kv.namespace(prefix), other.namespace(prefix)];
+    const group = await holder.lock(['{plain}a', '{plain}b']);
+    const first = { key: group.key, token: group.token };
+    const fence = { ...first, locks: group.locks.map(({ key, token }) => ({ key, token })) };
+    await writer.put('{plain}k', '1', { fence });
+    await writer.put('{plain}k', '1', { fence: { ...first, locks: group.locks } });
+    for (const locks of [null, [], fence.locks.slice(1), [first, null], [first, fence], [first, { key: 'a' }]])
+      await t.throwsAsync(writer.put('{plain}k', '2', { fence: { ...first, locks } as never }), { code: 'KV_USAGE' });
+
+    await group.locks[1]?.release({ confirm: true });
+    const named = { ...fenced, message: /fenced by '(shop\/)?\{plain\}a', '(shop\/)?\{plain\}b'/ };
+    await t.throwsAsync(writer.put('{plain}k', '2', { fence }), named);
+    await t.throwsAsync(writer.atomic([{ delete: '{plain}k' }], { fence }), named);
+    t.is(await writer.incr('{plain}k', 1, { fence: first }), 2n);
+    await group.locks[0]?.release();
+  }
+});

@@ -59,7 +59,7 @@ scenario('a namespace rejects invalid arguments and touches no key', {}, async (
     t.throws(() => kv.namespace(key), usage);
   }
   await t.throwsAsync(kv.namespace('').clear(), { message: /^clear: the prefix must not be empty/ });
-  await t.throwsAsync(view.deletePrefix(''), usage);
+  await t.throwsAsync(view.deletePrefix(''), { ...usage, message: /use clear\(\)/ });
   await t.throwsAsync(view.clear({ prefix: 'b' } as never), { message: /^clear: unknown option/ });
   for (const options of ['a', null, { prefix: null }, { prefx: 'a' }] as never[]) {
     await t.throwsAsync(Array.fromAsync(view.scan(options)), usage);

@@ -167,7 +167,10 @@ scenario(
     for (const { store } of heir.seats)
       Object.assign(store, { adopts, local: new SimDatabase(), shared: new SimDatabase() });
     heir.boot();
-    t.regex(await whyClosed(heir), /the adopted store has no copy of it/);
+    t.regex(
+      await whyClosed(heir),
+      /the adopted store has no copy of it; if keyval restore --store was interrupted, repeat it.*start it empty/,
+    );
     t.deepEqual(await readResults(heir), ['KV_NO_QUORUM']);
     load(heir, true);
     t.deepEqual(await readResults(heir), [null]);

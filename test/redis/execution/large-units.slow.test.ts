@@ -79,6 +79,13 @@ scenario(
   },
 );
 
+scenario('size errors identify the command and its database, even in a pipeline', { partitions: 4 }, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  await redis.pipeline(['SELECT', 1], ['PUBLISH', 'a', 'x'.repeat(MIB + 1)], ['SELECT', 2]);
+  t.regex(JSON.stringify(c.logged('Redis command rejected')), /"command":"publish","database":1/);
+  t.regex(`${await redis.call('GET', 'k'.repeat(65_535))}`, /got 65547, including 12 for the prefix 'redis/);
+});
+
 const SLOW_LINKS = {
   network: { quality: { delayMs: 60, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 }, roomBytes: MIB, giveUpMs: 2000 },
 };
