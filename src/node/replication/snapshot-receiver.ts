@@ -134,7 +134,7 @@ export class SnapshotReceiver {
     return this.#advance(loading, () => loading.loader.take(slice));
   }
 
-  /** Removes the obsolete keys of a base copy, one step per event-loop turn, and reports each step as progress (S36). */
+  /** Runs the loader's remaining work, one step per event-loop turn, and reports each step as progress (S36). */
   #finishSoon(loading: Loading): number {
     const { peer, backup, loader, number } = loading;
     this.#context.ports.timers.atTurnEnd(() => {

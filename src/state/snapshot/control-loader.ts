@@ -6,6 +6,7 @@
 import { ByteReader } from '../../base/byte-reader.ts';
 import { hexOf, readU16 } from '../../base/bytes.ts';
 import { isCompatible, isDownward, LOCK_MODES, LockMode } from '../../base/lock-mode.ts';
+import type { Steps } from '../../base/steps.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { RequestInfo } from '../../lock/requests.ts';
 import { FAILED_REASON } from '../../protocol/atomic-codec.ts';
@@ -42,6 +43,12 @@ interface LoadedConversion {
 }
 
 const NONE = -1;
+const REQUESTS_PER_STEP = 8192;
+const CLAIMED = 1;
+const IN_HELD = 2;
+const IN_WAITS = 4;
+const WRONG_HELD = 'the locks listed for sessions do not match the granted requests';
+const WRONG_WAITS = 'the waits listed for sessions do not match the lock queues';
 const NO_PERMITS: LoadedPermits = { limit: 0, count: 0, slots: [] };
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
@@ -219,28 +226,38 @@ export class ControlLoader {
   }
 
   /**
-   * Validates the buffered lock requests and adds them to the lock table. Called after the last part that describes
-   * locks.
+   * Validates the buffered lock requests and adds them to the lock table, in steps. Called after the last part that
+   * describes locks.
    */
-  locksDone(): void {
+  *restoreLocks(): Steps<void> {
     const { locks } = this.#state;
-    const all = [...this.#requests.values()];
     expect(this.#lock === NONE || this.#modes.length > 0, 'a lock has no holder');
-    expect(isContiguous([...this.#requests.keys()], this.freeRequests), 'lock request numbers are not contiguous');
-    const holding = all.filter(({ state }) => state === RequestState.granted).map(({ number }) => number);
-    const waiting = all.filter(({ state }) => state === RequestState.waiting).map(({ number }) => number);
-    expect(hasSameNumbers(this.held, holding), 'the locks listed for sessions do not match the granted requests');
-    expect(
-      hasSameNumbers(this.waits, [...waiting, ...this.#conversions.keys()]),
-      'the waits listed for sessions do not match the lock queues',
-    );
-    for (const one of this.#queueOrder) {
-      if ('conversion' in one) locks.restoreConversion(one.number, one.conversion);
-      else this.#restore(one);
-    }
-    for (const { number, conversion } of this.#previousModes.values()) locks.restorePreviousGrant(number, conversion);
-    for (const request of this.held) locks.restoreHeld(request);
-    for (const request of this.waits) locks.restoreWait(request);
+    // For each request number, the lists that must still name it, or 0 if the number has not occurred yet.
+    const flags = new Uint8Array(this.#requests.size + this.freeRequests.length);
+    const claim = (number: number, lists = 0): void => {
+      expect(flags[number] === 0, 'lock request numbers are not contiguous');
+      flags[number] = CLAIMED | lists;
+    };
+    const unlist = (number: number, list: number, problem: string): number => {
+      expect(((flags[number] ?? 0) & list) !== 0, problem);
+      flags[number] = (flags[number] as number) ^ list;
+      return number;
+    };
+    let [holding, waiting] = [0, this.#conversions.size];
+    yield* inSteps(this.freeRequests, claim);
+    yield* inSteps(this.#queueOrder, (one) => {
+      if ('conversion' in one) return locks.restoreConversion(one.number, one.conversion);
+      const [isHeld, isWaiting] = [one.state === RequestState.granted, one.state === RequestState.waiting];
+      claim(one.number, (isHeld ? IN_HELD : 0) | (isWaiting || this.#conversions.has(one.number) ? IN_WAITS : 0));
+      holding += Number(isHeld);
+      waiting += Number(isWaiting);
+      this.#restore(one);
+    });
+    expect(this.held.length === holding, WRONG_HELD);
+    expect(this.waits.length === waiting, WRONG_WAITS);
+    yield* inSteps(this.#previousModes.values(), (one) => locks.restorePreviousGrant(one.number, one.conversion));
+    yield* inSteps(this.held, (request) => locks.restoreHeld(unlist(request, IN_HELD, WRONG_HELD)));
+    yield* inSteps(this.waits, (request) => locks.restoreWait(unlist(request, IN_WAITS, WRONG_WAITS)));
     locks.requests.restoreFreed(this.freeRequests);
   }
 
@@ -260,10 +277,12 @@ export class ControlLoader {
   }
 }
 
-/** Returns true if `listed` is a permutation of `wanted`. */
-function hasSameNumbers(listed: readonly number[], wanted: readonly number[]): boolean {
-  const sorted = new Uint32Array(listed).sort();
-  return listed.length === wanted.length && new Uint32Array(wanted).sort().every((number, at) => number === sorted[at]);
+function* inSteps<T>(items: Iterable<T>, visit: (item: T) => void): Steps<void> {
+  let count = 0;
+  for (const item of items) {
+    visit(item);
+    if (++count % REQUESTS_PER_STEP === 0) yield;
+  }
 }
 
 /** Appends the numbers of a list part to `into`. */

@@ -9,6 +9,7 @@ import type { Arena } from '../../base/arena.ts';
 import { assert } from '../../base/assert.ts';
 import { ByteReader } from '../../base/byte-reader.ts';
 import { readU32 } from '../../base/bytes.ts';
+import type { Steps } from '../../base/steps.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { type BaseCopy, BasePatch } from './base-copy.ts';
 import { readChangedKeys, readChangedNames, readUnsettled, type UnsettledChanges } from './change-parts.ts';
@@ -84,6 +85,8 @@ export class StateLoader {
   readonly #takeBase: () => BaseCopy | null;
   #patch: BasePatch | null = null;
   readonly #losses: LossLoader;
+  /** Restores the lock requests, one step with each slice and the rest while finishing. */
+  #lockSteps: Steps<void> | null = null;
   #sequence = 0;
   #checksum = 0;
   #section: number = Section.none;
@@ -109,7 +112,7 @@ export class StateLoader {
     return this.#done;
   }
 
-  /** True if all slices have arrived, but `finishStep` has yet to remove keys from the base copy (S36). */
+  /** True if all slices have arrived, but `finishStep` has yet to restore locks, or to remove keys from the base copy (S36). */
   get isFinishing(): boolean {
     return this.#announced !== null && this.#state !== null && !this.#done;
   }
@@ -170,6 +173,7 @@ export class StateLoader {
     this.#checksum = crc32(slice.subarray(4), this.#checksum);
     expect(readU32(slice, 0) === this.#checksum, `slice ${sequence} is damaged`);
     this.#sequence += 1;
+    this.#lockSteps?.next();
     let at = layout.SLICE_HEAD_BYTES;
     while (at < slice.length) {
       const start = at + layout.PART_HEAD_BYTES;
@@ -245,7 +249,10 @@ export class StateLoader {
     if (section === before && section > Section.base) return;
     expect(section > before, 'a part is unknown or out of order');
     if (before <= Section.sessions && section > Section.sessions) this.#control.sessionsDone();
-    if (before <= Section.freeRequests && section > Section.freeRequests) this.#control.locksDone();
+    if (before <= Section.freeRequests && section > Section.freeRequests) {
+      this.#lockSteps = this.#control.restoreLocks();
+      this.#lockSteps.next();
+    }
     this.#section = section;
   }
 
@@ -289,7 +296,7 @@ export class StateLoader {
   }
 
   #finishStep(): void {
-    if (this.#patch?.removeUnsent() === false) return;
+    if (this.#lockSteps?.next().done === false || this.#patch?.removeUnsent() === false) return;
     const state = this.#state as PartitionState;
     const { attachments, locks, keys } = state;
     const announced = this.#announced as number[];

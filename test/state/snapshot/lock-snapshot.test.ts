@@ -68,3 +68,15 @@ test('a snapshot that is closed early stops copying locks', (t) => {
   snapshot.close();
   t.is(state.locks.snapshots.size, 0);
 });
+
+test('a receiver restores many locks and waiters in several steps', (t) => {
+  const { state, head } = withLocks();
+  for (let number = 0; number < 30_000; number += 1) acquire(state.locks, `many ${number % 20_000}`);
+  const snapshot = new StateSnapshot(state, head);
+  const loader = new StateLoader(new Arena(), emptyState);
+  while (!snapshot.hasEnded) loader.take(snapshot.next(256 * 1024) as Uint8Array);
+  let steps = 0;
+  for (; loader.isFinishing; steps += 1) loader.finishStep();
+  t.true(steps > 3, `it took ${steps} steps`);
+  t.true(controlParts(loader.state()).equals(controlParts(state)));
+});
