@@ -91,7 +91,7 @@ export class PrimaryLocks {
    * is the kind of that entry.
    */
   onApplied(kind: number): void {
-    const { attachments, locks, entry } = this.#partition.state;
+    const { locks, entry } = this.#partition.state;
     for (let index = 0; index < locks.grantedCount; index += 1) {
       const request = locks.granted[index] as number;
       this.waits.recordDuration(request, entry);
@@ -104,8 +104,7 @@ export class PrimaryLocks {
     for (let index = 0; index < locks.endedCount; index += 1) {
       const request = locks.ended[index] as number;
       this.waits.recordDuration(request, entry);
-      const isEnding = kind === EntryKind.cancel && attachments.renewals.isEnding(locks.requests.attachment(request));
-      this.waits.ended(request, isEnding || kind === EntryKind.detach);
+      this.waits.ended(request, kind === EntryKind.detach);
     }
     this.breaks.onApplied();
   }

@@ -1,8 +1,7 @@
 /**
  * Ends sessions on a partition's primary (L3, R22). One log entry ends a session and releases all its locks, which
  * would stall every replica if there were many. The locks of such a session are therefore released gradually first,
- * with one entry per lock. These are ordinary `cancel` entries, which every cluster version understands. If the
- * session has very many waits, they are cancelled in the same way before its locks are released.
+ * with one entry per lock. These are ordinary `cancel` entries, which every cluster version understands.
  *
  * To other clients the session appears to end immediately, because a request for one of its locks releases that lock
  * first.
@@ -30,8 +29,6 @@ import type { PartitionPrimary } from './partition-primary.ts';
  * hundreds of partitions in one event-loop turn.
  */
 export const SINGLE_ENTRY_LOCKS_MAX = 32;
-/** The same for waits. It is larger, because a wait that outlasts its session delays the requests queued after it. */
-export const SINGLE_ENTRY_WAITS_MAX = 4096;
 /**
  * The number of a large session's locks that are left for the entry that ends it. Only that entry records them as lost,
  * and this number exceeds the size of the history of lost locks, so the history is unaffected (L14).
@@ -74,8 +71,7 @@ export class SessionEnds {
 
   /** Starts ending the session in `slot`. `isLoss` is true if its lease expired. */
   begin(slot: number, isLoss: boolean): void {
-    const hasFewLocks = this.#locks.heldCount(slot) <= SINGLE_ENTRY_LOCKS_MAX;
-    if (hasFewLocks && this.#locks.waitCount(slot) <= SINGLE_ENTRY_WAITS_MAX) return this.#detach(slot, isLoss);
+    if (this.#locks.heldCount(slot) <= SINGLE_ENTRY_LOCKS_MAX) return this.#detach(slot, isLoss);
     const { next } = this.#partition.log;
     this.#endings.push({ slot, isLoss, askedUntil: next, from: next, waited: null });
     this.#partition.clearSoon();
@@ -85,7 +81,7 @@ export class SessionEnds {
   releaseFirst(slot: number): void {
     const held = this.#locks.firstHeld(slot);
     if (held === NONE || !this.#partition.writable) return;
-    this.#appendCancel(slot, held, true);
+    this.#appendRelease(slot, held);
     this.#partition.changed();
   }
 
@@ -97,21 +93,8 @@ export class SessionEnds {
     return spent;
   }
 
-  /** Cancels the oldest waits. One that is granted before its entry is applied is later released like any other lock. */
-  #cancelBatch(ending: Ending, limit: number): number {
-    let appended = 0;
-    let wait = this.#locks.firstWait(ending.slot);
-    for (; wait !== NONE && appended < limit && !this.#partition.primary.exhausted; appended += 1) {
-      this.#appendCancel(ending.slot, wait, false);
-      wait = this.#locks.waitAfter(wait);
-    }
-    ending.from = this.#partition.log.next;
-    return appended;
-  }
-
   #releaseBatch(ending: Ending, limit: number): number {
     const { slot } = ending;
-    if (this.#locks.waitCount(slot) > SINGLE_ENTRY_WAITS_MAX) return this.#cancelBatch(ending, limit);
     const held = this.#locks.heldCount(slot);
     const count = Math.min(limit, held - LAST_LOCKS);
     let appended = 0;
@@ -119,7 +102,7 @@ export class SessionEnds {
     for (let examined = 0; request !== NONE && appended < count && examined < EXAMINED_MAX; examined += 1) {
       if (this.#partition.primary.exhausted) return appended;
       if (this.#canReleaseAlone(ending, request)) {
-        this.#appendCancel(slot, request, true);
+        this.#appendRelease(slot, request);
         appended += 1;
       }
       request = this.#locks.heldAfter(request);
@@ -156,11 +139,10 @@ export class SessionEnds {
     return slots;
   }
 
-  #appendCancel(slot: number, request: number, releases: boolean): void {
+  #appendRelease(slot: number, request: number): void {
     const body = this.#bodyFor(slot, CANCEL_BYTES);
-    const sequence = releases ? this.#locks.requests.sequence(request) : this.#locks.waitSequence(request);
-    writeU32(body, CANCEL_SEQUENCE, sequence);
-    body[CANCEL_RELEASE] = releases ? 1 : 0;
+    writeU32(body, CANCEL_SEQUENCE, this.#locks.requests.sequence(request));
+    body[CANCEL_RELEASE] = 1;
     this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
@@ -200,7 +182,7 @@ export class SessionEnds {
       const slot = locks.requests.attachment(request);
       const ending = this.#endings.find((one) => one.slot === slot);
       if (ending === undefined) continue;
-      if (this.#canReleaseAlone(ending, request)) this.#appendCancel(slot, request, true);
+      if (this.#canReleaseAlone(ending, request)) this.#appendRelease(slot, request);
       else this.#finish(ending);
     }
   }

@@ -1,7 +1,7 @@
 /** L3: a session with many locks releases them in batches, but other clients see them all as free immediately. */
 import test from 'ava';
 import { CLEARED_PER_TURN } from '../../../src/node/partition/clearance.ts';
-import { SINGLE_ENTRY_LOCKS_MAX, SINGLE_ENTRY_WAITS_MAX } from '../../../src/node/partition/session-ends.ts';
+import { SINGLE_ENTRY_LOCKS_MAX } from '../../../src/node/partition/session-ends.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
@@ -124,35 +124,6 @@ test('L12: the work to end a session is linear in the number of its held and que
   t.deepEqual([locks.size, locks.waiting], [1, 0]);
   t.true(visits <= 1000, `${visits} visits`);
 });
-
-for (const isReleased of [false, true]) {
-  test(`L5: a closed session's many waits end in batches while the lock is ${isReleased ? 'released' : 'held'}`, (t) => {
-    const world = new PartitionWorld({ backups: 1 });
-    const [holder, session, next] = sessions(world, 'a', 'b', 'c') as [TestSession, TestSession, TestSession];
-    const waits = SINGLE_ENTRY_WAITS_MAX + 1000;
-    holder.lock('hot', 0);
-    for (let wait = 0; wait < waits; wait += 1) {
-      session.lowestUnanswered = session.sequence + 1;
-      session.lock('hot', 60_000);
-      if (wait % 500 === 0) world.settle();
-    }
-    next.lock('hot', 60_000);
-    world.settle();
-    session.read();
-    const { state } = world.primary;
-    let most = 0;
-    state.onApplied = (): void => {
-      most = Math.max(most, state.locks.endedCount);
-    };
-    world.primary.sessions.leave(session.id);
-    if (isReleased) world.primary.sessions.leave(holder.id);
-    world.settle();
-    t.true(most <= SINGLE_ENTRY_WAITS_MAX, `one entry ended ${most} waits`);
-    t.is(session.read().filter((line) => line.includes('KV_NO_SESSION')).length, isReleased ? waits - 1 : waits);
-    t.is(next.read().filter((line) => line.includes('LKDK')).length, isReleased ? 1 : 0);
-    t.is(world.keptBy(1).state.locks.waiting, isReleased ? 0 : 1);
-  });
-}
 
 test('L13: a lock stays unavailable for its `delayMs` even if its session expires with 500 other locks', (t) => {
   const world = new PartitionWorld({ backups: 1 });
