@@ -36,7 +36,11 @@ export class LockSnapshot {
     for (this.#writer.clear(); this.#slot < this.#end && this.#writer.length < bytes; this.#slot += 1) {
       const copy = this.#copies.get(this.#slot);
       if (copy === undefined) writeLock(this.#writer, this.#locks, this.#slot);
-      else this.#writer.bytes(copy);
+      else {
+        this.#writer.bytes(copy);
+        this.#copies.delete(this.#slot);
+        this.bytes -= COPY_BYTES + copy.length;
+      }
     }
     return this.#writer.finish();
   }
