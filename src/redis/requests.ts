@@ -106,7 +106,7 @@ export function submitCall(call: Call): void {
   call.reply = reply;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
   unit.observed = observedBy(connection, unique);
-  connection.scheduler.add(unit);
+  connection.scheduler.add(unit, call.prefix !== '');
 }
 
 /** Returns the connection's watched keys if one of `keys` is among them and may have been absent at its WATCH. */

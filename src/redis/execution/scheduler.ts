@@ -62,7 +62,11 @@ export class Scheduler {
     return this.#isStrict ? '' : slot;
   }
 
-  add(unit: Unit): void {
+  /**
+   * With `expectsMore`, the first unit of a lane starts only after the commands that arrived with it have been added.
+   * They then share its batch, instead of waiting a round trip for it.
+   */
+  add(unit: Unit, expectsMore = false): void {
     const lane = this.#laneOf(unit);
     unit.scheduler = this;
     unit.sequence = this.#sequence++;
@@ -77,6 +81,7 @@ export class Scheduler {
     this.#unfinished.add(unit);
     this.#count(unit, 1);
     if (this.#followsFailure(unit)) this.end(unit, new OutageError(false, SKIPPED_TEXT));
+    else if (expectsMore && unit.previous === null) void Promise.resolve().then(() => this.#start(unit));
     else this.#start(unit);
   }
 
