@@ -29,7 +29,12 @@ const UNSUMMARIZED_BYTES_MAX = 256 * 1024;
 const EXAMINED_KEYS_MAX = 32_768;
 /** A check of a range also gives up if it would have to find these keys among more records than this. */
 const SEARCHED_RECORDS_MAX = 2 ** 20;
-export const NO_REMOVALS: Uint8Array = new Uint8Array(0);
+/** A full buffer with this many bytes of removal records is sealed instead of doubled. */
+const SEALED_BYTES_MIN = 1024 * 1024;
+const NO_REMOVALS: Removals = [];
+
+/** Removal records in chunks, oldest first. No chunk is empty. Use `removalEnd` to iterate over a chunk. */
+export type Removals = readonly Uint8Array[];
 
 /** Describes a table's recent changes without its slots, so that another replica's tracker can continue from them. */
 export interface ChangeSummary {
@@ -65,6 +70,9 @@ export class ChangeTracker {
   #removals: Uint8Array = new Uint8Array(0);
   #removalsStart = 0;
   #removalsEnd = 0;
+  /** The removal records before those in `#removals`. `#prefixes` covers them. */
+  #sealed: Removals = NO_REMOVALS;
+  #sealedBytes = 0;
   /** The offset up to which `#prefixes` covers the removal records. */
   #summarizedEnd = 0;
   /**
@@ -142,12 +150,12 @@ export class ChangeTracker {
 
   get bytes(): number {
     const written = this.#indexBySlot.bytes + this.#slots.bytes + this.#positions.bytes;
-    return written + this.#removals.length + (this.#hashes?.bytes ?? 0) + this.#prefixes.bytes;
+    return written + this.#sealedBytes + this.#removals.length + (this.#hashes?.bytes ?? 0) + this.#prefixes.bytes;
   }
 
   /** The part of `bytes` that `forget` can release. */
   get notedBytes(): number {
-    return this.#count * 12 + this.#removalsEnd - this.#removalsStart;
+    return this.#count * 12 + this.#sealedBytes + this.#removalsEnd - this.#removalsStart;
   }
 
   /** Records a write to the key in `slot`. */
@@ -187,11 +195,21 @@ export class ChangeTracker {
   }
 
   #moveRemovals(spareBytes: number): void {
+    if (this.#removalsEnd - this.#removalsStart >= SEALED_BYTES_MIN) {
+      this.#summarizeRemovals(this.#removalsEnd);
+      this.#setSealed([...this.#sealed, this.#removals.slice(this.#removalsStart, this.#removalsEnd)]);
+      this.#removalsStart = this.#removalsEnd;
+    }
     const retained = this.#removals.subarray(this.#removalsStart, this.#removalsEnd);
     this.#removals = copyInto(new Uint8Array(retained.length * 2 + spareBytes), retained);
     this.#summarizedEnd -= this.#removalsStart;
     this.#removalsStart = 0;
     this.#removalsEnd = retained.length;
+  }
+
+  #setSealed(sealed: Removals): void {
+    this.#sealed = sealed;
+    this.#sealedBytes = sealed.reduce((sum, chunk) => sum + chunk.length, 0);
   }
 
   /** Returns true if the key in `slot` may have been written after log position `position`. Ignores inherited writes. */
@@ -275,13 +293,11 @@ export class ChangeTracker {
     return count;
   }
 
-  /**
-   * Returns the records of the keys removed after log position `position`. Use `removalEnd` to iterate over them. Some
-   * of the keys may have been written again since.
-   */
-  removalsAfter(position: number): Uint8Array {
+  /** Returns the records of the keys removed after log position `position`. Some may have been written again since. */
+  removalsAfter(position: number): Removals {
+    const sealed = chunksAfter(this.#sealed, position);
     const start = this.#firstRemovalAfter(position);
-    return start === this.#removalsEnd ? NO_REMOVALS : this.#removals.subarray(start, this.#removalsEnd);
+    return start === this.#removalsEnd ? sealed : [...sealed, this.#removals.subarray(start, this.#removalsEnd)];
   }
 
   #firstRemovalAfter(position: number, from: number = this.#removalsStart): number {
@@ -322,6 +338,7 @@ export class ChangeTracker {
     const since = Math.min(position, this.lastChange);
     if (since <= this.since) return;
     this.since = since;
+    if (this.#sealedBytes > 0) this.#setSealed(chunksAfter(this.#sealed, since));
     this.#removalsStart = this.#firstRemovalAfter(since);
     this.#summarizeRemovals(this.#removalsStart);
     if (this.#removalsStart * 2 > this.#removalsEnd + SPARE_BYTES) this.#moveRemovals(0);
@@ -331,6 +348,17 @@ export class ChangeTracker {
 /** Returns the end offset of the removal record that starts at offset `at`. This is also the end of its key. */
 export function removalEnd(removals: Uint8Array, at: number): number {
   return at + REMOVAL_KEY + readU16(removals, at + REMOVAL_KEY_LENGTH);
+}
+
+/** Returns the records after log position `position`. It reads and copies at most one chunk. */
+function chunksAfter(chunks: Removals, position: number): Removals {
+  let index = chunks.length - 1;
+  while (index >= 0 && readU48(chunks[index] as Uint8Array, 0) > position) index -= 1;
+  if (index < 0) return chunks;
+  const chunk = chunks[index] as Uint8Array;
+  let at = 0;
+  while (at < chunk.length && readU48(chunk, at) <= position) at = removalEnd(chunk, at);
+  return at === chunk.length ? chunks.slice(index + 1) : chunks.slice(index).with(0, chunk.slice(at));
 }
 
 function addAll(set: NumberSet, numbers: Int32Array, count: number): void {

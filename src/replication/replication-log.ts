@@ -302,9 +302,11 @@ export class ReplicationLog {
   /** Discards the entries before `position`. */
   dropBefore(position: number): void {
     assert(position <= this.next, 'cannot discard entries beyond the end of the log');
-    for (; this.first < position; this.first += 1) {
-      this.#forget(this.first);
-      if (this.#earlier.length > 0 && this.first + 1 === (this.#earlier[1] ?? this.#last).start) {
+    while (this.first < position) {
+      const end = this.#earlier.length === 0 ? this.next : (this.#earlier[1] ?? this.#last).start;
+      this.#forget(this.first, Math.min(end, position));
+      this.first = Math.min(end, position);
+      if (this.#earlier.length > 0 && this.first === end) {
         this.#spare = this.#earlier.shift() as Segment;
         this.#isReleaseDue = true;
       }
@@ -312,10 +314,13 @@ export class ReplicationLog {
     if (this.#isReleaseDue || this.#last.data.length > SEGMENT_BYTES) this.releaseSpareBytes();
   }
 
-  #forget(position: number): void {
-    const { owners, rows, mask } = this.#segmentOf(position);
-    owners[position & mask] = null;
-    this.#used -= rows[(position & mask) * COLUMNS + LENGTH] as number;
+  /** Releases the owners and bytes of the entries in `[start, end)`, which must be in one segment. */
+  #forget(start: number, end: number): void {
+    const { owners, rows, mask } = this.#segmentOf(start);
+    for (let position = start; position < end; position += 1) {
+      owners[position & mask] = null;
+      this.#used -= rows[(position & mask) * COLUMNS + LENGTH] as number;
+    }
   }
 
   /**
@@ -344,7 +349,7 @@ export class ReplicationLog {
     if (position === this.next) return;
     for (let at = this.next - 1; at >= position; at -= 1) {
       if (at < this.#last.start) this.#last = this.#earlier.pop() as Segment;
-      this.#forget(at);
+      this.#forget(at, at + 1);
     }
     this.#last.tail = this.offset(position);
     this.next = position;

@@ -137,9 +137,9 @@ export class PartitionState {
   /** The approximate memory usage of the partition's state. */
   get bytes(): number {
     const difference = this.storedDifference;
-    const differenceBytes = difference === null ? 0 : difference.slots.byteLength + difference.removals.length;
+    const differenceBytes = difference?.removals.reduce((sum, { length }) => sum + length, difference.slots.byteLength);
     const controlBytes = this.locks.bytes + this.attachments.bytes + this.losses.bytes + this.feeds.bytes;
-    return this.keys.bytes + controlBytes + differenceBytes;
+    return this.keys.bytes + controlBytes + (differenceBytes ?? 0);
   }
 
   /** Applies the log entry at `position`, and leaves its outcome in `status` and the related fields. */

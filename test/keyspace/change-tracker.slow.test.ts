@@ -1,6 +1,7 @@
 /** Tests the change tracker, and the batches that are built from it, against a Map. */
 import test from 'ava';
 import { Arena } from '../../src/base/arena.ts';
+import type { BatchPart, Page } from '../../src/durable/store-port.ts';
 import { RowReader } from '../../src/durable/stored-rows.ts';
 import { ChangeTracker } from '../../src/keyspace/change-tracker.ts';
 import { KeyRange } from '../../src/keyspace/key-range.ts';
@@ -284,4 +285,30 @@ test('S11: the change tracker finds the last removal of a key among more removal
   notes.forget(400_000);
   t.is(lastRemovalOf(7), 400_001);
   t.true(notes.bytes < 500_000);
+});
+
+test('S3: a batch has exactly the removals after its position when they fill several chunks', (t) => {
+  const { notes, table } = new Subject();
+  const key = Buffer.alloc(1000);
+  const ids = Array.from({ length: 6000 }, (_, id) => id);
+  for (const id of ids) {
+    notes.position = 1 + Math.floor(id / 100);
+    key.writeInt32BE(id);
+    notes.removed(key, 0, key.length);
+  }
+  t.true(notes.removalsAfter(0).length > 2);
+  for (let stored = 0; stored <= 60; stored += 1) {
+    const batch = new TableBatch(() => true);
+    batch.add({ partition: 0, to: { epoch: 1, operation: 1 } } as BatchPart, table, stored);
+    notes.forget(stored);
+    const removed: number[] = [];
+    for (let isLast = false; !isLast; ) {
+      const page = batch.next() as Page;
+      for (const rows = new RowReader(page.rows); rows.next(); )
+        removed.push(Buffer.from(page.rows.subarray(rows.keyStart, rows.keyEnd)).readInt32BE());
+      isLast = page.isLast;
+    }
+    t.true(removed.join() === ids.slice(100 * stored).join(), `after position ${stored}`);
+    t.is(notes.notedBytes, 1008 * removed.length);
+  }
 });

@@ -2,10 +2,9 @@
  * A write batch for the durable store. It yields the rows of several partitions page by page while they keep changing
  * (S1). A difference reads a point-in-time snapshot. A comparison reads the live table and ends with a difference.
  */
-import { concatBytes } from '../../base/bytes.ts';
 import type { Batch, BatchPart, Page, Watermark } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
-import { type ChangeTracker, REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
+import { type ChangeTracker, REMOVAL_KEY, type Removals, removalEnd } from '../../keyspace/change-tracker.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { emitSlot, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import type { StoredDifference } from '../../state/snapshot/base-copy.ts';
@@ -18,7 +17,8 @@ const SMALL_BYTES = 16 * 1024;
 interface PartCursor {
   readonly partition: number;
   readonly snapshot: TableSnapshot;
-  readonly removals: Uint8Array;
+  /** The chunks of removal records that have not been read completely, and the offset in the first. */
+  readonly removals: Uint8Array[];
   removalAt: number;
 }
 
@@ -72,25 +72,26 @@ export class TableBatch implements Batch {
     this.#cursors.push(this.#cursorOf(part, keys, notes.slotsAfter(position), removals));
   }
 
-  #cursorOf({ partition, to }: BatchPart, keys: KeyTable, slots: Int32Array, removals: Uint8Array): PartCursor {
+  #cursorOf({ partition, to }: BatchPart, keys: KeyTable, slots: Int32Array, removals: Removals): PartCursor {
     const snapshot = new TableSnapshot(keys, to.epoch, to.operation, this.#reserve, slots).withoutEphemeral();
-    return { partition, snapshot, removals, removalAt: 0 };
+    return { partition, snapshot, removals: [...removals], removalAt: 0 };
   }
 
   /** Adds a partition to the batch with the keys in `known` and the keys that changed after it (S36). */
   addKnown(part: BatchPart, keys: KeyTable, known: StoredDifference): void {
     const notes = keys.notes as ChangeTracker;
     const slots = unionOf(known.slots, notes.slotsAfter(known.position));
-    const removals = concatBytes(known.removals, notes.removalsAfter(known.position));
+    const removals = known.removals.concat(notes.removalsAfter(known.position));
     this.parts.push(part);
     this.#cursors.push(this.#cursorOf(part, keys, slots, removals));
   }
 
   /** Copies the removals and the first `count` of `SMALL_SLOTS` to the page. Returns false if they are too large. */
-  #copyIfSmall(keys: KeyTable, removals: Uint8Array, count: number): boolean {
+  #copyIfSmall(keys: KeyTable, removals: Removals, count: number): boolean {
     if (count < 0) return false;
     keys.prefetch(SMALL_SLOTS, 0, count);
-    let bytes = removals.length;
+    let bytes = 0;
+    for (const chunk of removals) bytes += chunk.length;
     let used = 0;
     for (let index = 0; index < count; index += 1) {
       const slot = SMALL_SLOTS[index] as number;
@@ -99,8 +100,9 @@ export class TableBatch implements Batch {
       SMALL_SLOTS[used++] = slot;
     }
     if (bytes > SMALL_BYTES) return false;
-    for (let at = 0; at < removals.length; at = removalEnd(removals, at))
-      this.#rows.removal(removals, at + REMOVAL_KEY, removalEnd(removals, at));
+    for (const chunk of removals)
+      for (let at = 0; at < chunk.length; at = removalEnd(chunk, at))
+        this.#rows.removal(chunk, at + REMOVAL_KEY, removalEnd(chunk, at));
     for (let index = 0; index < used; index += 1) emitSlot(keys, SMALL_SLOTS[index] as number, this.#rows);
     return true;
   }
@@ -145,10 +147,14 @@ export class TableBatch implements Batch {
 
   #read(cursor: PartCursor): number {
     const { removals, snapshot } = cursor;
-    while (cursor.removalAt < removals.length) {
-      const at = cursor.removalAt;
-      cursor.removalAt = removalEnd(removals, at);
-      if (!this.#rows.removal(removals, at + REMOVAL_KEY, cursor.removalAt)) return SnapshotState.open;
+    for (let chunk = removals[0]; chunk !== undefined; chunk = removals[0]) {
+      while (cursor.removalAt < chunk.length) {
+        const at = cursor.removalAt;
+        cursor.removalAt = removalEnd(chunk, at);
+        if (!this.#rows.removal(chunk, at + REMOVAL_KEY, cursor.removalAt)) return SnapshotState.open;
+      }
+      removals.shift();
+      cursor.removalAt = 0;
     }
     return snapshot.page(this.#rows);
   }

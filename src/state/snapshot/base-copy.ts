@@ -9,7 +9,7 @@ import { bytesEqual, viewOf } from '../../base/bytes.ts';
 import type { Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { BucketDigest, bucketCountFor, hasBucket } from '../../keyspace/bucket-digest.ts';
-import { ChangeTracker } from '../../keyspace/change-tracker.ts';
+import { ChangeTracker, type Removals } from '../../keyspace/change-tracker.ts';
 import { EPHEMERAL, KeyTable } from '../../keyspace/key-table.ts';
 import { expect } from './layout.ts';
 
@@ -27,7 +27,7 @@ export interface StoredDifference {
   /** The log position of the replica's state that the difference leads to. */
   readonly position: number;
   readonly slots: Int32Array;
-  readonly removals: Uint8Array;
+  readonly removals: Removals;
 }
 
 export class BaseCopy {

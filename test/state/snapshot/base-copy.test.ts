@@ -95,7 +95,8 @@ test('an incremental snapshot brings any outdated replica up to date, even durin
     t.is(contentDigest(keys), digest);
     t.is(primary.keys.watchedBytes, 0);
 
-    const { slots, removals = new Uint8Array(0) } = storedDifference ?? {};
+    const slots = storedDifference?.slots;
+    const removals = Buffer.concat(storedDifference?.removals ?? []);
     const written = [...after].filter(([key, value]) => before.get(key)?.join() !== value.join());
     t.deepEqual(slots, Int32Array.from(written, ([key]) => keys.find(bytesOf(key), 0, key.length)).sort());
     const removed = new Set<string>();
