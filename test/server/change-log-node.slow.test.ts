@@ -20,7 +20,10 @@ async function busyNode(t: ExecutionContext, storeMode: 'behind' | 'through') {
   t.teardown(() => kv.close());
   await runLoops({ loops: 500, count: KEYS }, (index) => kv.put(`k${index}`, 'first'));
   const load = startLoops(500, (index) => kv.put(`k${index % KEYS}`, `${index}`));
-  await until(async () => (await formatOf(site)) === '3');
+  // While the load is barely heavy, the store may remove its log again between two batches. A larger log lasts.
+  const largeLog = `SELECT 1 FROM (SELECT sum(length(rows)) AS bytes FROM keyval_log) WHERE bytes > ${25 * KEYS}`;
+  await until(async () => (await site.sql(largeLog).catch(() => [])).length > 0, { timeoutMs: 120_000 });
+  t.is(await formatOf(site), '3');
   return { site, options, node, kv, load };
 }
 
