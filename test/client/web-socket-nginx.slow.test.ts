@@ -1,7 +1,7 @@
 /** A client that reaches a cluster only through nginx with TLS, configured by examples/nginx.conf. */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ExecutionContext } from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/index.ts';
 import { PING_INTERVAL_MS } from '../../src/io/net/web-socket/server.ts';
 import { Certificates } from '../../tools/certificates.ts';
@@ -15,12 +15,20 @@ const PROXY_TIMEOUT_MS = PING_INTERVAL_MS + 3000;
 /** Old workers close their connections after this time. Without it, a reload would not affect an open WebSocket. */
 const SHUTDOWN_TIMEOUT = [/^events \{/m, 'worker_shutdown_timeout 500ms;\nevents {'] as const;
 
-async function proxiedCluster(t: ExecutionContext, port: number, edits: NonNullable<NginxOptions['edits']>) {
-  const certificates = new Certificates();
-  t.teardown(() => certificates[Symbol.dispose]());
-  const { tlsCert: cert, tlsKey: key, tlsCa: caFile } = certificates.options;
-  const cluster = await LocalCluster.on(port);
-  t.teardown(() => cluster.close());
+// The tests run concurrently in the nodes' thread. Starting a cluster for each could stall the others beyond a lease.
+const stack = new AsyncDisposableStack();
+let shared: ReturnType<typeof startCluster> | undefined;
+test.after.always(() => stack.disposeAsync());
+
+async function startCluster() {
+  const certificates = stack.use(new Certificates()).options;
+  return { certificates, cluster: stack.adopt(await LocalCluster.on(20_432), (cluster) => cluster.close()) };
+}
+
+async function proxiedCluster(t: ExecutionContext, edits: NonNullable<NginxOptions['edits']>) {
+  shared ??= startCluster();
+  const { certificates, cluster } = await shared;
+  const { tlsCert: cert, tlsKey: key, tlsCa: caFile } = certificates;
   const nginx = await startNginx(t, { upstreams: cluster.addresses, tls: { cert, key }, edits });
   const rival = await connect(cluster.addresses);
   t.teardown(() => rival.close());
@@ -28,24 +36,24 @@ async function proxiedCluster(t: ExecutionContext, port: number, edits: NonNulla
 }
 
 needs('nginx')('an idle client retains its lock and connections for longer than the nginx idle timeout', async (t) => {
-  const { rival, url, tls } = await proxiedCluster(t, 20_432, [['timeout 30s', `timeout ${PROXY_TIMEOUT_MS}ms`]]);
+  const { rival, url, tls } = await proxiedCluster(t, [['timeout 30s', `timeout ${PROXY_TIMEOUT_MS}ms`]]);
   // With this lease the client sends no renewal during the test.
   await using kv = await connect(url, { tls, leaseMs: 60_000, renewal: 'main' });
-  const lock = await kv.lock('job');
+  const lock = await kv.lock('idle');
   await kv.connections();
   const lost: unknown[] = [];
   kv.on('status', (event) => event.state !== 'connected' && lost.push(event));
   await delay(2 * PROXY_TIMEOUT_MS);
   t.deepEqual(lost, []);
-  t.is(await rival.tryLock('job'), null);
-  await t.notThrowsAsync(kv.put('job', 'done', { fence: lock }));
+  t.is(await rival.tryLock('idle'), null);
+  await t.notThrowsAsync(kv.put('idle', 'done', { fence: lock }));
 });
 
 needs('nginx')('a lock stays held when an nginx reload closes every connection', async (t) => {
-  const { nginx, rival, url, tls } = await proxiedCluster(t, 20_433, [SHUTDOWN_TIMEOUT]);
+  const { nginx, rival, url, tls } = await proxiedCluster(t, [SHUTDOWN_TIMEOUT]);
   const leaseMs = 5000;
   await using kv = await connect(url, { tls, leaseMs });
-  const lock = await kv.lock('job');
+  const lock = await kv.lock('reloaded');
   let wasCut = false;
   kv.on('status', ({ state }) => {
     wasCut ||= state !== 'connected';
@@ -54,12 +62,12 @@ needs('nginx')('a lock stays held when an nginx reload closes every connection',
   await until(() => wasCut);
   await delay(2 * leaseMs);
   t.true(lock.held);
-  t.is(await rival.tryLock('job'), null);
-  await t.notThrowsAsync(kv.put('job', 'done', { fence: lock }));
+  t.is(await rival.tryLock('reloaded'), null);
+  await t.notThrowsAsync(kv.put('reloaded', 'done', { fence: lock }));
 });
 
 needs('nginx')('the renewal thread reconnects after an nginx reload while the main thread is blocked', async (t) => {
-  const { nginx, rival, url, tls } = await proxiedCluster(t, 20_434, [SHUTDOWN_TIMEOUT]);
+  const { nginx, rival, url, tls } = await proxiedCluster(t, [SHUTDOWN_TIMEOUT]);
   const options = { tls, leaseMs: 5000, hangBudgetMs: 60_000 };
   const holder = new HolderProcess(t, { endpoints: [url], key: 'job', connect: options, blockMs: 12_000, waits: true });
   await holder.tells('blocking');
@@ -69,6 +77,6 @@ needs('nginx')('the renewal thread reconnects after an nginx reload while the ma
 });
 
 needs('nginx')('connect() suggests --http-hosts if the nodes reject the host name of the proxy', async (t) => {
-  const { url, tls } = await proxiedCluster(t, 20_435, [['Host $host', 'Host kv.example']]);
+  const { url, tls } = await proxiedCluster(t, [['Host $host', 'Host kv.example']]);
   await t.throwsAsync(connect(url, { tls }), { code: 'KV_FORBIDDEN', message: /kv\.example.*--http-hosts/ });
 });
