@@ -54,7 +54,7 @@ for (const [version, Keyv, options] of [
     new Keyv(new KeyvalStore(await server.client(), { prefix: `keyv${prefixes++}` }), options),
   ];
 
-  test(`Keyv ${version}: unusual keys behave as in Keyv's memory store`, async (t) => {
+  test.serial(`Keyv ${version}: unusual keys behave as in Keyv's memory store`, async (t) => {
     await compare(t, ...(await pair()), async (keyv) => {
       const results: unknown[] = [];
       // Keyv 5 itself throws for a key that is not a string, unless it adds no prefix.
@@ -66,7 +66,7 @@ for (const [version, Keyv, options] of [
     });
   });
 
-  test(`Keyv ${version}: unusual TTLs and values behave as in Keyv's memory store`, async (t) => {
+  test.serial(`Keyv ${version}: unusual TTLs and values behave as in Keyv's memory store`, async (t) => {
     const values = ['\ud800', '\0keyval:{}', Buffer.of(255), new Date(0), { list: [null] }];
     await compare(t, ...(await pair()), async (keyv) => {
       const results: unknown[] = [];
@@ -80,7 +80,7 @@ for (const [version, Keyv, options] of [
   });
 }
 
-test("Keyv: iteration returns the same long and unusual keys as with Keyv's memory store", async (t) => {
+test.serial("Keyv: iteration returns the same long and unusual keys as with Keyv's memory store", async (t) => {
   const ours = new Keyv5(new KeyvalStore(await server.client(), { prefix: 'iterate' }));
   await compare(t, new Keyv5(), ours, async (keyv) => {
     for (const [index, key] of [...TEXT_KEYS, ...LONG_KEYS].entries()) await keyv.set(key, index);
@@ -88,12 +88,15 @@ test("Keyv: iteration returns the same long and unusual keys as with Keyv's memo
   });
 });
 
-test("keyval's store for Keyv can be passed in place of Keyv's options: spreading it yields a `store` property, as Keyv 3 and 4 require", async (t) => {
-  const store = new KeyvalStore(await server.client());
-  const options: Record<string, unknown> = { namespace: 'keyv', ...(store as object) };
-  t.true(options.store === store);
-  t.is(options.namespace, 'keyv');
-});
+test.serial(
+  "keyval's store for Keyv can be passed in place of Keyv's options: spreading it yields a `store` property, as Keyv 3 and 4 require",
+  async (t) => {
+    const store = new KeyvalStore(await server.client());
+    const options: Record<string, unknown> = { namespace: 'keyv', ...(store as object) };
+    t.true(options.store === store);
+    t.is(options.namespace, 'keyv');
+  },
+);
 
 async function limiters(windowMs: number): Promise<[Store, Store]> {
   const stores: [Store, Store] = [
@@ -104,7 +107,7 @@ async function limiters(windowMs: number): Promise<[Store, Store]> {
   return stores;
 }
 
-test("express-rate-limit: unusual keys are counted as in the library's memory store", async (t) => {
+test.serial("express-rate-limit: unusual keys are counted as in the library's memory store", async (t) => {
   const keys = [...KEYS, { id: 1 }, { id: 2 }, ['a', 'b'], Object.create(null)];
   await compare(t, ...(await limiters(HOUR)), async (store) => {
     const hits: unknown[] = [];
@@ -118,25 +121,31 @@ test("express-rate-limit: unusual keys are counted as in the library's memory st
   });
 });
 
-test("express-rate-limit: hits are counted as in the library's memory store for unusual windowMs values", async (t) => {
-  for (const windowMs of [0, -1, HOUR + 0.5, '3600000', 2 ** 53, Number.POSITIVE_INFINITY] as number[]) {
-    const [own, ours] = await limiters(windowMs);
-    // The library's store has a timer that overflows for long windows, so no timer may run between its hits.
-    const hitTwice = (store: Store): Promise<unknown> =>
-      Promise.all([store.increment('a'), store.increment('a')]).then((hits) => hits.map((hit) => hit.totalHits));
-    await compare(t, own, ours, hitTwice);
-    await own.shutdown?.();
-    t.false(Number.isNaN(Number((await ours.increment('a')).resetTime)));
-  }
-});
+test.serial(
+  "express-rate-limit: hits are counted as in the library's memory store for unusual windowMs values",
+  async (t) => {
+    for (const windowMs of [0, -1, HOUR + 0.5, '3600000', 2 ** 53, Number.POSITIVE_INFINITY] as number[]) {
+      const [own, ours] = await limiters(windowMs);
+      // The library's store has a timer that overflows for long windows, so no timer may run between its hits.
+      const hitTwice = (store: Store): Promise<unknown> =>
+        Promise.all([store.increment('a'), store.increment('a')]).then((hits) => hits.map((hit) => hit.totalHits));
+      await compare(t, own, ours, hitTwice);
+      await own.shutdown?.();
+      t.false(Number.isNaN(Number((await ours.increment('a')).resetTime)));
+    }
+  },
+);
 
-test('express-rate-limit 5: incr() fails with advice to call store.init() until the store is initialized', async (t) => {
-  const store = new KeyvalRateLimitStore(await server.client(), { prefix: 'legacy' });
-  const incr = (): Promise<unknown[]> => new Promise((resolve) => store.incr('a', (...result) => resolve(result)));
-  t.regex(String((await incr())[0]), /before express-rate-limit 6 also call store.init/);
-  store.init({ windowMs: HOUR });
-  t.like(await incr(), [null, 1]);
-});
+test.serial(
+  'express-rate-limit 5: incr() fails with advice to call store.init() until the store is initialized',
+  async (t) => {
+    const store = new KeyvalRateLimitStore(await server.client(), { prefix: 'legacy' });
+    const incr = (): Promise<unknown[]> => new Promise((resolve) => store.incr('a', (...result) => resolve(result)));
+    t.regex(String((await incr())[0]), /before express-rate-limit 6 also call store.init/);
+    store.init({ windowMs: HOUR });
+    t.like(await incr(), [null, 1]);
+  },
+);
 
 function call(store: session.Store, method: keyof session.Store, ...given: unknown[]): Promise<SessionData | null> {
   return new Promise((resolve, reject) => {
@@ -152,7 +161,7 @@ for (const options of [{}, { userOf: ({ user }: SessionData) => user }]) {
     new KeyvalSessionStore(await server.client(), { ...options, prefix: `sessions${prefixes++}` }),
   ];
 
-  test(`${title}: unusual session IDs behave as in the library's memory store`, async (t) => {
+  test.serial(`${title}: unusual session IDs behave as in the library's memory store`, async (t) => {
     await compare(t, ...(await pair()), async (store) => {
       const results: unknown[] = [];
       for (const [index, id] of KEYS.entries()) await call(store, 'set', id, sessionOf(`user${index}`));
@@ -165,7 +174,7 @@ for (const options of [{}, { userOf: ({ user }: SessionData) => user }]) {
     });
   });
 
-  test(`${title}: set() and touch() handle cookie expiry like the library's memory store`, async (t) => {
+  test.serial(`${title}: set() and touch() handle cookie expiry like the library's memory store`, async (t) => {
     const inHours = (hours: number): number => Date.now() + hours * HOUR;
     const expiries = [
       undefined,
@@ -208,7 +217,7 @@ async function storages(): Promise<[Storage, Storage]> {
   return [createStorage(), createStorage({ driver })];
 }
 
-test('unstorage: unusual keys behave as in the memory driver', async (t) => {
+test.serial('unstorage: unusual keys behave as in the memory driver', async (t) => {
   const keys = [...TEXT_KEYS.slice(1), ...LONG_KEYS, `dir:${LONG}`, `${LONG}:a`, `${LONG}y:a`];
   await compare(t, ...(await storages()), async (storage) => {
     await storage.setItems(keys.map((key, value) => ({ key, value })));
@@ -221,7 +230,7 @@ test('unstorage: unusual keys behave as in the memory driver', async (t) => {
   });
 });
 
-test('unstorage: unusual values and non-negative TTLs behave as in the memory driver', async (t) => {
+test.serial('unstorage: unusual values and non-negative TTLs behave as in the memory driver', async (t) => {
   const values = ['', 'half of \ud83d', '\0keyval:{"text":"a"}', null, 1.5, { a: [1] }];
   await compare(t, ...(await storages()), async (storage) => {
     const results: unknown[] = [];
@@ -234,7 +243,7 @@ test('unstorage: unusual values and non-negative TTLs behave as in the memory dr
   });
 });
 
-test('unstorage: watch() reports long keys as the memory driver does', async (t) => {
+test.serial('unstorage: watch() reports long keys as the memory driver does', async (t) => {
   await compare(t, ...(await storages()), async (storage) => {
     const events: string[] = [];
     await storage.setItem(`old:${LONG}`, 1);
@@ -248,7 +257,7 @@ test('unstorage: watch() reports long keys as the memory driver does', async (t)
   });
 });
 
-test('unstorage: the driver accepts the options of a Nitro mount', async (t) => {
+test.serial('unstorage: the driver accepts the options of a Nitro mount', async (t) => {
   const client = await server.client();
   const mount = { driver: 'keyval/unstorage', client, base: 'nitro', ttl: '3600' as never };
   await createStorage().mount('cache', keyvalDriver(mount)).setItem('cache:page', 'hello');
@@ -257,23 +266,26 @@ test('unstorage: the driver accepts the options of a Nitro mount', async (t) => 
   t.throws(() => keyvalDriver({ ...mount, prefix: 'other' }), { code: 'KV_USAGE', message: /only one/ });
 });
 
-test('the adapters for Keyv, unstorage and express-session store ordinary keys and values in the same format as earlier keyval releases', async (t) => {
-  const kv = await server.client();
-  const storage = createStorage({ driver: keyvalDriver({ client: kv, prefix: 'format/items' }) });
-  const longestName = 'x'.repeat(65_535 - 'format/items/'.length);
-  await storage.setItem(longestName, 'text');
-  await storage.setItemRaw('raw', Uint8Array.of(255));
-  await new Keyv5(new KeyvalStore(kv, { prefix: 'format/keyv' })).set('a/b', 1);
-  await new KeyvalSessionStore(kv, { prefix: 'format/sessions', userOf: ({ user }) => user }).set(
-    'a',
-    sessionOf('ada'),
-  );
-  const entries = await Array.fromAsync(kv.range({ prefix: 'format/' }), ({ key, value }) => [key, value]);
-  t.deepEqual(Object.fromEntries(entries), {
-    [`format/items/${longestName}`]: 'text',
-    'format/items/raw': 'base64:/w==',
-    'format/keyv/keyv:keyv:a%2Fb': '{"value":1}',
-    'format/sessions/a': JSON.stringify(sessionOf('ada')),
-    'format/sessions/.users/ada/{format/sessions/a}/.keep': '',
-  });
-});
+test.serial(
+  'the adapters for Keyv, unstorage and express-session store ordinary keys and values in the same format as earlier keyval releases',
+  async (t) => {
+    const kv = await server.client();
+    const storage = createStorage({ driver: keyvalDriver({ client: kv, prefix: 'format/items' }) });
+    const longestName = 'x'.repeat(65_535 - 'format/items/'.length);
+    await storage.setItem(longestName, 'text');
+    await storage.setItemRaw('raw', Uint8Array.of(255));
+    await new Keyv5(new KeyvalStore(kv, { prefix: 'format/keyv' })).set('a/b', 1);
+    await new KeyvalSessionStore(kv, { prefix: 'format/sessions', userOf: ({ user }) => user }).set(
+      'a',
+      sessionOf('ada'),
+    );
+    const entries = await Array.fromAsync(kv.range({ prefix: 'format/' }), ({ key, value }) => [key, value]);
+    t.deepEqual(Object.fromEntries(entries), {
+      [`format/items/${longestName}`]: 'text',
+      'format/items/raw': 'base64:/w==',
+      'format/keyv/keyv:keyv:a%2Fb': '{"value":1}',
+      'format/sessions/a': JSON.stringify(sessionOf('ada')),
+      'format/sessions/.users/ada/{format/sessions/a}/.keep': '',
+    });
+  },
+);

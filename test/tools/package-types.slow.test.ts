@@ -16,14 +16,17 @@ test.before('build the package and list its files', async () => {
   files = await publishedFiles();
 });
 
-test('the published type declarations contain no internal member, node: import or design rule ID such as R22', (t) => {
-  const types = files.filter((file) => file.startsWith('.dist/types/'));
-  t.is(types.filter((file) => !file.includes('/shared')).length, 16);
-  const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
-  t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPV]\d{1,2}\b.*/gm), null);
-});
+test.serial(
+  'the published type declarations contain no internal member, node: import or design rule ID such as R22',
+  (t) => {
+    const types = files.filter((file) => file.startsWith('.dist/types/'));
+    t.is(types.filter((file) => !file.includes('/shared')).length, 16);
+    const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
+    t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPV]\d{1,2}\b.*/gm), null);
+  },
+);
 
-test('the published types use no iterator type that TypeScript 5.2 lacks', (t) => {
+test.serial('the published types use no iterator type that TypeScript 5.2 lacks', (t) => {
   const types = files.filter((file) => file.startsWith('.dist/types/'));
   const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
   t.deepEqual(text.match(/\b(?:(?:Map|Set|Array|String)Iterator|(?:Async)?IteratorObject)</g), null);
@@ -129,7 +132,7 @@ for (const [title, compiler, type, options] of [
   ['nodenext, ES modules', 'new', 'module', { module: 'nodenext' }],
   ['bundler, without the DOM', 'new', 'module', { module: 'esnext', moduleResolution: 'bundler', lib: ['es2022'] }],
 ] as const) {
-  test(`a strict program compiles against the published types (${title})`, async (t) => {
+  test.serial(`a strict program compiles against the published types (${title})`, async (t) => {
     const app = installed(t, files);
     rmSync(join(app, 'node_modules', '@types'), { recursive: true });
     writeFileSync(join(app, 'package.json'), JSON.stringify({ type }));
@@ -177,22 +180,25 @@ driver({ client, bass: 'a' });
 new KeyvalSessionStore(client).set('a', {});
 `;
 
-test("the adapters for third-party libraries match those libraries' types, in ES modules and CommonJS", async (t) => {
-  const app = installed(t, files);
-  addAdapterLibraries(app);
-  const sources = {
-    'client.cts': `import type { Client } from 'keyval/client'; export declare const client: Client<number>;`,
-    'program.mts': adapterProgram,
-    'program.cts': adapterProgram,
-  };
-  for (const [name, text] of Object.entries(sources)) writeFileSync(join(app, name), text);
-  // The declarations of unstorage refer to the packages of all its drivers, so libraries cannot be checked.
-  const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: 'nodenext', types: ['node'] };
-  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: Object.keys(sources) }));
-  const compiler = join(root, 'node_modules', compilers.new);
-  const { stdout } = await run(process.execPath, [compiler, '-p', app]).catch((error) => error);
-  t.is(stdout, '');
-});
+test.serial(
+  "the adapters for third-party libraries match those libraries' types, in ES modules and CommonJS",
+  async (t) => {
+    const app = installed(t, files);
+    addAdapterLibraries(app);
+    const sources = {
+      'client.cts': `import type { Client } from 'keyval/client'; export declare const client: Client<number>;`,
+      'program.mts': adapterProgram,
+      'program.cts': adapterProgram,
+    };
+    for (const [name, text] of Object.entries(sources)) writeFileSync(join(app, name), text);
+    // The declarations of unstorage refer to the packages of all its drivers, so libraries cannot be checked.
+    const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: 'nodenext', types: ['node'] };
+    writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: Object.keys(sources) }));
+    const compiler = join(root, 'node_modules', compilers.new);
+    const { stdout } = await run(process.execPath, [compiler, '-p', app]).catch((error) => error);
+    t.is(stdout, '');
+  },
+);
 
 const schemaProgram = `
 import type { Client, Namespace } from 'keyval';
@@ -216,27 +222,33 @@ export async function program(kv: Client): Promise<void> {
 }
 `;
 
-test('code that uses key namespaces with schemas, and the example service, compile in strict mode without casts', async (t) => {
-  const app = installed(t, files);
-  addAdapterLibraries(app);
-  writeFileSync(join(app, 'schemas.mts'), schemaProgram);
-  copyFileSync(join(root, 'examples', 'service', 'service.ts'), join(app, 'service.mts'));
-  const compilerOptions = {
-    strict: true,
-    noEmit: true,
-    skipLibCheck: true,
-    module: 'nodenext',
-    target: 'esnext',
-    types: ['node'],
-  };
-  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['schemas.mts', 'service.mts'] }));
-  const compiler = join(root, 'node_modules', compilers.new);
-  t.is((await run(process.execPath, [compiler, '-p', app]).catch((error) => error)).stdout, '');
-  const code = readFileSync(join(app, 'service.mts'), 'utf8').replaceAll(/^import .*|\/\*.*?\*\/|\/\/ [^@].*/gm, '');
-  t.is(code.match(/\bas \S+|\bany\b|[\w)\]]!(?!=)|@ts-/g), null);
-});
+test.serial(
+  'code that uses key namespaces with schemas, and the example service, compile in strict mode without casts',
+  async (t) => {
+    const app = installed(t, files);
+    addAdapterLibraries(app);
+    writeFileSync(join(app, 'schemas.mts'), schemaProgram);
+    copyFileSync(join(root, 'examples', 'service', 'service.ts'), join(app, 'service.mts'));
+    const compilerOptions = {
+      strict: true,
+      noEmit: true,
+      skipLibCheck: true,
+      module: 'nodenext',
+      target: 'esnext',
+      types: ['node'],
+    };
+    writeFileSync(
+      join(app, 'tsconfig.json'),
+      JSON.stringify({ compilerOptions, files: ['schemas.mts', 'service.mts'] }),
+    );
+    const compiler = join(root, 'node_modules', compilers.new);
+    t.is((await run(process.execPath, [compiler, '-p', app]).catch((error) => error)).stdout, '');
+    const code = readFileSync(join(app, 'service.mts'), 'utf8').replaceAll(/^import .*|\/\*.*?\*\/|\/\/ [^@].*/gm, '');
+    t.is(code.match(/\bas \S+|\bany\b|[\w)\]]!(?!=)|@ts-/g), null);
+  },
+);
 
-test('every name that the declarations export as a value exists at run time', async (t) => {
+test.serial('every name that the declarations export as a value exists at run time', async (t) => {
   const app = installed(t, files);
   const entries = ['keyval', 'keyval/client', 'keyval/testing', 'keyval/vine'];
   const sources = entries.map(async (entry, index) => {
