@@ -308,10 +308,10 @@ export class RequestHandler implements FrameHandler {
     // Only a node may name the user, when it forwards the request.
     const isComplete = excess === 0 || (from.peer >= 0 && excess === codec.ATTACH_USER_BYTES);
     if (!isComplete) return void malformed(from, messageId, 'ATCH');
-    if (partition >= this.#context.partitionCount) return this.#redirect(partition, from, messageId);
     const leaseMsMax = Math.min(LEASE_MS_MAX, this.#context.clusterMap?.settings.maxLeaseMs ?? LEASE_MS_MAX);
     if (leaseMs < LEASE_MS_MIN || leaseMs > leaseMsMax)
       return replyFail(from, messageId, 'KV_BAD_REQUEST', leaseRejectionText(leaseMs, leaseMsMax));
+    if (partition >= this.#context.partitionCount) return this.#redirect(partition, from, messageId);
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     if (rejectIfSessionDenied(from, messageId, partition, bytes, start + codec.ATTACH_SESSION)) return;
     const primary = this.#context.primaries[partition] ?? null;

@@ -157,10 +157,11 @@ function actPerPartition(
 ): SessionReply | undefined {
   const isTruncated = end - start < codec.KEEP_PARTITIONS;
   const count = isTruncated ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
-  // A client may still list the partitions of a previous cluster, which had more.
+  // A client may still list the partitions of a previous cluster, which had more. A node that has not joined a cluster
+  // must reject every list, because clients take a partition that the reply omits as served (R28).
   let known = 0;
   for (let at = start + codec.KEEP_PARTITIONS; at + 2 <= end; at += 2)
-    if (readU16(bytes, at) < primaries.length) known += 1;
+    if (primaries.length === 0 || readU16(bytes, at) < primaries.length) known += 1;
   if (end - start !== codec.KEEP_PARTITIONS + count * 2 || known > primaries.length) {
     return void replyFail(to, messageId, 'KV_BAD_REQUEST', 'malformed KEEP or CLOS request');
   }
