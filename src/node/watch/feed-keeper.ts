@@ -13,10 +13,12 @@ import { WatchShares } from '../../state/feeds/watch-shares.ts';
 import type { Rejection } from '../connection/rejections.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
-/** This limit and the next are multiplied by the primary's `limitScale`. */
+/** This limit is multiplied by the primary's `limitScale`. */
 export const FEEDS_MAX = 16_384;
 /** A snapshot copies all ranges in one step, so they exceed this size only within the node's reserve for feeds. */
 const RANGE_BYTES_MAX: number = 4 * 1024 * 1024;
+/** It grows at most by this factor, which leaves 64 bytes for each feed. */
+const RANGE_SCALE_MAX = 8;
 /**
  * A feed is dropped when it has had no poll for this long. After a limit was reached, the time is `crowded`, or
  * `crowding` for the feeds of the rejected user and of those who have at least as many.
@@ -113,7 +115,8 @@ export class FeedKeeper {
   #limitFor(owner: number, length: number): string | null {
     const { counts, rangeBytes } = this.primary.state.feeds;
     const { limitScale } = this.primary;
-    const bytesMax = Math.max(RANGE_BYTES_MAX, Math.min(limitScale * RANGE_BYTES_MAX, this.#host.feedReserveBytes));
+    const scaledBytes = Math.min(limitScale, RANGE_SCALE_MAX) * RANGE_BYTES_MAX;
+    const bytesMax = Math.max(RANGE_BYTES_MAX, Math.min(scaledBytes, this.#host.feedReserveBytes));
     if (!counts.admits(owner, 1, limitScale * FEEDS_MAX, this.#pendingCounts))
       return `already has ${counts.used} watched keys and prefixes, and this user has ${counts.heldBy(owner)} of them`;
     if (!rangeBytes.admits(owner, length, bytesMax, this.#pendingBytes))

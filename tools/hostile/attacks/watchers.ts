@@ -15,7 +15,7 @@ const WRITES_PER_SECOND = 50;
 const LIMITS = ['KV_OVERLOADED', 'KV_OUT_OF_MEMORY'];
 const RANGES_MAX = 1000;
 /** The attack opens up to this many watches on keys of the maximum length, which is more than one partition accepts. */
-const LONG_RANGES = 70;
+const LONG_RANGES = 520;
 /** Attacks that watch many ranges use only this many partitions, because a node retains each watch for minutes. */
 const PARTITIONS = 4;
 const NOTHING = Buffer.alloc(0);
