@@ -13,6 +13,8 @@ export interface ScriptRun {
   readonly script: Script;
   readonly keys: readonly string[];
   readonly args: readonly string[];
+  /** An integer below 2^48 that determines the results of `math.random`. Each call of a script has a new one (Y11). */
+  readonly seed?: number;
   /**
    * Runs a command, and returns a failure as a ReplyError. If it throws, the engine unwinds the script so that `pcall`
    * cannot catch the exception, and rethrows it.
@@ -30,8 +32,8 @@ const VALUE_BYTES = 32;
 export class Attempt {
   readonly run: ScriptRun;
   readonly hasWatchdog: boolean;
-  /** The state of `math.random`. Every run starts as after `math.randomseed(0)`. */
-  randomState: bigint = 0x330en;
+  /** The state of `math.random`, which has 48 bits. */
+  randomState: number;
   /** What `run.call` has thrown, which the engine must not mistake for a trap. */
   callFailure: { readonly error: unknown } | undefined;
   readonly #clock: Clock;
@@ -40,6 +42,7 @@ export class Attempt {
 
   constructor(run: ScriptRun, clock: Clock, hasWatchdog: boolean) {
     this.run = run;
+    this.randomState = run.seed ?? 0x330e;
     this.#clock = clock;
     this.hasWatchdog = hasWatchdog;
   }

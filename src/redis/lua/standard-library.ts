@@ -167,8 +167,8 @@ function formatInteger(value: number, letter: string, flags: string, width: numb
 /** Uses the generator of POSIX's `lrand48`, so that a seed gives the same numbers as in Redis. */
 function random(lua: Machine, attempt: Attempt): number {
   const { c, L } = lua;
-  attempt.randomState = BigInt.asUintN(48, attempt.randomState * 0x5deece66dn + 11n);
-  const fraction = (Number(attempt.randomState >> 17n) % INT_MAX) / INT_MAX;
+  attempt.randomState = Number(BigInt.asUintN(48, BigInt(attempt.randomState) * 0x5deece66dn + 11n));
+  const fraction = (Math.floor(attempt.randomState / 2 ** 17) % INT_MAX) / INT_MAX;
   const count = lua.top();
   if (count > 2) lua.raise('wrong number of arguments');
   const low = count === 2 ? c.luaL_checkinteger(L, 1) : 1;
@@ -179,6 +179,6 @@ function random(lua: Machine, attempt: Attempt): number {
 }
 
 function randomseed({ c, L }: Machine, attempt: Attempt): number {
-  attempt.randomState = (BigInt.asUintN(32, BigInt(integerOf(c.luaL_checknumber(L, 1)))) << 16n) | 0x330en;
+  attempt.randomState = (c.luaL_checknumber(L, 1) >>> 0) * 2 ** 16 + 0x330e;
   return 0;
 }
