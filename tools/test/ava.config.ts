@@ -3,6 +3,9 @@ import { relative } from 'node:path';
 import type { ObservedRun } from 'ava/internal';
 import { BATCH_MARK, type Group } from './groups.ts';
 
+/** The time that a test file has to exit. It is shorter than every group's idle limit. */
+const EXIT_LIMIT_MS = 150_000;
+
 const { batches, concurrency, idleLimit }: Group = JSON.parse(process.env.TEST_GROUP as string);
 // The list is long, and the tests' processes would inherit it.
 delete process.env.TEST_GROUP;
@@ -34,6 +37,7 @@ const config: object = {
   require: [
     './tools/test/resolver.ts',
     ['./tools/test/stopwatch.ts', process.env.TEST_RUN_FOLDER, new Int32Array(new SharedArrayBuffer(4))],
+    ['./tools/test/exit-watch.ts', EXIT_LIMIT_MS],
     ['./tools/test/batch.ts', batches],
   ],
   nonSemVerExperiments: { observeRunsFromConfig: true },
