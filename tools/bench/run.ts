@@ -12,6 +12,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
     'transactions and watches compared with etcd, semaphores with Redis, and watchers in a failover',
   ],
   partition: ['./partition.ts', 'keys in one partition, compared with keys that are spread over 32'],
+  collections: ['./collections.ts', 'the cost of an edit by the size of its Redis collection'],
   'longest-step': ['./longest-step.ts', 'the longest step of a large partition'],
   micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
   http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
