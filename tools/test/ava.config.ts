@@ -10,9 +10,19 @@ const { batches, concurrency, idleLimit }: Group = JSON.parse(process.env.TEST_G
 // The list is long, and the tests' processes would inherit it.
 delete process.env.TEST_GROUP;
 
-/** Prints the details of each failed test immediately. ava prints them only after the last file. */
+/**
+ * Prints the details of each failed test immediately, because ava prints them only after the last file. If the run is
+ * stopped, it names the files that have not ended.
+ */
 async function printFailures({ events }: ObservedRun): Promise<void> {
+  const running = new Set<string>();
+  process.once('SIGTERM', () => {
+    for (const file of running) console.log(`  ✘ ${relative('.', file)} had not ended when the run was stopped`);
+    process.kill(process.pid, 'SIGTERM');
+  });
   for await (const event of events) {
+    if (event.type === 'selected-test') running.add(event.testFile);
+    if (event.type === 'worker-finished' || event.type === 'worker-failed') running.delete(event.testFile);
     if (event.type !== 'test-failed') continue;
     const { err, testFile, title } = event;
     const details = (err.type === 'ava' ? err.formattedDetails : []) as { label: string; formatted: string }[];
