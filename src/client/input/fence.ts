@@ -15,7 +15,7 @@ const INVALID_GROUP_TEXT = "fence.locks must be a list of { key, token } that st
 
 /**
  * Identifies the lock that guards a write. A `Lock` or `LockGroup` can be used as a `Fence`. The lock's key and the
- * written key must be in the same partition, so give both the same `{tag}`.
+ * written key must be in the same partition, so use both through a namespace with a `{tag}`.
  */
 export interface Fence {
   /** The key of the lock. */

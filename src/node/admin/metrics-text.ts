@@ -219,7 +219,7 @@ function writeCoordinationMetrics(out: Exposition, node: Node): void {
     'Batches sent to watches. A batch holds the changes of one revision.',
     replies.batches,
   );
-  out.counter('keyval_watch_resets_total', 'Times that a partition told a watch to list its keys again, by reason.', [
+  out.counter('keyval_watch_resets_total', 'Times that a watch had to list the keys of a partition again, by reason.', [
     'reason',
     { lagged: replies.resets.lagged, 'data-loss': replies.resets.dataLoss },
   ]);
