@@ -17,8 +17,15 @@
 import { compareBytes } from '../base/byte-order.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
 import { hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
-import { VERSION_7 } from '../base/versions.ts';
+import { VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
+import {
+  hasValidParts,
+  PATCH_KEEPS_TTL,
+  PATCH_NEW_LENGTH,
+  PATCH_OLD_LENGTH,
+  PATCHED_BYTES_MAX,
+} from './patch-codec.ts';
 import { changesKey, type KeyCursor, type KeyList, NO_VALUE } from './request-keys.ts';
 
 /** The kinds of operations, with the layout of their argument. */
@@ -50,6 +57,8 @@ export const AtomicKind = {
   putKeepingTtl: 12,
   /** ttlMs u48, where 0 removes the TTL; it has no effect if the key does not exist */
   expire: 13,
+  /** See patch-codec.ts. It requires cluster version 7. */
+  patch: 14,
 } as const;
 
 /** Returns true if an operation of this kind has an effect: it changes a key or publishes a message. */
@@ -165,16 +174,31 @@ export class AtomicReader implements KeyCursor {
     return isWriteKind(this.kind);
   }
 
-  /** An increment counts as a read, because its outcome reveals the value. */
+  /** An increment and a patch count as reads, because their outcome depends on the value. */
   get isRead(): boolean {
-    return !this.isWrite || this.kind === AtomicKind.increment;
+    return !this.isWrite || this.kind === AtomicKind.increment || this.kind === AtomicKind.patch;
   }
 
   get isChannel(): boolean {
     return this.kind === AtomicKind.publish;
   }
 
+  get neverGrows(): boolean {
+    return this.kind === AtomicKind.patch && this.valueBytes <= readU32(this.bytes, this.keyEnd + PATCH_OLD_LENGTH);
+  }
+
+  /** The TTL of a put, increment, expire or patch. It is 0 if a patch retains the key's TTL. */
+  get ttlMs(): number {
+    return this.keepsTtl ? 0 : readU48(this.bytes, this.keyEnd);
+  }
+
+  get keepsTtl(): boolean {
+    if (this.kind === AtomicKind.patch) return readU48(this.bytes, this.keyEnd) === PATCH_KEEPS_TTL;
+    return this.kind === AtomicKind.putKeepingTtl;
+  }
+
   get valueBytes(): number {
+    if (this.kind === AtomicKind.patch) return readU32(this.bytes, this.keyEnd + PATCH_NEW_LENGTH);
     const hasValue = changesKey(this) && this.kind !== AtomicKind.remove && this.kind !== AtomicKind.expire;
     return hasValue ? this.end - this.keyEnd : NO_VALUE;
   }
@@ -190,11 +214,20 @@ export function operationsIn(bytes: Uint8Array, start: number, limit: number): A
   return reader.reset(bytes, start, limit);
 }
 
-/** Returns whether the operations in `bytes[start, limit)` include a kind that requires cluster version 6. */
-export function usesTtlOperations(bytes: Uint8Array, start: number, limit: number): boolean {
+/** Returns the oldest cluster version that has all kinds of the operations in `bytes[start, limit)`. */
+export function versionOfOperations(bytes: Uint8Array, start: number, limit: number): number {
+  let kind = 0;
+  for (const operation = operationsIn(bytes, start, limit); operation.next(); ) kind = Math.max(kind, operation.kind);
+  if (kind >= AtomicKind.patch) return VERSION_7;
+  return kind >= AtomicKind.checkEntry ? VERSION_6 : VERSION_5;
+}
+
+/** Returns the total length of the values that the patches among the valid operations at `bytes[start]` build. */
+export function patchedBytesIn(bytes: Uint8Array, start: number, limit: number): number {
+  let total = 0;
   for (const operation = operationsIn(bytes, start, limit); operation.next(); )
-    if (operation.kind >= AtomicKind.checkEntry) return true;
-  return false;
+    if (operation.kind === AtomicKind.patch) total += operation.valueBytes;
+  return total;
 }
 
 /** Returns the error message if the valid operations at `bytes[start]` exceed a limit of `version`, or else null. */
@@ -255,17 +288,20 @@ export function areValidOperations(bytes: Uint8Array, start: number, end: number
   const operation = operationsIn(bytes, start, end);
   let writes = 0;
   let changedKeys = 0;
+  let patchedBytes = 0;
   while (operation.next()) {
     if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
     if (isRead ? operation.isWrite : isGetKind(operation.kind)) return false;
     if (operation.isWrite && writes++ === ATOMIC_LIMITS.operations) return false;
     if (changesKey(operation) && !recordWrite(operation, changedKeys++)) return false;
     if (operation.index + 1 - writes > ATOMIC_LIMITS.operations) return false;
+    if (operation.kind === AtomicKind.patch) patchedBytes += operation.valueBytes;
   }
-  return operation.isAtEnd;
+  return operation.isAtEnd && patchedBytes <= PATCHED_BYTES_MAX;
 }
 
-function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
+function hasValidArgument(operation: AtomicReader): boolean {
+  const { bytes, kind, keyEnd, end } = operation;
   const length = end - keyEnd;
   switch (kind) {
     case AtomicKind.checkRevision:
@@ -292,6 +328,12 @@ function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
       );
     case AtomicKind.increment:
       return length === INCREMENT_BYTES && readU48(bytes, keyEnd) < TTL_MS_LIMIT;
+    case AtomicKind.patch:
+      return (
+        hasValidParts(bytes, keyEnd, end) &&
+        operation.valueBytes <= ATOMIC_LIMITS.valueBytes &&
+        operation.ttlMs < TTL_MS_LIMIT
+      );
     default:
       return false;
   }

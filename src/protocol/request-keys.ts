@@ -29,6 +29,8 @@ export interface KeyCursor {
   readonly isWrite: boolean;
   /** The maximum length of the value that the request stores at the key, or `NO_VALUE`. */
   readonly valueBytes: number;
+  /** Set if that value can only replace one that is at least as long, so that it needs no memory (Y7). */
+  readonly neverGrows?: boolean;
   /** Set if the key is the name of a channel (C31). */
   readonly isChannel?: boolean;
   /** Set if the apply function protects the key if it is ephemeral. Otherwise a write to it is rejected (C20). */

@@ -6,9 +6,9 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_7 } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
-import { describeExcess, usesTtlOperations } from '../../protocol/atomic-codec.ts';
+import { describeExcess, versionOfOperations } from '../../protocol/atomic-codec.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -193,8 +193,8 @@ export class Operation {
     if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
       return VERSION_5;
     const { payload } = this;
-    if ((this.opcode === ATOM || this.opcode === MGET) && payload && usesTtlOperations(payload, 0, payload.length))
-      return VERSION_6;
+    if ((this.opcode === ATOM || this.opcode === MGET) && payload)
+      return versionOfOperations(payload, 0, payload.length);
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
   }
 

@@ -7,6 +7,7 @@ import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withR
 import * as wire from '../../protocol/atomic-codec.ts';
 import { ATOMIC_LIMITS, AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
+import { PATCHED_BYTES_MAX } from '../../protocol/patch-codec.ts';
 import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
 import { type Key, KeyBuffer, requireChannel } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -330,7 +331,9 @@ function encodeIntegers(...integers: bigint[]): Uint8Array {
 }
 
 function hasTtl({ kind }: Step): boolean {
-  return kind === AtomicKind.put || kind === AtomicKind.increment || kind === AtomicKind.expire;
+  return (
+    kind === AtomicKind.put || kind === AtomicKind.increment || kind === AtomicKind.expire || kind === AtomicKind.patch
+  );
 }
 
 /**
@@ -362,7 +365,10 @@ export function encodeSteps(steps: readonly Step[]): Uint8Array {
     bytes.set(argument, at + ttlBytes);
     at += ttlBytes + argument.length;
   }
-  return bytes;
+  const patchedBytes = writes === 0 ? 0 : wire.patchedBytesIn(bytes, 0, length);
+  if (patchedBytes <= PATCHED_BYTES_MAX) return bytes;
+  const text = `the transaction edits values of ${patchedBytes} bytes in total, but the limit is ${PATCHED_BYTES_MAX}; split it`;
+  throw new KeyvalError('KV_TOO_LARGE', text);
 }
 
 export function tooManyError(given: string, { operations, bytes }: wire.AtomicLimits): KeyvalError {

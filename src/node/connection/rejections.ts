@@ -4,10 +4,10 @@
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
-import { describeExcess, usesTtlOperations } from '../../protocol/atomic-codec.ts';
+import { describeExcess, versionOfOperations } from '../../protocol/atomic-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { opcodeName } from '../../protocol/opcode.ts';
@@ -97,8 +97,11 @@ export function rejectIfStepsUnsupported(
     replyFail(to, messageId, 'KV_TOO_LARGE', excess);
     return true;
   }
-  if (supports(clusterMap, VERSION_6) || !usesTtlOperations(bytes, start, end)) return false;
-  return rejectIfOlder(clusterMap, to, messageId, 'a transaction that reads, retains or changes a TTL', VERSION_6);
+  if (supports(clusterMap, VERSION_7)) return false;
+  const version = versionOfOperations(bytes, start, end);
+  const feature =
+    version === VERSION_7 ? 'a transaction that patches a value' : 'a transaction that reads, retains or changes a TTL';
+  return version >= VERSION_6 && rejectIfOlder(clusterMap, to, messageId, feature, version);
 }
 
 function supports(clusterMap: ClusterMap | null, version: number): boolean {

@@ -154,7 +154,8 @@ export function bytesAddedBy(row: OperationRow, keys: KeyTable, bytes: Uint8Arra
   if (row.keys === null) return growth + bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
   let needed = 0;
   for (const key = row.keys.keysIn(bytes, keyEndOf(bytes, start), end); key.next(); )
-    if (key.valueBytes !== NO_VALUE) needed += growth + bytesNeeded(key.keyEnd - key.keyStart, key.valueBytes);
+    if (key.valueBytes !== NO_VALUE && !key.neverGrows)
+      needed += growth + bytesNeeded(key.keyEnd - key.keyStart, key.valueBytes);
   return needed;
 }
 
@@ -181,7 +182,7 @@ export function addsDeadline(
   }
   if (row.entryKind !== WriteKind.atomic) return false;
   for (const operation = operationsIn(bytes, keyEnd, end); operation.next(); ) {
-    const setsTtl = operation.kind === AtomicKind.expire && readU48(bytes, operation.keyEnd) !== 0;
+    const setsTtl = (operation.kind === AtomicKind.expire || operation.neverGrows) && operation.ttlMs !== 0;
     if (setsTtl && lacksDeadline(keys, bytes, operation.keyStart, operation.keyEnd)) return true;
   }
   return false;

@@ -157,12 +157,13 @@ function actPerPartition(
 ): SessionReply | undefined {
   const isTruncated = end - start < codec.KEEP_PARTITIONS;
   const count = isTruncated ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
+  const hasValidLength = end - start === codec.KEEP_PARTITIONS + count * 2;
   // A client may still list the partitions of a previous cluster, which had more. A node that has not joined a cluster
   // must reject every list, because clients take a partition that the reply omits as served (R28).
   let known = 0;
-  for (let at = start + codec.KEEP_PARTITIONS; at + 2 <= end; at += 2)
+  for (let at = start + codec.KEEP_PARTITIONS; hasValidLength && at < end; at += 2)
     if (primaries.length === 0 || readU16(bytes, at) < primaries.length) known += 1;
-  if (end - start !== codec.KEEP_PARTITIONS + count * 2 || known > primaries.length) {
+  if (!hasValidLength || known > primaries.length) {
     return void replyFail(to, messageId, 'KV_BAD_REQUEST', 'malformed KEEP or CLOS request');
   }
   const session = sessionIn(bytes, start + codec.KEEP_SESSION);

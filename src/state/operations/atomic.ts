@@ -3,11 +3,14 @@
  * all writes or none (C1). No key is written twice, so the writes are independent of each other.
  */
 
+import { BLOCK_BYTES_MAX } from '../../base/arena.ts';
 import { bytesEqual, readU32, readU48 } from '../../base/bytes.ts';
 import type { ChangeTracker } from '../../keyspace/change-tracker.ts';
+import { valueFitsBlock } from '../../keyspace/entry.ts';
 import { EPHEMERAL, type KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
+import { buildPatched, PATCH_OLD_LENGTH, PATCH_REVISION } from '../../protocol/patch-codec.ts';
 import { changesKey } from '../../protocol/request-keys.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
@@ -17,6 +20,8 @@ import { KeyChange } from './key-listeners.ts';
 
 const PASSED = 0;
 const cursor = new AtomicReader();
+/** Holds a patched value while the key's block still has the old one. */
+const patched: Uint8Array = new Uint8Array(BLOCK_BYTES_MAX);
 
 export function applyAtomic(state: PartitionState): void {
   const { keys } = state;
@@ -95,7 +100,26 @@ function failureOf(state: PartitionState, operation: AtomicReader, slot: number)
   if (kind === AtomicKind.remove) return PASSED;
   if (kind === AtomicKind.putEphemeral) return slot < 0 || isEphemeral ? PASSED : AtomicFailure.isPersistent;
   if (isEphemeral) return AtomicFailure.isEphemeral;
+  if (kind === AtomicKind.patch) return matchesPatch(keys, operation, slot) ? PASSED : AtomicFailure.check;
   return kind === AtomicKind.increment ? incrementFailureOf(keys, operation, slot) : PASSED;
+}
+
+/** Returns whether the key in `slot` has the value for which a patch was made (Y7). */
+function matchesPatch(keys: KeyTable, { bytes, keyEnd }: AtomicReader, slot: number): boolean {
+  if (slot < 0 || keys.valueLength(slot) !== readU32(bytes, keyEnd + PATCH_OLD_LENGTH)) return false;
+  const at = keyEnd + PATCH_REVISION;
+  return keys.epoch(slot) === readU32(bytes, at) && keys.operation(slot) === readU32(bytes, at + 4);
+}
+
+/** Stores a patched value. A large one is built in its final array, because readers may still use the old array. */
+function putPatched({ keys, entry }: PartitionState, operation: AtomicReader, deadlineMs: number): void {
+  const { bytes, keyStart, keyEnd, end, valueBytes } = operation;
+  const slot = keys.find(bytes, keyStart, keyEnd);
+  const value = valueFitsBlock(keyEnd - keyStart, valueBytes) ? patched : new Uint8Array(valueBytes);
+  buildPatched(bytes, keyEnd, end, keys.valueChunk(slot), keys.valueOffset(slot), value);
+  if (value === patched)
+    keys.put(bytes, keyStart, keyEnd, value, 0, valueBytes, entry.epoch, entry.operation, deadlineMs);
+  else keys.putLarge(bytes, keyStart, keyEnd, value, entry.epoch, entry.operation, deadlineMs);
 }
 
 function incrementFailureOf(keys: KeyTable, { bytes, keyEnd }: AtomicReader, slot: number): number {
@@ -107,11 +131,8 @@ function incrementFailureOf(keys: KeyTable, { bytes, keyEnd }: AtomicReader, slo
 }
 
 /** Applies a write that has passed its evaluation. Returns the sum of an increment, and null for any other write. */
-function write(
-  state: PartitionState,
-  { bytes, kind, keyStart, keyEnd, end }: AtomicReader,
-  isDependent: boolean,
-): bigint | null {
+function write(state: PartitionState, operation: AtomicReader, isDependent: boolean): bigint | null {
+  const { bytes, kind, keyStart, keyEnd, end, keepsTtl } = operation;
   const { keys, entry, keyListeners } = state;
   if (kind === AtomicKind.remove) {
     const slot = keys.find(bytes, keyStart, keyEnd);
@@ -122,7 +143,7 @@ function write(
     return null;
   }
   const isEphemeral = kind === AtomicKind.putEphemeral;
-  const hasTtl = !isEphemeral && kind !== AtomicKind.putKeepingTtl;
+  const hasTtl = !isEphemeral && !keepsTtl;
   const ttlMs = hasTtl ? readU48(bytes, keyEnd) : 0;
   let deadlineMs = ttlMs === 0 ? 0 : entry.timeMs + ttlMs;
   if (kind === AtomicKind.expire) {
@@ -132,7 +153,7 @@ function write(
     keyListeners.notify(KeyChange.ttl, bytes, keyStart, keyEnd);
     return null;
   }
-  if (kind === AtomicKind.putKeepingTtl) {
+  if (keepsTtl) {
     const slot = keys.find(bytes, keyStart, keyEnd);
     if (slot >= 0) deadlineMs = keys.deadlineMs(slot);
   }
@@ -145,7 +166,8 @@ function write(
   const valueStart = hasTtl ? keyEnd + codec.TTL_BYTES : keyEnd;
   const lifetime = isEphemeral ? EPHEMERAL : deadlineMs;
   if (isEphemeral && isDependent) keys.notes?.removed(bytes, keyStart, keyEnd);
-  keys.put(bytes, keyStart, keyEnd, bytes, valueStart, end, entry.epoch, entry.operation, lifetime);
+  if (kind === AtomicKind.patch) putPatched(state, operation, deadlineMs);
+  else keys.put(bytes, keyStart, keyEnd, bytes, valueStart, end, entry.epoch, entry.operation, lifetime);
   keyListeners.notify(KeyChange.written, bytes, keyStart, keyEnd);
   return null;
 }

@@ -95,7 +95,7 @@ const malformed: Readonly<Record<string, readonly OperationParts[]>> = {
   '4097 checks': [...several(4097, absent), put('{k}x')],
   'a get': [put('{k}x'), get('{k}y')],
   'an empty key': [put('{k}x'), put('')],
-  'an unknown operation': [put('{k}x'), [10, '{k}y']],
+  'an unknown operation': [put('{k}x'), [15, '{k}y']],
   '4096 messages and a write': [...several(4096, () => [9, '{k}c']), put('{k}x')],
   'a message above 1 MiB': [[9, '{k}c', Buffer.alloc(2 ** 20 + 1)]],
   'a delete with an argument': [put('{k}x'), [7, '{k}y', u8(0)]],
