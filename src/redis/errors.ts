@@ -25,6 +25,12 @@ export class RestrictionError extends ReplyError {
   }
 }
 
+export class WrongTypeError extends ReplyError {
+  constructor() {
+    super('WRONGTYPE Operation against a key holding the wrong kind of value');
+  }
+}
+
 const PREFIXES: Partial<Record<Code, string>> = {
   KV_OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory';",
   KV_FENCED: 'FENCED',

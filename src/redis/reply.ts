@@ -15,12 +15,33 @@ export class Status {
 /** An error reply. Its message starts with the Redis error code, such as `ERR`. */
 export class ReplyError extends Error {}
 
-/** A map in RESP3, and a flat array of keys and values in RESP2. */
-export class ReplyMap {
+/** An array of pairs in RESP3, and a flat array in RESP2. */
+export class ReplyPairs {
   readonly entries: readonly (readonly [Reply, Reply])[];
 
   constructor(entries: readonly (readonly [Reply, Reply])[]) {
     this.entries = entries;
+  }
+}
+
+/** A map in RESP3, and a flat array of keys and values in RESP2. */
+export class ReplyMap extends ReplyPairs {}
+
+/** A set in RESP3, and an array in RESP2. */
+export class ReplySet {
+  readonly items: readonly Reply[];
+
+  constructor(items: readonly Reply[]) {
+    this.items = items;
+  }
+}
+
+/** A double in RESP3, and a bulk string in RESP2. */
+export class ReplyDouble {
+  readonly value: number;
+
+  constructor(value: number) {
+    this.value = value;
   }
 }
 
@@ -36,7 +57,18 @@ export class Encoded {
 }
 
 /** A string is a bulk string, a number or bigint is an integer, and null is the missing bulk string. */
-export type Reply = null | string | number | bigint | Status | ReplyError | ReplyMap | Encoded | readonly Reply[];
+export type Reply =
+  | null
+  | string
+  | number
+  | bigint
+  | Status
+  | ReplyError
+  | ReplyPairs
+  | ReplySet
+  | ReplyDouble
+  | Encoded
+  | readonly Reply[];
 
 export type Protocol = 2 | 3;
 
@@ -51,10 +83,28 @@ export function encodeReply(reply: Reply, protocol: Protocol): string {
   if (reply instanceof Status) return `+${oneLine(reply.text)}\r\n`;
   if (reply instanceof ReplyError) return `-${errorLineOf(reply)}\r\n`;
   if (reply instanceof Encoded) return protocol === 2 ? reply.resp2 : reply.resp3;
-  if (!(reply instanceof ReplyMap)) return `*${reply.length}\r\n${encodeAll(reply, protocol)}`;
+  if (reply instanceof ReplyDouble)
+    return protocol === 2 ? encodeReply(formatDouble(reply.value), 2) : `,${formatDouble(reply.value)}\r\n`;
+  if (reply instanceof ReplySet)
+    return `${protocol === 2 ? '*' : '~'}${reply.items.length}\r\n${encodeAll(reply.items, protocol)}`;
+  if (!(reply instanceof ReplyPairs)) return `*${reply.length}\r\n${encodeAll(reply, protocol)}`;
   const { entries } = reply;
+  if (protocol === 3 && !(reply instanceof ReplyMap)) return encodeReply(entries, 3);
   const head = protocol === 2 ? `*${2 * entries.length}` : `%${entries.length}`;
   return `${head}\r\n${entries.map((entry) => encodeAll(entry, protocol)).join('')}`;
+}
+
+/** Formats a double as Redis 7.2 does. */
+export function formatDouble(value: number): string {
+  if (value < 0 || Object.is(value, -0)) return `-${formatDouble(-value)}`;
+  if (Number.isSafeInteger(value)) return `${value}`;
+  if (!Number.isFinite(value)) return Number.isNaN(value) ? 'nan' : 'inf';
+  if (Number.isInteger(value) && value <= 2 ** 62) return `${BigInt(value)}`;
+  const scientific = value.toExponential();
+  const [digits = '', exponent] = scientific.replace('.', '').split('e');
+  const decimals = digits.length - 1 - Number(exponent);
+  if (decimals <= 0) return decimals > -8 ? digits + '0'.repeat(-decimals) : scientific;
+  return decimals < 7 || Math.abs(Number(exponent)) < 4 ? `${value}` : scientific;
 }
 
 /** An encoded reply, as one string or as several that are sent in order. */

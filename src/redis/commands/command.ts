@@ -28,8 +28,12 @@ export interface DataCommand extends Named {
   readonly effect: Effect | ((args: Args, unixMs: number) => Effect);
   /** True if `run` can take a millisecond, so that the command is paced like a script. */
   readonly isSlow?: boolean;
-  /** True if `run` uses no value although it needs `read`. Without that permission, no command uses one. */
+  /** True if `run` uses no value although it needs `read`. */
   readonly ignoresValues?: boolean;
+  /** True for the commands of collections. Only they use values without needing `read`. */
+  readonly opensCollections?: boolean;
+  /** Returns the permissions for the key at this index of the call's keys, if they are fewer than `rights`. */
+  rightsOfKey?(at: number): readonly Right[];
   /** Returns the indexes of the keys in `args`. By default, the first argument is the only key. */
   keyIndexes?(args: Args): readonly number[];
   /** Loads what `run` needs. The connection's later commands wait for a returned promise. */

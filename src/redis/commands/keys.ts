@@ -106,7 +106,7 @@ function expiry(name: string, form: TimeForm): DataCommand {
 function rename(overlay: Overlay, [, source = '', target = '']: Args, replaces: boolean): boolean {
   if (!overlay.has(source)) throw new ReplyError('ERR no such key');
   if (source === target || (!replaces && overlay.has(target))) return false;
-  overlay.set(target, overlay.get(source) as string, overlay.ttlOf(source));
+  overlay.copy(source, target);
   return overlay.delete(source);
 }
 

@@ -126,8 +126,9 @@ export class NativeKeys {
   async commit(key: string, { value, ttlMs }: Change, ifRevision: bigint): Promise<bigint | null> {
     const { client } = this;
     try {
-      if (typeof value === 'string')
-        return await this.#put(key, value, ttlMs === 0 ? { ifRevision } : { ifRevision, ttlMs });
+      const stored = typeof value === 'string' ? value : value?.toBytes().toString('latin1');
+      if (stored !== undefined)
+        return await this.#put(key, stored, ttlMs === 0 ? { ifRevision } : { ifRevision, ttlMs });
       await (value === null
         ? client.delete(keyOf(key), { ifRevision })
         : client.expire(keyOf(key), ttlMs || Number.POSITIVE_INFINITY, { ifRevision }));

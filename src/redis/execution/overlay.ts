@@ -3,21 +3,25 @@
  * records what the units have depended on, so that the commit checks nothing else.
  */
 
+import { COLLECTION_BYTES_MAX, type CollectionType, type ValueType } from '../../base/packed.ts';
 import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import { WrongTypeError } from '../errors.ts';
 import type { TimeLimit } from '../lua/limits.ts';
 import { latin1Of } from '../reply.ts';
+import { Collection } from './collection.ts';
 import { bytesOf } from './native-keys.ts';
+import { markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
 
 export const NO_TTL = 0;
 export const KEEP_TTL = -1;
 
 /** What the units have done to a key. */
 export interface Change {
-  /** The new value, null if the key is deleted, or undefined if only its TTL has changed. */
-  readonly value: string | null | undefined;
+  /** The new stored value, null if the key is deleted, or undefined if only its TTL has changed. */
+  readonly value: string | Collection | null | undefined;
   /** The new TTL, `NO_TTL`, or `KEEP_TTL` if the key retains the deadline that it has at the commit. */
   readonly ttlMs: number;
 }
@@ -49,14 +53,21 @@ export class Overlay {
   scriptLimit: TimeLimit | null = null;
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
+  /** The total size of the collections that commands have opened, which bounds their work and their replies. */
+  openedBytes = 0;
   readonly #snapshot: { entryOf(key: string): ReadEntry };
-  readonly #limits: AtomicLimits;
+  readonly limits: AtomicLimits;
   readonly #decoded: Map<string, string> = new Map();
+  /** The collections that were opened, with the number of savepoints at that time. Those from earlier must not change. */
+  readonly #opened: Map<string, { collection: Collection; savepoints: number }> = new Map();
+  /** The changes that were replaced since the first savepoint, oldest first. */
+  readonly #replaced: [string, Change | undefined][] = [];
+  #savepoints = 0;
 
   constructor(snapshot: { entryOf(key: string): ReadEntry }, unixMs: number, limits: AtomicLimits) {
     this.#snapshot = snapshot;
     this.unixMs = unixMs;
-    this.#limits = limits;
+    this.limits = limits;
   }
 
   #read(key: string, usesTtl = false): ReadEntry {
@@ -64,30 +75,105 @@ export class Overlay {
     return this.#snapshot.entryOf(key);
   }
 
-  /** Returns the length of a key's value, or null if the key does not exist. */
-  sizeOf(key: string): number | null {
-    const written = this.changes.get(key)?.value;
-    if (written !== undefined) return written === null ? null : written.length;
-    const { revision, size } = this.#read(key);
-    return revision === 0n ? null : size;
+  #change(key: string, change: Change): void {
+    if (this.#savepoints > 0) this.#replaced.push([key, this.changes.get(key)]);
+    if (change.value !== undefined && change.value !== this.#opened.get(key)?.collection) this.#opened.delete(key);
+    this.changes.set(key, change);
   }
 
   has(key: string): boolean {
-    return this.sizeOf(key) !== null;
+    const written = this.changes.get(key)?.value;
+    return written === undefined ? this.#read(key).revision !== 0n : written !== null;
   }
 
-  /** @throws KeyvalError KV_TOO_LARGE if the value exceeds the limit for transactions. */
-  get(key: string): string | null {
+  /** Returns the length of the stored value of a key that exists. */
+  storedSizeOf(key: string): number {
     const written = this.changes.get(key)?.value;
-    if (written !== undefined) return written;
-    const { revision, size, value } = this.#read(key);
-    if (revision === 0n) return null;
-    this.requireFit(key, size);
-    if (value.length < size)
-      throw new OmittedValueError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
+    return written instanceof Collection ? written.byteLength : (written?.length ?? this.#read(key).size);
+  }
+
+  /** Returns the type in the header of an existing key's value. Before version 7, an omitted value has no header. */
+  #markedTypeOf(key: string): ValueType | null {
+    const written = this.changes.get(key)?.value;
+    return written instanceof Collection ? written.type : markedTypeOf(key, written ?? this.#read(key).value);
+  }
+
+  /** Returns null if the key does not exist. */
+  typeOf(key: string): ValueType | null {
+    return this.has(key) ? (this.#markedTypeOf(key) ?? 'string') : null;
+  }
+
+  /**
+   * Returns the length of a string, or null if the key does not exist.
+   * @throws ReplyError if the key has another type.
+   */
+  sizeOf(key: string): number | null {
+    return this.has(key) ? this.storedSizeOf(key) - stringStartOf(this.#markedTypeOf(key)) : null;
+  }
+
+  /** @throws ReplyError unless the key is a string or absent, or KeyvalError KV_TOO_LARGE as `requireFit` does. */
+  get(key: string): string | null {
+    if (!this.has(key)) return null;
+    const start = stringStartOf(this.#markedTypeOf(key));
+    return this.#storedText(key).slice(start);
+  }
+
+  #storedText(key: string): string {
+    const written = this.changes.get(key)?.value;
+    if (written instanceof Collection) return written.toBytes().toString('latin1');
+    if (typeof written === 'string') return written;
+    const value = this.#snapshotValue(key);
     const text = this.#decoded.get(key) ?? latin1Of(value, 0, value.length);
     this.#decoded.set(key, text);
     return text;
+  }
+
+  #snapshotValue(key: string): Uint8Array {
+    const { size, value } = this.#read(key);
+    this.requireFit(key, size);
+    if (value.length < size)
+      throw new OmittedValueError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
+    return value;
+  }
+
+  /**
+   * Returns a key's collection, which is empty if the key does not exist. The caller must `save` it after any edit.
+   * @throws ReplyError if the key has another type or is malformed, or KeyvalError KV_VERSION (Y5).
+   */
+  open(key: string, type: CollectionType): Collection {
+    requireTypes(key, 'a collection', this.limits);
+    if ((this.typeOf(key) ?? type) !== type) throw new WrongTypeError();
+    const opened = this.#opened.get(key);
+    let collection = opened?.collection;
+    if (collection?.type !== type) collection = this.#load(key, type);
+    else if (opened?.savepoints !== this.#savepoints) collection = collection.fork();
+    this.#opened.set(key, { collection, savepoints: this.#savepoints });
+    this.openedBytes += collection.byteLength;
+    return collection;
+  }
+
+  #load(key: string, type: CollectionType): Collection {
+    if (!this.has(key)) return new Collection(type);
+    const written = this.changes.get(key)?.value;
+    if (written instanceof Collection) return written.fork();
+    return new Collection(type, packedOf(key, type, written ? bytesOf(written) : this.#snapshotValue(key)));
+  }
+
+  /**
+   * Writes a new collection, or one that was opened for this key. An empty one deletes the key (Y2).
+   * @throws KeyvalError KV_TOO_LARGE if it exceeds the limit, which fails the entire unit (Y9).
+   */
+  save(key: string, collection: Collection, ttlMs: number = KEEP_TTL): void {
+    if (collection.length === 0) return void this.delete(key);
+    const { byteLength, type } = collection;
+    if (byteLength > COLLECTION_BYTES_MAX)
+      throw new KeyvalError(
+        'KV_TOO_LARGE',
+        `the ${type} ${nameOf({ key })} would have ${byteLength} bytes, but a collection may have at most ${COLLECTION_BYTES_MAX}; remove elements, or divide them among several keys`,
+      );
+    this.writtenBytes += collection.addedBytes;
+    collection.addedBytes = 0;
+    this.#write(key, collection, ttlMs);
   }
 
   /** Returns the remaining TTL of a key that exists, or `NO_TTL`. */
@@ -108,41 +194,55 @@ export class Overlay {
 
   /** @throws KeyvalError KV_TOO_LARGE if a value of this size exceeds the limit for transactions. */
   requireFit(key: string, bytes: number): void {
-    if (bytes <= this.#limits.valueBytes) return;
-    const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.#limits.valueBytes}; use a plain GET or SET`;
+    if (bytes <= this.limits.valueBytes) return;
+    const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.limits.valueBytes}; use a plain GET or SET`;
     throw new KeyvalError('KV_TOO_LARGE', text);
   }
 
+  /** Writes a string over a value of any type. */
   set(key: string, value: string, ttlMs: number): void {
+    this.#setStored(key, storedOf(key, value, this), ttlMs);
+  }
+
+  /** Copies the value and the TTL of a key that exists, whatever its type. */
+  copy(source: string, target: string): void {
+    this.#setStored(target, this.#storedText(source), this.ttlOf(source));
+  }
+
+  #setStored(key: string, value: string, ttlMs: number): void {
     this.requireFit(key, value.length);
     this.writtenBytes += value.length;
-    this.changes.set(key, { value, ttlMs: ttlMs === KEEP_TTL ? (this.changes.get(key)?.ttlMs ?? KEEP_TTL) : ttlMs });
+    this.#write(key, value, ttlMs);
+  }
+
+  #write(key: string, value: string | Collection, ttlMs: number): void {
+    this.#change(key, { value, ttlMs: ttlMs === KEEP_TTL ? (this.changes.get(key)?.ttlMs ?? KEEP_TTL) : ttlMs });
   }
 
   /** Sets or removes the TTL of a key that exists. */
   expire(key: string, ttlMs: number): void {
-    this.changes.set(key, { value: this.changes.get(key)?.value, ttlMs });
+    this.#change(key, { value: this.changes.get(key)?.value, ttlMs });
   }
 
   /** Deletes a key, and returns whether it existed. */
   delete(key: string): boolean {
     const existed = this.has(key);
-    if (existed) this.changes.set(key, DELETED);
+    if (existed) this.#change(key, DELETED);
     return existed;
   }
 
   /** @throws KeyvalError KV_TOO_LARGE if the message exceeds the limits of a transaction. */
   publish(channel: string, text: string): void {
-    if (text.length > this.#limits.valueBytes)
+    if (text.length > this.limits.valueBytes)
       throw new KeyvalError(
         'KV_TOO_LARGE',
-        `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${this.#limits.valueBytes}; store it in a key and publish the key's name`,
+        `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${this.limits.valueBytes}; store it in a key and publish the key's name`,
       );
     this.writtenBytes += text.length;
-    if (this.messages.push({ channel, text }) > this.#limits.operations)
+    if (this.messages.push({ channel, text }) > this.limits.operations)
       throw new KeyvalError(
         'KV_TOO_LARGE',
-        `a script or MULTI block may publish at most ${this.#limits.operations} messages`,
+        `a script or MULTI block may publish at most ${this.limits.operations} messages`,
       );
   }
 
@@ -154,15 +254,16 @@ export class Overlay {
     return this.#snapshot.entryOf(key).revision === 0n ? { ...change, ttlMs: NO_TTL } : null;
   }
 
-  /** Returns a function that discards the messages and the changes to `keys` from now on. */
-  savepoint(keys: readonly string[]): () => void {
-    const saved = keys.map((key) => this.changes.get(key));
-    const { length } = this.messages;
+  /** Returns a function that discards the messages and changes from now on. It may be called repeatedly. */
+  savepoint(): () => void {
+    const [messageCount, replacedCount] = [this.messages.length, this.#replaced.length];
+    this.#savepoints += 1;
     return () => {
-      this.messages.length = length;
-      for (const [at, change] of saved.entries()) {
-        if (change === undefined) this.changes.delete(keys[at] as string);
-        else this.changes.set(keys[at] as string, change);
+      this.messages.length = messageCount;
+      this.#opened.clear();
+      for (const [key, change] of this.#replaced.splice(replacedCount).reverse()) {
+        if (change === undefined) this.changes.delete(key);
+        else this.changes.set(key, change);
       }
     };
   }
@@ -171,7 +272,7 @@ export class Overlay {
 export function stepOfChange(key: string, { value, ttlMs }: Change): Step {
   if (value === null) return plainStep(AtomicKind.remove, key);
   if (value === undefined) return { ...plainStep(AtomicKind.expire, key), ttlMs };
-  const argument = bytesOf(value);
+  const argument = typeof value === 'string' ? bytesOf(value) : value.toBytes();
   return ttlMs === KEEP_TTL
     ? { kind: AtomicKind.putKeepingTtl, key, ttlMs: 0, argument }
     : { kind: AtomicKind.put, key, ttlMs, argument };

@@ -37,10 +37,12 @@ export class Predictions {
   /** Records a change that was committed with `revision`. */
   onCommitted(key: string, { value }: Change, revision: bigint): void {
     if (value === undefined) return;
-    if (value === null || key.length + value.length > ENTRY_BYTES_MAX) return void this.#entries.delete(key);
+    const size = typeof value === 'string' ? value.length : (value?.byteLength ?? 0);
+    if (value === null || key.length + size > ENTRY_BYTES_MAX) return void this.#entries.delete(key);
     if (this.#entries.size >= ENTRIES_MAX) this.#entries.clear();
+    const bytes = typeof value === 'string' ? bytesOf(value) : value.toBytes();
     // A pooled buffer would retain the rest of its pool.
-    this.#entries.set(key, { ...ABSENT, revision, value: new Uint8Array(bytesOf(value)), size: value.length });
+    this.#entries.set(key, { ...ABSENT, revision, value: new Uint8Array(bytes), size });
   }
 }
 

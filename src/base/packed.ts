@@ -1,0 +1,240 @@
+/**
+ * The frozen format in which one value holds a Redis collection (Y1, Y2). Strings here have one byte in each character.
+ *
+ * A value is the mark, the format byte, the type byte and at least one element. An element is a member, followed by a
+ * value in a hash, or by a little-endian double in a sorted set. Members and values have their length as a prefix, in
+ * the shortest LEB128 form. In the type `string`, the bytes of the string follow the header directly (Y3).
+ */
+import { compareBytes } from './byte-order.ts';
+import { hashView, viewOf } from './bytes.ts';
+
+export type CollectionType = 'hash' | 'list' | 'set' | 'zset';
+export type ValueType = 'string' | CollectionType;
+
+export interface Element {
+  /** The field of a hash, the item of a list, or the member of a set or sorted set. */
+  readonly member: string;
+  /** Only in a hash. */
+  readonly value?: string;
+  /** Only in a sorted set. It is never NaN, and -0 is stored as 0. */
+  readonly score?: number;
+}
+
+const MARK = '\xff\x03\xf7\x54\x6c\x3f\x84\x61\x34\xed\x1b\x4d';
+const FORMAT = 1;
+/** The index is the type byte. */
+const TYPES: readonly ValueType[] = ['string', 'hash', 'list', 'set', 'zset'];
+const SCORE_BYTES = 8;
+const PROBES_MAX = 8;
+export const HEADER_BYTES = 14;
+export const COLLECTION_BYTES_MAX: number = 1024 * 1024;
+
+/** Reports a value that has the mark but is invalid. Its message is the reason, such as "it has no elements". */
+export class PackedError extends Error {}
+
+export function headerOf(type: ValueType): string {
+  return MARK + String.fromCharCode(FORMAT, TYPES.indexOf(type));
+}
+
+export function hasMark(value: string): boolean {
+  return value.length >= MARK.length && value.charCodeAt(0) === 0xff && value.startsWith(MARK);
+}
+
+/**
+ * Returns the type of a value from its first `HEADER_BYTES`, or null if it has no mark and is thus an ordinary string.
+ * @throws PackedError if the format or the type is unknown.
+ */
+export function packedTypeOf(value: string | Uint8Array): ValueType | null {
+  const isText = typeof value === 'string';
+  const byteAt = (at: number): number => (isText ? value.charCodeAt(at) : (value[at] as number));
+  for (let at = 0; at < MARK.length; at += 1) if (byteAt(at) !== MARK.charCodeAt(at)) return null;
+  const type = TYPES[byteAt(MARK.length + 1)];
+  if (byteAt(MARK.length) !== FORMAT || type === undefined) throw new PackedError('its format is unknown');
+  return type;
+}
+
+/** Returns the value that stores a Redis string (Y3). */
+export function wrapString(text: string): string {
+  return hasMark(text) ? headerOf('string') + text : text;
+}
+
+/** Compares elements of a set or sorted set. */
+export function compareElements({ member, score = 0 }: Element, other: Element): number {
+  if (score !== (other.score ?? 0)) return score < (other.score ?? 0) ? -1 : 1;
+  return member < other.member ? -1 : Number(member > other.member);
+}
+
+function prefixBytesOf(length: number): number {
+  return length < 0x80 ? 1 : Math.ceil((32 - Math.clz32(length)) / 7);
+}
+
+export function elementBytesOf(type: CollectionType, { member, value = '' }: Element): number {
+  const bytes = prefixBytesOf(member.length) + member.length;
+  if (type === 'hash') return bytes + prefixBytesOf(value.length) + value.length;
+  return type === 'zset' ? bytes + SCORE_BYTES : bytes;
+}
+
+function writeText(target: Buffer, start: number, text: string): number {
+  let [at, rest] = [start, text.length];
+  for (; rest >= 0x80; rest >>>= 7) target[at++] = rest | 0x80;
+  target[at++] = rest;
+  return at + target.write(text, at, 'latin1');
+}
+
+/** Encodes elements in the given order, after `header`. */
+export function encodeElements(type: CollectionType, elements: readonly Element[], header: string = ''): Buffer {
+  const bytes = Buffer.allocUnsafe(elements.reduce((sum, one) => sum + elementBytesOf(type, one), header.length));
+  let at = bytes.write(header, 'latin1');
+  for (const { member, value = '', score = 0 } of elements) {
+    at = writeText(bytes, at, member);
+    if (type === 'hash') at = writeText(bytes, at, value);
+    else if (type === 'zset') at = bytes.writeDoubleLE(score + 0, at);
+  }
+  return bytes;
+}
+
+/**
+ * Returns the canonical value for elements in any order. Except in a list, a repeated member replaces the earlier one.
+ * The caller must pass at least one element, and compare the result's length with `COLLECTION_BYTES_MAX`.
+ */
+export function pack(type: CollectionType, elements: readonly Element[]): Buffer {
+  if (type === 'list') return encodeElements(type, elements, headerOf(type));
+  const unique = [...new Map(elements.map((element) => [element.member, element])).values()];
+  return encodeElements(type, type === 'hash' ? unique : unique.sort(compareElements), headerOf(type));
+}
+
+/** Returns the offset after the length prefix at `at`. */
+function textStart(bytes: Uint8Array, at: number): number {
+  if ((bytes[at] as number) < 0x80) return at + 1;
+  return (bytes[at + 1] as number) < 0x80 ? at + 2 : at + 3;
+}
+
+/** Returns the offset after the text whose prefix is at `at`. It is beyond the end if the prefix is invalid. */
+function textEnd(bytes: Uint8Array, at: number): number {
+  const first = bytes[at] ?? 0;
+  if (first < 0x80) return at + 1 + first;
+  const second = bytes[at + 1] ?? 0;
+  const length = (first & 0x7f) | ((second & 0x7f) << 7) | (second < 0x80 ? 0 : (bytes[at + 2] ?? 0) << 14);
+  const start = textStart(bytes, at);
+  return start - at === prefixBytesOf(length) ? start + length : bytes.length + 1;
+}
+
+/** The working memory of the search for repeated members. */
+let table: Int32Array = new Int32Array(0);
+
+/** A checked collection value. It decodes only the elements that are requested. */
+export class Packed {
+  readonly type: CollectionType;
+  readonly bytes: Buffer;
+  /** The offset of each element, followed by the length of the value. */
+  readonly offsets: number[] = [HEADER_BYTES];
+  readonly #view: DataView;
+
+  /**
+   * Indexes a value for which `packedTypeOf` has returned `type`. The bytes must not change afterwards.
+   * @throws PackedError unless the value is canonical.
+   */
+  constructor(type: CollectionType, value: Uint8Array) {
+    if (value.length > COLLECTION_BYTES_MAX) throw new PackedError(`it exceeds ${COLLECTION_BYTES_MAX} bytes`);
+    if (value.length <= HEADER_BYTES) throw new PackedError('it has no elements');
+    this.type = type;
+    this.bytes = Buffer.from(value.buffer, value.byteOffset, value.length);
+    this.#view = viewOf(value);
+    this.#index();
+    if (type === 'set' || type === 'zset') this.#checkOrder();
+    if (type === 'hash' || type === 'zset') this.#checkUnique();
+  }
+
+  get length(): number {
+    return this.offsets.length - 1;
+  }
+
+  memberAt(index: number): string {
+    return this.#textAt(this.offsets[index] as number);
+  }
+
+  scoreAt(index: number): number {
+    return this.#view.getFloat64((this.offsets[index + 1] as number) - SCORE_BYTES, true);
+  }
+
+  elementAt(index: number): Element {
+    const member = this.memberAt(index);
+    if (this.type === 'hash')
+      return { member, value: this.#textAt(textEnd(this.bytes, this.offsets[index] as number)) };
+    return this.type === 'zset' ? { member, score: this.scoreAt(index) } : { member };
+  }
+
+  hasMemberAt(index: number, member: string): boolean {
+    const { bytes } = this;
+    const offset = this.offsets[index] as number;
+    const start = textStart(bytes, offset);
+    if (textEnd(bytes, offset) - start !== member.length) return false;
+    // Members often share a prefix.
+    for (let at = member.length - 1; at >= 0; at -= 1) if (bytes[start + at] !== member.charCodeAt(at)) return false;
+    return true;
+  }
+
+  #textAt(at: number): string {
+    return this.bytes.toString('latin1', textStart(this.bytes, at), textEnd(this.bytes, at));
+  }
+
+  #index(): void {
+    const { bytes, offsets, type } = this;
+    for (let at = HEADER_BYTES; at < bytes.length; offsets.push(at)) {
+      at = textEnd(bytes, at);
+      if (type === 'hash') at = textEnd(bytes, at);
+      else if (type === 'zset') at += SCORE_BYTES;
+      if (at > bytes.length) throw new PackedError('an element has an invalid length');
+    }
+  }
+
+  #checkOrder(): void {
+    let previous = Number.NaN;
+    for (let index = 0; index < this.length; index += 1) {
+      const score = this.type === 'zset' ? this.scoreAt(index) : 0;
+      if (Number.isNaN(score) || Object.is(score, -0)) throw new PackedError('a score is invalid');
+      if (score < previous || (score === previous && this.#compareMembers(index - 1, index) >= 0))
+        throw new PackedError('its members are repeated or out of order');
+      previous = score;
+    }
+  }
+
+  #compareMembers(one: number, other: number): number {
+    const { bytes, offsets } = this;
+    const a = offsets[one] as number;
+    const b = offsets[other] as number;
+    return compareBytes(bytes, textStart(bytes, a), textEnd(bytes, a), bytes, textStart(bytes, b), textEnd(bytes, b));
+  }
+
+  /** Decodes only the members whose hash finds no free slot nearby, so that crafted collisions take linear time. */
+  #checkUnique(): void {
+    const { bytes, offsets, length } = this;
+    const slots = 2 << (32 - Math.clz32(length));
+    if (table.length < 2 * slots) table = new Int32Array(2 * slots);
+    const entries = table.fill(0, 0, 2 * slots);
+    let overflow: Set<string> | undefined;
+    for (let index = 0; index < length; index += 1) {
+      const offset = offsets[index] as number;
+      if (this.#tryEnter(entries, slots, hashView(this.#view, offset, textEnd(bytes, offset)) | 0, index)) continue;
+      overflow ??= new Set();
+      const member = this.memberAt(index);
+      if (overflow.has(member)) throw new PackedError('a member is repeated');
+      overflow.add(member);
+    }
+  }
+
+  /** Enters a member into a table whose slots hold an index plus 1 and a hash. Returns false if its slots are taken. */
+  #tryEnter(entries: Int32Array, slots: number, hash: number, index: number): boolean {
+    for (let probe = 0; probe < PROBES_MAX; probe += 1) {
+      const at = 2 * ((hash + probe) & (slots - 1));
+      if (entries[at] === 0) {
+        entries[at] = index + 1;
+        entries[at + 1] = hash;
+        return true;
+      }
+      if (entries[at + 1] === hash && this.#compareMembers((entries[at] as number) - 1, index) === 0)
+        throw new PackedError('a member is repeated');
+    }
+    return false;
+  }
+}

@@ -1,0 +1,117 @@
+/** What the commands of hashes, lists, sets and sorted sets share. */
+import { INT64_MIN } from '../../base/int64.ts';
+import { COLLECTION_BYTES_MAX, type CollectionType, type Element, elementBytesOf } from '../../base/packed.ts';
+import { RestrictionError, syntaxError } from '../errors.ts';
+import type { Collection } from '../execution/collection.ts';
+import { Glob } from '../glob.ts';
+import { formatDouble, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '../reply.ts';
+import { integerOf, optionOf } from './arguments.ts';
+import { type Args, type Call, type DataCommand, READ } from './command.ts';
+
+const SCAN_COUNT_MIN = 1000;
+/** The limits of a reply with repeated random members, which the collection's size does not bound. */
+const REPEATS_MAX = 100_000;
+const REPEATED_BYTES_MAX: number = 8 * COLLECTION_BYTES_MAX;
+
+/** Defines a command that opens collections. It needs `read` if its reply or another key can reveal elements. */
+export function collectionCommand(
+  name: string,
+  arity: number,
+  rights: DataCommand['rights'],
+  effect: DataCommand['effect'],
+  run: DataCommand['run'],
+): DataCommand {
+  return { form: 'data', name, arity, rights, effect, opensCollections: true, run };
+}
+
+/** Returns a member's position in a scan, which is positive and the same on every node (Y10). */
+function positionOf(member: string): number {
+  let hash = 0x811c_9dc5;
+  for (let at = 0; at < member.length; at += 1) hash = Math.imul(hash ^ member.charCodeAt(at), 0x0100_0193);
+  return (hash >>> 2) + 1;
+}
+
+/** Returns the next cursor and the elements of a page. Members with the same position share a page. */
+function pageOf(collection: Collection, cursor: number, count: number): [number, Element[]] {
+  const positions = collection.members().map(positionOf);
+  const left = Int32Array.from(positions.filter((position) => position >= cursor)).sort();
+  const last = left[count - 1] ?? Number.POSITIVE_INFINITY;
+  const page: Element[] = [];
+  positions.forEach((position, index) => {
+    if (position >= cursor && position <= last) page.push(collection.elementAt(index));
+  });
+  return [left[page.length] ?? 0, page];
+}
+
+function scanOptionsOf(args: Args): { glob: Glob; count: number } {
+  let [pattern, count] = ['*', SCAN_COUNT_MIN];
+  for (let at = 3; at < args.length; at += 2) {
+    const [option, value] = [optionOf(args[at]), args[at + 1]];
+    if (value !== undefined && option === 'match') pattern = value;
+    else if (value !== undefined && option === 'count' && integerOf(value) > 0) count = Number(value);
+    else throw syntaxError();
+  }
+  return { glob: new Glob(pattern), count: Math.max(count, SCAN_COUNT_MIN) };
+}
+
+/** Defines HSCAN, SSCAN or ZSCAN. */
+export function scanCommand(name: string, type: CollectionType): DataCommand {
+  const itemsOf = ({ member, value, score = 0 }: Element): Reply[] =>
+    type === 'set' ? [member] : [member, value ?? formatDouble(score)];
+  return collectionCommand(name, -3, READ, 'read', (overlay, args) => {
+    const [, key = '', cursor = ''] = args;
+    if (!/^(?:[+-]?\d{1,20})?$/.test(cursor) || BigInt(cursor) >= 2n ** 64n) throw new ReplyError('ERR invalid cursor');
+    const collection = overlay.open(key, type);
+    if (collection.length === 0) return ['0', []];
+    const { glob, count } = scanOptionsOf(args);
+    const [next, page] = pageOf(collection, Number(cursor), count);
+    return [`${next}`, page.filter(({ member }) => glob.matches(member)).flatMap(itemsOf)];
+  });
+}
+
+/**
+ * Returns up to `count` different random elements, or exactly `-count` elements that may repeat.
+ * @throws RestrictionError if the repeated elements would be too many.
+ */
+export function randomElements(collection: Collection, count: number, { connection }: Call): Element[] {
+  const { random } = connection.gateway.node.context.ports;
+  const { length, type } = collection;
+  if (length === 0 || count >= length) return collection.elements();
+  // This is the start of a Fisher-Yates shuffle, which stores only the indexes that it has moved.
+  const moved = new Map<number, number>();
+  const elements: Element[] = [];
+  for (let at = 0, bytes = 0; at < Math.abs(count); at += 1) {
+    const left = count < 0 ? length : length - at;
+    const drawn = random.u32() % left;
+    const element = collection.elementAt(moved.get(drawn) ?? drawn);
+    if (count > 0) moved.set(drawn, moved.get(left - 1) ?? left - 1);
+    bytes += elementBytesOf(type, element);
+    if (-count > REPEATS_MAX || bytes > REPEATED_BYTES_MAX)
+      throw new RestrictionError(
+        `ERR a negative count may return at most ${REPEATS_MAX} elements and ${REPEATED_BYTES_MAX} bytes, got ${count}; request fewer`,
+        'it exceeds a size limit',
+      );
+    elements.push(element);
+  }
+  return elements;
+}
+
+/** Defines HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. With `pairOption`, the reply includes values or scores. */
+export function randomCommand(name: string, type: CollectionType, pairOption?: string): DataCommand {
+  const command = collectionCommand(name, -2, READ, 'read', (overlay, args, call) => {
+    const [, key = '', countText, option] = args;
+    if (option !== undefined && pairOption === undefined) throw syntaxError();
+    const count = integerOf(countText ?? '1');
+    if (count === INT64_MIN)
+      throw new ReplyError(`ERR value is out of range, value must between ${INT64_MIN + 1n} and ${-INT64_MIN - 1n}`);
+    if (option !== undefined) {
+      if (args.length > 4 || optionOf(option) !== pairOption) throw syntaxError();
+      if (2n * count <= INT64_MIN || -2n * count <= INT64_MIN) throw new ReplyError('ERR value is out of range');
+    }
+    const elements = randomElements(overlay.open(key, type), Number(count), call);
+    if (countText === undefined) return elements[0]?.member ?? null;
+    if (option === undefined) return elements.map(({ member }) => member);
+    return new ReplyPairs(elements.map(({ member, value, score = 0 }) => [member, value ?? new ReplyDouble(score)]));
+  });
+  return { ...command, isSlow: true };
+}

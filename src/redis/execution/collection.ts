@@ -1,0 +1,252 @@
+/** A hash, list, set or sorted set while a batch edits it. Unchanged elements stay in the bytes that were read (Y6). */
+import {
+  type CollectionType,
+  compareElements,
+  type Element,
+  elementBytesOf,
+  encodeElements,
+  HEADER_BYTES,
+  headerOf,
+  type Packed,
+} from '../../base/packed.ts';
+
+/** An element that was added, or the index of an element in the base. */
+type Row = Element | number;
+
+/** New bytes, or a range of the base. */
+type Piece = Uint8Array | { readonly start: number; readonly end: number };
+
+/** Up to this many searches or edits each walk the rows. More of them share a map or a pass. */
+const WALKS_MAX = 16;
+
+export class Collection {
+  readonly type: CollectionType;
+  /** The value from which the edits started, or null for a new collection. */
+  readonly base: Packed | null;
+  /** The length of the packed value. */
+  byteLength: number;
+  /** The size of the elements that were added since the overlay last reset this count. */
+  addedBytes = 0;
+  #rows: Row[];
+  #rowsByMember: Map<string, Row> | null = null;
+  #walks = 0;
+
+  constructor(type: CollectionType, base: Packed | null = null, rows: Row[] = indexesBelow(base?.length ?? 0)) {
+    this.type = type;
+    this.base = base;
+    this.byteLength = base?.bytes.length ?? HEADER_BYTES;
+    this.#rows = rows;
+  }
+
+  /** Returns a copy whose edits leave this collection unchanged. The copy takes over the map of the members. */
+  fork(): Collection {
+    const copy = new Collection(this.type, this.base, this.#rows.slice());
+    copy.byteLength = this.byteLength;
+    copy.#walks = this.#walks;
+    copy.#rowsByMember = this.#rowsByMember;
+    this.#rowsByMember = null;
+    return copy;
+  }
+
+  get length(): number {
+    return this.#rows.length;
+  }
+
+  memberAt(index: number): string {
+    return this.#memberOf(this.#rows[index] as Row);
+  }
+
+  scoreAt(index: number): number {
+    const row = this.#rows[index] as Row;
+    return typeof row === 'number' ? (this.base as Packed).scoreAt(row) : (row.score as number);
+  }
+
+  elementAt(index: number): Element {
+    return this.#elementOf(this.#rows[index] as Row);
+  }
+
+  /** Compares a member without decoding it. */
+  hasMemberAt(index: number, member: string): boolean {
+    const row = this.#rows[index] as Row;
+    return typeof row === 'number' ? (this.base as Packed).hasMemberAt(row, member) : row.member === member;
+  }
+
+  members(start?: number, end?: number): string[] {
+    return this.#rows.slice(start, end).map((row) => this.#memberOf(row));
+  }
+
+  elements(start?: number, end?: number): Element[] {
+    return this.#rows.slice(start, end).map((row) => this.#elementOf(row));
+  }
+
+  /** Finds a member of a hash, set or sorted set. */
+  get(member: string): Element | undefined {
+    const row = this.#find(member);
+    return row === undefined ? undefined : this.#elementOf(row);
+  }
+
+  has(member: string): boolean {
+    return this.#find(member) !== undefined;
+  }
+
+  /** Returns the first index for which `isBefore` is false, by binary search. */
+  search(isBefore: (index: number) => boolean): number {
+    let [low, high] = [0, this.length];
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      if (isBefore(middle)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** Returns the index that an element has, or would have, in a set or sorted set. */
+  rankOf(element: Element): number {
+    return this.search((index) => compareElements(this.elementAt(index), element) < 0);
+  }
+
+  /** Replaces `count` elements from `start` on. The caller must preserve the type's order and uniqueness. */
+  splice(start: number, count: number, added: readonly Element[] = []): void {
+    const rows = this.#rows;
+    for (const row of rows.slice(start, start + count)) this.#onRemoved(row);
+    for (const row of added) this.#onAdded(row);
+    if (added.length <= WALKS_MAX) rows.splice(start, count, ...added);
+    else this.#rows = rows.slice(0, start).concat(added, rows.slice(start + count));
+  }
+
+  /** Removes the elements at the indexes that match, which are tested in ascending order, and returns their number. */
+  removeWhere(matches: (index: number) => boolean): number {
+    return this.#replace((row, index) => (matches(index) ? null : row));
+  }
+
+  /** Removes members from a hash, set or sorted set, and returns how many existed. */
+  remove(members: Iterable<string>): number {
+    const removed = new Map<Row, null>();
+    for (const member of members) {
+      const row = this.#find(member);
+      if (row !== undefined) removed.set(row, null);
+    }
+    this.#replaceRows(removed);
+    return removed.size;
+  }
+
+  /** Adds or replaces elements of a hash, set or sorted set, and returns how many are new. A member's last one counts. */
+  put(elements: Iterable<Element>): number {
+    const { length, type } = this;
+    const latest = new Map<string, Element>();
+    for (const one of elements) latest.set(one.member, Object.is(one.score, -0) ? { ...one, score: 0 } : one);
+    const replaced = new Map<Row, Element | null>();
+    const added: Element[] = [];
+    for (const element of latest.values()) {
+      const row = this.#find(element.member);
+      if (row === undefined || type === 'zset') added.push(element);
+      if (row !== undefined && type !== 'set') replaced.set(row, type === 'hash' ? element : null);
+    }
+    this.#replaceRows(replaced);
+    if (type === 'hash') this.splice(length, 0, added);
+    else if (added.length > WALKS_MAX) this.#merge(added.sort(compareElements));
+    else for (const element of added) this.splice(this.rankOf(element), 0, [element]);
+    return this.length - length;
+  }
+
+  /** Returns the parts of the packed value in order (Y7). */
+  pieces(): Piece[] {
+    const { type, base } = this;
+    const rows = this.#rows;
+    if (base === null) return [encodeElements(type, rows as Element[], headerOf(type))];
+    const pieces: Piece[] = rows[0] === 0 ? [] : [{ start: 0, end: HEADER_BYTES }];
+    for (let from = 0, to = 1; from < rows.length; from = to++) {
+      const first = rows[from];
+      if (typeof first === 'number') {
+        while (to < rows.length && rows[to] === first + to - from) to += 1;
+        const start = pieces.length === 0 ? 0 : (base.offsets[first] as number);
+        pieces.push({ start, end: base.offsets[first + to - from] as number });
+      } else {
+        while (to < rows.length && typeof rows[to] === 'object') to += 1;
+        pieces.push(encodeElements(type, rows.slice(from, to) as Element[]));
+      }
+    }
+    return pieces;
+  }
+
+  /** Builds the packed value. */
+  toBytes(): Buffer {
+    const old = this.base?.bytes as Buffer;
+    return Buffer.concat(
+      this.pieces().map((one) => (one instanceof Uint8Array ? one : old.subarray(one.start, one.end))),
+    );
+  }
+
+  #find(member: string): Row | undefined {
+    if (this.type === 'set') {
+      const index = this.search((at) => this.memberAt(at) < member);
+      return index < this.length && this.hasMemberAt(index, member) ? this.#rows[index] : undefined;
+    }
+    if (++this.#walks <= WALKS_MAX) return this.#rows.find((_, index) => this.hasMemberAt(index, member));
+    if (this.#rowsByMember === null) {
+      this.#rowsByMember = new Map();
+      for (const row of this.#rows) this.#rowsByMember.set(this.#memberOf(row), row);
+    }
+    return this.#rowsByMember.get(member);
+  }
+
+  #merge(sorted: readonly Element[]): void {
+    const rows: Row[] = [];
+    let next = 0;
+    for (const element of sorted) {
+      for (const end = this.rankOf(element); next < end; next += 1) rows.push(this.#rows[next] as Row);
+      rows.push(element);
+      this.#onAdded(element);
+    }
+    this.#rows = rows.concat(this.#rows.slice(next));
+  }
+
+  #replaceRows(replaced: ReadonlyMap<Row, Element | null>): void {
+    if (replaced.size > WALKS_MAX) this.#replace((row) => (replaced.has(row) ? (replaced.get(row) ?? null) : row));
+    else for (const [row, next] of replaced) this.splice(this.#rows.indexOf(row), 1, next === null ? [] : [next]);
+  }
+
+  /** Replaces each row with its result, or removes it if that is null. Returns the number of removed rows. */
+  #replace(resultOf: (row: Row, index: number) => Row | null): number {
+    const { length } = this;
+    const results = this.#rows.map(resultOf);
+    this.#rows.forEach((row, index) => {
+      const result = results[index] ?? null;
+      if (result === row) return;
+      this.#onRemoved(row);
+      if (result !== null) this.#onAdded(result as Element);
+    });
+    this.#rows = results.filter((row) => row !== null);
+    return length - this.length;
+  }
+
+  #onAdded(element: Element): void {
+    const bytes = elementBytesOf(this.type, element);
+    this.byteLength += bytes;
+    this.addedBytes += bytes;
+    this.#rowsByMember?.set(element.member, element);
+  }
+
+  #onRemoved(row: Row): void {
+    const offsets = this.base?.offsets as number[];
+    this.byteLength -=
+      typeof row === 'number'
+        ? (offsets[row + 1] as number) - (offsets[row] as number)
+        : elementBytesOf(this.type, row);
+    this.#rowsByMember?.delete(this.#memberOf(row));
+  }
+
+  #memberOf(row: Row): string {
+    return typeof row === 'number' ? (this.base as Packed).memberAt(row) : row.member;
+  }
+
+  #elementOf(row: Row): Element {
+    return typeof row === 'number' ? (this.base as Packed).elementAt(row) : row;
+  }
+}
+
+function indexesBelow(length: number): number[] {
+  const indexes = new Array<number>(length);
+  for (let index = 0; index < length; index += 1) indexes[index] = index;
+  return indexes;
+}

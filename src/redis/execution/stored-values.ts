@@ -1,0 +1,71 @@
+/** Converts between stored values and the Redis types (Y3), with the errors that clients see. */
+import {
+  type CollectionType,
+  HEADER_BYTES,
+  hasMark,
+  Packed,
+  PackedError,
+  packedTypeOf,
+  type ValueType,
+  wrapString,
+} from '../../base/packed.ts';
+import { VERSION_7 } from '../../base/versions.ts';
+import { nameOf } from '../../client/transactions/operations.ts';
+import { KeyvalError } from '../../errors.ts';
+import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import { WrongTypeError } from '../errors.ts';
+import { bytesOfText, ReplyError } from '../reply.ts';
+
+function checked<T>(key: string, decode: () => T): T {
+  try {
+    return decode();
+  } catch (error) {
+    if (!(error instanceof PackedError)) throw error;
+    throw new ReplyError(
+      `ERR the value of ${bytesOfText(nameOf({ key }))} is marked as a Redis collection, but ${error.message}; delete or overwrite the key`,
+    );
+  }
+}
+
+/**
+ * Returns the type in the header of a value, or null for an ordinary string.
+ * @throws ReplyError if the header is invalid.
+ */
+export function markedTypeOf(key: string, head: string | Uint8Array): ValueType | null {
+  return checked(key, () => packedTypeOf(head));
+}
+
+/** @throws ReplyError if the value is malformed (Y4). */
+export function packedOf(key: string, type: CollectionType, value: Uint8Array): Packed {
+  return checked(key, () => new Packed(type, value));
+}
+
+/**
+ * Returns the offset at which a string starts in its stored value.
+ * @throws WrongTypeError if the value is a collection.
+ */
+export function stringStartOf(type: ValueType | null): number {
+  if (type !== null && type !== 'string') throw new WrongTypeError();
+  return type === null ? 0 : HEADER_BYTES;
+}
+
+/** @throws ReplyError unless the stored value is a string. */
+export function stringOf(key: string, stored: string): string {
+  return hasMark(stored) ? stored.slice(stringStartOf(markedTypeOf(key, stored))) : stored;
+}
+
+/** Returns the value that stores a string. An older gateway would return a wrapper as part of the string. */
+export function storedOf(key: string, text: string, source: { readonly limits: AtomicLimits }): string {
+  if (!hasMark(text)) return text;
+  requireTypes(key, 'a string that starts with the mark of a collection', source.limits);
+  return wrapString(text);
+}
+
+/** @throws KeyvalError KV_VERSION if the limits are those of a cluster version without collections (Y5). */
+export function requireTypes(key: string, subject: string, { operations }: AtomicLimits): void {
+  if (operations >= ATOMIC_LIMITS.operations) return;
+  throw new KeyvalError(
+    'KV_VERSION',
+    `${nameOf({ key })} cannot hold ${subject} before cluster version ${VERSION_7}; upgrade all nodes and raise the cluster version`,
+  );
+}
