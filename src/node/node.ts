@@ -217,13 +217,21 @@ export class Node implements ControlHost, PeerHost {
 
   // ---- connections
 
-  /** Accepts an incoming connection and starts its login timeout. */
-  accept(channel: Channel): ChannelHandler {
+  /** Accepts an incoming connection and starts its login timeout. `mayBeRedis` is true if its protocol is unknown. */
+  accept(channel: Channel, mayBeRedis = false): ChannelHandler {
     const connection = this.connections.accept(channel, this.#login);
-    connection.loginTimer = this.context.ports.timers.after(LOGIN_TIMEOUT_MS, () =>
-      this.#login.onLoginTimeout(connection),
-    );
+    connection.mayBeRedis = mayBeRedis;
+    this.#awaitLogin(connection, false);
     return connection;
+  }
+
+  /** A connection that ends a permitted silence has at least one complete timeout for its login. */
+  #awaitLogin(connection: Connection, wasSilent: boolean): void {
+    connection.loginTimer = this.context.ports.timers.after(LOGIN_TIMEOUT_MS, () => {
+      const isSilent = this.connections.retainIfSilent(connection);
+      if (isSilent || wasSilent) this.#awaitLogin(connection, isSilent);
+      else this.#login.onLoginTimeout(connection);
+    });
   }
 
   /**

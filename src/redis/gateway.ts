@@ -31,7 +31,6 @@ export interface RedisSettings {
   readonly allowsFlush: boolean;
 }
 
-const CONNECTIONS_MAX = 10_000;
 const UNAUTHENTICATED_MAX = 1024;
 /** The interval between checks. Timeouts are counted in checks, so that a stall of the node is not blamed on clients. */
 const CHECK_MS = 250;
@@ -118,7 +117,7 @@ export class RedisGateway {
     );
   };
 
-  /** Takes over a connection whose first byte is `*`. */
+  /** Takes over a connection that has started with a Redis command. */
   accept(channel: Channel): ChannelHandler {
     const connection = new Connection(this, channel, ++this.acceptedCount);
     this.#connections.add(connection);
@@ -158,24 +157,17 @@ export class RedisGateway {
   #awaitLogin(connection: Connection): void {
     if (!this.#unauthenticated.has(connection)) this.#unauthenticated.set(connection, LOGIN_TIMEOUT_MS);
     const [oldest] = this.#unauthenticated.keys();
-    if (this.#unauthenticated.size <= this.#limitOf(UNAUTHENTICATED_MAX, 8)) return;
+    const { connectionsFit = Number.POSITIVE_INFINITY } = this.node.context.settings;
+    if (this.#unauthenticated.size <= Math.min(UNAUTHENTICATED_MAX, Math.ceil(connectionsFit / 8))) return;
     this.#unauthenticated.delete(oldest as Connection);
     oldest?.destroy();
-  }
-
-  /** Returns `limit`, or a fraction of the file descriptors if that is less, so that most remain for other protocols. */
-  #limitOf(limit: number, divisor: number): number {
-    return Math.min(
-      limit,
-      Math.ceil((this.node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY) / divisor),
-    );
   }
 
   /** @throws KeyvalError KV_OVERLOADED if the node or the user has too many connections. */
   admit(connection: Connection, user: User): void {
     const share = this.node.context.access.shareOf(user);
     if (this.#admitted.get(connection) === share || !this.#connections.has(connection)) return;
-    if (!this.#shares.admits(share, 1, this.#limitOf(CONNECTIONS_MAX, 4)))
+    if (!this.#shares.admits(share, 1, this.node.connections.redisConnectionsMax))
       throw new KeyvalError('KV_OVERLOADED', 'max number of clients reached');
     this.#release(connection);
     this.#unauthenticated.delete(connection);

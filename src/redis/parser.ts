@@ -1,9 +1,10 @@
 /**
- * Parses a stream of RESP commands, which are arrays of bulk strings. There are no inline commands (X17). Memory is
+ * Parses a stream of Redis commands, each of which is an array of bulk strings or an inline command (X17). Memory is
  * used as data arrives, never for a declared length.
  */
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
-import { latin1Of, ReplyError } from './reply.ts';
+import { protocolError, splitInline } from './inline.ts';
+import { latin1Of, type ReplyError } from './reply.ts';
 
 /** The size limit of a command. It allows for the largest key and value. */
 export const COMMAND_BYTES_MAX: number = VALUE_BYTES_MAX + 128 * 1024;
@@ -11,13 +12,23 @@ export const ARGUMENTS_MAX = 100_000;
 /** The estimated memory that a string takes in addition to its characters. */
 export const STRING_OVERHEAD_BYTES = 32;
 
-const Expecting = { array: 0, bulk: 1, digit: 2, lineFeed: 3, body: 4, bodyReturn: 5, bodyLineFeed: 6 } as const;
+const Expecting = {
+  array: 0,
+  bulk: 1,
+  digit: 2,
+  lineFeed: 3,
+  body: 4,
+  bodyReturn: 5,
+  bodyLineFeed: 6,
+  line: 7,
+} as const;
 const CR = 0x0d;
 const LF = 0x0a;
 const ASTERISK = 0x2a;
 const DOLLAR = 0x24;
 const ZERO = 0x30;
 const DIGITS_MAX = 10;
+const LINE_BYTES_MAX: number = 64 * 1024;
 /** Counted for each argument, so that many empty ones also reach the limit. It is the length of `$0\r\n\r\n`. */
 const FRAMING_BYTES = 6;
 /** The rest of a longer argument goes into a buffer, because V8 is slow to return the memory of many small strings. */
@@ -37,6 +48,7 @@ export class CommandParser {
   /** The number in the current header, and then the number of bytes that are missing from the body. */
   #length = 0;
   #digits = 0;
+  /** The received part of the current bulk string or inline command. */
   #body = '';
   /** The system provides the pages of this buffer only when they are written. */
   #largeBody: Buffer | null = null;
@@ -54,7 +66,9 @@ export class CommandParser {
   next(bytes: Buffer): string[] | null {
     while (this.offset < bytes.length) {
       if (this.#expecting === Expecting.body) this.#takeBody(bytes);
-      else if (this.#takeByte(bytes[this.offset++] as number)) {
+      else if (
+        this.#expecting === Expecting.line ? this.#takeLine(bytes) : this.#takeByte(bytes[this.offset++] as number)
+      ) {
         const args = this.#args;
         this.#args = [];
         this.heldBytes = 0;
@@ -68,8 +82,11 @@ export class CommandParser {
   #takeByte(byte: number): boolean {
     switch (this.#expecting) {
       case Expecting.array:
-        // `redis-cli --pipe` sends an empty line between two commands.
-        if (byte !== CR && byte !== LF) this.#startHeader(byte, ASTERISK);
+        if (byte === ASTERISK) this.#startHeader(byte, ASTERISK);
+        else if (byte !== LF) {
+          this.#expecting = Expecting.line;
+          this.offset -= 1;
+        }
         return false;
       case Expecting.bulk:
         this.#startHeader(byte, DOLLAR);
@@ -91,6 +108,24 @@ export class CommandParser {
         this.#expecting = this.#argumentsLeft === 0 ? Expecting.array : Expecting.bulk;
         return this.#argumentsLeft === 0;
     }
+  }
+
+  /** Returns true if the bytes complete an inline command. */
+  #takeLine(bytes: Buffer): boolean {
+    const lineFeed = bytes.indexOf(LF, this.offset);
+    const end = lineFeed < 0 ? bytes.length : lineFeed;
+    if (this.#body.length + end - this.offset > Math.min(LINE_BYTES_MAX, this.bytesMax))
+      throw protocolError('too big inline request');
+    this.#body += latin1Of(bytes, this.offset, end);
+    this.heldBytes += end - this.offset + STRING_OVERHEAD_BYTES;
+    this.offset = end;
+    if (lineFeed < 0) return false;
+    this.offset += 1;
+    this.#args = splitInline(this.#body);
+    this.#body = '';
+    this.heldBytes = 0;
+    this.#expecting = Expecting.array;
+    return this.#args.length > 0;
   }
 
   #startHeader(byte: number, marker: number): void {
@@ -152,8 +187,4 @@ export class CommandParser {
   #invalidLength(): ReplyError {
     return protocolError(`invalid ${this.#argumentsLeft === 0 ? 'multibulk' : 'bulk'} length`);
   }
-}
-
-function protocolError(problem: string): ReplyError {
-  return new ReplyError(`ERR Protocol error: ${problem}`);
 }

@@ -107,7 +107,7 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
   };
   const acceptor = await listen(
     checked.listen,
-    (channel) => (early.node as Node).accept(channel),
+    (channel) => (early.node as Node).accept(channel, true),
     (socket, info) => (early.http as NodeHttp).accept(socket, info),
     {
       connectionsMax: files.connectionsMax,

@@ -156,6 +156,9 @@ for (const [tls, plainReply] of [
     t.deepEqual(await codes(secured(certificates.authority.client('app', 1)), 'GET a', 'SET a 1'), ['null', '-NOPERM']);
     t.deepEqual(await codes(secured(certificates.authority.client('other', 1)), 'GET a'), ['-NOAUTH']);
     t.deepEqual(await codes(secured({}), 'GET a', `AUTH ${SECRET}`, 'SET a 1'), ['-NOAUTH', '+OK', '+OK']);
+    const inline = secured({});
+    inline.socket.write(`GET a\r\nauth "${SECRET}"\nGET a\n`);
+    for (const reply of ['-NOAUTH', '+OK', '1']) t.is(firstWord(await inline.next()), reply);
     t.deepEqual(await codes(secured(foreign.authority.client('app', 1)), 'GET a'), ['-DENIED']);
     t.deepEqual(await codes(await redisClient(t, address), `AUTH ${SECRET}`), [plainReply]);
   });

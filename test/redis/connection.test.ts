@@ -1,3 +1,4 @@
+import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { encodeCommand, type RespClient } from '../../tools/resp-client.ts';
 import { RawHttp } from '../helpers/http.ts';
@@ -26,15 +27,44 @@ test('a half-closed connection gets the replies to its complete commands, and a 
   t.is(await (await connected(t)).call('GET', 'half'), '1500');
 });
 
-test('Redis commands in the body of an HTTP request do not run, whatever its method is', async (t) => {
-  const body = encoded('SET smuggled 1');
-  for (const method of ['POST', 'post', '*', '*0', '*1']) {
-    const head = `${method} / HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${body.length}\r\n\r\n`;
-    const raw = new RawHttp((await shared.node()).address, head + body);
+test('neither the request line nor the body of an HTTP request runs as a command, whatever its method and URL are', async (t) => {
+  const { address } = await shared.node();
+  const client = await connected(t);
+  const body = `SET smuggled 1\r\n${encoded('SET smuggled 1')}`;
+  const paths = [0, 2000, 60_000, 200_000].map((length) => `/${'x'.repeat(length)}`);
+  const methods = ['GET', 'POST', 'post', 'SET', 'set', "'set'", '*', '*0', '*1'];
+  const heads = methods.flatMap((method) =>
+    paths.map((path) => `${method} ${path} HTTP/1.1\r\nContent-Length: ${body.length}`),
+  );
+  const upgrade = 'GET / HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: websocket';
+  for (const head of [...heads, upgrade, 'PRI * HTTP/2.0\r\n\r\nSM', 'PROXY UNKNOWN\r\nSET / HTTP/1.1']) {
+    const raw = new RawHttp(address, `${head}\r\n\r\n${body}`);
     raw.socket.end();
     t.notRegex(await raw.closed, /\+OK/);
   }
-  t.is(await (await connected(t)).call('GET', 'smuggled'), null);
+  t.is(await client.call('EXISTS', 'smuggled', ...paths.slice(0, 3)), 0);
+});
+
+test('the first line tells an inline command from an HTTP request, also if it arrives in parts', async (t) => {
+  const long = 'x'.repeat(2000);
+  for (const [parts, reply] of [
+    [['PING\r\nQUIT\r\n'], /^\+PONG\r\n\+OK\r\n$/],
+    [['\r\n', 'pi', `ng\n${encoded('QUIT')}`], /^\+PONG\r\n\+OK\r\n$/],
+    [['GET absent', '\r', '\nQUIT\n'], /^\$-1\r\n/],
+    [['GET /livez\r\nQUIT\n'], /^\$-1\r\n/],
+    [[`ECHO /${long}`, '\nQUIT\n'], /^\$2001\r\n/],
+    [['G', 'ET /livez', ' HTTP/1.0\r\n\r\n'], /^HTTP\/1.1 200 /],
+    [[`GET /kv/${long}`, ' HTTP/1.0\r\nHost: localhost\r\n\r\n'], /^HTTP\/1.1 404 /],
+    [['GET /kv/a b HTTP/1.1\r\n\r\n'], /^HTTP\/1.1 400 /],
+  ] as const) {
+    const raw = new RawHttp((await shared.node()).address, '');
+    t.teardown(() => raw.socket.destroy());
+    for (const part of parts) {
+      raw.socket.setNoDelay().write(part);
+      await delay(5);
+    }
+    t.regex(await raw.closed, reply);
+  }
 });
 
 test('data commands fail while an invalid database is selected, and FLUSHDB needs --redis-flush', async (t) => {

@@ -40,10 +40,17 @@ test('damaged RESP input yields the commands before the damage, and the same res
   );
 });
 
-test('the RESP parser rejects nesting, inline commands and invalid lengths as soon as it sees them', (t) => {
+test('the RESP parser rejects nesting, invalid lengths and invalid lines as soon as it sees them', (t) => {
   for (const [text, problem] of [
     ['*1\r\n*', "expected '$', got '*'"],
-    ['*0\r\nP', "expected '*', got 'P'"],
+    ...['a "b', 'a "b"c', "a 'b\\'", 'a "b\\"', "a 'b''c'"].map(
+      (line) => [`${line}\n`, 'unbalanced quotes in request'] as const,
+    ),
+    ...['del /k HTTP/1.1', 'DEL http://a/ HTTP/1.1', 'PRI * HTTP/2.0', 'Host: a'].map(
+      (line) => [`${line}\r\nPING\r\n`, 'expected a Redis command, got a line of an HTTP request'] as const,
+    ),
+    ['a\0\n', 'an inline command contains a zero byte; write it as "\\x00"'],
+    ['a'.repeat(65_537), 'too big inline request'],
     ['*-', 'invalid multibulk length'],
     ['*1\r\n$-', 'invalid bulk length'],
     ['*00000000000', 'invalid multibulk length'],
@@ -62,4 +69,16 @@ test('the RESP parser returns arguments of several megabytes intact, however the
     const cuts = Array.from({ length: text.length / step }, (_, at) => (at + 1) * step);
     t.true(parse(text, cuts).commands[0]?.join(' ') === command.join(' '));
   }
+});
+
+test('the parser unquotes inline commands between RESP commands, however their bytes are split', (t) => {
+  const quoted = String.raw`"a b" "" x"\x41\xfF\xg\n\"\\" 'it\'s \n"' \n`;
+  const text = `\r\n \t\nping\n${encodeCommand(['GET', 'a b'])} ${quoted}\t\xa0 \r\nSET version HTTP/1.1\r\nincomplete`;
+  const commands = [
+    ['ping'],
+    ['GET', 'a b'],
+    ['a b', '', 'xA\xffxg\n"\\', `it's \\n"`, '\\n', '\xa0'],
+    ['SET', 'version', 'HTTP/1.1'],
+  ];
+  fc.assert(fc.property(cutLists, (cuts) => void t.deepEqual(parse(text, cuts), { commands, error: null })));
 });

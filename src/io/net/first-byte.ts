@@ -1,7 +1,7 @@
 /**
- * Detects the protocol of an accepted connection from its first byte: 0x16 is TLS, an uppercase letter is HTTP, `*` is
- * Redis, 0xd6 is gossip, and anything else is keyval's binary protocol. After a TLS handshake, detection runs again on the decrypted
- * stream.
+ * Detects the protocol of an accepted connection from its first byte: 0x16 is TLS, 0xd6 is gossip, `*` and text are
+ * Redis, and anything else is keyval's binary protocol. After an uppercase letter, the first line decides between HTTP
+ * and Redis. After a TLS handshake, detection runs again on the decrypted stream.
  *
  * The socket is wrapped in a channel before any data arrives, so that the node's limits on unauthenticated connections
  * also cover clients that send nothing or stall in the handshake.
@@ -16,7 +16,13 @@ import type { TlsServer } from '../tls/tls-server.ts';
 import { chunksTo, readingFor, SocketChannel, type SocketParts } from './socket-channel.ts';
 
 const TLS_HANDSHAKE = 0x16;
-const RESP_ARRAY = 0x2a;
+const LINE_FEED = 0x0a;
+const REDIS_START = /[*a-zA-Z"' \t\r\n]/;
+/** A first line that is still incomplete at this size, or after this time, is judged by its start. */
+const FIRST_LINE = { bytes: 1024, ms: 3000 } as const;
+const HTTP_STARTS: readonly string[] = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'].flatMap(
+  (method) => [`${method} /`, `${method} http://`, `${method} https://`],
+);
 
 const TLS_ONLY =
   'this node accepts only TLS connections (--tls require); connect with keyvals:// and --tls-ca (the option tls), or start the connecting node with --tls-cert';
@@ -61,10 +67,30 @@ export function dispatchAccepted(socket: Socket, protocols: Protocols): void {
 }
 
 function dispatchOnFirstByte(socket: Socket, channel: SocketChannel, protocols: Protocols): void {
-  socket.once('data', (first: Buffer) => {
-    // Ignore the data if the node has already closed the connection for being idle.
-    if (!socket.writableEnded) dispatch(first, socket, channel, protocols);
-  });
+  let received: Buffer | null = null;
+  let timer: NodeJS.Timeout | undefined;
+  const decide = (): void => {
+    clearTimeout(timer);
+    socket.off('data', onData);
+    // Ignore the data if the connection is already closing, for example for being idle.
+    if (socket.writable && socket.readable) dispatch(received as Buffer, socket, channel, protocols);
+  };
+  const onData = (chunk: Buffer): void => {
+    received = received === null ? chunk : Buffer.concat([received, chunk]);
+    const isAmbiguous = protocols.onRedis !== null && isLetter(received[0] as number) && !received.includes(LINE_FEED);
+    if (isAmbiguous && received.length < FIRST_LINE.bytes) timer ??= setTimeout(decide, FIRST_LINE.ms).unref();
+    else decide();
+  };
+  socket.on('data', onData);
+}
+
+/** Tells HTTP from an inline command. A wrong guess runs nothing, because the Redis parser rejects HTTP itself (X17). */
+function isHttp(first: Buffer): boolean {
+  if (!isLetter(first[0] as number)) return false;
+  const end = first.indexOf(LINE_FEED);
+  if (end >= 0) return / HTTP\/[\d.]+\s*$/.test(first.toString('latin1', 0, end));
+  const text = first.toString('latin1');
+  return HTTP_STARTS.some((start) => text.startsWith(start) || start.startsWith(text));
 }
 
 function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protocols: Protocols): void {
@@ -74,7 +100,7 @@ function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protoco
   const isPlainRejected = !isTls && tls?.isRequired === true;
   if (startsTls && tls !== null) {
     tls.secure(unread(socket, first), channel, (secured) => dispatchOnFirstByte(secured, channel, protocols));
-  } else if (onHttp !== null && isLetter(first[0] as number)) {
+  } else if (onHttp !== null && isHttp(first)) {
     channel.release();
     onHttp(unread(socket, first), { isTls, certificateName, isPlainRejected, ...(tlsFault && { tlsFault }) });
   } else if (onGossip !== null && first[0] === GOSSIP_FIRST_BYTE) {
@@ -82,7 +108,7 @@ function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protoco
     toGossip(first, socket, channel, channel.tlsFault === null ? onGossip(channel) : null);
   } else {
     if (startsTls) channel.tlsFault = NO_TLS;
-    const isRedis = onRedis !== null && first[0] === RESP_ARRAY;
+    const isRedis = onRedis !== null && REDIS_START.test(first.toString('latin1', 0, 1));
     if (isPlainRejected) channel.tlsFault = isRedis ? REDIS_TLS_ONLY : TLS_ONLY;
     if (isRedis) channel.handOver(onRedis(channel));
     readFrames(socket, channel);

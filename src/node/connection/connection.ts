@@ -115,6 +115,8 @@ export class Connection implements ChannelHandler, Sharer {
   lentValues: LentValues | null = null;
   /** The timer that closes the connection if the login takes too long. */
   loginTimer: TimerHandle | null = null;
+  /** True if the connection arrived on the port that also serves Redis clients. */
+  mayBeRedis = false;
   /** Called when the channel's write buffer has drained. */
   onDrained: (() => void) | null = null;
   /** When the connection was opened, in monotonic milliseconds. */

@@ -3,6 +3,7 @@
  * number and their total unsent data, and closes connections that are stuck.
  */
 
+import { isLoopback } from '../../base/address.ts';
 import type { Channel } from '../../base/ports.ts';
 import { Shares } from '../../base/shares.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
@@ -18,6 +19,7 @@ import { LentValues } from './lent-values.ts';
  * lock out other clients.
  */
 export const UNAUTHENTICATED_MAX = 2000;
+const REDIS_CONNECTIONS_MAX = 10_000;
 /**
  * When the unsent data of all clients exceeds this many bytes, the node pauses each connection at the lower threshold
  * PAUSE_BYTES_CROWDED.
@@ -42,6 +44,8 @@ export class Connections {
   readonly #all: Map<number, Connection> = new Map();
   /** The unauthenticated connections, oldest first. */
   readonly #unauthenticated: Map<number, Connection> = new Map();
+  /** The connections that have left `#unauthenticated` because they may stay silent, oldest first. */
+  readonly #silent: Set<Connection> = new Set();
   readonly #share: FairShare;
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
@@ -127,7 +131,7 @@ export class Connections {
   endAll(): void {
     for (const connection of [...this]) {
       if (connection.peer >= 0) connection.destroy();
-      else connection.endSoon();
+      else if (!this.#mayStaySilent(connection)) connection.endSoon();
     }
   }
 
@@ -151,25 +155,63 @@ export class Connections {
     if (this.#crowded) connection.pauseBytes = PAUSE_BYTES_CROWDED;
     this.#all.set(connection.id, connection);
     this.#unauthenticated.set(connection.id, connection);
-    if (this.#unauthenticated.size > UNAUTHENTICATED_MAX) this.evictUnauthenticated();
+    if (this.#unauthenticated.size > UNAUTHENTICATED_MAX) {
+      const oldest = this.#unauthenticated.values().next().value as Connection;
+      if (!this.retainIfSilent(oldest)) this.#evict(oldest);
+    }
     return connection;
   }
 
+  /** The limit on the connections of Redis clients, and separately on silent ones. Most files remain for others. */
+  get redisConnectionsMax(): number {
+    const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
+    return Math.min(REDIS_CONNECTIONS_MAX, Math.ceil(connectionsFit / 4));
+  }
+
+  /** Returns whether a connection may stay silent, and if so, counts it as such. At the limit, it evicts the oldest. */
+  retainIfSilent(connection: Connection): boolean {
+    if (!this.#mayStaySilent(connection)) return false;
+    if (this.#unauthenticated.delete(connection.id)) this.#silent.add(connection);
+    if (this.#silent.size > this.redisConnectionsMax) this.evictUnauthenticated();
+    return true;
+  }
+
+  /** A Redis client that needs no AUTH may connect long before its first command (X16). */
+  #mayStaySilent({ mayBeRedis, bytesIn, channel }: Connection): boolean {
+    if (!mayBeRedis || bytesIn > 0 || channel.tlsFault) return false;
+    const { access } = this.#context;
+    if (access.isOpen) return isLoopback(channel.remoteAddress.replace(/:\d+$/, ''));
+    return access.findByCertificate(channel.certificateName ?? null) !== undefined;
+  }
+
   /**
-   * Closes the oldest unauthenticated connection and returns its remote address. Returns null, and closes nothing, if
-   * there are fewer than two such connections.
+   * Closes the oldest silent or else unauthenticated connection, and returns its remote address. Returns null, and
+   * closes nothing, if there are fewer than two such connections.
    */
   evictUnauthenticated(): string | null {
-    const [oldest, next] = this.#unauthenticated.values();
-    if (oldest === undefined || next === undefined) return null;
-    this.#unauthenticated.delete(oldest.id);
-    oldest.destroy();
-    return oldest.channel.remoteAddress;
+    if (this.#silent.size + this.#unauthenticated.size < 2) return null;
+    const [oldest] = this.#silent.size > 0 ? this.#silent : this.#unauthenticated.values();
+    return this.#evict(oldest as Connection);
+  }
+
+  #evict(connection: Connection): string {
+    this.#endWaitForLogin(connection);
+    connection.destroy();
+    return connection.channel.remoteAddress;
+  }
+
+  #awaitsLogin(connection: Connection): boolean {
+    return this.#unauthenticated.has(connection.id) || this.#silent.has(connection);
+  }
+
+  #endWaitForLogin(connection: Connection): void {
+    this.#unauthenticated.delete(connection.id);
+    this.#silent.delete(connection);
   }
 
   /** Registers a connection that has logged in as a client. */
   welcomeClient(connection: Connection): void {
-    this.#unauthenticated.delete(connection.id);
+    this.#endWaitForLogin(connection);
     this.#clients.add(connection.client);
     this.#countClient(connection, 1);
     connection.lentValues = this.lentValues;
@@ -184,7 +226,7 @@ export class Connections {
 
   /** Registers an incoming or outgoing connection as a link to another node. */
   markAsPeerLink(connection: Connection): void {
-    this.#unauthenticated.delete(connection.id);
+    this.#endWaitForLogin(connection);
     this.#all.set(connection.id, connection);
   }
 
@@ -200,7 +242,7 @@ export class Connections {
   }
 
   unauthenticatedClosed(connection: Connection): void {
-    this.#unauthenticated.delete(connection.id);
+    this.#endWaitForLogin(connection);
     this.#all.delete(connection.id);
   }
 
@@ -271,7 +313,7 @@ export class Connections {
    * the log and the login handler already reports their failures.
    */
   #drop(connection: Connection, reason: string): void {
-    if (this.#unauthenticated.has(connection.id)) return connection.destroy();
+    if (this.#awaitsLogin(connection)) return connection.destroy();
     this.#context.log.write('warn', 'connection dropped', {
       from: connection.channel.remoteAddress,
       name: connection.name,
@@ -290,7 +332,7 @@ export class Connections {
   }
 
   #describe(connection: Connection): ConnectionFacts {
-    const isUnauthenticated = this.#unauthenticated.has(connection.id);
+    const isUnauthenticated = this.#awaitsLogin(connection);
     return {
       id: connection.id,
       from: connection.channel.remoteAddress,

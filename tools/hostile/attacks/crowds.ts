@@ -6,9 +6,7 @@
 import { attach, frame, getk, keep, u32, upload } from '../../../test/helpers/bodies.ts';
 import { forEachItem, runLoops } from '../../load.ts';
 import { type Attack, newSession, partitionsOf, patience, pause, sourceAddress, untilOver } from '../attack.ts';
-import { exchange } from '../exchange.ts';
 import { codeIn, describeReply, Wire } from '../wire.ts';
-import { silentConnection } from './garbage.ts';
 
 const NOTHING = Buffer.alloc(0);
 const PIECE = Buffer.alloc(64 * 1024, 0x73);
@@ -74,11 +72,11 @@ const churn: Attack = {
 const manyStrangers: Attack = {
   name: 'many-strangers',
   does: 'opens 3,000 connections that send nothing; another client must still be able to log in',
-  async run(context) {
-    const { tally, nodes } = context;
+  async run({ tally, nodes }) {
+    const silent: Wire[] = [];
     const strangers = runLoops({ loops: 3000, count: 3000 }, async (number) => {
       await pause(number);
-      await exchange(context, silentConnection());
+      silent.push(await Wire.connect(nodes[0] as string));
     });
     await untilOver(3, { atATime: 1, perSecond: 20 }, async () => {
       tally.attempts += 1;
@@ -87,6 +85,8 @@ const manyStrangers: Attack = {
       wire.destroy();
     });
     await strangers;
+    tally.notes.push(`${silent.filter(({ closed }) => !closed).length} held`);
+    for (const wire of silent) wire.destroy();
   },
 };
 

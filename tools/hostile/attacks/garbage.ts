@@ -126,8 +126,8 @@ const closesAtLoginTimeout = (): Pick<Exchange, 'closesInMs' | 'allowed'> => ({
   allowed: ['KV_DEADLINE', 'CHAL', 'KV_BAD_FRAME', 'KV_BAD_REQUEST', 'KV_UNAUTHORIZED'],
 });
 
-export function silentConnection(): Exchange {
-  return { what: 'a silent stranger', ...closesAtLoginTimeout() };
+function silentConnection(): Exchange {
+  return { what: 'a silent stranger', as: 'stranger to the secret', ...closesAtLoginTimeout() };
 }
 
 /** Returns a frame whose length field is `length`. The body is padded to match only if `length` is a valid length. */
@@ -239,7 +239,7 @@ const attacks: readonly ExchangeAttack[] = [
   },
   {
     name: 'strangers',
-    does: 'opens 500 connections that send nothing; the node must close them at the login timeout',
+    does: 'opens 500 connections that send nothing; a node with a secret must close them at the login timeout',
     atATime: 500,
     make: async () => Array.from({ length: 500 }, silentConnection),
   },

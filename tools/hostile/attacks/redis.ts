@@ -2,7 +2,17 @@
 import { encodeCommand, RespClient } from '../../resp-client.ts';
 import { type Attack, patience, type Tally, untilOver } from '../attack.ts';
 
-const MALFORMED = ['*1\r\n'.repeat(1000), '*-1\r\n', '*999999999\r\n', '*1\r\n$9999999999\r\n', '*0\r\nPING\r\n'];
+const MALFORMED = [
+  '*1\r\n'.repeat(1000),
+  '*-1\r\n',
+  '*999999999\r\n',
+  '*1\r\n$9999999999\r\n',
+  'ECHO "a\r\nPING\r\n',
+  `ECHO ${' '.repeat(30_000)}"${'\\"'.repeat(15_000)}\n`,
+  'a'.repeat(70_000),
+  'PING \0\n',
+  'del /k HTTP/1.1\r\n\r\nPING\r\n',
+];
 const EXPENSIVE = [
   ['COMMAND'],
   ['X'],
@@ -25,7 +35,7 @@ async function exchange(node: string, bytes: string, tally: Tally): Promise<read
 
 const malformed: Attack = {
   name: 'redis-malformed',
-  does: 'sends nested arrays, invalid and huge lengths and inline commands; each must get a protocol error',
+  does: 'sends nested arrays, invalid and huge lengths and invalid inline commands; each must get a protocol error',
   run: ({ nodes: [node = ''], seconds, tally }) =>
     untilOver(seconds, { atATime: 4, perSecond: 200 }, async (number) => {
       const replies = await exchange(node, MALFORMED[number % MALFORMED.length] as string, tally);
