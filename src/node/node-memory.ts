@@ -24,6 +24,7 @@ const STARTUP_TICKS = 50;
 const NEAR_SHARE = 0.5;
 
 interface Measured {
+  readonly unbuiltBytes?: number;
   readonly log: { readonly bytes: number; readonly isInReserve?: boolean };
   readonly state: {
     readonly bytes: number;
@@ -210,7 +211,7 @@ export class NodeMemory {
       const partition = partitions[id] as Measured | null;
       if (partition === null) continue;
       const { log, state } = partition;
-      bytes += log.bytes + state.bytes;
+      bytes += log.bytes + state.bytes + (partition.unbuiltBytes ?? 0);
       if (log.isInReserve) logs += log.bytes;
       sessions += state.attachments.bytes;
       locks += state.locks.liveBytes;

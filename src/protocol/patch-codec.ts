@@ -9,7 +9,8 @@
  * without the key, whose state may change before the patch is applied.
  */
 
-import { copyBytes, readU32, writeU32 } from '../base/bytes.ts';
+import { ByteWriter } from '../base/byte-writer.ts';
+import { copyBytes, readU32 } from '../base/bytes.ts';
 
 /** The `ttlMs` with which the key retains its TTL. 0 removes the TTL. */
 export const PATCH_KEEPS_TTL: number = 2 ** 48 - 1;
@@ -22,30 +23,28 @@ export const PATCH_NEW_LENGTH = 18;
 const PATCH_PARTS = 22;
 const PART_HEAD_BYTES = 8;
 const LITERAL = 0xffffffff;
+const writer = new ByteWriter();
 
 /** Literal bytes, or the range `[start, end)` of the old value. */
 export type PatchPart = Uint8Array | { readonly start: number; readonly end: number };
 
 /** Encodes the argument of a patch without its TTL. */
 export function encodePatch(revision: bigint, oldLength: number, parts: readonly PatchPart[]): Uint8Array {
-  let size = PATCH_PARTS;
-  for (const part of parts) size += PART_HEAD_BYTES + (part instanceof Uint8Array ? part.length : 0);
-  const bytes = Buffer.allocUnsafe(size);
-  let newLength = 0;
-  let at = PATCH_PARTS;
+  writer.clear();
+  writer.u32(Number(revision >> 32n));
+  writer.u32(Number(revision & 0xffffffffn));
+  writer.u32(oldLength);
+  writer.u32(parts.reduce((sum, part) => sum + lengthOf(part), 0));
   for (const part of parts) {
-    const isLiteral = part instanceof Uint8Array;
-    const length = isLiteral ? part.length : part.end - part.start;
-    writeU32(bytes, at, length);
-    writeU32(bytes, at + 4, isLiteral ? LITERAL : part.start);
-    if (isLiteral) bytes.set(part, at + PART_HEAD_BYTES);
-    at += PART_HEAD_BYTES + (isLiteral ? length : 0);
-    newLength += length;
+    writer.u32(lengthOf(part));
+    writer.u32(part instanceof Uint8Array ? LITERAL : part.start);
+    if (part instanceof Uint8Array) writer.bytes(part);
   }
-  bytes.writeBigUInt64BE(revision, PATCH_REVISION);
-  writeU32(bytes, PATCH_OLD_LENGTH, oldLength);
-  writeU32(bytes, PATCH_NEW_LENGTH, newLength);
-  return bytes.subarray(PATCH_REVISION);
+  return writer.finish();
+}
+
+function lengthOf(part: PatchPart): number {
+  return part instanceof Uint8Array ? part.length : part.end - part.start;
 }
 
 /** Returns whether the parts of the argument `bytes[start, end)` stay within its old length and add up to its new one. */

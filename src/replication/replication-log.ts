@@ -14,6 +14,8 @@
  *
  * An entry has the same layout as on the wire: kind u8 | timeMs u48 | body. On the primary, `owner` and `tag` identify
  * the requester that is waiting for the entry's reply.
+ *
+ * A short entry can *build* long values when it is applied (Y7). The sizes that limit a backlog include those values.
  */
 import { assert } from '../base/assert.ts';
 import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, readU48, viewOf, writeU48 } from '../base/bytes.ts';
@@ -37,7 +39,10 @@ const LENGTH = 1;
 const EPOCH = 2;
 const OPERATION = 3;
 const TAG = 4;
-const COLUMNS = 5;
+/** The value of `#builtEnd` before the entry. */
+const BUILT_BEFORE = 5;
+const COLUMNS = 6;
+const KIB = 1024;
 /** The memory of an entry's row and its owner. */
 const METADATA_BYTES = 32;
 
@@ -83,6 +88,9 @@ export class ReplicationLog {
   /** A drained segment, retained until the log is short so that a constant backlog allocates nothing. */
   #spare: Segment | null = null;
   #used = 0;
+  /** The KiB that the entries before `first` and before `next` build, modulo 2^32. */
+  #builtStart = 0;
+  #builtEnd = 0;
   /** True if a large data buffer is to be released as soon as the log is empty. */
   #isReleaseDue = false;
 
@@ -99,22 +107,39 @@ export class ReplicationLog {
     return data.length > RETAINED_BYTES_MAX ? this.bytes - bytes + data.length - BYTES_MIN : 0;
   }
 
-  /** The total size of the retained entries. */
+  /** The total size of the retained entries and the values that they build. */
   get usedBytes(): number {
-    return this.#used;
+    return this.#used + ((this.#builtEnd - this.#builtStart) | 0) * KIB;
   }
 
-  /** The size of the retained entries and their metadata. */
+  /** `usedBytes` plus the size of the entries' metadata. */
   get occupiedBytes(): number {
-    return this.#used + (this.next - this.first) * METADATA_BYTES;
+    return this.usedBytes + (this.next - this.first) * METADATA_BYTES;
   }
 
-  /** Returns the approximate size in bytes of the entries from `position` to the end of the log. */
+  /** Records that the last entry builds values of this total length. */
+  addBuiltBytes(bytes: number): void {
+    this.#builtEnd = (this.#builtEnd + Math.floor(bytes / KIB)) | 0;
+  }
+
+  /** Returns the approximate length of the values that the entries from `position` on build. */
+  builtBytesFrom(position: number): number {
+    return ((this.#builtEnd - this.#builtBefore(position)) | 0) * KIB;
+  }
+
+  #builtBefore(position: number): number {
+    if (position >= this.next || this.#builtStart === this.#builtEnd) return this.#builtEnd;
+    const { rows, mask } = this.#segmentOf(position);
+    return rows[(position & mask) * COLUMNS + BUILT_BEFORE] as number;
+  }
+
+  /** Returns the approximate part of `usedBytes` that belongs to the entries from `position` on. */
   bytesFrom(position: number): number {
     if (position >= this.next) return 0;
     const { rows, mask, tail, data } = this.#segmentOf(position);
     const offset = rows[(position & mask) * COLUMNS + OFFSET] as number;
     let bytes = tail > offset ? tail - offset : data.length - offset + tail;
+    if (this.#builtStart !== this.#builtEnd) bytes += this.builtBytesFrom(position);
     if (position >= this.#last.start) return bytes;
     // Only the oldest segment can have wrapped around.
     for (const segment of this.#earlier) if (segment.start > position) bytes += segment.tail;
@@ -166,6 +191,7 @@ export class ReplicationLog {
     rows[row + LENGTH] = length;
     rows[row + EPOCH] = epoch;
     rows[row + OPERATION] = operation;
+    rows[row + BUILT_BEFORE] = this.#builtEnd;
     this.#last.tail = offset + length;
     this.#used += length;
     this.next = position + 1;
@@ -311,6 +337,7 @@ export class ReplicationLog {
         this.#isReleaseDue = true;
       }
     }
+    if (this.#builtStart !== this.#builtEnd) this.#builtStart = this.#builtBefore(this.first);
     if (this.#isReleaseDue || this.#last.data.length > SEGMENT_BYTES) this.releaseSpareBytes();
   }
 
@@ -347,6 +374,7 @@ export class ReplicationLog {
   truncate(position: number): void {
     assert(position >= this.first && position <= this.next, 'truncation position is outside the log');
     if (position === this.next) return;
+    this.#builtEnd = this.#builtBefore(position);
     for (let at = this.next - 1; at >= position; at -= 1) {
       if (at < this.#last.start) this.#last = this.#earlier.pop() as Segment;
       this.#forget(at, at + 1);

@@ -308,3 +308,23 @@ test('a log that is never empty leaves the reserve and releases its buffers afte
     t.true(log.owner(backlog - 1) === t);
   }
 });
+
+test('the sizes of a log include what its entries build, after random appends, drops and truncations', (t) => {
+  const run = fc.property(fc.array(fc.tuple(fc.array(fc.nat(3)), fc.nat(3), fc.nat(3))), (rounds) => {
+    const log = new ReplicationLog();
+    const built: number[] = [];
+    const builtFrom = (position: number): number => built.slice(position).reduce((sum, bytes) => sum + bytes, 0);
+    for (const [sizes, dropped, truncated] of rounds) {
+      for (const size of sizes) {
+        log.append(1, built.push(size * 1024), 2, 0, new Uint8Array(0), 0, 0);
+        log.addBuiltBytes(size * 1024);
+      }
+      log.dropBefore(Math.min(log.next, log.first + dropped));
+      built.length = Math.max(log.first, log.next - truncated);
+      log.truncate(built.length);
+      for (let at = log.first; at <= log.next; at += 1) t.is(log.builtBytesFrom(at), builtFrom(at));
+      t.is(log.usedBytes, builtFrom(log.first) + (log.next - log.first) * ENTRY_HEAD_BYTES);
+    }
+  });
+  fc.assert(run);
+});

@@ -95,7 +95,7 @@ function isExceeded(pace: WritePace): boolean {
   return pace.isExceeded;
 }
 
-/** Returns whether a write of many keys, whose request has `bytes`, must wait for the uncommitted entries. */
+/** Returns whether a write of many keys, which has or builds `bytes`, must wait for the uncommitted entries. */
 export function exceedsBatchBacklog(kind: number, bytes: number, log: ReplicationLog, applied: number): boolean {
   const isBatch =
     kind === WriteKind.putRows || (bytes > INLINE_VALUE_BYTES_MAX && operationOfEntry(kind)?.keys !== null);

@@ -3,9 +3,13 @@
  * entries, applies those that are committed, and tracks what to acknowledge.
  */
 import { readI32, readU32, readU48 } from '../../base/bytes.ts';
+import { patchedBytesIn } from '../../protocol/atomic-codec.ts';
+import { WriteKind } from '../../protocol/operations.ts';
 import * as codec from '../../protocol/peer-codec.ts';
+import { keyEndOf } from '../../protocol/write.ts';
 import { AcceptStatus, Backup } from '../../replication/backup.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
+import { ENTRY_REQUEST } from '../../replication/entry-layout.ts';
 import { uploadOfEntry } from '../../state/entry-check.ts';
 import type { Uploads } from '../connection/uploads.ts';
 import type { PartitionReplica } from './partition-replica.ts';
@@ -95,8 +99,12 @@ export class PartitionBackup {
   #accept(epoch: number, bytes: Uint8Array, at: number, end: number, nowMs: number): void {
     const { backup } = this;
     const { truncated } = backup;
+    const { log } = this.replica.core;
+    const { next } = log;
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     this.ackStatus = backup.accept(this.epoch, epoch, operation, bytes, at + codec.RECORD_KIND, end, nowMs);
+    if (log.next > next && bytes[at + codec.RECORD_KIND] === WriteKind.atomic)
+      log.addBuiltBytes(patchedBytesIn(bytes, keyEndOf(bytes, at + codec.RECORD_KIND + ENTRY_REQUEST), end));
     if (backup.truncated !== truncated) this.replica.dropUnreferenced();
   }
 }

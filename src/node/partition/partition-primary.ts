@@ -11,6 +11,7 @@
 
 import { readI32 } from '../../base/bytes.ts';
 import type { Code } from '../../errors.ts';
+import { patchedBytesIn } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { tooEarlyText } from '../../protocol/error-texts.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
@@ -35,6 +36,7 @@ import { isBeyondWindow } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { ApplyStatus, type PartitionState } from '../../state/partition-state.ts';
+import { unitsOfBulk } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import { memoryText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, rejectionText, sessionsText } from '../connection/texts.ts';
@@ -313,7 +315,8 @@ export class PartitionPrimary {
     if (gate?.rejectIfStalled(to, messageId)) return false;
     const isEarly = this.#retries.isEarly(kind, attachment, bytes, start);
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
-    const rejection = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
+    const built = kind === WriteKind.atomic ? patchedBytesIn(bytes, keyEndOf(bytes, start), end) : 0;
+    const rejection = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, built, bytes, start, end);
     if (rejection === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
     if (paced !== undefined && isEarly && rejection === null) this.#paced.add(kind, attachment, bytes, start);
     if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection));
@@ -325,6 +328,10 @@ export class PartitionPrimary {
       return false;
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
+    if (built > 0) {
+      this.log.addBuiltBytes(built);
+      to.units += unitsOfBulk(built);
+    }
     // A retry cannot be matched to this entry if its sequence number is outside the window of recorded outcomes. That
     // is safe, because a duplicate entry has no effect when it is applied.
     attachments.outcomes.markPending(attachment, sequence, position);
@@ -366,6 +373,7 @@ export class PartitionPrimary {
     attachment: number,
     sequence: number,
     lowestUnanswered: number,
+    builtBytes: number,
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -375,7 +383,7 @@ export class PartitionPrimary {
     if (
       (this.paces.length > 0 && isPaced(this, kind, bytes, start, end)) ||
       (this.#paced.bySession.size > 0 && this.#paced.blocks(kind, attachment, bytes, start, end)) ||
-      exceedsBatchBacklog(kind, end - start, this.log, this.applied)
+      exceedsBatchBacklog(kind, end - start + builtBytes, this.log, this.applied)
     ) {
       this.#paced.add(kind, attachment, bytes, start);
       return 'KV_OVERLOADED';

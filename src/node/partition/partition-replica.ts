@@ -133,6 +133,11 @@ export class PartitionReplica {
 
   // ---- large values
 
+  /** The length of the values that unapplied patches will build. They have been admitted, so they count as memory. */
+  get unbuiltBytes(): number {
+    return this.core.log.builtBytesFrom(this.#applied);
+  }
+
   get namedBytes(): number {
     return this.#pendingBytes;
   }
