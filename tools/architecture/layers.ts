@@ -199,7 +199,11 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
   },
   // The Lua engine knows nothing about the cluster.
-  { files: 'redis/lua/', may: ['redis/lua/', 'redis/reply.ts', 'io/lua/', 'base/'], builtins: 'pure' },
+  {
+    files: 'redis/lua/',
+    may: ['redis/lua/', 'redis/reply.ts', 'redis/user-cache.ts', 'io/lua/', 'base/'],
+    builtins: 'pure',
+  },
   {
     files: 'redis/',
     may: ['redis/', 'gateway/', 'node/', 'client/', 'base/', 'protocol/', 'errors.ts', 'waiting.ts', 'version.ts'],

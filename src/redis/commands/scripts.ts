@@ -43,10 +43,7 @@ function scriptOf(source: string): Script {
 /** Adds a script to the cache if it compiles, and otherwise returns the error. */
 function load({ gateway, user }: Connection, engine: LuaEngine, script: Script): ReplyError | null {
   if (gateway.scripts.get(user, script.sha) !== undefined) return null;
-  engine.warmUp(user.name);
-  const limit = new TimeLimit();
-  let error = engine.compile(user.name, script);
-  if (limit.tryRestart(error)) error = engine.compile(user.name, script);
+  const error = engine.compile(user.name, script);
   if (error === null) gateway.scripts.add(user, script);
   return error;
 }
@@ -76,8 +73,7 @@ function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Repl
   if (count > args.length - 3) throw new ReplyError("ERR Number of keys can't be greater than number of args");
   if (count < 0) throw new ReplyError("ERR Number of keys can't be negative");
   if (script === null) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.');
-  const { node, scripts } = connection.gateway;
-  scripts.engine?.warmUp(connection.user.name);
+  const { scripts } = connection.gateway;
   overlay.scriptLimit ??= new TimeLimit();
   const restart = overlay.savepoint(keys);
   try {
@@ -88,11 +84,10 @@ function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Repl
       args: args.slice(3 + keys.length),
       call: (called) => callFromScript(overlay, call, findCommand(called[0] ?? ''), called),
       restart,
-      deadlineMs: overlay.scriptLimit.deadlineFrom(node.context.ports.clock.monotonicMs()),
+      limit: overlay.scriptLimit,
     });
   } catch (error) {
     restart();
-    if (overlay.scriptLimit.tryRestart(error)) return runScript(overlay, call, findCommand);
     throw error;
   }
 }

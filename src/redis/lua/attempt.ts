@@ -1,7 +1,15 @@
 /** The state of one attempt to run a script, which enforces the limits in the host's functions (X14). */
 import type { Clock } from '../../base/ports.ts';
-import type { Reply } from '../reply.ts';
-import { MEMORY_BYTES_MAX, NEEDS_WATCHDOG, outOfMemory, outOfTime } from './limits.ts';
+import type { Protocol, Reply } from '../reply.ts';
+import {
+  INTERRUPTED,
+  MEMORY_BYTES_MAX,
+  NEEDS_WATCHDOG,
+  outOfMemory,
+  outOfTime,
+  SCRIPT_MS_MAX,
+  type TimeLimit,
+} from './limits.ts';
 
 export interface Script {
   readonly sha: string;
@@ -22,8 +30,7 @@ export interface ScriptRun {
   call(args: readonly string[]): Reply;
   /** Discards the effects of this run's calls so far, because the engine has to run the script again. */
   restart(): void;
-  /** When the time limit ends, on the engine's monotonic clock. The scripts of a MULTI block share it. */
-  readonly deadlineMs: number;
+  readonly limit: TimeLimit;
 }
 
 /** The approximate size of a value in the host, apart from its content. */
@@ -34,9 +41,12 @@ export class Attempt {
   readonly hasWatchdog: boolean;
   /** The state of `math.random`, which has 48 bits. */
   randomState: number;
+  /** The protocol that `redis.setresp` has chosen. */
+  protocol: Protocol = 2;
   /** What `run.call` has thrown, which the engine must not mistake for a trap. */
   callFailure: { readonly error: unknown } | undefined;
   readonly #clock: Clock;
+  readonly #interruptAtMs: number;
   #exportedBytes = 0;
   #steps = 0;
 
@@ -45,10 +55,13 @@ export class Attempt {
     this.randomState = run.seed ?? 0x330e;
     this.#clock = clock;
     this.hasWatchdog = hasWatchdog;
+    this.#interruptAtMs = hasWatchdog ? clock.monotonicMs() + SCRIPT_MS_MAX : Number.POSITIVE_INFINITY;
   }
 
   checkTime(): void {
-    if (this.#clock.monotonicMs() >= this.run.deadlineMs) throw outOfTime();
+    const nowMs = this.#clock.monotonicMs();
+    if (this.run.limit.isExceeded(nowMs)) throw outOfTime();
+    if (nowMs >= this.#interruptAtMs) throw INTERRUPTED;
   }
 
   /** Counts an iteration of a loop in the host, and occasionally checks the time. */
@@ -68,8 +81,8 @@ export class Attempt {
   }
 
   call(args: readonly string[]): Reply {
-    // The watchdog fires some time after the deadline, so this check keeps it from terminating a command halfway.
-    if (this.hasWatchdog) this.checkTime();
+    // A command can be slow. The check also precedes the watchdog, which would terminate a command halfway.
+    this.checkTime();
     try {
       return this.run.call(args);
     } catch (error) {

@@ -7,29 +7,38 @@
 import type { Clock } from '../../base/ports.ts';
 import { runLater, runWithTimeout } from '../../io/lua/timers.ts';
 import { type Reply, ReplyError } from '../reply.ts';
+import { UserCache } from '../user-cache.ts';
 import { Attempt, type Script, type ScriptRun } from './attempt.ts';
-import { NEEDS_WATCHDOG, outOfTime, SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError, stopped } from './limits.ts';
+import {
+  INTERRUPTED,
+  NEEDS_WATCHDOG,
+  outOfTime,
+  SCRIPT_BYTES_MAX,
+  SCRIPT_MS_MAX,
+  ScriptLimitError,
+  stopped,
+  TimeLimit,
+} from './limits.ts';
+import type { Image } from './machine.ts';
 import { Sandbox } from './sandbox.ts';
 import { compileInterpreter, type WasmModule } from './wasm.ts';
 
 export type { Script, ScriptRun } from './attempt.ts';
 
-const INSTANCES_MAX = 8;
+/** The memory of all compiled scripts. Each takes 50 to 250 KiB, and one that is dropped is compiled again. */
+const IMAGES_BYTES_MAX = 16 * 1024 * 1024;
 const IDLE_MS = 30_000;
-/** The watchdog fires this long after the deadline, so that the hook normally stops the script first. */
+/** The watchdog fires this long after the time limit, so that the hook normally stops the script first. */
 const WATCHDOG_GRACE_MS = 20;
-
-interface Instance {
-  readonly sandbox: Sandbox;
-  usedMs: number;
-}
 
 export class LuaEngine {
   readonly #module: WasmModule;
   readonly #clock: Clock;
   readonly #watchdog: typeof runWithTimeout;
-  /** Each user has a separate instance, so that a memory bug in Lua cannot reveal another user's data (X11). */
-  readonly #instances = new Map<string, Instance>();
+  /** Null stands for a script that compiles, but exceeds the small heap. */
+  #images: UserCache<Image | null> = new UserCache(IMAGES_BYTES_MAX);
+  #sandbox: Sandbox | null = null;
+  #usedAtMs = 0;
   #hasIdleTimer = false;
 
   private constructor(module: WasmModule, clock: Clock, watchdog: typeof runWithTimeout) {
@@ -43,19 +52,13 @@ export class LuaEngine {
     return new LuaEngine(await compileInterpreter(), clock, watchdog);
   }
 
-  /** Creates the user's instance if there is none. Call it before setting a deadline, because it can be slow. */
-  warmUp(user: string): void {
-    if (!this.#instances.has(user)) this.#sandboxOf(user, this.#clock.monotonicMs());
-  }
-
   /** Returns Redis's error if the script does not compile, otherwise null. */
   compile(user: string, script: Script): ReplyError | null {
-    this.warmUp(user);
-    const nowMs = this.#clock.monotonicMs();
     try {
-      return this.#compile(this.#sandboxOf(user, nowMs), script, nowMs + SCRIPT_MS_MAX);
+      const image = this.#imageOf(user, script, new TimeLimit());
+      return image instanceof ReplyError ? image : null;
     } catch (error) {
-      return this.#abandon(user, error);
+      return this.#abandon(error);
     }
   }
 
@@ -65,73 +68,83 @@ export class LuaEngine {
    * @throws ScriptLimitError after a limit or a trap. The caller must then discard the script's writes.
    */
   run(run: ScriptRun): Reply {
-    const nowMs = this.#clock.monotonicMs();
-    if (nowMs >= run.deadlineMs) throw outOfTime();
-    const sandbox = this.#sandboxOf(run.user, nowMs);
-    let attempt = new Attempt(run, this.#clock, false);
+    let attempt: Attempt | undefined;
     try {
-      try {
-        return this.#compile(sandbox, run.script, run.deadlineMs) ?? sandbox.run(attempt);
-      } catch (error) {
-        if (error !== NEEDS_WATCHDOG) throw error;
-      }
-      run.restart();
-      attempt = new Attempt(run, this.#clock, true);
-      return this.#watch(run.deadlineMs, () => sandbox.run(attempt));
+      const image = this.#imageOf(run.user, run.script, run.limit);
+      if (image instanceof ReplyError) return image;
+      return this.#complete(run.user, run.limit, (sandbox) => {
+        const isRepeated = attempt !== undefined;
+        if (isRepeated) run.restart();
+        const next = new Attempt(run, this.#clock, isRepeated);
+        attempt = next;
+        return isRepeated ? this.#watch(() => sandbox.run(next, image)) : sandbox.run(next, image);
+      });
     } catch (error) {
-      throw attempt.callFailure === undefined ? this.#abandon(run.user, error) : attempt.callFailure.error;
+      throw attempt?.callFailure === undefined ? this.#abandon(error) : attempt.callFailure.error;
     }
   }
 
-  #compile(sandbox: Sandbox, script: Script, deadlineMs: number): ReplyError | null {
-    if (sandbox.has(script)) return null;
-    const { length } = script.source;
-    if (length <= SCRIPT_BYTES_MAX) return this.#watch(deadlineMs, () => sandbox.compile(script));
-    return new ReplyError(
-      `ERR the script has ${length} bytes, but the limit is ${SCRIPT_BYTES_MAX}; pass data in ARGV`,
-    );
+  #imageOf(user: string, { sha, source }: Script, limit: TimeLimit): Image | null | ReplyError {
+    const cached = this.#images.get(user, sha);
+    if (cached !== undefined) return cached;
+    if (source.length > SCRIPT_BYTES_MAX) {
+      return new ReplyError(
+        `ERR the script has ${source.length} bytes, but the limit is ${SCRIPT_BYTES_MAX}; pass data in ARGV`,
+      );
+    }
+    const image = this.#complete(user, limit, (sandbox) => this.#watch(() => sandbox.compile(source)));
+    if (image instanceof ReplyError) return image;
+    this.#images.set(user, sha, image, image?.reduce((sum, { bytes }) => sum + bytes.length, 0) ?? 0);
+    return image;
   }
 
-  #watch<T>(deadlineMs: number, task: () => T): T {
-    const result = this.#watchdog(deadlineMs - this.#clock.monotonicMs() + WATCHDOG_GRACE_MS, task);
-    if (result === undefined) throw outOfTime();
-    return result.value;
+  /** Runs `task` within `limit`, and again if it needs a watchdog or a pause of the node has interrupted it. */
+  #complete<T>(user: string, limit: TimeLimit, task: (sandbox: Sandbox) => T): T {
+    for (;;) {
+      // Creating and erasing the interpreter do not count as the script's time.
+      this.#sandbox ??= new Sandbox(this.#module);
+      this.#sandbox.assignTo(user);
+      this.#armIdleTimer();
+      this.#usedAtMs = this.#clock.monotonicMs();
+      limit.start(this.#usedAtMs);
+      try {
+        if (limit.isExceeded(this.#usedAtMs)) throw outOfTime();
+        return task(this.#sandbox);
+      } catch (error) {
+        if (error === NEEDS_WATCHDOG) continue;
+        if (error !== INTERRUPTED) throw error;
+      } finally {
+        limit.stop(this.#clock.monotonicMs());
+      }
+      limit.excuseInterruption();
+    }
   }
 
-  /** Drops the instance after a limit or a trap, which also releases its memory, and returns the error to report. */
-  #abandon(user: string, error: unknown): ScriptLimitError {
-    this.#instances.delete(user);
+  #watch<T>(task: () => T): T {
+    const result = this.#watchdog(SCRIPT_MS_MAX + WATCHDOG_GRACE_MS, task);
+    if (result !== undefined) return result.value;
+    // The interpreter may have used memory without recording it for erasure.
+    this.#sandbox = null;
+    throw INTERRUPTED;
+  }
+
+  /** Returns the error to report after a limit or a trap. A trap also drops the interpreter. */
+  #abandon(error: unknown): ScriptLimitError {
     if (error instanceof ScriptLimitError) return error;
+    this.#sandbox = null;
     const reason = error instanceof Error ? error.message : String(error);
     return stopped(`crashed the Lua interpreter (${reason})`, 'check it for deep recursion, also in patterns');
   }
 
-  #sandboxOf(user: string, nowMs: number): Sandbox {
-    let instance = this.#instances.get(user);
-    if (instance === undefined) {
-      if (this.#instances.size >= INSTANCES_MAX) this.#dropLeastRecent();
-      instance = { sandbox: new Sandbox(this.#module), usedMs: nowMs };
-      this.#instances.set(user, instance);
-      this.#armIdleTimer();
-    }
-    instance.usedMs = nowMs;
-    return instance.sandbox;
-  }
-
-  #dropLeastRecent(): void {
-    const [user] = [...this.#instances].reduce((a, b) => (b[1].usedMs < a[1].usedMs ? b : a));
-    this.#instances.delete(user);
-  }
-
-  /** Drops idle instances from time to time, because the memory of an instance never shrinks. */
+  /** Drops the interpreter and the compiled scripts when they are idle, because their memory never shrinks. */
   #armIdleTimer(): void {
-    if (this.#hasIdleTimer || this.#instances.size === 0) return;
+    if (this.#hasIdleTimer) return;
     this.#hasIdleTimer = true;
     runLater(IDLE_MS, () => {
-      const oldestMs = this.#clock.monotonicMs() - IDLE_MS;
-      for (const [user, { usedMs }] of this.#instances) if (usedMs <= oldestMs) this.#instances.delete(user);
       this.#hasIdleTimer = false;
-      this.#armIdleTimer();
+      if (this.#clock.monotonicMs() - this.#usedAtMs < IDLE_MS) return this.#armIdleTimer();
+      this.#sandbox = null;
+      this.#images = new UserCache(IMAGES_BYTES_MAX);
     });
   }
 }

@@ -84,7 +84,7 @@ class Encoder {
     return `{${parts.join()}}`;
   }
 
-  /** Returns the highest key of the table if all keys are positive integers, and otherwise 0. */
+  /** Returns the highest key of the table if all keys are positive 32-bit integers, and otherwise 0. */
   #arrayLength(): number {
     const lua = this.#lua;
     const { c, L } = lua;
@@ -94,7 +94,7 @@ class Encoder {
       this.#attempt.step();
       lua.pop();
       const key = lua.type(-1) === TYPE.number ? c.lua_tonumber(L, -1) : 0;
-      if (!Number.isInteger(key) || key < 1) {
+      if (!Number.isInteger(key) || key < 1 || key >= 2 ** 31) {
         lua.pop();
         return 0;
       }

@@ -16,6 +16,8 @@ const SMALL_HEAP_BYTES = 3 * 65536;
 const STATIC_START = 1024;
 /** Covers the size that the allocator stores at the end of a block. */
 const FOOTER_BYTES = 16;
+/** This is longer than any frame of a C function, so the stack was never used beyond so many zeros. */
+const UNUSED_STACK: Buffer = Buffer.alloc(32 * 1024);
 const SCRATCH_BYTES = 1024;
 /** Up to this length, a loop copies a string faster than a call to Buffer does. */
 const SHORT_STRING = 24;
@@ -31,7 +33,11 @@ export class Machine {
   readonly #reserve: number;
   /** The bottom of C's stack, which is free for passing strings. The word after it receives lengths. */
   readonly #scratch: number;
+  /** A `lua_Alloc` that calls `#allocate`. */
+  readonly #allocator: number;
   #hasReserve = false;
+  /** The end of the part of the reserve that has been used since the last `erase`. */
+  #usedReserveEnd = 0;
 
   constructor(module: WasmModule) {
     const c = instantiate(module, FIXED_BYTES + MEMORY_BYTES_MAX + SMALL_HEAP_BYTES, () => {
@@ -43,6 +49,32 @@ export class Machine {
     this.#scratch = c.emscripten_stack_get_end();
     this.#reserve = c.malloc(MEMORY_BYTES_MAX);
     this.L = c.luaL_newstate();
+    this.#allocator = pointerTo(c, 'allocator', (_data, address, _oldBytes, bytes) => {
+      if (bytes !== 0) return this.#allocate(bytes, address);
+      c.free(address);
+      return 0;
+    });
+  }
+
+  /** Allocates or resizes a block, and records how much of the reserve is used. */
+  #allocate(bytes: number, oldAddress: number = 0): number {
+    const address = this.c.realloc(oldAddress, bytes);
+    if (address === 0) throw outOfMemory();
+    if (address < this.#reserve + MEMORY_BYTES_MAX)
+      this.#usedReserveEnd = Math.max(this.#usedReserveEnd, address + bytes);
+    return address;
+  }
+
+  /** Zeroes the parts of the stack and the heap that runs have used. Only `restore` may follow. */
+  erase(): void {
+    const bytes = this.#bytes;
+    const { length } = UNUSED_STACK;
+    let start = this.c.emscripten_stack_get_base();
+    while (start >= length && UNUSED_STACK.compare(bytes, start - length, start) !== 0) start -= length;
+    bytes.fill(0, start, Math.max(this.#reserve, this.#usedReserveEnd));
+    bytes.fill(0, this.#reserve + MEMORY_BYTES_MAX);
+    bytes.fill(0, this.#scratch, this.#scratch + SCRATCH_BYTES);
+    this.#usedReserveEnd = 0;
   }
 
   /** Collects garbage and returns the state. The reserve must not be in use. */
@@ -70,12 +102,13 @@ export class Machine {
   /** Lets the script use all of its memory, until the next `restore`. */
   useReserve(): void {
     this.c.free(this.#reserve);
+    this.c.lua_setallocf(this.L, this.#allocator, 0);
     this.#hasReserve = true;
   }
 
   /** Compiles source text, and pushes the function or an error message. Returns whether it compiled. */
   load(source: string, name: string): boolean {
-    const address = this.c.malloc(source.length + 1);
+    const address = this.#allocate(source.length + 1);
     this.#bytes.write(source, address, 'latin1');
     const status = this.c.luaL_loadbuffer(this.L, address, source.length, this.#cString(name));
     this.c.free(address);
@@ -107,9 +140,15 @@ export class Machine {
     return this.string(index);
   }
 
+  /** Like `checkString`, but returns a view, which is valid while the argument is on the stack. */
+  checkBytes(index: number): Buffer {
+    const address = this.c.luaL_checklstring(this.L, index, 0);
+    return this.#bytes.subarray(address, address + this.c.lua_objlen(this.L, index));
+  }
+
   pushString(text: string): void {
     const { length } = text;
-    const address = length <= SCRATCH_BYTES ? this.#scratch : this.c.malloc(length);
+    const address = length <= SCRATCH_BYTES ? this.#scratch : this.#allocate(length);
     if (length > SHORT_STRING) this.#bytes.write(text, address, 'latin1');
     else for (let i = 0; i < length; i++) this.#bytes[address + i] = text.charCodeAt(i);
     this.c.lua_pushlstring(this.L, address, length);

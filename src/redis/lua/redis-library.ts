@@ -1,9 +1,9 @@
 /** The functions of the `redis` table (X12). */
 import { hash } from 'node:crypto';
-import { ReplyError } from '../reply.ts';
+import { formatDouble, ReplyError } from '../reply.ts';
 import type { Attempt, CurrentAttempt, Library } from './attempt.ts';
 import type { Machine } from './machine.ts';
-import { formatNumber, pushReply, pushWrapped, untilNul } from './values.ts';
+import { pushReply, pushWrapped, untilNul } from './values.ts';
 import { TYPE } from './wasm.ts';
 
 export function redisLibrary(lua: Machine, current: CurrentAttempt): Library {
@@ -32,11 +32,18 @@ export function redisLibrary(lua: Machine, current: CurrentAttempt): Library {
       c.lua_pushboolean(L, 1);
       return 1;
     },
+    // Every write is replicated, whatever the flags are.
+    set_repl: () => {
+      if (lua.top() !== 1) raise(lua, 'redis.set_repl() requires one argument.');
+      const flags = Math.trunc(c.lua_tonumber(L, 1));
+      if (flags >= 0 && flags <= 3) return 0;
+      return raise(lua, 'Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.');
+    },
     setresp: () => {
       if (lua.top() !== 1) raise(lua, 'redis.setresp() requires one argument.');
       const version = c.lua_tonumber(L, 1);
-      if (version === 3) raise(lua, 'keyval does not support redis.setresp(3); use the replies of RESP2 in scripts');
-      return version === 2 ? 0 : raise(lua, 'RESP version must be 2 or 3.');
+      current().protocol = version === 2 || version === 3 ? version : raise(lua, 'RESP version must be 2 or 3.');
+      return 0;
     },
   };
 }
@@ -46,7 +53,7 @@ function runCommand(lua: Machine, attempt: Attempt): boolean {
   const args = commandOf(lua, attempt);
   const reply = args instanceof ReplyError ? args : attempt.call(args);
   lua.c.lua_settop(lua.L, 0);
-  pushReply(lua, reply);
+  pushReply(lua, reply, attempt.protocol);
   return !(reply instanceof ReplyError);
 }
 
@@ -59,7 +66,9 @@ function commandOf(lua: Machine, attempt: Attempt): string[] | ReplyError {
     if (type !== TYPE.string && type !== TYPE.number) {
       return new ReplyError('ERR Lua redis lib command arguments must be strings or integers');
     }
-    const arg = type === TYPE.string ? lua.string(index) : formatNumber(lua, lua.c.lua_tonumber(lua.L, index));
+    // Lua's own conversion keeps only 14 digits, but also the sign of NaN. Adding 0 removes that of -0.
+    const number = type === TYPE.number ? lua.c.lua_tonumber(lua.L, index) + 0 : Number.NaN;
+    const arg = Number.isNaN(number) ? lua.string(index) : formatDouble(number);
     attempt.countExport(arg.length);
     args.push(arg);
   }

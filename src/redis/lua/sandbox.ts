@@ -1,14 +1,16 @@
-/** An interpreter with the globals that scripts may use (X13), and the compiled scripts of one user. */
+/** An interpreter with the globals that scripts may use (X13). It serves one user at a time (X11). */
 import { type Reply, ReplyError } from '../reply.ts';
-import type { Attempt, Library, Script } from './attempt.ts';
+import type { Attempt, Library } from './attempt.ts';
+import { bitLibrary } from './bit-library.ts';
 import { decodeJson } from './json-decoder.ts';
 import { encodeJson } from './json-encoder.ts';
 import { NEEDS_WATCHDOG, stopped } from './limits.ts';
 import { type Image, Machine } from './machine.ts';
 import { redisLibrary } from './redis-library.ts';
 import { wrapStandardLibrary } from './standard-library.ts';
-import { popReply, pushArray, untilNul } from './values.ts';
-import { GLOBALS_INDEX, pointerTo, REGISTRY_INDEX, TYPE, type WasmModule } from './wasm.ts';
+import { structLibrary } from './struct-library.ts';
+import { popReply, pushReply, untilNul } from './values.ts';
+import { GLOBALS_INDEX, pointerTo, TYPE, type WasmModule } from './wasm.ts';
 
 /** The number of instructions between two checks of the time. */
 const HOOK_INSTRUCTIONS = 50;
@@ -16,8 +18,6 @@ const COUNT_HOOK_MASK = 8;
 /** A stack that has overflowed is deeper than this, because Lua allows 200 nested C calls. */
 const DEEP_CALLS = 150;
 const SOURCE_NAME = '@user_script';
-/** An image takes 50 to 250 KiB. */
-const CACHED_SCRIPTS_MAX = 64;
 
 /** The stack of an image holds these values. */
 const SLOT = { globals: 1, errorHandler: 2, script: 3 } as const;
@@ -35,10 +35,13 @@ local function protect(view, content)
   return setmetatable(view, {__index = content, __newindex = rejectWrite, __metatable = false})
 end
 redis.LOG_DEBUG, redis.LOG_VERBOSE, redis.LOG_NOTICE, redis.LOG_WARNING = 0, 1, 2, 3
+redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
+redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = '7.2.0', 0x070200
 cjson.null = ...
 string.dump, string.gfind, table.setn = nil
 for _, name in pairs({'_VERSION', 'assert', 'error', 'getmetatable', 'ipairs', 'next', 'pairs', 'pcall', 'rawequal', 'rawget',
-    'select', 'setmetatable', 'tonumber', 'tostring', 'type', 'unpack', 'xpcall', 'cjson', 'math', 'redis', 'string', 'table'}) do
+    'select', 'setmetatable', 'tonumber', 'tostring', 'type', 'unpack', 'xpcall',
+    'bit', 'cjson', 'math', 'redis', 'string', 'struct', 'table'}) do
   globals[name] = type(G[name]) == 'table' and protect({}, G[name]) or G[name]
 end
 globals._G = G
@@ -46,9 +49,8 @@ function globals.rawset(target, ...)
   if views[target] then error('Attempt to modify a readonly table', 0) end
   return rawset(target, ...)
 end
-local absent = {bit = true, cmsgpack = true, struct = true}
 setmetatable(globals, {__index = function(_, name)
-  if absent[name] then error("keyval does not provide the Lua library '" .. name .. "'; use cjson, string or math", 2) end
+  if name == 'cmsgpack' then error("keyval does not provide the Lua library 'cmsgpack'; use cjson or struct", 2) end
   error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
 end})
 for name in pairs(G) do G[name] = nil end
@@ -58,8 +60,8 @@ return globals`;
 export class Sandbox {
   readonly #lua: Machine;
   readonly #empty: Image;
-  /** The images with a compiled script by its SHA-1, oldest first. Null marks a script that exceeds the small heap. */
-  readonly #images = new Map<string, Image | null>();
+  /** The user whose data may be in the memory. */
+  #user: string | undefined;
   #attempt: Attempt | undefined;
   /** Where the script raised the error that ended it. */
   #errorPosition = '';
@@ -71,11 +73,10 @@ export class Sandbox {
     this.#lua = lua;
     for (const open of [c.luaopen_base, c.luaopen_table, c.luaopen_string, c.luaopen_math]) open(L);
     c.lua_settop(L, 0);
-    lua.pushField(GLOBALS_INDEX, 'string');
-    lua.pushField(1, 'format');
-    lua.setField(REGISTRY_INDEX, 'format');
     this.#addLibrary('redis', redisLibrary(lua, current));
     this.#addLibrary('cjson', { encode: () => encodeJson(lua, current()), decode: () => decodeJson(lua, current()) });
+    this.#addLibrary('bit', bitLibrary(lua, current));
+    this.#addLibrary('struct', structLibrary(lua, current));
     wrapStandardLibrary(lua, current);
     c.lua_settop(L, 0);
     lua.load(PRELUDE, '=sandbox');
@@ -98,31 +99,30 @@ export class Sandbox {
     lua.setField(GLOBALS_INDEX, name);
   }
 
-  /** Returns whether the script is known to compile. */
-  has(script: Script): boolean {
-    return this.#images.has(script.sha);
+  /** Erases the data of any other user, so that a memory bug in Lua cannot reveal it. */
+  assignTo(user: string): void {
+    if (user !== this.#user) this.#lua.erase();
+    this.#user = user;
   }
 
-  /** Compiles and caches a script, or returns its syntax error. The caller must provide a watchdog. */
-  compile(script: Script): ReplyError | null {
+  /**
+   * Returns an image with the compiled script, which is valid in every sandbox. Returns null instead if the script exceeds
+   * the small heap, or its syntax error. The caller must provide a watchdog.
+   */
+  compile(source: string): Image | null | ReplyError {
     const lua = this.#lua;
-    let image: Image | null = null;
     try {
       lua.restore(this.#empty);
-      if (!this.#load(script)) return this.#syntaxError();
-      image = lua.save();
+      return this.#load(source) ? lua.save() : this.#syntaxError();
     } catch (error) {
       if (error !== NEEDS_WATCHDOG) throw error;
       lua.restore(this.#empty);
       lua.useReserve();
-      if (!this.#load(script)) return this.#syntaxError();
+      return this.#load(source) ? null : this.#syntaxError();
     }
-    if (this.#images.size >= CACHED_SCRIPTS_MAX) this.#images.delete(this.#images.keys().next().value as string);
-    this.#images.set(script.sha, image);
-    return null;
   }
 
-  #load({ source }: Script): boolean {
+  #load(source: string): boolean {
     // Lua takes a source that starts with ESC for bytecode. After a space, the same byte is a syntax error.
     return this.#lua.load(` ${source}`, SOURCE_NAME);
   }
@@ -131,15 +131,14 @@ export class Sandbox {
     return new ReplyError(`ERR Error compiling script (new function): ${this.#lua.string(-1)}`);
   }
 
-  /** Runs a script for which `has` is true, from a clean state. */
-  run(attempt: Attempt): Reply {
+  /** Runs a script from a clean state. `image` is the result of `compile`. */
+  run(attempt: Attempt, image: Image | null): Reply {
     const lua = this.#lua;
     const { script, keys, args } = attempt.run;
-    const image = this.#images.get(script.sha);
     if (!image) attempt.requireWatchdog();
     lua.restore(image ?? this.#empty);
     if (attempt.hasWatchdog) lua.useReserve();
-    if (!image) this.#load(script);
+    if (!image) this.#load(script.source);
     this.#attempt = attempt;
     this.#errorPosition = '';
     try {
@@ -154,7 +153,7 @@ export class Sandbox {
 
   #setGlobal(name: string, items: readonly string[]): void {
     this.#lua.pushString(name);
-    pushArray(this.#lua, items);
+    pushReply(this.#lua, items, 2);
     this.#lua.c.lua_rawset(this.#lua.L, SLOT.globals);
   }
 

@@ -4,7 +4,7 @@
  */
 import type { Attempt, CurrentAttempt } from './attempt.ts';
 import type { Machine } from './machine.ts';
-import { integerOf } from './values.ts';
+import { integerOf, unsignedOf } from './values.ts';
 import { GLOBALS_INDEX, TYPE } from './wasm.ts';
 
 /** Without a watchdog, a call may take this many steps of the pattern matcher, which is a few milliseconds. */
@@ -28,6 +28,28 @@ function watchedIf(isRisky: (lua: Machine) => boolean): Wrapper {
   };
 }
 
+/**
+ * Returns a decorator for the arguments `first` to `last`, which the original reads as integers. WebAssembly would turn
+ * each that exceeds 32 bits into -2^31, so `narrow` replaces it with one that has the effect that it has in Redis.
+ */
+function narrowing(narrow: (integer: bigint) => number): (first: number, last: number, inner?: Wrapper) => Wrapper {
+  return (first, last, inner) => (lua, attempt, original) => {
+    const { c, L } = lua;
+    for (let index = Math.min(last, lua.top()); index >= first; index--) {
+      attempt.step();
+      const value = c.lua_tonumber(L, index);
+      if (Math.abs(value) <= INT_MAX) continue;
+      c.lua_pushnumber(L, narrow(BigInt(integerOf(value))));
+      c.lua_replace(L, index);
+    }
+    return inner === undefined ? original() : inner(lua, attempt, original);
+  };
+}
+
+/** Positions in strings have 64 bits in Redis. */
+const withPositions = narrowing((integer) => (integer < 0n ? -INT_MAX : INT_MAX));
+/** Of other integers, Redis uses the low 32 bits. */
+const withInts = narrowing((integer) => Number(BigInt.asIntN(32, integer)));
 const alwaysWatched: Wrapper = watchedIf(() => true);
 const variadic: Wrapper = watchedIf((lua) => lua.top() > ARGUMENTS_MAX);
 const matching: Wrapper = (lua, attempt, original) => {
@@ -37,27 +59,53 @@ const matching: Wrapper = (lua, attempt, original) => {
 };
 
 const WRAPPERS: Readonly<Record<string, Readonly<Record<string, Wrapper>>>> = {
-  _G: { pcall, tonumber, unpack },
-  math: { max: variadic, min: variadic, random, randomseed },
+  _G: {
+    error: withInts(2, 2),
+    pcall,
+    select: withInts(1, 1),
+    tonumber: withInts(2, 2, tonumber),
+    unpack: withInts(2, 3, unpack),
+  },
+  math: {
+    ldexp: withInts(2, 2),
+    max: variadic,
+    min: variadic,
+    random: withInts(1, 2, random),
+    randomseed: withInts(1, 1, randomseed),
+  },
   string: {
-    char: variadic,
-    find: matching,
+    byte: withPositions(2, 3),
+    char: withInts(1, INT_MAX, variadic),
+    find: withPositions(3, 3, matching),
     format,
     gmatch: matching,
-    gsub: (lua, attempt, original) => {
+    gsub: withInts(4, 4, (lua, attempt, original) => {
       // A replacement function or table can run other C functions for each match.
       if (lua.type(3) !== TYPE.string) attempt.requireWatchdog();
       return matching(lua, attempt, original);
-    },
-    match: matching,
-    rep: watchedIf(({ c, L }) => c.lua_tonumber(L, 2) > 10_000),
+    }),
+    match: withPositions(3, 3, matching),
+    rep: withInts(
+      2,
+      2,
+      watchedIf(({ c, L }) => c.lua_tonumber(L, 2) > 10_000),
+    ),
+    sub: withPositions(2, 3),
   },
   table: {
-    concat: watchedIf((lua) => lengthOf(lua, 1) > ITEMS_MAX || lua.top() > 2),
+    concat: withInts(
+      3,
+      4,
+      watchedIf((lua) => lengthOf(lua, 1) > ITEMS_MAX || lua.top() > 2),
+    ),
     foreach: alwaysWatched,
     foreachi: alwaysWatched,
     insert,
-    remove: watchedIf((lua) => lua.top() > 1 && lengthOf(lua, 1) > ITEMS_MAX),
+    remove: withInts(
+      2,
+      2,
+      watchedIf((lua) => lua.top() > 1 && lengthOf(lua, 1) > ITEMS_MAX),
+    ),
     sort: alwaysWatched,
   },
 };
@@ -105,7 +153,8 @@ function tonumber(lua: Machine, _attempt: Attempt, original: () => number): numb
   const results = original();
   if (base === 10 || lua.type(-1) !== TYPE.number) return results;
   const value = Number.parseInt(lua.string(1), base);
-  lua.c.lua_pushnumber(lua.L, Math.min(value < 0 ? 2 ** 64 + value : value, 2 ** 64));
+  if (Number.isNaN(value)) lua.c.lua_pushnil(lua.L);
+  else lua.c.lua_pushnumber(lua.L, Math.abs(value) >= 2 ** 64 ? 2 ** 64 : value + (value < 0 ? 2 ** 64 : 0));
   return 1;
 }
 
@@ -151,9 +200,8 @@ function format(lua: Machine, attempt: Attempt, original: () => number): number 
 
 function formatInteger(value: number, letter: string, flags: string, width: number, precision?: string): string {
   const isSigned = letter === 'd' || letter === 'i';
-  const fitsUnsigned = !isSigned && value >= 0 && value < 2 ** 64;
-  const integer = BigInt(fitsUnsigned ? Math.trunc(value) : integerOf(value));
-  const magnitude = isSigned && integer < 0n ? -integer : BigInt.asUintN(64, integer);
+  const integer = isSigned ? BigInt(integerOf(value)) : unsignedOf(value);
+  const magnitude = integer < 0n ? -integer : integer;
   let prefix = '';
   if (isSigned) prefix = integer < 0n ? '-' : (['+', ' '].find((flag) => flags.includes(flag)) ?? '');
   else if (flags.includes('#') && letter !== 'u' && integer !== 0n) prefix = letter === 'o' ? '0' : '0x';

@@ -27,6 +27,7 @@ export interface CApi {
   stackRestore(pointer: number): void;
   setThrew(threw: number, value: number): void;
   malloc(bytes: number): number;
+  realloc(pointer: number, bytes: number): number;
   free(pointer: number): void;
   luaL_newstate(): number;
   luaopen_base(L: number): number;
@@ -44,6 +45,7 @@ export interface CApi {
   lua_pcall(L: number, args: number, results: number, handler: number): number;
   lua_error(L: number): never;
   lua_gc(L: number, what: number, data: number): number;
+  lua_setallocf(L: number, allocator: number, data: number): void;
   lua_sethook(L: number, hook: number, mask: number, count: number): void;
   lua_getstack(L: number, level: number, record: number): number;
   lua_getinfo(L: number, what: number, record: number): number;
@@ -54,6 +56,7 @@ export interface CApi {
   lua_replace(L: number, index: number): void;
   lua_concat(L: number, count: number): void;
   lua_type(L: number, index: number): number;
+  lua_isnumber(L: number, index: number): number;
   lua_objlen(L: number, index: number): number;
   lua_toboolean(L: number, index: number): number;
   lua_tonumber(L: number, index: number): number;
@@ -76,7 +79,6 @@ export interface CApi {
 
 /** The results of `lua_type`. */
 export const TYPE = { none: -1, nil: 0, boolean: 1, lightUserdata: 2, number: 3, string: 4, table: 5 } as const;
-export const REGISTRY_INDEX: number = -10000;
 export const GLOBALS_INDEX: number = -10002;
 
 /** Emscripten implements `longjmp`, and thereby Lua's errors, as an exception of the host. */
@@ -129,9 +131,10 @@ function forbidden(name: string): Callback {
 }
 
 /** A function table accepts only WebAssembly functions, so these modules import a function `e.f` and export it as `f`. */
-const ADAPTERS: Readonly<Record<'function' | 'hook', WasmModule>> = {
+const ADAPTERS: Readonly<Record<'function' | 'hook' | 'allocator', WasmModule>> = {
   function: adapterOf([1, 0x7f, 1, 0x7f]),
   hook: adapterOf([2, 0x7f, 0x7f, 0]),
+  allocator: adapterOf([4, 0x7f, 0x7f, 0x7f, 0x7f, 1, 0x7f]),
 };
 
 function adapterOf(signature: readonly number[]): WasmModule {
@@ -142,8 +145,8 @@ function adapterOf(signature: readonly number[]): WasmModule {
   return new WebAssembly.Module(Uint8Array.from([...header, ...types, ...imports, ...exports]));
 }
 
-/** Returns a C function pointer to `callback`, with the signature of a `lua_CFunction` or of a `lua_Hook`. */
-export function pointerTo(c: CApi, kind: keyof typeof ADAPTERS, callback: () => unknown): number {
+/** Returns a C function pointer to `callback`, with the signature of a `lua_CFunction`, `lua_Hook` or `lua_Alloc`. */
+export function pointerTo(c: CApi, kind: keyof typeof ADAPTERS, callback: Callback): number {
   const { f } = new WebAssembly.Instance(ADAPTERS[kind], { e: { f: callback } }).exports as { f: unknown };
   const pointer = c.__indirect_function_table.grow(1);
   c.__indirect_function_table.set(pointer, f);

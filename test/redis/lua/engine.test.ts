@@ -15,7 +15,7 @@ test('every byte passes unchanged through KEYS, ARGV, a command and the reply', 
 
 test('results and numeric arguments are converted as in Redis', (t) => {
   t.deepEqual(evaluate('return {1.9, true, false, {ok="OK"}, 2^60, nil, 7}'), [1, 1, null, OK, 2n ** 60n]);
-  t.deepEqual(evaluate('return redis.call(2^53 - 1, 0.1)'), ['9007199254740991', '0.10000000000000001']);
+  t.deepEqual(evaluate('return redis.call(2^53 - 1, 0.1)'), ['9007199254740991', '0.1']);
   t.is(evaluate('return string.format("%d %x", 1700000000123, -1)'), '1700000000123 ffffffffffffffff');
 });
 

@@ -26,7 +26,7 @@ const ENDLESS: Readonly<Record<string, string>> = {
 
 for (const [behaviour, source] of Object.entries(ENDLESS)) {
   test(`the time limit stops a script that ${behaviour}`, (t) => {
-    const run = runOf(source, { deadlineMs: systemClock.monotonicMs() + 30 });
+    const run = runOf(source);
     t.throws(() => timedEngine.run(run), { instanceOf: ScriptLimitError, message: /time limit of 100 ms/ });
   });
 }
@@ -49,7 +49,3 @@ for (const [behaviour, [source, message]] of Object.entries(EXCESSIVE)) {
     t.is(evaluate('return 1'), 1);
   });
 }
-
-test('a script does not start after its deadline', (t) => {
-  t.throws(() => evaluate('return 1', { deadlineMs: 0 }), { instanceOf: ScriptLimitError });
-});

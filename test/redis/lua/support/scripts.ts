@@ -1,6 +1,7 @@
 /** Runs scripts on an engine whose clock stands still, so that a slow machine cannot exceed the time limit. */
 import { hash } from 'node:crypto';
 import { LuaEngine, type Script, type ScriptRun } from '../../../../src/redis/lua/engine.ts';
+import { TimeLimit } from '../../../../src/redis/lua/limits.ts';
 import type { Reply } from '../../../../src/redis/reply.ts';
 
 /** Loads an engine that does not depend on real time. */
@@ -16,7 +17,14 @@ export function scriptOf(source: string): Script {
 
 /** Describes a run in which every command replies with its own arguments. */
 export function runOf(source: string, overrides: Partial<ScriptRun> = {}): ScriptRun {
-  const defaults = { user: 'default', keys: [], args: [], deadlineMs: 50_000, restart: () => undefined };
+  const defaults = {
+    user: 'default',
+    keys: [],
+    args: [],
+    seed: 0x330e,
+    limit: new TimeLimit(),
+    restart: () => undefined,
+  };
   return { ...defaults, script: scriptOf(source), call: (args) => args, ...overrides };
 }
 
