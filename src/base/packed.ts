@@ -29,6 +29,9 @@ const PROBES_MAX = 8;
 export const HEADER_BYTES = 14;
 export const COLLECTION_BYTES_MAX: number = 1024 * 1024;
 
+const scoreBytes: Uint8Array = new Uint8Array(SCORE_BYTES);
+const scoreView: DataView = viewOf(scoreBytes);
+
 /** Reports a value that has the mark but is invalid. Its message is the reason, such as "it has no elements". */
 export class PackedError extends Error {}
 
@@ -74,21 +77,32 @@ export function elementBytesOf(type: CollectionType, { member, value = '' }: Ele
   return type === 'zset' ? bytes + SCORE_BYTES : bytes;
 }
 
-function writeText(target: Buffer, start: number, text: string): number {
+function writeLatin1(target: Uint8Array, start: number, text: string): number {
+  for (let at = 0; at < text.length; at += 1) target[start + at] = text.charCodeAt(at);
+  return start + text.length;
+}
+
+function writeScore(target: Uint8Array, at: number, score: number): number {
+  scoreView.setFloat64(0, score + 0, true);
+  target.set(scoreBytes, at);
+  return at + SCORE_BYTES;
+}
+
+function writeText(target: Uint8Array, start: number, text: string): number {
   let [at, rest] = [start, text.length];
   for (; rest >= 0x80; rest >>>= 7) target[at++] = rest | 0x80;
   target[at++] = rest;
-  return at + target.write(text, at, 'latin1');
+  return writeLatin1(target, at, text);
 }
 
 /** Encodes elements in the given order, after `header`. */
-export function encodeElements(type: CollectionType, elements: readonly Element[], header: string = ''): Buffer {
-  const bytes = Buffer.allocUnsafe(elements.reduce((sum, one) => sum + elementBytesOf(type, one), header.length));
-  let at = bytes.write(header, 'latin1');
+export function encodeElements(type: CollectionType, elements: readonly Element[], header: string = ''): Uint8Array {
+  const bytes = new Uint8Array(elements.reduce((sum, one) => sum + elementBytesOf(type, one), header.length));
+  let at = writeLatin1(bytes, 0, header);
   for (const { member, value = '', score = 0 } of elements) {
     at = writeText(bytes, at, member);
     if (type === 'hash') at = writeText(bytes, at, value);
-    else if (type === 'zset') at = bytes.writeDoubleLE(score + 0, at);
+    else if (type === 'zset') at = writeScore(bytes, at, score);
   }
   return bytes;
 }
@@ -97,7 +111,7 @@ export function encodeElements(type: CollectionType, elements: readonly Element[
  * Returns the canonical value for elements in any order. Except in a list, a repeated member replaces the earlier one.
  * The caller must pass at least one element, and compare the result's length with `COLLECTION_BYTES_MAX`.
  */
-export function pack(type: CollectionType, elements: readonly Element[]): Buffer {
+export function pack(type: CollectionType, elements: readonly Element[]): Uint8Array {
   if (type === 'list') return encodeElements(type, elements, headerOf(type));
   const unique = [...new Map(elements.map((element) => [element.member, element])).values()];
   return encodeElements(type, type === 'hash' ? unique : unique.sort(compareElements), headerOf(type));
@@ -119,26 +133,33 @@ function textEnd(bytes: Uint8Array, at: number): number {
   return start - at === prefixBytesOf(length) ? start + length : bytes.length + 1;
 }
 
+/** Decodes without Buffer, which the dashboard lacks. */
+function portableLatin1Of(bytes: Uint8Array, start: number, end: number): string {
+  return Array.from(bytes.subarray(start, end), (byte) => String.fromCharCode(byte)).join('');
+}
+
 /** The working memory of the search for repeated members. */
 let table: Int32Array = new Int32Array(0);
 
 /** A checked collection value. It decodes only the elements that are requested. */
 export class Packed {
   readonly type: CollectionType;
-  readonly bytes: Buffer;
+  readonly bytes: Uint8Array;
   /** The offset of each element, followed by the length of the value. */
   readonly offsets: number[] = [HEADER_BYTES];
   readonly #view: DataView;
+  readonly #decode: typeof portableLatin1Of;
 
   /**
    * Indexes a value for which `packedTypeOf` has returned `type`. The bytes must not change afterwards.
    * @throws PackedError unless the value is canonical.
    */
-  constructor(type: CollectionType, value: Uint8Array) {
+  constructor(type: CollectionType, value: Uint8Array, decode: typeof portableLatin1Of = portableLatin1Of) {
     if (value.length > COLLECTION_BYTES_MAX) throw new PackedError(`it exceeds ${COLLECTION_BYTES_MAX} bytes`);
     if (value.length <= HEADER_BYTES) throw new PackedError('it has no elements');
     this.type = type;
-    this.bytes = Buffer.from(value.buffer, value.byteOffset, value.length);
+    this.bytes = value;
+    this.#decode = decode;
     this.#view = viewOf(value);
     this.#index();
     if (type === 'set' || type === 'zset') this.#checkOrder();
@@ -175,7 +196,7 @@ export class Packed {
   }
 
   #textAt(at: number): string {
-    return this.bytes.toString('latin1', textStart(this.bytes, at), textEnd(this.bytes, at));
+    return this.#decode(this.bytes, textStart(this.bytes, at), textEnd(this.bytes, at));
   }
 
   #index(): void {

@@ -29,6 +29,7 @@ export const WARNING_SEVERITIES = {
   'file-limit-low': 'info',
   'memory-rejections': 'info',
   'redis-rejections': 'info',
+  'redis-collection-large': 'info',
   'upgrade-in-progress': 'info',
   'no-store': 'info',
 } as const;

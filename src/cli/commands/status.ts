@@ -13,8 +13,7 @@ import {
   NO_STORE_WARNING,
   obstacleText,
   optionProblems,
-  REDIS_REJECTIONS_FIX,
-  redisRejectionsText,
+  redisProblems,
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
@@ -115,8 +114,8 @@ export function statusText(
       .map(({ code, text }) => (code === 'memory-full' ? `${text}; delete keys or raise the limit` : text))
       .join('\n'),
     up
-      .flatMap((node) => redisRejectionsText(node) ?? [])
-      .map((text) => `${text}; ${REDIS_REJECTIONS_FIX}`)
+      .flatMap(redisProblems)
+      .map(({ text, fix }) => `${text}; ${fix}`)
       .join('\n'),
     up
       .flatMap((node) => fileLimitText(node) ?? [])

@@ -72,6 +72,8 @@ export interface NodeFacts {
   readonly lowFileLimit?: FileLimitFacts;
   /** The number of Redis commands that the node has rejected for their hash tags or size. Absent if there are none. */
   readonly redisRejections?: number;
+  /** Present if the node has written a Redis collection above half of its size limit in the last hour. */
+  readonly hasLargeCollection?: boolean;
   /** The free space on the node's disks. Absent if it uses none, and on nodes before protocol version 7. */
   readonly disks?: readonly DiskFacts[];
   /** The status of the node's worker threads. */

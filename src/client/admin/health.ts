@@ -108,13 +108,28 @@ export function criticalZoneText(zone: string): string {
   return `zone ${zone} is a single point of failure: the voters outside it are not a majority`;
 }
 
-export const REDIS_REJECTIONS_FIX =
-  "search the node's log for 'Redis command rejected'; split commands that are too large, and avoid CROSSSLOT by using one numbered database";
+interface RedisProblem {
+  readonly code: 'redis-rejections' | 'redis-collection-large';
+  readonly text: string;
+  readonly fix: string;
+}
 
-/** Describes the Redis commands that a node has rejected for their hash tags or size, or returns null. */
-export function redisRejectionsText({ endpoint, redisRejections }: UpNode): string | null {
-  if (redisRejections === undefined) return null;
-  return `${endpoint} has rejected ${counted(redisRejections, 'Redis command')} with CROSSSLOT or as too large, which cache libraries may not report`;
+/** Describes the Redis commands that a node has rejected for their hash tags or size, or may soon reject. */
+export function redisProblems({ endpoint, redisRejections, hasLargeCollection }: UpNode): RedisProblem[] {
+  const problems: RedisProblem[] = [];
+  if (redisRejections !== undefined)
+    problems.push({
+      code: 'redis-rejections',
+      text: `${endpoint} has rejected ${counted(redisRejections, 'Redis command')} with CROSSSLOT or as too large, which cache libraries may not report`,
+      fix: "search the node's log for 'Redis command rejected'; split commands that are too large, and avoid CROSSSLOT by using one numbered database",
+    });
+  if (hasLargeCollection)
+    problems.push({
+      code: 'redis-collection-large',
+      text: `${endpoint} has written a Redis collection of more than 512 KiB in the last hour, and additions fail at 1 MiB`,
+      fix: 'find it with redis-cli --memkeys, and remove elements or divide them among several keys',
+    });
+  return problems;
 }
 
 /** Describes a node's open-file limit if it is too low for `--max-connections`, and otherwise returns null. */

@@ -11,8 +11,7 @@ import {
   NO_STORE_WARNING,
   obstacleText,
   optionProblems,
-  REDIS_REJECTIONS_FIX,
-  redisRejectionsText,
+  redisProblems,
   sickProblems,
   type UpNode,
   upgradeLines,
@@ -229,10 +228,7 @@ function fileLimitWarnings(facts: UpNode): WarningDocument[] {
 }
 
 function redisWarnings(facts: UpNode): WarningDocument[] {
-  const text = redisRejectionsText(facts);
-  return text === null
-    ? []
-    : [warning('redis-rejections', facts.endpoint, `${text}.`, toSentence(REDIS_REJECTIONS_FIX))];
+  return redisProblems(facts).map(({ code, text, fix }) => warning(code, facts.endpoint, `${text}.`, toSentence(fix)));
 }
 
 function setupWarnings(summary: ClusterSummary, members: readonly SurveyedMember[]): WarningDocument[] {

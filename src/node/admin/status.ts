@@ -48,6 +48,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(connectionsFit < connectionsMax && {
       lowFileLimit: { connections: connectionsFit, maxConnections: connectionsMax },
     }),
+    ...(node.requestStats.redis.hasLargeCollection(node.context.nowMs) && { hasLargeCollection: true }),
     ...(node.requestStats.redis.rejections > 0 && { redisRejections: node.requestStats.redis.rejections }),
     counters: node.counters(),
     workers: ports.workers.stats,

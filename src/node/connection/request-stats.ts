@@ -33,7 +33,14 @@ export class RedisStats {
   commands = 0;
   /** The number of commands that were rejected because their keys span hash tags or they exceed a limit. */
   rejections = 0;
+  /** The time of the latest warning about a collection above half of its size limit (Y9). */
+  largeCollectionAtMs: number = Number.NEGATIVE_INFINITY;
   readonly errors: Map<string, number> = new Map(REDIS_ERRORS.map((code) => [code, 0]));
+
+  /** Returns true for an hour after that warning. */
+  hasLargeCollection(nowMs: number): boolean {
+    return nowMs < this.largeCollectionAtMs + 3_600_000;
+  }
 
   countError(reply: string): void {
     const code = REDIS_ERRORS.find((word) => reply.startsWith(word)) ?? 'other';

@@ -1,6 +1,7 @@
 /** What the commands of hashes, lists, sets and sorted sets share. */
 import { INT64_MIN } from '../../base/int64.ts';
 import { COLLECTION_BYTES_MAX, type CollectionType, type Element, elementBytesOf } from '../../base/packed.ts';
+import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { RestrictionError, syntaxError } from '../errors.ts';
 import type { Collection } from '../execution/collection.ts';
 import { Glob } from '../glob.ts';
@@ -8,8 +9,9 @@ import { formatDouble, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '.
 import { integerOf, optionOf } from './arguments.ts';
 import { type Args, type Call, type DataCommand, READ } from './command.ts';
 
+const WARN_AGAIN_MS = 60_000;
 const SCAN_COUNT_MIN = 1000;
-/** The limits of a reply with repeated random members, which the collection's size does not bound. */
+/** The limits of a reply that repeats elements, which the collection's size does not bound. */
 const REPEATS_MAX = 100_000;
 const REPEATED_BYTES_MAX: number = 8 * COLLECTION_BYTES_MAX;
 
@@ -21,7 +23,28 @@ export function collectionCommand(
   effect: DataCommand['effect'],
   run: DataCommand['run'],
 ): DataCommand {
-  return { form: 'data', name, arity, rights, effect, opensCollections: true, run };
+  const runAndWarn: DataCommand['run'] = (overlay, args, call) => {
+    overlay.largestSavedBytes = 0;
+    const reply = run(overlay, args, call);
+    if (2 * overlay.largestSavedBytes > COLLECTION_BYTES_MAX) warnOfSize(call, overlay.largestSavedBytes);
+    return reply;
+  };
+  return { form: 'data', name, arity, rights, effect, opensCollections: true, run: runAndWarn };
+}
+
+/** Reports a collection that approaches its limit (Y9). The log names no key, because keys can be secret. */
+function warnOfSize({ connection, command, prefix }: Call, bytes: number): void {
+  const { node, stats } = connection.gateway;
+  const { log, nowMs } = node.context;
+  if (nowMs < stats.largeCollectionAtMs + WARN_AGAIN_MS) return;
+  stats.largeCollectionAtMs = nowMs;
+  log.write('warn', 'Redis collection uses more than half of its size limit', {
+    from: connection.remoteAddress,
+    command: command.name,
+    database: DATABASE_PREFIXES.indexOf(prefix),
+    bytes,
+    maxBytes: COLLECTION_BYTES_MAX,
+  });
 }
 
 /** Returns a member's position in a scan, which is positive and the same on every node (Y10). */
@@ -69,6 +92,16 @@ export function scanCommand(name: string, type: CollectionType): DataCommand {
   });
 }
 
+/** @throws RestrictionError if a reply that repeats elements is too large. */
+export function requireReplyFits(repeats: number, bytes: number): void {
+  if (repeats <= REPEATS_MAX && bytes <= REPEATED_BYTES_MAX) return;
+  const limit = repeats > REPEATS_MAX ? `${REPEATS_MAX} elements` : `${REPEATED_BYTES_MAX} bytes`;
+  throw new RestrictionError(
+    `ERR a reply that repeats elements may have at most ${limit}; request fewer`,
+    'it exceeds a size limit',
+  );
+}
+
 /**
  * Returns up to `count` different random elements, or exactly `-count` elements that may repeat.
  * @throws RestrictionError if the repeated elements would be too many.
@@ -86,11 +119,7 @@ export function randomElements(collection: Collection, count: number, { connecti
     const element = collection.elementAt(moved.get(drawn) ?? drawn);
     if (count > 0) moved.set(drawn, moved.get(left - 1) ?? left - 1);
     bytes += elementBytesOf(type, element);
-    if (-count > REPEATS_MAX || bytes > REPEATED_BYTES_MAX)
-      throw new RestrictionError(
-        `ERR a negative count may return at most ${REPEATS_MAX} elements and ${REPEATED_BYTES_MAX} bytes, got ${count}; request fewer`,
-        'it exceeds a size limit',
-      );
+    requireReplyFits(-count, bytes);
     elements.push(element);
   }
   return elements;

@@ -36,6 +36,8 @@ export interface DataCommand extends Named {
   rightsOfKey?(at: number): readonly Right[];
   /** Returns the indexes of the keys in `args`. By default, the first argument is the only key. */
   keyIndexes?(args: Args): readonly number[];
+  /** Adds the prefixes of the databases, if some keys may be outside the call's own. */
+  withPrefixes?(args: Args, prefix: string): Args;
   /** Loads what `run` needs. The connection's later commands wait for a returned promise. */
   prepare?(call: Call): Promise<void> | void;
   /** Runs the command in a transaction (X2). It must not change the overlay if it throws a ReplyError. */

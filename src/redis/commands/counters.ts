@@ -15,6 +15,12 @@ function overflowError(): ReplyError {
   return new ReplyError('ERR increment or decrement would overflow');
 }
 
+/** @throws ReplyError if the sum is not a 64-bit integer. */
+export function addIntegers(one: bigint, other: bigint): bigint {
+  if (!isInt64(one + other)) throw overflowError();
+  return one + other;
+}
+
 function counter(name: string, arity: number, amountOf: (args: Args) => bigint): DataCommand {
   return {
     form: 'data',
@@ -25,15 +31,15 @@ function counter(name: string, arity: number, amountOf: (args: Args) => bigint):
     run(overlay, args) {
       const [key, amount] = [args[1] as string, amountOf(args)];
       if ((overlay.sizeOf(key) ?? 0) > INTEGER_BYTES_MAX) throw notIntegerError();
-      const sum = integerOf(overlay.get(key) ?? '0') + amount;
-      if (!isInt64(sum)) throw overflowError();
+      const sum = addIntegers(integerOf(overlay.get(key) ?? '0'), amount);
       overlay.set(key, `${sum}`, KEEP_TTL);
       return sum;
     },
     send: (keys, args) =>
       keys.increment(args[1] as string, amountOf(args)).catch(async (error: KeyvalError) => {
         if (error.code !== 'KV_NOT_INTEGER') throw error;
-        // keyval has one error for the two that Redis has.
+        // keyval has one error for the three that Redis has.
+        if (((await keys.sizeOf(args[1] as string)) ?? 0) > INTEGER_BYTES_MAX) throw notIntegerError();
         const found = await keys.read(args[1] as string);
         throw tryInteger(found?.value ?? '') === null ? notIntegerError() : overflowError();
       }),

@@ -1,12 +1,11 @@
-/** The commands that delete, rename and inspect keys, and those that read and change their TTLs. */
-import { shortened } from '../errors.ts';
+/** The commands that delete, copy, rename and inspect keys, and those that read and change their TTLs. */
+import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
+import { arityError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { NO_TTL, type Overlay } from '../execution/overlay.ts';
 import { OK, type Reply, ReplyError, Status } from '../reply.ts';
-import { EX, EXAT, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
+import { EX, EXAT, integerOf, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
 import { type Args, type Command, type DataCommand, type MultiKeyCommand, READ, READ_WRITE, WRITE } from './command.ts';
-
-const STRING = new Status('string');
-const NONE = new Status('none');
+import { helpOf } from './server.ts';
 
 /** Defines a command that reports on a key from its TTL, which is null if the key does not exist. */
 function inspection(
@@ -118,12 +117,70 @@ const renaming = {
   keyIndexes: () => [1, 2],
 } as const;
 
+/** Returns the prefix of the database that COPY's last DB option names, if it is valid. */
+function targetPrefixOf(args: Args): string | undefined {
+  const at = args.findLastIndex((argument) => optionOf(argument) === 'db');
+  return at > 2 ? DATABASE_PREFIXES.find((_, database) => `${database}` === args[at + 1]) : undefined;
+}
+
+const copy: DataCommand = {
+  ...renaming,
+  name: 'copy',
+  arity: -3,
+  effect: 'write',
+  rightsOfKey: (at) => (at === 0 ? READ : WRITE),
+  withPrefixes: (args, prefix) => args.with(1, prefix + args[1]).with(2, (targetPrefixOf(args) ?? prefix) + args[2]),
+  run(overlay, [, source = '', target = '', ...options]) {
+    let replaces = false;
+    for (let at = 0; at < options.length; at += 1) {
+      const option = optionOf(options[at]);
+      if (option === 'replace') replaces = true;
+      else if (option !== 'db' || ++at === options.length) throw syntaxError();
+      else if (DATABASE_PREFIXES[Number(integerOf(options[at] as string))] === undefined)
+        throw new ReplyError('ERR DB index is out of range');
+    }
+    if (source === target) throw new ReplyError('ERR source and destination objects are the same');
+    if (!overlay.has(source) || (!replaces && overlay.has(target))) return 0;
+    overlay.copy(source, target);
+    return 1;
+  },
+};
+
+/** MEMORY USAGE counts the bytes of the key and its stored value on one replica. */
+const memory: DataCommand = {
+  form: 'data',
+  name: 'memory',
+  arity: -2,
+  rights: READ,
+  effect: 'read',
+  ignoresValues: true,
+  keyIndexes([, subcommand = '', key]) {
+    if (optionOf(subcommand) === 'help') return [];
+    if (optionOf(subcommand) !== 'usage') throw unknownSubcommandError('memory', subcommand);
+    if (key === undefined) throw arityError('memory|usage');
+    return [2];
+  },
+  run(overlay, args, { keys: [key] }) {
+    if (key === undefined) return helpOf('MEMORY', ['USAGE <key> [SAMPLES <count>]']);
+    for (let at = 3; at < args.length; at += 2)
+      if (optionOf(args[at]) !== 'samples' || integerOf(args[at + 1] ?? '-1') < 0) throw syntaxError();
+    return overlay.has(key) ? key.length + overlay.storedSizeOf(key) : null;
+  },
+};
+
 export const keyCommands: readonly Command[] = [
   counting('del', deletion),
   counting('unlink', deletion),
   counting('exists', existence),
   counting('touch', existence),
-  inspection('type', false, (ttlMs) => (ttlMs === null ? NONE : STRING)),
+  {
+    ...existence,
+    name: 'type',
+    run: (overlay, [, key = '']) => new Status(overlay.typeOf(key) ?? 'none'),
+    send: (keys, [, key = '']) => keys.typeOf(key).then((type) => new Status(type ?? 'none')),
+  },
+  copy,
+  memory,
   ttlReading('ttl', EX),
   ttlReading('pttl', PX),
   ttlReading('expiretime', EXAT),

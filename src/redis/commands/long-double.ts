@@ -23,26 +23,31 @@ export function notFloatError(): ReplyError {
 }
 
 /** @throws ReplyError if an operand is not a number, or if the sum is not finite. */
-export function addDecimals(left: string, right: string): string {
-  const [one, other] = [parse(left), parse(right)];
+export function addDecimals(left: string, right: string, errorOfLeft: () => ReplyError = notFloatError): string {
+  const [one, other] = [parse(left, errorOfLeft), parse(right)];
   const sum = one === null || other === null ? null : add(one, other);
   if (sum === null || magnitudeOf(sum) > MAGNITUDE_BITS_MAX)
     throw new ReplyError('ERR increment would produce NaN or Infinity');
   return format(sum);
 }
 
+/** @throws ReplyError if the text is not a number. */
+export function isFiniteDecimal(text: string): boolean {
+  return parse(text) !== null;
+}
+
 /** Returns null for infinity. */
-function parse(text: string): Float | null {
-  if (text.length >= FLOAT_TEXT_BYTES_MAX) throw notFloatError();
+function parse(text: string, errorOf: () => ReplyError = notFloatError): Float | null {
+  if (text.length >= FLOAT_TEXT_BYTES_MAX) throw errorOf();
   if (INFINITY.test(text)) return null;
   const [match, sign, integer, fraction = '', exponent = '0'] = DECIMAL.exec(text) ?? [];
-  if (match === undefined) throw notFloatError();
+  if (match === undefined) throw errorOf();
   const digits = BigInt(`${sign}${integer}${fraction}`);
   const power = digits === 0n ? 0 : Number(exponent) - fraction.length;
-  if (Math.abs(power) > 2 * FLOAT_TEXT_BYTES_MAX) throw notFloatError();
+  if (Math.abs(power) > 2 * FLOAT_TEXT_BYTES_MAX) throw errorOf();
   const scale = 10n ** BigInt(Math.abs(power));
   const float = power < 0 ? nearest(digits, scale) : nearest(digits * scale, 1n);
-  if (digits !== 0n && Math.abs(magnitudeOf(float)) > MAGNITUDE_BITS_MAX) throw notFloatError();
+  if (digits !== 0n && Math.abs(magnitudeOf(float)) > MAGNITUDE_BITS_MAX) throw errorOf();
   return float;
 }
 

@@ -1,6 +1,6 @@
 /** The commands that read and write string values. */
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { arityError, syntaxError } from '../errors.ts';
+import { arityError, syntaxError, WrongTypeError } from '../errors.ts';
 import { KEEP_TTL, NO_TTL, type Overlay } from '../execution/overlay.ts';
 import { OK, ReplyError } from '../reply.ts';
 import { EX, EXAT, integerOf, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
@@ -58,6 +58,18 @@ export const get: DataCommand = {
   effect: 'read',
   run: (overlay, args) => overlay.get(args[1] as string),
   send: (keys, args, call) => keys.get(args[1] as string, call),
+};
+
+function nullIfWrongType(error: unknown): null {
+  if (error instanceof WrongTypeError) return null;
+  throw error;
+}
+
+/** The part of MGET, which treats a collection as absent. */
+const getIfString: DataCommand = {
+  ...get,
+  run: (overlay, [, key = '']) => (overlay.typeOf(key) === 'string' ? overlay.get(key) : null),
+  send: (keys, [, key = ''], call) => keys.get(key, call).catch(nullIfWrongType),
 };
 
 const set: DataCommand = {
@@ -119,9 +131,12 @@ function createAll(overlay: Overlay, pairs: readonly (readonly [string, string])
   return 1;
 }
 
-/** Returns the part of `value` between the inclusive offsets in `args`. Negative offsets count from the end. */
-function rangeOf(value: string | null, args: Args): string {
-  const [start, end] = [integerOf(args[2] as string), integerOf(args[3] as string)];
+function offsetsOf([, , start = '', end = '']: Args): [bigint, bigint] {
+  return [integerOf(start), integerOf(end)];
+}
+
+/** Returns the part of `value` between inclusive offsets. Negative offsets count from the end. */
+function rangeOf([start, end]: [bigint, bigint], value: string | null): string {
   if (value === null || (start < 0 && end < 0 && start > end)) return '';
   const offsetOf = (offset: bigint): number => Math.max(0, Number(offset) + (offset < 0 ? value.length : 0));
   return value.slice(offsetOf(start), offsetOf(end) + 1);
@@ -130,7 +145,8 @@ function rangeOf(value: string | null, args: Args): string {
 function setRange(overlay: Overlay, [, key = '', start = '', part = '']: Args): number {
   const offset = Number(integerOf(start));
   if (offset < 0) throw new ReplyError('ERR offset is out of range');
-  if (part === '') return overlay.sizeOf(key) ?? 0;
+  const size = overlay.sizeOf(key) ?? 0;
+  if (part === '') return size;
   if (offset + part.length > VALUE_BYTES_MAX)
     throw new ReplyError('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
   overlay.requireFit(key, offset + part.length);
@@ -208,8 +224,8 @@ export const stringCommands: readonly Command[] = [
     arity: 4,
     rights: READ,
     effect: 'read',
-    run: (overlay, args) => rangeOf(overlay.get(args[1] as string), args),
-    send: (keys, args, call) => keys.get(args[1] as string, call).then((value) => rangeOf(value, args)),
+    run: (overlay, args) => rangeOf(offsetsOf(args), overlay.get(args[1] as string)),
+    send: async (keys, args, call) => rangeOf(offsetsOf(args), await keys.get(args[1] as string, call)),
   },
   { form: 'data', name: 'setrange', arity: 4, rights: READ_WRITE, effect: 'write', run: setRange },
   {
@@ -220,14 +236,14 @@ export const stringCommands: readonly Command[] = [
     effect: 'read',
     ignoresValues: true,
     run: (overlay, [, key = '']) => overlay.sizeOf(key) ?? 0,
-    send: (keys, [, key = '']) => keys.outline(key).then((found) => found?.size ?? 0),
+    send: (keys, [, key = '']) => keys.sizeOf(key).then((size) => size ?? 0),
   },
   {
     form: 'multi-key',
     name: 'mget',
     arity: -2,
     isSplitByDefault: true,
-    part: get,
+    part: getIfString,
     split: (args) => args.slice(1).map((key) => ['get', key]),
     merge: (replies) => replies,
   },

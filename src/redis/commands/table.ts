@@ -7,6 +7,7 @@ import { channelCommands } from './channels.ts';
 import type { Args, Command } from './command.ts';
 import { counterCommands } from './counters.ts';
 import { databaseCommands } from './database.ts';
+import { hashCommands } from './hashes.ts';
 import { keyCommands } from './keys.ts';
 import { lockCommands } from './locks.ts';
 import { scriptCommands } from './scripts.ts';
@@ -19,6 +20,7 @@ for (const group of [
   stringCommands,
   counterCommands,
   keyCommands,
+  hashCommands,
   databaseCommands,
   blockCommands,
   channelCommands,

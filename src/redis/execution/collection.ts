@@ -9,12 +9,10 @@ import {
   headerOf,
   type Packed,
 } from '../../base/packed.ts';
+import type { PatchPart } from '../../protocol/patch-codec.ts';
 
 /** An element that was added, or the index of an element in the base. */
 type Row = Element | number;
-
-/** New bytes, or a range of the base. */
-type Piece = Uint8Array | { readonly start: number; readonly end: number };
 
 /** Up to this many searches or edits each walk the rows. More of them share a map or a pass. */
 const WALKS_MAX = 16;
@@ -150,11 +148,11 @@ export class Collection {
   }
 
   /** Returns the parts of the packed value in order (Y7). */
-  pieces(): Piece[] {
+  pieces(): PatchPart[] {
     const { type, base } = this;
     const rows = this.#rows;
     if (base === null) return [encodeElements(type, rows as Element[], headerOf(type))];
-    const pieces: Piece[] = rows[0] === 0 ? [] : [{ start: 0, end: HEADER_BYTES }];
+    const pieces: PatchPart[] = rows[0] === 0 ? [] : [{ start: 0, end: HEADER_BYTES }];
     for (let from = 0, to = 1; from < rows.length; from = to++) {
       const first = rows[from];
       if (typeof first === 'number') {
@@ -171,7 +169,7 @@ export class Collection {
 
   /** Builds the packed value. */
   toBytes(): Buffer {
-    const old = this.base?.bytes as Buffer;
+    const old = this.base?.bytes as Uint8Array;
     return Buffer.concat(
       this.pieces().map((one) => (one instanceof Uint8Array ? one : old.subarray(one.start, one.end))),
     );

@@ -1,21 +1,27 @@
 /** Sends the commands that have a native request (X1), with keys and values in the gateway's representation. */
+
+import type { ValueType } from '../../base/packed.ts';
 import type { Client } from '../../client/client.ts';
 import { type Content, type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Codec } from '../../client/input/codecs.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
 import { putStreamed } from '../../client/requests/streamed-values.ts';
+import { repeat } from '../../client/transactions/run.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { BUFFERED_BYTES_MAX, type Clients } from '../../gateway/clients.ts';
 import { storedValue, tryReadSync } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
+import { ATOMIC_LIMITS, type AtomicLimits, atomicLimitsAt } from '../../protocol/atomic-codec.ts';
 import { OmitFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { latin1Of, OK, type Reply } from '../reply.ts';
 import { sourceOf } from './large-writes.ts';
-import type { Change } from './overlay.ts';
+import { ABSENT, type Change, Overlay, stepOfChange } from './overlay.ts';
+import { storedOf, stringOf } from './stored-values.ts';
 
+const ADVICE = 'try again';
 const NOT_ASCII = /[\x80-\xff]/;
 
 export function bytesOf(text: string): Buffer {
@@ -57,20 +63,50 @@ export class NativeKeys {
     return this.#node.context.ports.clock.unixMs();
   }
 
-  /** Returns a key's value if this node can serve it immediately, and undefined otherwise. */
+  get limits(): AtomicLimits {
+    return atomicLimitsAt(this.#node.context.clusterMap?.settings.clusterVersion ?? 0);
+  }
+
+  /** Returns a key's type, or null if it does not exist. */
+  async typeOf(key: string): Promise<ValueType | null> {
+    return (await this.#readHeader(key)).typeOf(key);
+  }
+
+  /** Returns the length of a string, or null if the key does not exist. */
+  async sizeOf(key: string): Promise<number | null> {
+    return (await this.#readHeader(key)).sizeOf(key);
+  }
+
+  /** Reads a key with only the first bytes of its value (Y3). A cluster without collections needs none. */
+  async #readHeader(key: string): Promise<Overlay> {
+    const { limits, unixMs } = this;
+    if (limits !== ATOMIC_LIMITS) {
+      const { revision, size } = (await this.outline(key)) ?? ABSENT;
+      return new Overlay({ entryOf: () => ({ ...ABSENT, revision, size }) }, unixMs, limits);
+    }
+    const parts = this.client.transactionParts();
+    parts.valueLimitOf = () => 0;
+    return repeat(parts, ADVICE, async (attempt) => {
+      await attempt.readEntries([key]);
+      return new Overlay(attempt, unixMs, limits);
+    });
+  }
+
+  /** Returns a key's string if this node can serve it immediately, and undefined otherwise. */
   tryGet(key: string): string | null | undefined {
     for (let at = 0; at < key.length; at += 1) keyBytes[at] = key.charCodeAt(at);
     const found = tryReadSync(this.#node, keyBytes.subarray(0, key.length), valueBytes);
     if (found === null) return null;
-    return found?.value ? latin1Of(found.value, 0, found.size) : undefined;
+    return found?.value ? stringOf(key, latin1Of(found.value, 0, found.size)) : undefined;
   }
 
-  /** Reads a value of any size. A large one is fetched only when the caller's connection has memory for it. */
+  /** Reads a string of any size. A large one is fetched only when the caller's connection has memory for it. */
   async get(key: string, call: Call): Promise<string | null> {
     const found = await this.read(key);
-    if (found === null || found.value !== null) return found?.value ?? null;
+    if (found === null) return null;
+    if (found.value !== null) return stringOf(key, found.value);
     const { bytes } = await this.getLarge(key, found, call);
-    return bytes && latin1Of(bytes, 0, bytes.length);
+    return bytes && stringOf(key, latin1Of(bytes, 0, bytes.length));
   }
 
   /** Reads the outlined value or a later one. The bytes may belong to this node's replica, and must not be modified. */
@@ -106,7 +142,7 @@ export class NativeKeys {
 
   /** `ttlMs` is 0 for a key that does not expire. */
   put(key: string, value: string, ttlMs: number): Promise<Reply> {
-    return this.#put(key, value, ttlMs === 0 ? undefined : { ttlMs }).then(toOk);
+    return this.#put(key, storedOf(key, value, this), ttlMs === 0 ? undefined : { ttlMs }).then(toOk);
   }
 
   #put(key: string, value: string, options: { ttlMs?: number; ifRevision?: bigint } | undefined): Promise<bigint> {
@@ -117,15 +153,21 @@ export class NativeKeys {
   }
 
   /** Writes a key unless it exists, and returns whether it was written. */
-  async create(key: string, value: string, ttlMs: number): Promise<boolean> {
+  async create(key: string, text: string, ttlMs: number): Promise<boolean> {
+    const value = storedOf(key, text, this);
     if (value.length > BUFFERED_BYTES_MAX) return (await this.commit(key, { value, ttlMs }, 0n)) !== null;
     return (await this.client.cas(keyOf(key), 0n, value, ttlMs === 0 ? undefined : { ttlMs })).ok;
   }
 
-  /** Commits a change that has an explicit TTL, and returns the new revision, or null if the key does not have `ifRevision`. */
-  async commit(key: string, { value, ttlMs }: Change, ifRevision: bigint): Promise<bigint | null> {
+  /** Commits a result of `plainChangeOf`, and returns the new revision, or null if the key does not have `ifRevision`. */
+  async commit(key: string, change: Change, ifRevision: bigint): Promise<bigint | null> {
     const { client } = this;
+    const { value, ttlMs, patched } = change;
     try {
+      if (patched !== undefined) {
+        const steps = [stepOfChange(key, change)];
+        return (await repeat(client.transactionParts(), ADVICE, (attempt) => attempt.commit(steps, []))).revision;
+      }
       const stored = typeof value === 'string' ? value : value?.toBytes().toString('latin1');
       if (stored !== undefined)
         return await this.#put(key, stored, ttlMs === 0 ? { ifRevision } : { ifRevision, ttlMs });

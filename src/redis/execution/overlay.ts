@@ -8,11 +8,11 @@ import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
 import { WrongTypeError } from '../errors.ts';
 import type { TimeLimit } from '../lua/limits.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
-import { bytesOf } from './native-keys.ts';
 import { markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
 
 export const NO_TTL = 0;
@@ -24,6 +24,8 @@ export interface Change {
   readonly value: string | Collection | null | undefined;
   /** The new TTL, `NO_TTL`, or `KEEP_TTL` if the key retains the deadline that it has at the commit. */
   readonly ttlMs: number;
+  /** The snapshot's value, if a collection replaces it with a patch (Y7). */
+  readonly patched?: ReadEntry | undefined;
 }
 
 export interface Message {
@@ -55,6 +57,8 @@ export class Overlay {
   writtenBytes = 0;
   /** The total size of the collections that commands have opened, which bounds their work and their replies. */
   openedBytes = 0;
+  /** The size of the largest collection that the current command has saved. */
+  largestSavedBytes = 0;
   readonly #snapshot: { entryOf(key: string): ReadEntry };
   readonly limits: AtomicLimits;
   readonly #decoded: Map<string, string> = new Map();
@@ -156,7 +160,10 @@ export class Overlay {
     if (!this.has(key)) return new Collection(type);
     const written = this.changes.get(key)?.value;
     if (written instanceof Collection) return written.fork();
-    return new Collection(type, packedOf(key, type, written ? bytesOf(written) : this.#snapshotValue(key)));
+    return new Collection(
+      type,
+      packedOf(key, type, written ? Buffer.from(written, 'latin1') : this.#snapshotValue(key)),
+    );
   }
 
   /**
@@ -173,7 +180,9 @@ export class Overlay {
       );
     this.writtenBytes += collection.addedBytes;
     collection.addedBytes = 0;
-    this.#write(key, collection, ttlMs);
+    this.largestSavedBytes = Math.max(this.largestSavedBytes, byteLength);
+    const old = this.used.has(key) ? this.#read(key) : ABSENT;
+    this.#write(key, collection, ttlMs, old.revision !== 0n && old.size <= COLLECTION_BYTES_MAX ? old : undefined);
   }
 
   /** Returns the remaining TTL of a key that exists, or `NO_TTL`. */
@@ -215,13 +224,18 @@ export class Overlay {
     this.#write(key, value, ttlMs);
   }
 
-  #write(key: string, value: string | Collection, ttlMs: number): void {
-    this.#change(key, { value, ttlMs: ttlMs === KEEP_TTL ? (this.changes.get(key)?.ttlMs ?? KEEP_TTL) : ttlMs });
+  #write(key: string, value: string | Collection, ttlMs: number, patched?: ReadEntry): void {
+    this.#change(key, {
+      value,
+      patched,
+      ttlMs: ttlMs === KEEP_TTL ? (this.changes.get(key)?.ttlMs ?? KEEP_TTL) : ttlMs,
+    });
   }
 
   /** Sets or removes the TTL of a key that exists. */
   expire(key: string, ttlMs: number): void {
-    this.#change(key, { value: this.changes.get(key)?.value, ttlMs });
+    const change = this.changes.get(key);
+    this.#change(key, { value: change?.value, patched: change?.patched, ttlMs });
   }
 
   /** Deletes a key, and returns whether it existed. */
@@ -250,7 +264,7 @@ export class Overlay {
   plainChangeOf(key: string): Change | null {
     const change = this.changes.get(key);
     if (change === undefined || this.used.get(key) === true || this.messages.length > 0) return null;
-    if (change.ttlMs !== KEEP_TTL) return change;
+    if (change.ttlMs !== KEEP_TTL || change.patched !== undefined) return change;
     return this.#snapshot.entryOf(key).revision === 0n ? { ...change, ttlMs: NO_TTL } : null;
   }
 
@@ -269,15 +283,31 @@ export class Overlay {
   }
 }
 
-export function stepOfChange(key: string, { value, ttlMs }: Change): Step {
+/** Returns a patch even if it retains nothing, because a full node accepts only a patch that does not grow the value. */
+function patchOf(collection: Collection, { revision, size, value }: ReadEntry): Uint8Array {
+  const patch = collection.base?.bytes === value ? encodePatch(revision, size, collection.pieces()) : null;
+  // The ranges between many short elements can exceed the size of any value.
+  return patch !== null && patch.length <= COLLECTION_BYTES_MAX
+    ? patch
+    : encodePatch(revision, size, [collection.toBytes()]);
+}
+
+export function stepOfChange(key: string, { value, ttlMs, patched }: Change): Step {
+  if (value instanceof Collection && patched !== undefined)
+    return {
+      kind: AtomicKind.patch,
+      key,
+      ttlMs: ttlMs === KEEP_TTL ? PATCH_KEEPS_TTL : ttlMs,
+      argument: patchOf(value, patched),
+    };
   if (value === null) return plainStep(AtomicKind.remove, key);
   if (value === undefined) return { ...plainStep(AtomicKind.expire, key), ttlMs };
-  const argument = typeof value === 'string' ? bytesOf(value) : value.toBytes();
+  const argument = typeof value === 'string' ? Buffer.from(value, 'latin1') : value.toBytes();
   return ttlMs === KEEP_TTL
     ? { kind: AtomicKind.putKeepingTtl, key, ttlMs: 0, argument }
     : { kind: AtomicKind.put, key, ttlMs, argument };
 }
 
 export function stepOfMessage({ channel, text }: Message): Step {
-  return { kind: AtomicKind.publish, key: channel, ttlMs: 0, argument: bytesOf(text) };
+  return { kind: AtomicKind.publish, key: channel, ttlMs: 0, argument: Buffer.from(text, 'latin1') };
 }

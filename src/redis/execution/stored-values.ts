@@ -14,7 +14,7 @@ import { nameOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { WrongTypeError } from '../errors.ts';
-import { bytesOfText, ReplyError } from '../reply.ts';
+import { bytesOfText, latin1Of, ReplyError } from '../reply.ts';
 
 function checked<T>(key: string, decode: () => T): T {
   try {
@@ -37,7 +37,7 @@ export function markedTypeOf(key: string, head: string | Uint8Array): ValueType 
 
 /** @throws ReplyError if the value is malformed (Y4). */
 export function packedOf(key: string, type: CollectionType, value: Uint8Array): Packed {
-  return checked(key, () => new Packed(type, value));
+  return checked(key, () => new Packed(type, value, latin1Of));
 }
 
 /**
@@ -66,6 +66,6 @@ export function requireTypes(key: string, subject: string, { operations }: Atomi
   if (operations >= ATOMIC_LIMITS.operations) return;
   throw new KeyvalError(
     'KV_VERSION',
-    `${nameOf({ key })} cannot hold ${subject} before cluster version ${VERSION_7}; upgrade all nodes and raise the cluster version`,
+    `${nameOf({ key })} cannot hold ${subject} before cluster version ${VERSION_7}; upgrade all nodes`,
   );
 }
