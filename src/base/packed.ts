@@ -113,7 +113,7 @@ export function encodeElements(type: CollectionType, elements: readonly Element[
  */
 export function pack(type: CollectionType, elements: readonly Element[]): Uint8Array {
   if (type === 'list') return encodeElements(type, elements, headerOf(type));
-  const unique = [...new Map(elements.map((element) => [element.member, element])).values()];
+  const unique = [...new Map(elements.map((element) => [element.member, type === 'set' ? { member: element.member } : element])).values()];
   return encodeElements(type, type === 'hash' ? unique : unique.sort(compareElements), headerOf(type));
 }
 
