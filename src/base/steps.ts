@@ -12,6 +12,15 @@ export function finish<T>(steps: Steps<T>): T {
   }
 }
 
+/** Calls `visit` for each item, and yields after every `itemsPerStep` of them. */
+export function* inSteps<T>(items: Iterable<T>, itemsPerStep: number, visit: (item: T) => void): Steps<void> {
+  let count = 0;
+  for (const item of items) {
+    visit(item);
+    if (++count % itemsPerStep === 0) yield;
+  }
+}
+
 const ITEMS_PER_STEP = 128;
 
 /** Counts the items that a computation has processed, so that it yields once per step and not once per item. */

@@ -1,8 +1,9 @@
 /** Finds the command that a client has sent, checks that the connection may use it now, and starts it. */
-import type { Steps } from '../base/steps.ts';
+import { inSteps, type Steps } from '../base/steps.ts';
 import { queueInBlock } from './commands/blocks.ts';
 import {
   type Args,
+  type Call,
   type Command,
   type DataCommand,
   hasValidArity,
@@ -14,7 +15,7 @@ import { commandOf, unknownCommandError } from './commands/table.ts';
 import type { Connection } from './connection.ts';
 import { arityError } from './errors.ts';
 import { ReplyError } from './reply.ts';
-import { callOf, mapInSlices, runSlices, slotOf, submitCall, submitRequest } from './requests.ts';
+import { CALLS_PER_SLICE, callOf, runSlices, slotOf, submitCall, submitRequest } from './requests.ts';
 
 /**
  * Starts a command. If it returns a promise, the connection's later commands wait for that.
@@ -77,7 +78,8 @@ function startCall(connection: Connection, command: DataCommand, args: Args): Pr
 }
 
 function* startMultiKey(connection: Connection, command: MultiKeyCommand, args: Args): Steps<void> {
-  const calls = yield* mapInSlices(command.split(args), (part) => callOf(connection, command.part, part));
+  const calls: Call[] = [];
+  yield* inSteps(command.split(args), CALLS_PER_SLICE, (part) => calls.push(callOf(connection, command.part, part)));
   const isSplittable = command.isSplitByDefault || connection.gateway.settings.crossSlot === 'split';
   const merge = mergeOrFail.bind(null, command);
   yield* submitRequest(connection, { calls, isSplittable, couldBeSplit: true, merge });

@@ -1,7 +1,7 @@
 /** Checks data commands and MULTI blocks, divides them into units by slot (X6), and assembles their replies. */
 
 import { databasePrefixOf, nativeChannelOf, RELAY_PREFIX } from '../base/redis-databases.ts';
-import type { Steps } from '../base/steps.ts';
+import { inSteps, type Steps } from '../base/steps.ts';
 import type { Fence } from '../client/input/fence.ts';
 import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.ts';
 import { KeyvalError } from '../errors.ts';
@@ -20,7 +20,9 @@ import { isRelease, type Outcome, taskUnit, Unit } from './execution/unit.ts';
 import { bytesOfText, NULL_ARRAY, type Reply, ReplyError } from './reply.ts';
 
 /** A command with many keys yields after this many calls, so that it does not stall the node. */
-const CALLS_PER_SLICE = 2048;
+export const CALLS_PER_SLICE = 2048;
+/** The slot of all keys in a cluster with one partition. */
+const ONLY_SLOT = '';
 
 /** A KV.UNLOCK in a MULTI block. It runs once the block's calls have taken effect, and not if they have failed (X8). */
 export interface Release {
@@ -41,8 +43,8 @@ export interface Request {
   readonly watched?: ReadonlyMap<string, Watched | null> | null;
   readonly fence?: { readonly key: string; readonly token: bigint } | null;
   readonly releases?: readonly Release[];
-  /** Is called if a watched key has changed, so that the request does not run. */
-  readonly onAborted?: (() => void) | null;
+  /** Receives the reply, even if the connection has closed. */
+  readonly onReply?: ((reply: Reply) => void) | undefined;
   /** Returns the reply, given that of each call. */
   merge(replies: readonly Reply[]): Reply;
 }
@@ -106,7 +108,7 @@ export function submitCall(call: Call): void {
   call.reply = reply;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
   unit.observed = observedBy(connection, unique);
-  connection.scheduler.add(unit, call.prefix !== '');
+  connection.scheduler.add(unit, call.prefix !== '' || slot === ONLY_SLOT);
 }
 
 /** Returns the connection's watched keys if one of `keys` is among them and may have been absent at its WATCH. */
@@ -128,17 +130,10 @@ export function runSlices({ gateway }: Connection, slices: Steps<void>): Promise
   return runRest();
 }
 
-export function* mapInSlices<T, R>(items: readonly T[], map: (item: T) => R): Steps<R[]> {
-  const results: R[] = [];
-  for (const item of items) if (results.push(map(item)) % CALLS_PER_SLICE === 0) yield;
-  return results;
-}
-
 /** Submits the units of a request, and replies when all have run. */
 export function* submitRequest(connection: Connection, request: Request): Steps<void> {
   const { calls, watched = null, fence = null, releases = [] } = request;
   const groups = request.isSplittable ? yield* splitBySlot(calls) : [atomicGroup(connection, request)];
-  if (groups.length + releases.length === 0) return connection.reply(request.merge([]));
   let bytes = [...calls, ...releases].reduce((sum, { args }) => sum + sizeOf(args), 0);
   const reply = connection.reserveReply(bytes);
   const replies = new Array<Reply>(calls.length).fill(null);
@@ -146,17 +141,20 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
   let [left, hasWritten, isAborted] = [groups.length + releases.length, false, false];
   const callsEnded = groups.length > 0 && releases.length > 0 ? Promise.withResolvers<void>() : null;
   let groupsLeft = groups.length;
-  const onUnitEnded = (): void => {
-    if (--left > 0) return;
-    if (isAborted) request.onAborted?.();
-    // A closed connection merges too, because a SELECT in the block applies to the commands that have already arrived.
+  const complete = (): void => {
     const result = failureOf(failures, hasWritten) ?? (isAborted ? NULL_ARRAY : request.merge(replies));
+    request.onReply?.(result);
     connection.completeReply(reply, connection.isClosed ? null : result, bytes);
   };
-  const units = yield* mapInSlices(groups, ({ slot, indexes, keys }) => {
+  if (left === 0) return complete();
+  const onUnitEnded = (): void => {
+    if (--left === 0) complete();
+  };
+  const units: Unit[] = [];
+  yield* inSteps(groups, CALLS_PER_SLICE, ({ slot, indexes, keys }) => {
     const own = indexes.map((index) => calls[index] as Call);
     const effect = combinedEffect(own);
-    if (slot === '' && request.isSplittable && keyWithOtherTag([...keys]) !== undefined)
+    if (slot === ONLY_SLOT && request.isSplittable && keyWithOtherTag([...keys]) !== undefined)
       connection.gateway.node.context.transactions.crossTag.split += 1;
     const unit = new Unit(slot, effect, own, [...keys], (outcome) => {
       if (outcome === null) isAborted = true;
@@ -175,7 +173,7 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
     unit.observed = observedBy(connection, unit.keys);
     unit.fence = fence && ({ key: bytesOf(fence.key), token: fence.token } satisfies Fence);
     unit.isAlone = fence !== null;
-    return unit;
+    units.push(unit);
   });
   const hasSucceeded = async (): Promise<boolean> => {
     await callsEnded?.promise;
@@ -261,7 +259,7 @@ function atomicGroup(connection: Connection, { calls, watched, fence, couldBeSpl
 
 /** Returns the hash tag of a key, or the key if it has none. A cluster with one partition has only one slot. */
 export function slotOf({ gateway }: Connection, key: string): string {
-  return gateway.node.context.partitionCount === 1 ? '' : tagOf(key);
+  return gateway.node.context.partitionCount === 1 ? ONLY_SLOT : tagOf(key);
 }
 
 /** In a numbered database, calls without keys use its slot too, which keeps all commands in order. */

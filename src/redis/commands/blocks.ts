@@ -4,7 +4,7 @@ import type { Connection } from '../connection.ts';
 import type { Watched } from '../execution/overlay.ts';
 import { taskUnit } from '../execution/unit.ts';
 import { ARGUMENTS_MAX, COMMAND_BYTES_MAX } from '../parser.ts';
-import { OK, type Reply, ReplyError, Status } from '../reply.ts';
+import { NULL_ARRAY, OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { callOf, checkCall, checkKey, type Release, runSlices, sizeOf, slotOf, submitRequest } from '../requests.ts';
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
 
@@ -80,7 +80,7 @@ function callsOf(connection: Connection, command: Command, args: Args): Call[] {
   return parts.map((part) => callOf(connection, command.part, part));
 }
 
-function exec(connection: Connection, args: Args): Promise<undefined> | undefined {
+function exec(connection: Connection, args: Args, onReply?: (reply: Reply) => void): Promise<undefined> | undefined {
   const { block, watched, prefix } = connection;
   if (args.length > 1) {
     discard(connection);
@@ -105,17 +105,20 @@ function exec(connection: Connection, args: Args): Promise<undefined> | undefine
   };
   // After an error that Redis does not have, the client cannot know which database is selected (X18).
   if (prefix !== connection.prefix) connection.hasInvalidDatabase = true;
-  const onAborted = block.changesDatabase ? () => Object.assign(connection, block.database) : null;
-  const submitting = runSlices(
-    connection,
-    submitRequest(connection, { calls, isSplittable, couldBeSplit, watched, fence, releases, merge, onAborted }),
-  );
-  if (!block.changesDatabase) return submitting;
-  // The database of the later commands depends on whether the block runs.
-  return Promise.resolve(submitting).then(async (): Promise<undefined> => {
-    connection.resume();
-    await connection.idle();
-  });
+  const request = { calls, isSplittable, couldBeSplit, watched, fence, releases, merge, onReply };
+  return runSlices(connection, submitRequest(connection, request));
+}
+
+/** Runs a block between the connection's earlier and later commands. Its reply decides the database of the later ones. */
+async function execAsBarrier(connection: Connection, { database }: Block, args: Args): Promise<undefined> {
+  const { prefix, hasInvalidDatabase } = connection;
+  const { promise, resolve } = Promise.withResolvers<Reply>();
+  await connection.idle();
+  await exec(connection, args, resolve);
+  connection.resume();
+  const reply = await promise;
+  if (reply instanceof ReplyError) return;
+  Object.assign(connection, reply === NULL_ARRAY ? database : { prefix, hasInvalidDatabase });
 }
 
 function discard(connection: Connection): void {
@@ -175,7 +178,7 @@ export const blockCommands: readonly Command[] = [
     arity: -1,
     scope: 'control',
     serve: (connection, args) =>
-      connection.block?.hasBarrier ? connection.idle().then(() => exec(connection, args)) : exec(connection, args),
+      connection.block?.hasBarrier ? execAsBarrier(connection, connection.block, args) : exec(connection, args),
   },
   {
     form: 'connection',

@@ -6,7 +6,7 @@
 import { ByteReader } from '../../base/byte-reader.ts';
 import { hexOf, readU16 } from '../../base/bytes.ts';
 import { isCompatible, isDownward, LOCK_MODES, LockMode } from '../../base/lock-mode.ts';
-import type { Steps } from '../../base/steps.ts';
+import { inSteps, type Steps } from '../../base/steps.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { RequestInfo } from '../../lock/requests.ts';
 import { FAILED_REASON } from '../../protocol/atomic-codec.ts';
@@ -244,8 +244,8 @@ export class ControlLoader {
       return number;
     };
     let [holding, waiting] = [0, this.#conversions.size];
-    yield* inSteps(this.freeRequests, claim);
-    yield* inSteps(this.#queueOrder, (one) => {
+    yield* inSteps(this.freeRequests, REQUESTS_PER_STEP, claim);
+    yield* inSteps(this.#queueOrder, REQUESTS_PER_STEP, (one) => {
       if ('conversion' in one) return locks.restoreConversion(one.number, one.conversion);
       const [isHeld, isWaiting] = [one.state === RequestState.granted, one.state === RequestState.waiting];
       claim(one.number, (isHeld ? IN_HELD : 0) | (isWaiting || this.#conversions.has(one.number) ? IN_WAITS : 0));
@@ -255,9 +255,13 @@ export class ControlLoader {
     });
     expect(this.held.length === holding, WRONG_HELD);
     expect(this.waits.length === waiting, WRONG_WAITS);
-    yield* inSteps(this.#previousModes.values(), (one) => locks.restorePreviousGrant(one.number, one.conversion));
-    yield* inSteps(this.held, (request) => locks.restoreHeld(unlist(request, IN_HELD, WRONG_HELD)));
-    yield* inSteps(this.waits, (request) => locks.restoreWait(unlist(request, IN_WAITS, WRONG_WAITS)));
+    yield* inSteps(this.#previousModes.values(), REQUESTS_PER_STEP, (one) =>
+      locks.restorePreviousGrant(one.number, one.conversion),
+    );
+    yield* inSteps(this.held, REQUESTS_PER_STEP, (request) => locks.restoreHeld(unlist(request, IN_HELD, WRONG_HELD)));
+    yield* inSteps(this.waits, REQUESTS_PER_STEP, (request) =>
+      locks.restoreWait(unlist(request, IN_WAITS, WRONG_WAITS)),
+    );
     locks.requests.restoreFreed(this.freeRequests);
   }
 
@@ -274,14 +278,6 @@ export class ControlLoader {
     requests.setPermits(number, count, limit);
     locks.restoreRequest(number);
     for (const slot of slots) expect(locks.permits.restore(number, slot), 'a permit slot is invalid or held twice');
-  }
-}
-
-function* inSteps<T>(items: Iterable<T>, visit: (item: T) => void): Steps<void> {
-  let count = 0;
-  for (const item of items) {
-    visit(item);
-    if (++count % REQUESTS_PER_STEP === 0) yield;
   }
 }
 
