@@ -22,6 +22,7 @@ import { Transactions } from './execution/transactions.ts';
 import { Listings } from './listings.ts';
 import { OtherNodes } from './other-nodes.ts';
 import { Broker } from './pubsub/broker.ts';
+import { Census } from './pubsub/census.ts';
 import { bytesOfText, ReplyError } from './reply.ts';
 import { Scripts } from './scripts.ts';
 
@@ -48,6 +49,7 @@ export class RedisGateway {
   readonly executor: Executor;
   readonly scripts: Scripts;
   readonly broker: Broker;
+  readonly census: Census;
   readonly cursors: Cursors;
   readonly listings: Listings;
   readonly buffers: Buffers;
@@ -78,6 +80,7 @@ export class RedisGateway {
     this.executor = new Executor(this.keys, this.transactions, this.toReply);
     const others = new OtherNodes(node.context, clients);
     this.scripts = new Scripts(node.context.ports.clock, others);
+    this.census = new Census(node.context, this.broker, others);
     this.cursors = new Cursors(node.context.ports, others);
     this.listings = new Listings(node.context.ports, clients, this.keys);
     node.onRedisQuery = (query) => this.#onQuery(query);
@@ -87,7 +90,7 @@ export class RedisGateway {
   #onQuery({ action, user, id }: RedisQuery): unknown {
     if (action === 'get-cursor') return this.cursors.use(user, id);
     if (action === 'get-script') return this.scripts.get({ name: user }, id)?.source;
-    return this.scripts.forget({ name: user });
+    return action === 'flush-scripts' ? this.scripts.forget({ name: user }) : this.census.onQuery(action, id);
   }
 
   get connectionCount(): number {

@@ -5,10 +5,13 @@ import type { Clients } from '../gateway/clients.ts';
 import type { RedisQuery } from '../node/admin/redis-queries.ts';
 import type { NodeContext } from '../node/context.ts';
 import { queryAllowanceMs } from '../node/peers/peer.ts';
+import { delay, withTimeout } from '../waiting.ts';
 
 /** How long a query of all nodes waits for a node that has stalled but is not yet marked as down. */
 const QUERY_ALL_MS = 1000;
 const QUERY_ONE_MS = 5000;
+/** How often a query that needs a reply checks whether its member has been marked as down. */
+const CHECK_MS = 50;
 
 interface Member {
   readonly slot: number;
@@ -32,16 +35,44 @@ export class OtherNodes {
 
   /** Returns what the member in `slot` has found, or null if it has nothing, is down or too old, or does not reply. */
   async queryOne(slot: number, query: RedisQuery): Promise<unknown> {
-    const member = this.#members().find((other) => other.slot === slot);
+    const member = this.members().find((other) => other.slot === slot);
     return member === undefined ? null : this.#query(member, query, false);
   }
 
   /** Queries all other members concurrently. It does not wait for a member whose connection has failed. */
   queryAll(query: RedisQuery): Promise<unknown>[] {
-    return this.#members().map((member) => this.#query(member, query, true));
+    return this.members().map((member) => this.#query(member, query, true));
   }
 
-  #members(): Member[] {
+  /**
+   * Returns what a member has found, or null if it has nothing or is marked as down meanwhile.
+   * @throws KeyvalError KV_VERSION if it is too old for the query, or KV_UNREACHABLE if it stays up without replying.
+   */
+  async queryOrFail({ address }: Member, query: RedisQuery, command: string): Promise<unknown> {
+    const { clock, timers } = this.#context.ports;
+    const deadlineMs = clock.monotonicMs() + QUERY_ONE_MS + queryAllowanceMs(this.#context.peers);
+    const problem = `${command} needs a reply from every running node, but ${address}`;
+    let request: Promise<unknown> | null = null;
+    while (this.members().some((member) => member.address === address)) {
+      const leftMs = deadlineMs - clock.monotonicMs();
+      if (leftMs <= 0 || this.#context.stopping)
+        throw new KeyvalError('KV_UNREACHABLE', `${problem} has sent none; try again, or check \`keyval status\``);
+      try {
+        request ??= this.#request(address, query, leftMs, false);
+        const found = await withTimeout(request, { timers, ms: CHECK_MS });
+        if (found !== undefined) return found;
+      } catch (error) {
+        if (!(error instanceof KeyvalError)) throw error;
+        if (error.code === 'KV_BAD_REQUEST') throw new KeyvalError('KV_VERSION', `${problem} is too old; upgrade it`);
+        request = null;
+        await delay(timers, CHECK_MS);
+      }
+    }
+    return null;
+  }
+
+  /** Returns the other members that are not marked as down. */
+  members(): Member[] {
     const { clusterMap, settings } = this.#context;
     return (clusterMap?.members ?? [])
       .filter((member) => member !== null)
@@ -50,16 +81,20 @@ export class OtherNodes {
 
   async #query({ address }: Member, query: RedisQuery, isOneOfAll: boolean): Promise<unknown> {
     try {
-      const dispatcher = await this.#clients.awaitRouting(this.#clients.keys);
-      const link = dispatcher.router.links.find(({ endpoint }) => endpoint === address);
-      if (link === undefined || (isOneOfAll && !link.up && link.lastError !== null)) return null;
       const timeoutMs = isOneOfAll ? QUERY_ALL_MS + queryAllowanceMs(this.#context.peers) : QUERY_ONE_MS;
-      const deadlineMs = this.#context.ports.clock.monotonicMs() + timeoutMs;
-      const target = { partition: NO_PARTITION, link, deadlineMs };
-      return (await requestJson<{ found?: unknown }>(dispatcher, { command: 'redis', ...query }, target)).found ?? null;
+      return await this.#request(address, query, timeoutMs, isOneOfAll);
     } catch (error) {
       if (error instanceof KeyvalError) return null;
       throw error;
     }
+  }
+
+  async #request(address: string, query: RedisQuery, timeoutMs: number, skipsFailedLink: boolean): Promise<unknown> {
+    const dispatcher = await this.#clients.awaitRouting(this.#clients.keys);
+    const link = dispatcher.router.links.find(({ endpoint }) => endpoint === address);
+    if (link === undefined || (skipsFailedLink && !link.up && link.lastError !== null))
+      throw new KeyvalError('KV_UNREACHABLE', `there is no connection to ${address}`);
+    const target = { partition: NO_PARTITION, link, deadlineMs: this.#context.ports.clock.monotonicMs() + timeoutMs };
+    return (await requestJson<{ found?: unknown }>(dispatcher, { command: 'redis', ...query }, target)).found ?? null;
   }
 }

@@ -3,18 +3,27 @@ import * as v from 'valibot';
 import { KeyvalError } from '../../errors.ts';
 import type { User } from '../access/user.ts';
 
+const ACTIONS = [
+  'get-cursor',
+  'get-script',
+  'flush-scripts',
+  'count-subscribers',
+  'list-channels',
+  'list-patterns',
+] as const;
+
 const querySchema = v.object({
   command: v.literal('redis'),
-  action: v.picklist(['get-cursor', 'get-script', 'flush-scripts']),
+  action: v.picklist(ACTIONS),
   user: v.string(),
   id: v.string(),
 });
 
 export interface RedisQuery {
-  readonly action: 'get-cursor' | 'get-script' | 'flush-scripts';
+  readonly action: (typeof ACTIONS)[number];
   /** The name of the user that owns the cursor or the scripts. */
   readonly user: string;
-  /** The cursor, or the script's hash. */
+  /** The cursor, the script's hash, or the channels in Base64 with commas between them. */
   readonly id: string;
 }
 

@@ -1,12 +1,17 @@
-/** PUBLISH, and the commands that subscribe and unsubscribe (X10). */
+/** PUBLISH, PUBSUB, and the commands that subscribe and unsubscribe (X10). */
 import { nativeChannelOf } from '../../base/redis-databases.ts';
 import type { Connection } from '../connection.ts';
+import { arityError, unknownSubcommandError } from '../errors.ts';
 import { keyOf } from '../execution/native-keys.ts';
+import { Glob } from '../glob.ts';
 import { SUBSCRIPTIONS_PER_CONNECTION_MAX, tooManySubscriptionsError } from '../pubsub/broker.ts';
 import { isRelayUsed } from '../pubsub/relay-use.ts';
 import type { Kind } from '../pubsub/subscriber.ts';
-import { encodePush } from '../reply.ts';
-import { type Args, type Command, type DataCommand, WRITE } from './command.ts';
+import { encodePush, type Reply, ReplyError } from '../reply.ts';
+import { checkKey, sizeOf } from '../requests.ts';
+import { optionOf } from './arguments.ts';
+import { type Args, type Command, type DataCommand, READ, WRITE } from './command.ts';
+import { helpOf } from './server.ts';
 
 const publish: DataCommand = {
   form: 'data',
@@ -66,8 +71,43 @@ function commandsFor(kind: Kind, subscribe: string, unsubscribe: string): Comman
   ];
 }
 
+const PUBSUB_HELP: readonly string[] = [
+  'CHANNELS [<pattern>]',
+  'NUMPAT',
+  'NUMSUB [<channel> ...]',
+  'SHARDCHANNELS [<pattern>]',
+  'SHARDNUMSUB [<channel> ...]',
+];
+
+/** The SHARD forms find nothing, because there is no SSUBSCRIBE. */
+function pubsub(connection: Connection, [, sent = '', ...names]: Args): Reply | Promise<Reply> | undefined {
+  const { census } = connection.gateway;
+  const subcommand = optionOf(sent);
+  switch (subcommand) {
+    case 'help':
+    case 'numpat':
+      if (names.length > 0) throw arityError(`pubsub|${subcommand}`);
+      if (subcommand === 'help') return helpOf('PUBSUB', PUBSUB_HELP);
+      return census.list(connection, 'pattern', new Glob('*')).then(({ length }) => length);
+    case 'channels':
+    case 'shardchannels':
+      if (names.length > 1)
+        throw new ReplyError(`ERR unknown subcommand or wrong number of arguments for '${sent}'. Try PUBSUB HELP.`);
+      return subcommand === 'channels' ? census.list(connection, 'channel', new Glob(names[0] ?? '*')) : [];
+    case 'numsub':
+      for (const name of names) if (name !== '') checkKey(connection.user, READ, name);
+      // Socket.IO publishes on the same connection, so a slow node must not delay the later commands.
+      return void connection.replyLater(census.count(names), sizeOf(names));
+    case 'shardnumsub':
+      return names.flatMap((name) => [name, 0]);
+    default:
+      throw unknownSubcommandError('pubsub', sent);
+  }
+}
+
 export const channelCommands: readonly Command[] = [
   publish,
+  { form: 'connection', name: 'pubsub', arity: -2, serve: pubsub },
   ...commandsFor('channel', 'subscribe', 'unsubscribe'),
   ...commandsFor('pattern', 'psubscribe', 'punsubscribe'),
 ];

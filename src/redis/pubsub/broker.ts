@@ -22,7 +22,7 @@ import { type Audience, flatCopyOf, type Open, Relay, type Subscription, Topic }
 export const SUBSCRIPTIONS_PER_CONNECTION_MAX = 10_000;
 /** The limits of a node. Those on distinct channels and patterns keep its client below the limit on polls. */
 const LIMITS = { channel: 12_000, pattern: 1024, subscription: 250_000 } as const;
-const NAME_BYTES_MAX = 1024;
+export const NAME_BYTES_MAX = 1024;
 /** The memory of a native subscription. However little the process has left, `min` channels fit. */
 const TOPICS = { bytes: 10 * 1024, min: 1024 } as const;
 /** The number of native subscriptions that one command starts concurrently, and that the node closes in one turn. */
@@ -53,6 +53,7 @@ export class Broker {
   #relayWait: Promise<void> | null = null;
   /** The subscribers that have been without the relay at some time, each with the reason (X21). */
   readonly #uncovered: Map<Subscriber, string> = new Map();
+  #lastNumber = 0;
 
   constructor(context: NodeContext, clients: Clients) {
     this.#context = context;
@@ -123,6 +124,11 @@ export class Broker {
       if (isUsed || subscriber.connection.prefix !== '') subscriber.disconnect(reason);
   }
 
+  /** Returns this node's channels or patterns by name, oldest first. */
+  audiencesOf(kind: Kind): ReadonlyMap<string, Audience> {
+    return this.#audiences[kind];
+  }
+
   namesOf(connection: Connection, kind: Kind): string[] {
     return [...(this.#subscribers.get(connection)?.subscriptions[kind].keys() ?? [])];
   }
@@ -178,8 +184,7 @@ export class Broker {
   }
 
   #checkLimit(what: keyof typeof LIMITS, share: number): void {
-    const fitting = Math.max(TOPICS.min, Math.floor(this.#context.memory.bufferBytesMax / TOPICS.bytes));
-    const limit = what === 'channel' ? Math.min(LIMITS.channel, fitting) : LIMITS[what];
+    const limit = what === 'channel' ? streamsMaxOf(this.#context) : LIMITS[what];
     if (this.#shares[what].admits(share, 1, limit)) return;
     throw new ReplyError(
       `ERR too many ${what}s: the Redis subscribers of a node may have ${limit}, and one user seven eighths of what the others leave; unsubscribe from some, or use another node`,
@@ -190,7 +195,8 @@ export class Broker {
     const kind = glob === null ? 'channel' : 'pattern';
     this.#checkLimit(kind, share);
     const topic = (glob && this.#prefixTopics.get(glob.prefix)) ?? this.#createTopic(kind, glob?.prefix ?? name, share);
-    const audience: Audience = { name, glob, topic, share, subscriptions: new Set(), confirmedCount: 0 };
+    const number = ++this.#lastNumber;
+    const audience: Audience = { number, name, glob, topic, share, subscriptions: new Set(), confirmedCount: 0 };
     if (glob !== null) this.#prefixTopics.set(topic.name, topic);
     topic.audiences.add(audience);
     this.#audiences[kind].set(name, audience);
@@ -257,6 +263,11 @@ export class Broker {
       if (this.#unused.length > 0) this.#closeUnusedSoon();
     });
   }
+}
+
+/** Returns the number of native subscriptions or watches that one internal client may have. */
+export function streamsMaxOf({ memory }: NodeContext): number {
+  return Math.min(LIMITS.channel, Math.max(TOPICS.min, Math.floor(memory.bufferBytesMax / TOPICS.bytes)));
 }
 
 export function tooManySubscriptionsError(): ReplyError {

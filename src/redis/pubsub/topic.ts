@@ -9,6 +9,8 @@ import type { Subscriber } from './subscriber.ts';
 
 /** The subscriptions to one channel or pattern. */
 export interface Audience {
+  /** Numbers a node's audiences in the order of their creation, from 1. */
+  readonly number: number;
   readonly name: string;
   /** Null for a channel. */
   readonly glob: Glob | null;
