@@ -55,7 +55,7 @@ export class Connection implements ChannelHandler {
   watched: Map<string, Watched | null> | null = null;
   /** The number of channels and patterns to which the connection has subscribed. */
   subscriptionCount = 0;
-  /** The number of unfinished KV.LOCK commands that may wait. */
+  /** The number of unfinished KV.LOCK and BLPOP commands that may wait. */
   lockWaitCount = 0;
   /** The memory that the gateway has counted for this connection. */
   countedBytes = 0;

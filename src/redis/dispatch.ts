@@ -1,6 +1,7 @@
 /** Finds the command that a client has sent, checks that the connection may use it now, and starts it. */
 import { inSteps, type Steps } from '../base/steps.ts';
 import { queueInBlock } from './commands/blocks.ts';
+import { blpop } from './commands/blpop.ts';
 import {
   type Args,
   type Call,
@@ -73,6 +74,7 @@ function startCall(connection: Connection, command: DataCommand, args: Args): Pr
     const value = connection.gateway.keys.tryGet(call.args[1] as string);
     if (value !== undefined) return connection.reply(value);
   }
+  if (command === blpop) return connection.gateway.listWaits.serve(call);
   const preparing = command.prepare?.(call);
   return preparing === undefined ? submitCall(call) : preparing.then(() => submitCall(call));
 }

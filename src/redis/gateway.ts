@@ -19,6 +19,7 @@ import { OutageError, RestrictionError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
+import { ListWaits } from './list-waits.ts';
 import { Listings } from './listings.ts';
 import { OtherNodes } from './other-nodes.ts';
 import { Broker } from './pubsub/broker.ts';
@@ -52,6 +53,7 @@ export class RedisGateway {
   readonly census: Census;
   readonly cursors: Cursors;
   readonly listings: Listings;
+  readonly listWaits: ListWaits;
   readonly buffers: Buffers;
   readonly stats: RedisStats;
   /** The number of connections so far, which is also the ID of the latest. */
@@ -83,6 +85,7 @@ export class RedisGateway {
     this.census = new Census(node.context, this.broker, others);
     this.cursors = new Cursors(node.context.ports, others);
     this.listings = new Listings(node.context.ports, clients, this.keys);
+    this.listWaits = new ListWaits(node.context, clients);
     node.onRedisQuery = (query) => this.#onQuery(query);
   }
 

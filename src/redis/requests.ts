@@ -17,7 +17,7 @@ import { partlyDoneError } from './execution/executor.ts';
 import { bytesOf } from './execution/native-keys.ts';
 import type { Watched } from './execution/overlay.ts';
 import { isRelease, type Outcome, taskUnit, Unit } from './execution/unit.ts';
-import { bytesOfText, NULL_ARRAY, type Reply, ReplyError } from './reply.ts';
+import { bytesOfText, NULL_ARRAY, type Reply, ReplyError, ReplyPairs, ReplySet } from './reply.ts';
 
 /** A command with many keys yields after this many calls, so that it does not stall the node. */
 export const CALLS_PER_SLICE = 2048;
@@ -66,7 +66,8 @@ export function checkKey(user: User, rights: readonly Right[], key: string): voi
 export function checkCall(call: Call): void {
   const { connection, prefix, command, args, keys } = call;
   const rights = rightsOf(call);
-  for (const key of keys) checkKey(connection.user, rights, key);
+  for (let at = 0; at < keys.length; at += 1)
+    checkKey(connection.user, command.rightsOfKey?.(at) ?? rights, keys[at] as string);
   if (command.effect !== 'publish') return;
   checkKey(connection.user, rights, args[1] as string);
   // The native name needs no permission, but it may be too long.
@@ -99,16 +100,22 @@ export function callOf(
 
 /** Submits a single command, and replies when it has run. */
 export function submitCall(call: Call): void {
+  const { connection } = call;
+  const bytes = sizeOf(call.args);
+  const unit = unitOf(call, (outcome) => connection.completeReply(reply, firstReplyOf(outcome), bytes));
+  const reply = connection.reserveReply(bytes);
+  call.reply = reply;
+  connection.scheduler.add(unit, call.prefix !== '' || unit.slot === ONLY_SLOT);
+}
+
+/** @throws ReplyError or KeyvalError if the call's keys do not fit into one transaction. */
+export function unitOf(call: Call, onEnded: (outcome: Outcome) => void): Unit {
   const { connection, keys } = call;
   const slot = keys.length > 1 ? sharedSlot(connection, keys, false) : slotOfCall(call);
   const unique = keys.length > 1 ? uniqueKeys(connection, keys) : keys;
-  const bytes = sizeOf(call.args);
-  const reply = connection.reserveReply(bytes);
-  const onEnded = (outcome: Outcome): void => connection.completeReply(reply, firstReplyOf(outcome), bytes);
-  call.reply = reply;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
-  unit.observed = observedBy(connection, unique);
-  connection.scheduler.add(unit, call.prefix !== '' || slot === ONLY_SLOT);
+  if (connection.watched !== null) unit.observed = observedBy(connection, unique);
+  return unit;
 }
 
 /** Returns the connection's watched keys if one of `keys` is among them and may have been absent at its WATCH. */
@@ -315,6 +322,12 @@ function combinedEffect(calls: readonly Call[]): Effect {
 /** Estimates the memory of arguments or replies. */
 export function sizeOf(items: readonly Reply[]): number {
   let bytes = 0;
-  for (const item of items) bytes += 32 + (typeof item === 'string' ? item.length : 0);
+  for (const item of items) bytes += 32 + (typeof item === 'string' ? item.length : nestedSizeOf(item));
   return bytes;
+}
+
+function nestedSizeOf(reply: Reply): number {
+  if (reply instanceof ReplySet) return sizeOf(reply.items);
+  if (reply instanceof ReplyPairs) return sizeOf(reply.entries);
+  return Array.isArray(reply) ? sizeOf(reply) : 0;
 }

@@ -173,3 +173,26 @@ needs('ip', 'user-namespaces')('a node without a secret serves only Redis client
   const served = ['+RESET', '+OK', '+OK', '+OK'];
   t.deepEqual(JSON.parse(stdout), { open: ['-DENIED'], loopback: served, guarded: served });
 });
+
+test.serial('PUBSUB reveals only the channels that the user may read', async (t) => {
+  const { logIn } = await guardedNode(t, [anna, { name: 'shop', read: ['shop:'] }]);
+  await inTurn(await logIn('anna'), 'SUBSCRIBE shop:a', 'SUBSCRIBE other');
+  const shop = await logIn('shop');
+  t.deepEqual(await inTurn(shop, 'PUBSUB CHANNELS shop:*', 'PUBSUB NUMSUB shop:a'), [['shop:a'], ['shop:a', 1]]);
+  for (const line of ['CHANNELS', 'NUMPAT', 'NUMSUB shop:a other'])
+    t.deepEqual(await codes(shop, `PUBSUB ${line}`), ['-NOPERM']);
+});
+
+test.serial('a waiting BLPOP pops nothing after its user has lost a permission or was removed', async (t) => {
+  const { logIn, setUsers } = await guardedNode(t, [anna, { ...anna, name: 'ben' }, { ...anna, name: 'cleo' }]);
+  const [pusher, reduced, removed] = [await logIn('anna'), await logIn('ben'), await logIn('cleo')];
+  for (const client of [reduced, removed]) {
+    client.send(['PING'], ['BLPOP', 'list', 0]);
+    await client.next();
+  }
+  setUsers([anna, { name: 'ben', write: [''] }]);
+  await removed.closed;
+  await pusher.call('RPUSH', 'list', 'secret');
+  t.is(firstWord(await reduced.next()), '-NOPERM');
+  t.is(await pusher.call('LLEN', 'list'), 1);
+});

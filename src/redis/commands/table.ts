@@ -3,6 +3,7 @@ import { shortened } from '../errors.ts';
 import { ReplyError } from '../reply.ts';
 import { optionOf } from './arguments.ts';
 import { blockCommands } from './blocks.ts';
+import { blpop } from './blpop.ts';
 import { channelCommands } from './channels.ts';
 import type { Args, Command } from './command.ts';
 import { counterCommands } from './counters.ts';
@@ -23,6 +24,7 @@ for (const group of [
   hashCommands,
   databaseCommands,
   blockCommands,
+  [blpop],
   channelCommands,
   lockCommands,
   sessionCommands,

@@ -129,6 +129,11 @@ export class Broker {
     return this.#audiences[kind];
   }
 
+  /** Counts a connection's subscriptions of one kind, or else this node's distinct channels or patterns. */
+  countOf(kind: Kind, connection?: Connection): number {
+    return (connection ? this.#subscribers.get(connection)?.subscriptions : this.#audiences)?.[kind].size ?? 0;
+  }
+
   namesOf(connection: Connection, kind: Kind): string[] {
     return [...(this.#subscribers.get(connection)?.subscriptions[kind].keys() ?? [])];
   }

@@ -23,6 +23,7 @@ let lastId = 0;
 
 /** A node's gateway. Its internal clients have a machine of their own, so that faults can affect them alone. */
 export class SimGateway {
+  readonly gateway: RedisGateway;
   readonly #cluster: StoredCluster;
   readonly #seat: Seat;
   readonly #process: SimProcess;
@@ -36,6 +37,7 @@ export class SimGateway {
     const node = nodeOf(seat);
     const all = { crossSlot: 'reject', order: 'slot', allowsFlush: false, ...settings } as const;
     const gateway = new RedisGateway(node, all, new Clients(node.context, this.#openClient));
+    this.gateway = gateway;
     // A simulation never yields to the event loop, so it could not load the engine itself.
     gateway.scripts.engine = engine;
     gateway.scripts.loadEngine = async () => engine;
@@ -137,7 +139,8 @@ export class SimGateway {
       1000,
     );
     const write = (text: string): boolean => channel.write(Buffer.from(text, 'latin1'));
-    return new RespClient(Object.assign(socket, { write, setEncoding: () => socket }) as unknown as Socket);
+    const destroy = (): void => channel.destroy();
+    return new RespClient(Object.assign(socket, { write, destroy, setEncoding: () => socket }) as unknown as Socket);
   }
 }
 
