@@ -91,7 +91,7 @@ export function callOf(
   prefix: string = connection.prefix,
 ): Call {
   const indexes = command.keyIndexes?.(sent);
-  const args = prefix === '' ? sent : withPrefix(prefix, sent, indexes);
+  const args = command.withPrefixes?.(sent, prefix) ?? (prefix === '' ? sent : withPrefix(prefix, sent, indexes));
   const keys = indexes?.map((at) => args[at] as string) ?? [args[1] as string];
   const call = { connection, prefix, command, args, keys, script: null, reply: null };
   checkCall(call);
@@ -295,7 +295,7 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
   const problem =
     databasePrefixOf(first) === databasePrefixOf(other)
       ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
-      : 'are in different databases; a MULTI block may watch and use the keys of only one database';
+      : 'are in different databases; a command or MULTI block may watch and use the keys of only one database';
   throw new RestrictionError(
     `CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`,
     'its keys span hash tags',
