@@ -9,6 +9,7 @@ import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Redis } from 'ioredis';
+import { referenceRedis } from './redis-program.ts';
 import { reservePort } from './reserve-port.ts';
 
 const HOST = '127.0.0.1';
@@ -22,7 +23,7 @@ export const Redlock: new (
 );
 
 export function isRedisInstalled(): boolean {
-  return spawnSync('redis-server', ['--version']).status === 0;
+  return referenceRedis() !== undefined || spawnSync('redis-server', ['--version']).status === 0;
 }
 
 export class RedisServer implements AsyncDisposable {
@@ -38,14 +39,18 @@ export class RedisServer implements AsyncDisposable {
   };
 
   /**
-   * Resolves when the server accepts requests, which is after it has loaded any dump in its `--dir`.
+   * Resolves when the server accepts requests, which is after it has loaded any dump in its `--dir`. It is
+   * Redis 7.2 if that is installed.
    * @param args Additional options for `redis-server`.
    */
   static async start(args: readonly string[] = []): Promise<RedisServer> {
     const port = await reservePort();
     const all = ['--port', `${port}`, '--bind', HOST, '--save', '', '--appendonly', 'no', ...args];
     const folder = mkdtempSync(join(tmpdir(), 'keyval-redis-'));
-    const server = spawn('redis-server', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
+    const server = spawn(referenceRedis() ?? 'redis-server', all, {
+      cwd: folder,
+      stdio: ['ignore', 'pipe', 'inherit'],
+    });
     const output = await untilReady(server);
     if (output === null) return new RedisServer(server, port, folder);
     rmSync(folder, { recursive: true });

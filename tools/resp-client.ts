@@ -31,8 +31,8 @@ function decodeAt(text: string, start: number): { value: Value; end: number } | 
     end += Number(line) + 2;
     return end > text.length ? end : { value: text.slice(lineEnd + 2, end - 2), end };
   }
-  if (type === ',') return { value: type + line, end };
-  if (!'*>%'.includes(type)) throw new Error(`unexpected reply: ${JSON.stringify(text.slice(start, lineEnd))}`);
+  if (',(#'.includes(type)) return { value: type + line, end };
+  if (!'*>%~'.includes(type)) throw new Error(`unexpected reply: ${JSON.stringify(text.slice(start, lineEnd))}`);
   const value: Value[] = [];
   for (let left = Number(line) * (type === '%' ? 2 : 1); left > 0; left -= 1) {
     const item = decodeAt(text, end);
@@ -45,6 +45,17 @@ function decodeAt(text: string, start: number): { value: Value; end: number } | 
 
 export function decodeReply(text: string): Value {
   return (decodeAt(text, 0) as { value: Value }).value;
+}
+
+/** Returns the bytes of each item of an array, set or map. */
+export function itemsOf(text: string): string[] {
+  const items: string[] = [];
+  for (let at = text.indexOf('\r\n') + 2; at < text.length; ) {
+    const { end } = decodeAt(text, at) as { end: number };
+    items.push(text.slice(at, end));
+    at = end;
+  }
+  return items;
 }
 
 export class RespClient implements Disposable {

@@ -4,6 +4,7 @@ import { accessSync, constants, existsSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { postgresProgram } from '../postgres-program.ts';
+import { REFERENCE_ADVICE, referenceRedis } from '../redis-program.ts';
 
 export interface Requirement {
   isMet(): boolean;
@@ -48,6 +49,7 @@ export type RequirementName =
   | 'rails-cache'
   | 'redis'
   | 'redis-py'
+  | 'redis-reference'
   | 'redis-tools'
   | 'root-namespaces'
   | 'ruby-redis'
@@ -98,6 +100,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   },
   redis: program('redis-server', 'redis-server'),
   'redis-py': { isMet: () => pythonWith('redis') !== undefined, debianPackage: 'python3-redis' },
+  'redis-reference': { isMet: () => referenceRedis() !== undefined, advice: REFERENCE_ADVICE },
   'redis-tools': program('redis-benchmark', 'redis-tools'),
   'root-namespaces': {
     isMet: () => succeeds('unshare', '--mount', '--net', '--pid', '--fork', 'true'),

@@ -1,13 +1,17 @@
 /** Sends the same seeded rounds to keyval and to Redis, and compares the replies, the messages and the final state. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
-import { decodeReply, RespClient } from '../../resp-client.ts';
+import { decodeReply, encodeCommand, RespClient } from '../../resp-client.ts';
+import { TYPES } from './collections.ts';
 import { type Args, CommandSource } from './commands.ts';
-import { acceptedDifferences, nameOf, STALLED } from './compare.ts';
+import { Comparer, groupsOf, LISTED_NAME, nameOf } from './compare.ts';
+import { encodeInline } from './inline.ts';
 import { planRound } from './round.ts';
 
 /** The options that keyval's nodes need for database 0. */
 export const NODE_ARGS: Args = ['--redis-flush', '--redis-cross-slot', 'split'];
+/** An idle Redis notices the timeout of a BLPOP only at this frequency. */
+export const REDIS_ARGS: Args = ['--hz', '200'];
 /** This many rounds run concurrently. Then the entire databases are compared and flushed. */
 const ROUNDS_PER_WAVE = 48;
 const DIFFERENCES_MAX = 20;
@@ -38,6 +42,7 @@ export class Report {
   total = 0;
   /** The number of commands with an argument or a reply above 64 KiB. */
   large = 0;
+  wrongType = 0;
 }
 
 function count(counts: Map<string, number>, name: string): void {
@@ -55,7 +60,9 @@ class Conversation implements Disposable {
   readonly #clients = new DisposableStack();
   readonly #startMs = performance.now();
   readonly #sent: Args[] = [];
-  #queued: Args[] = [];
+  readonly #comparer = new Comparer();
+  /** True if short commands are sent as lines of text. */
+  isInline = false;
   hasDiffered = false;
 
   constructor(servers: Servers, report: Report, name: string) {
@@ -64,7 +71,6 @@ class Conversation implements Disposable {
     this.#name = name;
   }
 
-  /** Sends HELLO immediately, because a node closes a connection that has not revealed its protocol after 5 s. */
   async connect(node: number, protocol: string): Promise<Pair> {
     const open = async (address: string): Promise<RespClient> => {
       const client = this.#clients.use(await RespClient.connect(address));
@@ -82,11 +88,19 @@ class Conversation implements Disposable {
 
   /** Sends commands to both servers in one packet, and compares the replies. */
   async send(pair: Pair, commands: readonly Args[]): Promise<void> {
+    const packet = commands
+      .map((args) => (this.isInline && args.join().length < 4096 ? encodeInline(args) : encodeCommand(args)))
+      .join('');
     const replies = await onBoth(pair, (client) => {
-      client.send(...commands);
+      client.socket.write(packet, 'latin1');
       return Promise.all(commands.map(() => client.nextRaw().catch(String)));
     });
     for (const [at, args] of commands.entries()) this.compare(args, replies[0][at] as string, replies[1][at] as string);
+  }
+
+  /** Compares the elements of a complete scan, whose first command is `args`. */
+  async scan(pair: Pair, args: Args): Promise<void> {
+    this.compare(args, ...(await onBoth(pair, (client) => scanAll(client, args))));
   }
 
   compare(args: Args, redis: string, keyval: string): void {
@@ -95,12 +109,10 @@ class Conversation implements Disposable {
     this.#report.total += 1;
     if ([...args, redis].some(({ length }) => length > 65_536)) this.#report.large += 1;
     count(this.#report.commands, nameOf(args));
-    if (nameOf(args) === 'multi' && redis === '+OK\r\n') this.#queued = [];
-    if (redis === '+QUEUED\r\n') this.#queued.push(args);
-    const elapsedMs = performance.now() - this.#startMs;
-    const accepted = acceptedDifferences({ args, queued: this.#queued, redis, keyval, elapsedMs });
+    if (redis.startsWith('-WRONGTYPE')) this.#report.wrongType += 1;
+    const accepted = this.#comparer.acceptedDifferences({ args, redis, keyval }, performance.now() - this.#startMs);
     for (const name of accepted ?? []) count(this.#report.accepted, name);
-    this.hasDiffered = accepted === null || accepted.includes(STALLED);
+    this.hasDiffered = accepted === null;
     if (accepted === null) this.#report.differences.push({ round: this.#name, commands: this.#sent, redis, keyval });
   }
 
@@ -117,6 +129,7 @@ function onBoth<T>([redis, keyval]: Pair, action: (client: RespClient) => Promis
 async function playRound(servers: Servers, report: Report, seed: number, round: number): Promise<boolean> {
   const source = new CommandSource(new Prng(seed).fork(`${round}`), `<${round}>`, servers.database);
   using conversation = new Conversation(servers, report, source.tag);
+  conversation.isInline = source.chance(0.1);
   const connect = (node: number): Promise<Pair> => conversation.connect(node, source.pick(['2', '3']));
   const own = await connect(round);
   const other = await connect(round + 1);
@@ -124,16 +137,21 @@ async function playRound(servers: Servers, report: Report, seed: number, round: 
   const subscriber = await connect(round);
   const subscribe = source.chance(0.5) ? ['subscribe', source.channel] : ['psubscribe', `${source.prefix}*`];
   await conversation.send(subscriber, [subscribe]);
-  for (const { isOther, commands, pauseMs } of planRound(source)) {
+  let blocked: Promise<void> | undefined;
+  for (const { isOther, commands, pauseMs, mode } of planRound(source)) {
     // RESET selects database 0.
     const sent = commands.flatMap((args) => (nameOf(args) === 'reset' ? [args, ['select', source.database]] : [args]));
-    await conversation.send(isOther ? other : own, sent);
+    const pair = isOther ? other : own;
+    if (mode === 'blocked') blocked = conversation.send(pair, sent);
+    else if (mode === 'scan') await conversation.scan(pair, sent[0] as Args);
+    else await conversation.send(pair, sent).then(() => conversation.hasDiffered || blocked);
     if (conversation.hasDiffered) return false;
     if (pauseMs !== undefined) await delay(pauseMs);
   }
   await conversation.send(own, [['publish', source.channel, LAST_MESSAGE], ['quit']]);
   if (!conversation.hasDiffered)
     conversation.compare(subscribe, ...(await onBoth(subscriber, (client) => readMessages(client).catch(String))));
+  await conversation.send(subscriber, [['reset']]);
   return !conversation.hasDiffered;
 }
 
@@ -143,29 +161,51 @@ async function readMessages(client: RespClient): Promise<string> {
   return messages;
 }
 
-/** Returns the sorted keys of a complete SCAN. */
-async function scanAll(client: RespClient, options: Args): Promise<string> {
+/** Returns the sorted elements of a complete scan, as one simple string. */
+async function scanAll(client: RespClient, args: Args): Promise<string> {
   const keys = new Set<string>();
   let cursor = '0';
   do {
-    client.send(['scan', cursor, ...options]);
+    client.send(args.with(args.indexOf('0'), cursor));
     const reply = await client.nextRaw();
     if (reply.startsWith('-')) return reply;
     const page = decodeReply(reply) as [string, string[]];
-    for (const key of page[1]) keys.add(key);
+    for (const key of groupsOf(page[1], /^[hz]/.test(nameOf(args)) ? 2 : 1)) keys.add(key);
     cursor = page[0];
   } while (cursor !== '0');
-  return JSON.stringify([...keys].sort());
+  return `+${[...keys].sort()}\r\n`;
 }
 
 async function compareAndFlush(servers: Servers, report: Report, wave: number, hasDiffered: boolean): Promise<void> {
   using conversation = new Conversation(servers, report, `after wave ${wave}`);
   conversation.hasDiffered = hasDiffered;
-  const pair = await conversation.connect(wave, '2');
-  for (const options of [[], ['count', '7', 'match', '*[aA]'], ['type', wave % 2 === 0 ? 'string' : 'hash']])
-    conversation.compare(['scan', '0', ...options], ...(await onBoth(pair, (client) => scanAll(client, options))));
+  const pair = await conversation.connect(wave, wave % 4 < 2 ? '2' : '3');
+  const types = ['string', 'stream', ...TYPES].map((type) => ['type', type, 'count', '100']);
+  for (const options of [[], ['count', '7', 'match', '*[aA]'], ...types])
+    await conversation.scan(pair, ['scan', '0', ...options]);
+  for (const node of [wave, wave + 1])
+    for (const command of [
+      ['subscribe', `channel${node}`],
+      ['psubscribe', 'shared*'],
+      ['psubscribe', `${node}*`],
+    ])
+      await conversation.send(await conversation.connect(node, '2'), [command]);
+  await conversation.send(pair, [
+    ['pubsub', 'numpat'],
+    ['pubsub', 'channels'],
+    ['client', 'setname', LISTED_NAME],
+    ['client', 'list'],
+  ]);
   const flush = wave % 2 === 0 || servers.database > 0 ? ['flushdb'] : ['flushall', 'sync'];
-  await conversation.send(pair, [['keys', '*'], ['dbsize'], flush, ['dbsize'], ['script', 'flush']]);
+  await conversation.send(pair, [
+    ['keys', '*'],
+    ['randomkey'],
+    ['dbsize'],
+    flush,
+    ['dbsize'],
+    ['randomkey'],
+    ['script', 'flush'],
+  ]);
 }
 
 /** Compares at least `commands` commands, unless there are many differences. It flushes both servers. */

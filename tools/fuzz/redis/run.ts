@@ -4,8 +4,9 @@ import { freeAddresses } from '../../cluster/addresses.ts';
 import { buildEntry } from '../../cluster/checkout.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
 import { integer, runTool, seed, usage } from '../../options.ts';
-import { isRedisInstalled, RedisServer } from '../../redis.ts';
-import { compareServers, differenceText, NODE_ARGS, Report } from './differential.ts';
+import { RedisServer } from '../../redis.ts';
+import { REFERENCE_ADVICE, referenceRedis } from '../../redis-program.ts';
+import { compareServers, differenceText, NODE_ARGS, REDIS_ARGS, Report } from './differential.ts';
 
 const PROGRESS_MS = 10_000;
 
@@ -29,9 +30,9 @@ await runTool(
     },
   },
   async (options) => {
-    if (!isRedisInstalled()) throw usage('redis-server is not on the PATH; install it, for example with apt');
+    if (referenceRedis() === undefined) throw usage(`Redis 7.2 is not installed; ${REFERENCE_ADVICE}`);
     console.log(`seed ${options.seed}`);
-    await using redis = await RedisServer.start();
+    await using redis = await RedisServer.start(REDIS_ARGS);
     const addresses = await freeAddresses(options.nodes, options.port);
     const args = options.database === 0 ? NODE_ARGS : [];
     await using cluster = await ProcessCluster.start({ addresses, entry: await buildEntry(), args });
@@ -42,7 +43,7 @@ await runTool(
     for (const difference of report.differences) console.log(differenceText(difference, options.history));
     for (const [name, count] of report.accepted) console.log(`accepted in ${count} replies: ${name}`);
     console.log(
-      `${report.total} commands with ${report.commands.size} names, ${report.large} above 64 KiB, ${report.differences.length} differences`,
+      `${report.total} commands with ${report.commands.size} names, ${report.wrongType} of a wrong type, ${report.large} above 64 KiB, ${report.differences.length} differences`,
     );
     return report.differences.length === 0 ? ExitCode.ok : ExitCode.error;
   },

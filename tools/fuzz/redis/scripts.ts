@@ -1,5 +1,5 @@
 /** Generates Lua scripts that call commands, compute with their replies, and return or raise every type of value. */
-import { type Args, type CommandSource, PUBLISH, READS, TTL_READS, WRITES } from './commands.ts';
+import { type Args, type CommandSource, PUBLISH } from './commands.ts';
 
 export interface Script {
   readonly source: string;
@@ -7,7 +7,8 @@ export interface Script {
   readonly args: Args;
 }
 
-const CALLED = [...WRITES, ...READS, ...PUBLISH, ['bogus'], ['multi'], ['watch', 'key']];
+const OTHER_CALLS = [...PUBLISH, ...PUBLISH, ['bogus'], ['multi'], ['watch', 'key']];
+const WRAPPERS = ['call', 'pcall'].map((name) => `return redis.${name}(unpack(ARGV))`);
 
 /**
  * A grammar, in which `<name>` stands for any rule of that name. It avoids what Lua leaves undefined: addresses, the
@@ -17,35 +18,47 @@ const RULES: Readonly<Record<string, string>> = {
   number: `0 | 1 | -1 | 7 | 3.99 | -2.5 | 0.1 | 1e15 | 2^31 | 2^53 | 1700000000123 | #KEYS | #ARGV | #(<string>)
     | (<number> + <number>) | (<number> - <number>) | (<number> * 1000) | (<number> / 3) | (<number> % 7)
     | math.floor(<number>) | math.ceil(<number>) | math.max(<number>, <number>) | math.abs(<number>)
-    | (tonumber(ARGV[1]) or 5) | select('#', <value>, <value>)`,
+    | (tonumber(ARGV[1]) or 5) | select('#', <value>, <value>) | <bits> | struct.size(<format>)
+    | (struct.unpack('>d', struct.pack('>d', <number>)))`,
+  bits: `5 | bit.tobit(<number>) | bit.bnot(<number>) | bit.band(<number>, <number>) | bit.bor(<number>, <number>, 8)
+    | bit.bxor(<number>, <number>) | bit.lshift(<number>, <number>) | bit.rshift(<number>, <number>)
+    | bit.arshift(<number>, 3) | bit.rol(<number>, <number>) | bit.ror(<number>, 9) | bit.bswap(<number>)`,
+  format: `'b' | 'B' | '>h' | '<H' | 'i' | '>I3' | 'l' | '>L' | 'i8' | 'T' | '!4xi' | ' x>I2'`,
   string: String.raw`'' | 'abc' | 'two words' | '\255\0\r\n' | '12' | KEYS[1] | ARGV[1] | ARGV[2] | type(<value>)
     | (<string> .. <string>) | (<string> .. (<number>)) | tostring(<number>) | string.upper(<string>)
     | string.sub(<string>, 2, -2) | string.rep(<string>, 2) | string.reverse(<string>) | redis.sha1hex(<string>)
     | string.format('%d', <number>) | string.format('%.3f:%5s', <number>, <string>) | string.format('%q', <string>)
     | (string.gsub(<string>, '%d+', '[%0]')) | table.concat({<string>, <number>}, ',')
-    | cjson.encode({<number>, <string>, {a = true}}) | cjson.decode(cjson.encode({<string>}))[1]`,
+    | cjson.encode({<number>, <string>, {a = true}}) | cjson.decode(cjson.encode({<string>}))[1]
+    | bit.tohex(<number>) | bit.tohex(<number>, -4) | struct.pack(<format>, <bits>) | string.sub(<string>, 1, 2^40)
+    | struct.pack('fs', <number>, <string>) | struct.pack('Bc0', 3, <string>)`,
   value: `nil | true | false | <number> | <number> | <string> | <string> | r[1] | r[#r] | r[#r] | {} | {<value>, <value>}
     | {ok = <string>} | {err = <string>} | redis.status_reply(<string>) | redis.error_reply('MY failure')
     | (r[1] == <value>) | (not <value>) | (<number> < <number>) | string.match(<string>, '%a+')
     | {string.find(<string>, 'b', 1, true)} | {string.byte(<string>, 1, 3)} | {unpack(KEYS)}
-    | {double = <number>} | {map = {a = <number>}}`,
+    | {double = <number>} | {map = {a = <number>}} | {set = {[<string>] = true}} | {set = {}}
+    | {big_number = '123456789012345678901234567890'} | {big_number = <string>} | type(redis.REDIS_VERSION)
+    | {struct.unpack(<format>, <string> .. '12345678')} | {struct.unpack('Bc0s', struct.pack('Bc0s', 2, 'ab', <string>))}`,
   statement: `r[#r + 1] = <call> | r[#r + 1] = <call> | r[#r + 1] = <call> | r[#r + 1] = <call> | r[#r + 1] = <value>
     | if <value> then r[#r + 1] = <call> else r[#r + 1] = <call> end
     | r[#r + 1] = {pcall(function() return <call> end)}
     | for i = 1, 3 do r[#r + 1] = redis.pcall('incrby', KEYS[1], i) end
-    | redis.call('set', KEYS[1], <number>) | r[#r + 1] = redis.pcall('append', KEYS[#KEYS], <value>)`,
+    | redis.set_repl(redis.REPL_ALL) | redis.call('set', KEYS[1], <number>) | r[#r + 1] = redis.pcall('append', KEYS[#KEYS], <value>)`,
   failure: `error('boom') | error({err = 'MY failure'}) | r = r.x.y | r = 1 + {} | r = missing | missing = 1
-    | assert(false, 'no') | redis.call() | r = = 1 | r = string.rep() | r = cjson.decode('{')`,
+    | assert(false, 'no') | redis.call() | r = = 1 | r = string.rep() | r = cjson.decode('{')
+    | r = struct.unpack('i', '') | r = struct.pack('?', 1) | r = bit.band('x') | redis.set_repl(99)`,
 };
 const CHOICES = new Map(Object.entries(RULES).map(([name, text]) => [name, text.split(/\s+\| /)]));
 const DEPTH_MAX = 4;
 
+/** Returns a script that may use undeclared keys. It calls only commands whose replies must be identical. */
 export function randomScript(source: CommandSource): Script {
   const argv = [source.integer(), source.value()];
+  const keys = source.chance(0.7) ? source.keys : source.keys.slice(0, 1);
   const call = (): string => {
-    const [name, ...args] = source.command(CALLED);
+    const [name, ...args] = source.chance(0.06) ? source.command(OTHER_CALLS) : source.dataCommand(true);
     const passed = args.map((arg) => {
-      if (source.keys.includes(arg)) return `KEYS[${source.keys.indexOf(arg) + 1}]`;
+      if (keys.includes(arg)) return `KEYS[${keys.indexOf(arg) + 1}]`;
       return /^-?[1-9]\d{0,13}$/.test(arg) && source.chance(0.5) ? arg : `ARGV[${argv.push(arg)}]`;
     });
     return `redis.${source.chance(0.5) ? 'call' : 'pcall'}(${[`'${name}'`, ...passed].join(', ')})`;
@@ -58,11 +71,17 @@ export function randomScript(source: CommandSource): Script {
     });
   const lines = source.several(0, 4, () => (source.chance(0.03) ? '<failure>' : '<statement>'));
   const text = expand(['local r = {}', ...lines, source.chance(0.6) ? 'return r' : 'return <value>'].join('\n'), 0);
-  const count = source.chance(0.02) ? source.pick(['-1', '99', 'x']) : `${source.keys.length}`;
-  return { source: text, args: [count, ...source.keys, ...argv] };
+  const count = source.chance(0.02) ? source.pick(['-1', '99', 'x']) : `${keys.length}`;
+  return { source: text, args: [count, ...keys, ...argv] };
 }
 
-/** Returns a script that only reads a TTL. Other scripts read none, because they could hide it from the tolerance. */
-export function ttlScript(source: CommandSource): Args {
-  return ['eval', `return redis.call('${source.pick(TTL_READS)[0]}', KEYS[1])`, '1', source.pick(source.keys)];
+/** Returns a script that only calls a command, so that its reply can be compared by the rules for that command. */
+export function wrap(source: CommandSource, args: Args): Args {
+  const keys = source.chance(0.5) ? source.keys : source.keys.slice(0, source.database === '0' ? 1 : 0);
+  return ['eval', source.pick(WRAPPERS), `${keys.length}`, ...keys, ...args];
+}
+
+/** Returns the command inside a result of `wrap`, and any other command unchanged. */
+export function unwrap(args: Args): Args {
+  return WRAPPERS.includes(args[1] ?? '') ? args.slice(3 + Number(args[2])) : args;
 }
