@@ -26,7 +26,7 @@ function decodeAt(text: string, start: number): { value: Value; end: number } | 
   let end = lineEnd + 2;
   if (type === '+' || type === '-') return { value: type + line, end };
   if (type === ':') return { value: Number.isSafeInteger(Number(line)) ? Number(line) : BigInt(line), end };
-  if (type === '_' || line === '-1') return { value: null, end };
+  if (type === '_' || (line === '-1' && '$*'.includes(type))) return { value: null, end };
   if (type === '$' || type === '=') {
     end += Number(line) + 2;
     return end > text.length ? end : { value: text.slice(lineEnd + 2, end - 2), end };

@@ -10,7 +10,7 @@
  *
  *   DONE   1 u8 | revision u64 | sum of the first increment i64
  *   MGOT   1 u8 | applied revision u64 | (revision u64 | valueLength u32 | value) for one or more of the gets, in order
- *          where a `getEntry` has deadline u48 | ttlMs u48 before its value, and omits a value above its limit
+ *          where a `getEntry` has deadline u48 | ttlMs u48 before its value, and omits or cuts a value above its limit
  *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
  */
 
@@ -113,6 +113,8 @@ export const ATOMIC_COUNT_BYTES = 2;
 export const OPERATION_HEAD_BYTES = 7;
 export const TTL_BYTES = 6;
 export const VALUE_LIMIT_BYTES = 4;
+/** A get with a limit returns this much of a longer value, which shows its Redis type (Y3). */
+export const VALUE_PREFIX_BYTES = 14;
 export const INCREMENT_AMOUNT = 6;
 export const INCREMENT_MIN = 14;
 export const INCREMENT_MAX = 22;

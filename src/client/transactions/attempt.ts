@@ -13,6 +13,7 @@ import {
   isGetKind,
   TTL_BYTES,
   VALUE_LIMIT_BYTES,
+  VALUE_PREFIX_BYTES,
 } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
@@ -262,8 +263,9 @@ export class Attempt {
       const start = at + ENTRY_HEAD_BYTES + (hasTtls ? ENTRY_TTL_BYTES : 0);
       const size = start > reply.length ? 0 : readU32(reply, at + 8);
       const key = wanted.shift() ?? extra[extras++];
-      const end =
-        hasTtls && size > (this.#link.valueLimitOf?.(key ?? '') ?? ATOMIC_VALUE_BYTES_MAX) ? start : start + size;
+      const limit = this.#link.valueLimitOf?.(key ?? '');
+      const isCut = hasTtls && size > (limit ?? ATOMIC_VALUE_BYTES_MAX);
+      const end = start + (isCut ? Math.min(size, limit === undefined ? 0 : VALUE_PREFIX_BYTES) : size);
       if (key === undefined || end > reply.length)
         throw new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
       const entry = {

@@ -1,5 +1,5 @@
 /** Evaluates the checks and gets of an MGET or MGTL at one instant (C3), and encodes the body of the reply. */
-import { readU32 } from '../../base/bytes.ts';
+import { copyBytes, readU32 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import {
   ATOMIC_LIMITS,
@@ -8,6 +8,7 @@ import {
   AtomicKind,
   AtomicReader,
   isGetKind,
+  VALUE_PREFIX_BYTES,
 } from '../../protocol/atomic-codec.ts';
 import { DoneOutcome } from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
@@ -56,7 +57,8 @@ export function writeMultiGot(
     const length = slot < 0 ? 0 : keys.valueLength(slot);
     const defaultLimit = get.kind === AtomicKind.get ? ATOMIC_LIMITS.valueBytes : ATOMIC_VALUE_BYTES_MAX;
     const isLarge = length > (hasLimit ? readU32(bytes, get.keyEnd) : defaultLimit);
-    if (!isLarge && frames.frameBytes + length > LARGE_PAGE_BYTES) break;
+    const sent = isLarge ? Math.min(length, hasLimit ? VALUE_PREFIX_BYTES : 0) : length;
+    if (frames.frameBytes + sent > LARGE_PAGE_BYTES) break;
     if (isLarge && get.kind === AtomicKind.get) return get;
     writeRevision(frames, keys, slot);
     frames.u32(length);
@@ -66,10 +68,11 @@ export function writeMultiGot(
       // The key was alive when a deferred read arrived, so its deadline may have passed since.
       frames.u48(deadlineMs === 0 ? 0 : Math.max(1, deadlineMs - nowMs));
     }
-    if (isLarge) continue;
-    frames.reserve(length);
-    if (length > 0) keys.copyValue(slot, frames.buffer, frames.length);
-    frames.length += length;
+    if (sent === 0) continue;
+    frames.reserve(sent);
+    const offset = keys.valueOffset(slot);
+    copyBytes(keys.valueChunk(slot), offset, offset + sent, frames.buffer, frames.length);
+    frames.length += sent;
   }
   return null;
 }

@@ -194,3 +194,13 @@ test('when the queue of transactions that wait to read the same key reaches its 
   t.deepEqual([replies.length, new Set(replies.map(({ kind }) => kind))], [18, new Set(['MGOT'])]);
   t.true(own.node.dataPlane.turns.bytes <= 8 * 2 ** 20);
 });
+
+test('a get with a value limit returns the first 14 bytes of a longer value', (t) => {
+  const own = new ScriptedClient(new ScriptedNode());
+  const read = (payload: string, limit: number): string => {
+    own.write('PUTK', { key: 'k', payload });
+    return own.request('MGET', bodies.multiGet([[11, 'k', u32(limit)]])).body.toString('latin1', 33);
+  };
+  const text = '0123456789abcdef';
+  t.deepEqual([read('short', 0), read(text, 15), read(text, 16)], ['short', text.slice(0, 14), text]);
+});

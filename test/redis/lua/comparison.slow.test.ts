@@ -181,7 +181,7 @@ function call(args: readonly string[]): Reply {
 }
 
 for (const protocol of [2, 3] as const) {
-  needs('redis')(`scripts return the same replies and error texts as in Redis, in RESP${protocol}`, async (t) => {
+  needs('redis-reference')(`scripts return the same replies and error texts as in Redis, in RESP${protocol}`, async (t) => {
     await using redis = await RedisServer.start();
     const socket = connect(redis.port, '127.0.0.1').setEncoding('latin1');
     let received = '';
