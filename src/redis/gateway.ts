@@ -77,7 +77,7 @@ export class RedisGateway {
     this.stats = node.requestStats.redis;
     this.buffers = new Buffers(node.context, this.#connections);
     this.keys = new NativeKeys(node, clients);
-    this.transactions = new Transactions(node.context, this.keys);
+    this.transactions = new Transactions(node, this.keys);
     this.broker = new Broker(node.context, clients);
     this.executor = new Executor(this.keys, this.transactions, this.toReply);
     const others = new OtherNodes(node.context, clients);

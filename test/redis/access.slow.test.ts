@@ -196,3 +196,14 @@ test.serial('a waiting BLPOP pops nothing after its user has lost a permission o
   t.is(firstWord(await reduced.next()), '-NOPERM');
   t.is(await pusher.call('LLEN', 'list'), 1);
 });
+
+test.serial('a script needs the permission of each command for its undeclared keys', async (t) => {
+  const { logIn } = await guardedNode(t, [anna, { name: 'bert', read: ['{a}own', '{a}shared'], write: ['{a}own'] }]);
+  await (await logIn('anna')).call('MSET', '{a}shared', 1, '{a}secret', 2);
+  const bert = await logIn('bert');
+  const run = async (...args: string[]) =>
+    firstWord(await bert.call('EVAL', 'return redis.call(unpack(ARGV))', 1, '{a}own', ...args));
+  t.is(await run('get', '{a}shared'), '1');
+  t.is(await run('del', '{a}shared'), '-NOPERM');
+  t.is(await run('get', '{a}secret'), '-NOPERM');
+});

@@ -30,7 +30,7 @@ test.serial('commands and scripts use any keys of a database together, and see n
   const script = "return {KEYS, ARGV, redis.call('mget', KEYS[1], 'e')}";
   const [result] = await client.pipeline(['EVAL', script, '2', 'd', 'e', 'd'], ['SELECT', '3']);
   t.deepEqual(result, [['d', 'e'], ['d'], ['4', 'a']]);
-  t.regex(`${await client.call('EVAL', script, '1', 'd')}`, /undeclared key 'e'/);
+  t.deepEqual(await client.call('EVAL', script, '1', 'd'), [['d'], [], [null, null]]);
   t.deepEqual(await inTurn(client, 'GET d', 'GET redis/{db2}/d', 'RESET', 'GET redis/{db2}/d'), [
     null,
     null,

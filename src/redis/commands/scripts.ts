@@ -1,21 +1,22 @@
 /** EVAL and its relatives, and the commands that a script calls. */
 import { hash } from 'node:crypto';
-import { nameOf } from '../../client/transactions/operations.ts';
+import { nameOf, tagOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, syntaxError, unknownSubcommandError } from '../errors.ts';
+import { arityError, RestrictionError, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
-import type { Overlay } from '../execution/overlay.ts';
-import { executeCall } from '../execution/transactions.ts';
+import { executeCall, type Run } from '../execution/run.ts';
+import type { Unit } from '../execution/unit.ts';
 import type { LuaEngine, Script } from '../lua/engine.ts';
-import { SCRIPT_BYTES_MAX, TimeLimit } from '../lua/limits.ts';
+import { SCRIPT_BYTES_MAX, ScriptLimitError, TimeLimit } from '../lua/limits.ts';
 import { bytesOfText, OK, type Reply, ReplyError } from '../reply.ts';
-import { callOf } from '../requests.ts';
+import { callOf, slotOf } from '../requests.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
 import {
   type Args,
   type Call,
   type Command,
+  type ConnectionCommand,
   type DataCommand,
   hasValidArity,
   mergeOrFail,
@@ -25,7 +26,18 @@ import {
 import { helpOf } from './server.ts';
 
 /** Looks up the commands that scripts call. It is passed in, because the table of commands includes these. */
-type FindCommand = (name: string) => Command | undefined;
+interface Table {
+  commandOf(name: string): Command | undefined;
+  unknownCommandError(args: Args): ReplyError;
+}
+
+/** What the commands of a running script need. */
+interface Caller {
+  readonly run: Run;
+  readonly script: Call;
+  readonly table: Table;
+  readonly time: Reply;
+}
 
 /** Returns no keys if their number is invalid, which `runScript` reports. */
 function keyIndexesOf(args: Args): readonly number[] {
@@ -67,34 +79,52 @@ function prepareSha(call: Call): Promise<void> | void {
   });
 }
 
-function runScript(overlay: Overlay, call: Call, findCommand: FindCommand): Reply {
+function runScript(run: Run, call: Call, table: Table): Reply {
   const { connection, args, keys, script } = call;
   const count = integerOf(args[2] as string);
   if (count > args.length - 3) throw new ReplyError("ERR Number of keys can't be greater than number of args");
   if (count < 0) throw new ReplyError("ERR Number of keys can't be negative");
   if (script === null) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.');
-  const { scripts } = connection.gateway;
-  overlay.scriptLimit ??= new TimeLimit();
-  const restart = overlay.savepoint(keys);
+  const { node, scripts } = connection.gateway;
+  const unit = run.unit as Unit;
+  unit.scripts ??= { inputs: new Map(), limit: new TimeLimit(), wasLimitRenewed: false };
+  const shared = unit.scripts;
+  const inputs = shared.inputs.get(call) ?? {
+    seed: node.context.ports.random.u32() * 2 ** 16 + (node.context.ports.random.u32() >>> 16),
+    time: (table.commandOf('time') as ConnectionCommand).serve(connection, ['time']) as Reply,
+  };
+  shared.inputs.set(call, inputs);
+  const caller = { run, script: call, table, time: inputs.time };
+  const restart = run.savepoint();
   try {
     return (scripts.engine as LuaEngine).run({
       user: connection.user.name,
       script,
       keys: keys.map((key) => key.slice(call.prefix.length)),
       args: args.slice(3 + keys.length),
-      call: (called) => callFromScript(overlay, call, findCommand(called[0] ?? ''), called),
+      call: (called) => callFromScript(caller, called),
       restart,
-      limit: overlay.scriptLimit,
+      seed: inputs.seed,
+      limit: shared.limit,
     });
   } catch (error) {
     restart();
-    throw error;
+    if (!(error instanceof ScriptLimitError && run.isDiscarded) || shared.wasLimitRenewed) throw error;
+    // The script may have looped only because a key looked absent.
+    shared.limit = new TimeLimit();
+    shared.wasLimitRenewed = true;
+    return run.abandon();
   }
 }
 
 /** Runs a command for `redis.call`. It throws only errors that the script must not catch. */
-function callFromScript(overlay: Overlay, script: Call, command: Command | undefined, args: Args): Reply {
-  if (command === undefined) return new ReplyError('ERR Unknown Redis command called from script');
+function callFromScript({ run, script, table, time }: Caller, args: Args): Reply {
+  const command = table.commandOf(args[0] ?? '');
+  if (command === undefined) {
+    const { message } = table.unknownCommandError(args.slice(0, 1));
+    const detail = message.replace(/^ERR (?:unknown command )?|, with args beginning with: $/g, '');
+    return new ReplyError(`ERR Unknown Redis command called from script: ${detail}`);
+  }
   if (!hasValidArity(command, args))
     return new ReplyError('ERR Wrong number of args calling Redis command from script');
   if (command.form === 'connection' ? command.scope !== 'script' : command.form === 'data' && command.prepare)
@@ -103,26 +133,37 @@ function callFromScript(overlay: Overlay, script: Call, command: Command | undef
   if (script.command.effect === 'read' && data.form === 'data' && data.effect !== 'read')
     return new ReplyError('ERR Write commands are not allowed from read-only scripts.');
   try {
+    if (command.name === 'time') return time;
     if (command.form === 'connection') return command.serve(script.connection, args) as Reply;
-    if (command.form === 'data') return executeCall(checkedCall(script, command, args), overlay);
-    const calls = command.split(args).map((part) => checkedCall(script, command.part, part));
+    if (command.form === 'data') return executeCall(checkedCall(run, script, command, args), run);
+    const calls = command.split(args).map((part) => checkedCall(run, script, command.part, part));
     return mergeOrFail(
       command,
-      calls.map((call) => executeCall(call, overlay)),
+      calls.map((call) => executeCall(call, run)),
     );
   } catch (error) {
-    if (error instanceof KeyvalError && error.code === 'KV_TOO_LARGE') throw error;
+    if (error instanceof RestrictionError || (error instanceof KeyvalError && error.code === 'KV_TOO_LARGE'))
+      throw error;
     return script.connection.gateway.toReply(error);
   }
 }
 
-function checkedCall(script: Call, command: DataCommand, args: Args): Call {
-  const call = callOf(script.connection, command, args, script.prefix);
-  const undeclared = call.keys.find((key) => !script.keys.includes(key));
-  if (undeclared === undefined) return call;
-  throw new ReplyError(
-    `ERR Script attempted to access the undeclared key ${bytesOfText(nameOf({ key: undeclared.slice(script.prefix.length) }))}; pass every key in KEYS`,
-  );
+/** Checks the permissions and the slot of a command's keys, and records those that are not in KEYS (Y11). */
+function checkedCall(run: Run, { connection, prefix, keys }: Call, command: DataCommand, args: Args): Call {
+  const call = callOf(connection, command, args, prefix);
+  const { slot } = run.unit as Unit;
+  for (const key of call.keys) {
+    if (keys.includes(key)) continue;
+    if (slotOf(connection, key) !== slot)
+      throw new RestrictionError(
+        `CROSSSLOT the script had no effect, because its undeclared key ${bytesOfText(nameOf({ key }))} shares no hash tag with its KEYS; use database 1 (redis://HOST:PORT/1), where any keys work together, or pass a key with the same {tag} in KEYS`,
+        'its keys span hash tags',
+      );
+    if (slot === '' && tagOf(key) !== tagOf(keys[0] ?? prefix))
+      connection.gateway.node.context.transactions.crossTag.redis += 1;
+    run.useUndeclared(key);
+  }
+  return call;
 }
 
 async function serveScript(connection: Connection, args: Args): Promise<Reply> {
@@ -147,7 +188,7 @@ async function serveScript(connection: Connection, args: Args): Promise<Reply> {
   return OK;
 }
 
-export function scriptCommands(findCommand: FindCommand): Command[] {
+export function scriptCommands(table: Table): Command[] {
   const evaluation = (name: string, prepare: typeof prepareSha, isReadOnly: boolean): DataCommand => ({
     form: 'data',
     name,
@@ -156,7 +197,7 @@ export function scriptCommands(findCommand: FindCommand): Command[] {
     effect: isReadOnly ? 'read' : 'script',
     keyIndexes: keyIndexesOf,
     prepare,
-    run: (overlay, _, call) => runScript(overlay, call, findCommand),
+    run: (overlay, _, call) => runScript(overlay as Run, call, table),
   });
   return [
     evaluation('eval', prepareSource, false),

@@ -28,7 +28,7 @@ for (const group of [
   channelCommands,
   lockCommands,
   sessionCommands,
-  scriptCommands(commandOf),
+  scriptCommands({ commandOf, unknownCommandError }),
   serverCommands(commands),
 ])
   for (const command of group) commands.set(command.name, command);

@@ -49,7 +49,11 @@ export class Executor implements Runner {
     const { task, calls, keys, isAtomic, watched, fence } = unit;
     if (task !== null) return [await task()];
     try {
-      return (await this.#transactions.run([unit], keys))[0] as Outcome;
+      const run = (): Promise<Outcome[]> => this.#transactions.run([unit], keys);
+      const [outcome] = unit.awaitedBytes === 0 ? await run() : [];
+      if (outcome !== undefined) return outcome;
+      const { connection, reply } = calls[0] as Call;
+      return (await connection.withLargeValue(reply, unit.awaitedBytes, run))[0] as Outcome;
     } catch (error) {
       if (!(error instanceof KeyvalError) || (error.code !== 'KV_TOO_LARGE' && error.code !== 'KV_VERSION'))
         throw error;
@@ -115,7 +119,11 @@ export class Executor implements Runner {
       outcomes = reply instanceof OutageError ? units.map(() => reply) : null;
     }
     if (outcomes === null) returnAll(batch);
-    else {
+    else if (outcomes.length === 0) {
+      // The first unit waits for its client outside the batches, where it delays no other connection.
+      batches.requeue(batch, 1);
+      returnAll({ ...batch, queues: batch.queues.slice(0, 1) });
+    } else {
       batches.requeue(batch, outcomes.length);
       for (const [at, unit] of units.entries()) (unit.scheduler as Scheduler).end(unit, outcomes[at] as Outcome);
     }

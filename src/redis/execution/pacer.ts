@@ -1,6 +1,6 @@
 /**
- * Limits scripts and MULTI blocks to half of a node's time (X14). Each has a time limit of its own, but many of them in
- * a row would still keep the node from serving anything else.
+ * Limits scripts, MULTI blocks and commands on large values to half of a node's time (X14, Y6). Each is short, but many
+ * of them in a row would still keep the node from serving anything else.
  */
 import type { Clock, Timers } from '../../base/ports.ts';
 import { delay } from '../../waiting.ts';
@@ -29,8 +29,14 @@ export class Pacer {
     return this.#pause;
   }
 
-  /** Records that units have run from `startMs` until now. */
-  charge(startMs: number): void {
-    this.#evenAtMs = Math.max(this.#evenAtMs, startMs) + (this.#ports.clock.monotonicMs() - startMs) / SHARE;
+  /** Calls `work`, and counts the time until it returns. */
+  charge<T>(work: () => T): T {
+    const { clock } = this.#ports;
+    const startMs = clock.monotonicMs();
+    try {
+      return work();
+    } finally {
+      this.#evenAtMs = Math.max(this.#evenAtMs, startMs) + (clock.monotonicMs() - startMs) / SHARE;
+    }
   }
 }

@@ -1,12 +1,24 @@
 /** A unit is what the gateway orders and executes: calls in one slot that take effect together, or another task. */
 import type { Fence } from '../../client/input/fence.ts';
 import type { Call, Effect } from '../commands/command.ts';
+import type { TimeLimit } from '../lua/limits.ts';
 import type { Reply, ReplyError } from '../reply.ts';
 import type { Watched } from './overlay.ts';
 import type { Scheduler } from './scheduler.ts';
 
 /** The replies of a unit's calls, the error with which the entire unit failed, or null if a watched key has changed. */
 export type Outcome = readonly Reply[] | ReplyError | null;
+
+/** What the runs of a unit's scripts share, so that they name the same keys and have one time limit (Y11). */
+export interface ScriptRuns {
+  /** For each script, the seed of `math.random` and the reply to TIME. */
+  readonly inputs: Map<Call, { readonly seed: number; readonly time: Reply }>;
+  limit: TimeLimit;
+  wasLimitRenewed: boolean;
+}
+
+/** The names of the writes whose reply can contain a value. */
+const RETURNING_WRITES = /^get|pop|move$/;
 
 export class Unit {
   readonly slot: string;
@@ -35,6 +47,11 @@ export class Unit {
   isAlone = false;
   /** The lock that the unit releases, if it is a KV.UNLOCK outside a block. */
   releasedLock: string | null = null;
+  /** The keys outside their KEYS that the unit's scripts have used in their latest run. */
+  undeclared: Set<string> | null = null;
+  scripts: ScriptRuns | null = null;
+  /** If not 0, the unit runs alone, once its connection has memory for a reply of this size. */
+  awaitedBytes = 0;
 
   // The scheduler maintains the remaining fields.
   scheduler: Scheduler | null = null;
@@ -61,7 +78,8 @@ export class Unit {
     this.onEnded = onEnded;
     this.isRelayed = effect === 'publish' && keys.length === 0 && calls.every(({ prefix }) => prefix !== '');
     for (const { command, script } of calls)
-      if (script !== null || command.name.startsWith('get')) this.valueCount += 1;
+      if (script !== null || (command.effect === 'read' ? !command.ignoresValues : RETURNING_WRITES.test(command.name)))
+        this.valueCount += 1;
   }
 }
 

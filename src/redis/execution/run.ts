@@ -1,0 +1,141 @@
+/** One run of a batch's units on an overlay. It is discarded if a script has used a key that was not read (Y11). */
+import type { Clock } from '../../base/ports.ts';
+import type { ReadEntry } from '../../client/transactions/attempt.ts';
+import { KeyvalError } from '../../errors.ts';
+import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import type { Call } from '../commands/command.ts';
+import { TimeLimit } from '../lua/limits.ts';
+import { type Reply, ReplyError } from '../reply.ts';
+import { Overlay } from './overlay.ts';
+import type { Outcome, Unit } from './unit.ts';
+
+/** A batch takes no further unit after running for this long, or once its replies have this size. */
+const BATCH_MS_MAX = 5;
+const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
+/** A unit with many calls fails without effects after running for this long. */
+const UNIT_MS_MAX = 250;
+/** A run stops after this many uses of unread keys, because a script may loop until one of them exists. */
+const MISSES_MAX = 1024;
+/** The approximate memory of a reply's element, apart from its content. */
+const ELEMENT_BYTES = 16;
+
+export interface Source {
+  entryOf(key: string): ReadEntry;
+  /** Returns whether a key has been read together with its value. */
+  covers(key: string): boolean;
+}
+
+export class Run extends Overlay {
+  /** The outcomes of the first unit and of those after it that fit. They are invalid if the run is discarded. */
+  readonly outcomes: Outcome[] = [];
+  /** The unit that is running. */
+  unit: Unit | null = null;
+  readonly #source: Source;
+  readonly #clock: Clock;
+  #misses = 0;
+  #replyBytes = 0;
+
+  constructor(source: Source, clock: Clock, limits: AtomicLimits) {
+    super(source, clock.unixMs(), limits);
+    this.#source = source;
+    this.#clock = clock;
+  }
+
+  get isDiscarded(): boolean {
+    return this.#misses > 0;
+  }
+
+  /** Records that the current unit's script uses a key outside its KEYS. The caller has checked its slot and permissions. */
+  useUndeclared(key: string): void {
+    const unit = this.unit as Unit;
+    unit.undeclared ??= new Set();
+    unit.undeclared.add(key);
+    if (!this.#source.covers(key) && ++this.#misses >= MISSES_MAX) this.abandon();
+  }
+
+  /** Ends a discarded run early, with an error that no script can catch. */
+  abandon(): never {
+    throw new KeyvalError('KV_TOO_LARGE', 'the script has used keys that were not read');
+  }
+
+  /** @throws KeyvalError if a unit exceeds a limit in a run that is not discarded. */
+  execute(units: readonly Unit[]): void {
+    const untilMs = this.#clock.monotonicMs() + BATCH_MS_MAX;
+    try {
+      for (const unit of units) {
+        this.outcomes.push(this.#executeUnit(unit));
+        const isHalfFull =
+          2 * this.messages.length >= ATOMIC_OPERATIONS_MAX || 2 * this.writtenBytes >= ATOMIC_BYTES_MAX;
+        if (isHalfFull || this.#replyBytes >= BATCH_REPLY_BYTES_MAX || this.#clock.monotonicMs() > untilMs) break;
+      }
+    } catch (error) {
+      if (!(this.isDiscarded && error instanceof KeyvalError)) throw error;
+      this.outcomes.push(null);
+    }
+  }
+
+  /** Undoes what the units have recorded outside the overlay. */
+  undo(): void {
+    for (const undo of this.undos.splice(0)) undo();
+  }
+
+  #executeUnit(unit: Unit): Outcome {
+    const { watched, calls } = unit;
+    if (watched !== null)
+      for (const [key, state] of watched) if (state === null || !this.isUnchanged(key, state)) return null;
+    this.unit = unit;
+    // A run that was discarded because of another unit does not count against this one.
+    if (unit.scripts !== null && unit.undeclared === null) unit.scripts.limit = new TimeLimit();
+    unit.undeclared = null;
+    this.#recordChanges(unit);
+    const limit = calls.length > 1 ? new TimeLimit(UNIT_MS_MAX) : null;
+    limit?.start(this.#clock.monotonicMs());
+    const replies = calls.map((call) => {
+      if (limit?.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
+      if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
+      const reply = executeCall(call, this);
+      this.#replyBytes += sizeOfReply(reply);
+      return reply;
+    });
+    this.#recordChanges(unit);
+    return replies;
+  }
+
+  /**
+   * Makes the connection's next EXEC fail if a watched key of the unit has changed. An uncommitted change counts
+   * immediately, because that EXEC may be in the same batch.
+   */
+  #recordChanges({ observed, keys }: Unit): void {
+    if (observed === null) return;
+    for (const key of keys) {
+      const state = observed.get(key);
+      if (!state || this.isUnchanged(key, state)) continue;
+      observed.set(key, null);
+      if (this.changes.has(key)) this.undos.push(() => observed.set(key, state));
+    }
+  }
+}
+
+function blockLimitError(limit: string): KeyvalError {
+  return new KeyvalError('KV_TOO_LARGE', `a MULTI block may ${limit}; use smaller blocks`);
+}
+
+/** Estimates the memory of a reply of any shape. */
+function sizeOfReply(reply: unknown): number {
+  if (typeof reply === 'string') return ELEMENT_BYTES + reply.length;
+  let bytes = ELEMENT_BYTES;
+  if (typeof reply === 'object' && reply !== null)
+    for (const part of Array.isArray(reply) ? reply : Object.values(reply)) bytes += sizeOfReply(part);
+  return bytes;
+}
+
+/** Runs a call. As in Redis, its error is its reply, and does not stop the other calls of a MULTI block. */
+export function executeCall(call: Call, overlay: Overlay): Reply {
+  try {
+    return call.command.run(overlay, call.args, call);
+  } catch (error) {
+    if (error instanceof ReplyError) return error;
+    throw error;
+  }
+}
