@@ -8,6 +8,8 @@ import { delay } from '../../waiting.ts';
 const SHARE = 0.5;
 /** How far the units may be ahead of their share before they pause. */
 const BURST_MS = 10;
+/** No unit may run this long, so any further time is a pause of the node, for which later units must not wait. */
+const CHARGE_MS_MAX = 500;
 
 export class Pacer {
   readonly #ports: { readonly clock: Clock; readonly timers: Timers };
@@ -36,7 +38,9 @@ export class Pacer {
     try {
       return work();
     } finally {
-      this.#evenAtMs = Math.max(this.#evenAtMs, startMs) + (clock.monotonicMs() - startMs) / SHARE;
+      const nowMs = clock.monotonicMs();
+      const usedMs = Math.min(nowMs - startMs, CHARGE_MS_MAX);
+      this.#evenAtMs = Math.max(this.#evenAtMs, nowMs - usedMs) + usedMs / SHARE;
     }
   }
 }

@@ -24,16 +24,20 @@ scenario(
     await cycle();
     t.is(reads(), 6);
 
-    // One script seems to take a second, as if the operating system had suspended the node.
+    // One script seems to take a minute, as if the operating system had suspended the node.
     const { charge } = Pacer.prototype;
-    function chargeMore(this: Pacer, startMs: number): void {
-      charge.call(this, startMs - 1000);
+    const { clock } = nodeOf(c.backups[0]).context.ports;
+    function chargeMore(this: Pacer, work: () => unknown): unknown {
+      const earlierMs = clock.monotonicMs() - 60_000;
+      mock.method(clock, 'monotonicMs', () => earlierMs, { times: 1 });
+      return charge.call(this, work);
     }
     mock.method(Pacer.prototype, 'charge', chargeMore, { times: 1 });
     const startMs = c.sim.world.nowMs;
     await cycle();
     t.is(reads(), 6);
-    t.true(c.sim.world.nowMs - startMs > 1000, 'a predicted script waits for its share of the time (X14)');
+    t.true(c.sim.world.nowMs - startMs > 400, 'a predicted script waits for its share of the time (X14)');
+    t.true(c.sim.world.nowMs - startMs < 1000, 'it does not wait for as long as the node was paused');
 
     t.is(await run(ACQUIRE, 'a'), 1);
     await kv.put('job', 'b');
