@@ -115,11 +115,17 @@ test('data commands fail after an invalid database was selected', async (t) => {
   );
 });
 
-test('the command of a data type that keyval lacks fails with an error that names the type', async (t) => {
-  t.is(
-    await (await connected(t)).call('HSET', 'a', 'b', 'c'),
-    "-ERR unknown command 'HSET': keyval has no hashes; it stores only strings",
-  );
+test('the command of a feature that keyval lacks fails with an error that names the feature', async (t) => {
+  const client = await connected(t);
+  for (const [names, problem] of [
+    ['BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP XADD XREADGROUP', 'is no job queue'],
+    ['HEXPIRE HPEXPIREAT HTTL HPERSIST HSETEX', 'has no TTLs for hash fields'],
+    ['SORT SORT_RO', 'has no SORT'],
+    ['GEOADD GEOSEARCHSTORE', 'has no geospatial indexes'],
+  ] as const)
+    for (const name of names.split(' '))
+      t.regex(`${await client.call(name, 'a')}`, new RegExp(`^-ERR unknown command '${name}': keyval ${problem}`));
+  t.is(await client.call('ZAD', 'a'), "-ERR unknown command 'ZAD', with args beginning with: 'a' ");
 });
 
 test('INFO counts the keys, and the HELP that an unknown subcommand recommends exists', async (t) => {

@@ -11,7 +11,7 @@ import { type Reply, ReplyError } from '../reply.ts';
 export type Args = readonly string[];
 
 /** What a unit may do. Every effect other than `read` and `write` can release a lock (X8). */
-export type Effect = 'read' | 'write' | 'delete' | 'publish' | 'script' | 'unlock' | 'several';
+export type Effect = 'read' | 'write' | 'delete' | 'remove' | 'push' | 'publish' | 'script' | 'unlock' | 'several';
 
 interface Named {
   /** The name in lower case. */

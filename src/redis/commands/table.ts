@@ -10,10 +10,14 @@ import { counterCommands } from './counters.ts';
 import { databaseCommands } from './database.ts';
 import { hashCommands } from './hashes.ts';
 import { keyCommands } from './keys.ts';
+import { listCommands } from './lists.ts';
 import { lockCommands } from './locks.ts';
 import { scriptCommands } from './scripts.ts';
 import { serverCommands } from './server.ts';
 import { sessionCommands } from './session.ts';
+import { setOperationCommands } from './set-operations.ts';
+import { setCommands } from './sets.ts';
+import { sortedSetCommands } from './sorted-sets.ts';
 import { stringCommands } from './strings.ts';
 
 const commands: Map<string, Command> = new Map();
@@ -22,6 +26,10 @@ for (const group of [
   counterCommands,
   keyCommands,
   hashCommands,
+  listCommands,
+  setCommands,
+  sortedSetCommands,
+  setOperationCommands,
   databaseCommands,
   blockCommands,
   [blpop],
@@ -33,18 +41,26 @@ for (const group of [
 ])
   for (const command of group) commands.set(command.name, command);
 
-/** The commands of the Redis features that keyval does not have, by the name of the feature. */
-const MISSING_FEATURES: Readonly<Record<string, RegExp>> = {
-  hashes:
-    /^h(?:del|exists|p?expire\w*|get\w*|incrby\w*|keys|len|m[gs]et|persist|p?ttl|randfield|scan|set\w*|strlen|vals)$/,
-  lists: /^(?:b?[lr]pop\w*|[lr]pushx?|b?lm(?:ove|pop)|l(?:index|insert|len|pos|range|rem|set|trim))$/,
-  sets: /^s(?:add|card|diff\w*|inter\w*|m?ismember|members|move|pop|randmember|rem|scan|union\w*)$/,
-  'sorted sets': /^(?:b?z\w+|geo\w+)$/,
-  streams: /^x(?:ack|add|autoclaim|claim|del|group|info|len|pending|range|read\w*|revrange|setid|trim)$/,
-  functions: /^(?:function|fcall\w*)$/,
-  'bitmaps or HyperLogLogs': /^(?:[gs]etbit|bit\w+|pf\w+)$/,
-  Sentinel: /^sentinel$/,
-};
+/** The commands of the Redis features that keyval lacks, and what their errors say. Queue workers fail early (Y13). */
+const MISSING_FEATURES: readonly (readonly [names: RegExp, problem: string])[] = [
+  [
+    /^b(?:rpop|rpoplpush|lmove|[lz]mpop|zpopmin|zpopmax)$/,
+    'is no job queue, because a collection holds at most 1 MiB; use another server for queues',
+  ],
+  [
+    /^x(?:ack\w*|add|autoclaim|claim|del\w*|group|info|len|pending|range|read\w*|revrange|setid|trim)$/,
+    'is no job queue and has no streams; use another server for them',
+  ],
+  [
+    /^h(?:p?expire(?:at|time)?|persist|p?ttl|[gs]etex)$/,
+    'has no TTLs for hash fields; use EXPIRE on the hash, or one key for each field',
+  ],
+  [/^sort(?:_ro)?$/, 'has no SORT; use a sorted set, or sort in the client'],
+  [/^geo(?:add|dist|hash|pos|radius\w*|search\w*)$/, 'has no geospatial indexes'],
+  [/^(?:function|fcall\w*)$/, 'has no functions; use EVAL'],
+  [/^(?:[gs]etbit|bit\w+|pf\w+)$/, 'has no bitmaps or HyperLogLogs'],
+  [/^sentinel$/, "has no Sentinel; use the client's standalone mode"],
+];
 
 export function commandOf(name: string): Command | undefined {
   return commands.get(name) ?? commands.get(optionOf(name));
@@ -53,8 +69,8 @@ export function commandOf(name: string): Command | undefined {
 /** Returns Redis's error, on whose start clients fall back to older commands. */
 export function unknownCommandError([name = '', ...args]: Args): ReplyError {
   const start = `ERR unknown command '${shortened(name)}'`;
-  const missing = Object.entries(MISSING_FEATURES).find(([, names]) => names.test(optionOf(name)));
-  if (missing !== undefined) return new ReplyError(`${start}: keyval has no ${missing[0]}; it stores only strings`);
+  const missing = MISSING_FEATURES.find(([names]) => names.test(optionOf(name)));
+  if (missing !== undefined) return new ReplyError(`${start}: keyval ${missing[1]}`);
   let listed = '';
   for (const argument of args)
     if (listed.length < 128) listed += `'${shortened(argument).slice(0, 128 - listed.length)}' `;

@@ -1,0 +1,58 @@
+/** The commands of sets, except those that combine several. */
+import { syntaxError } from '../errors.ts';
+import type { Overlay } from '../execution/overlay.ts';
+import { type Reply, ReplySet } from '../reply.ts';
+import { collectionCommand, randomCommand, scanCommand } from './collections.ts';
+import { type Args, type Call, type Command, READ_WRITE, WRITE } from './command.ts';
+import { countOf, moveCommand, readCommand, removeCommand } from './elements.ts';
+
+function add(overlay: Overlay, key: string, members: Args): number {
+  const set = overlay.open(key, 'set');
+  const added = set.put(members.map((member) => ({ member })));
+  if (added > 0) overlay.save(key, set);
+  return added;
+}
+
+function move(overlay: Overlay, [, source = '', target = '', member = '']: Args): Reply {
+  const set = overlay.open(source, 'set');
+  if (set.length === 0 || source === target) return Number(set.has(member));
+  // The target's type is checked even if the member is missing.
+  overlay.open(target, 'set');
+  if (set.remove([member]) === 0) return 0;
+  overlay.save(source, set);
+  add(overlay, target, [member]);
+  return 1;
+}
+
+function popRandom(overlay: Overlay, [, key = '', countText, extra]: Args, { connection }: Call): Reply {
+  if (extra !== undefined) throw syntaxError();
+  const count = countOf(countText ?? '1');
+  const { random } = connection.gateway.node.context.ports;
+  const set = overlay.open(key, 'set');
+  // Floyd's sampling draws indexes, which saves searching the set for each popped member.
+  const isDrawn = new Uint8Array(set.length);
+  const members: string[] = [];
+  for (let last = Math.max(set.length - count, 0); last < set.length; last += 1) {
+    const drawn = random.u32() % (last + 1);
+    const index = isDrawn[drawn] === 1 ? last : drawn;
+    isDrawn[index] = 1;
+    members.push(set.memberAt(index));
+  }
+  if (members.length > 1) set.removeWhere((index) => isDrawn[index] === 1);
+  else set.remove(members);
+  if (members.length > 0) overlay.save(key, set);
+  return countText === undefined ? (members[0] ?? null) : new ReplySet(members);
+}
+
+export const setCommands: readonly Command[] = [
+  collectionCommand('sadd', -3, WRITE, 'write', (overlay, args) => add(overlay, args[1] as string, args.slice(2))),
+  readCommand('scard', 2, 'set', (set) => set.length),
+  readCommand('smembers', 2, 'set', (set) => new ReplySet(set.members())),
+  readCommand('sismember', 3, 'set', (set, [member = '']) => Number(set.has(member))),
+  readCommand('smismember', -3, 'set', (set, members) => members.map((member) => Number(set.has(member)))),
+  scanCommand('sscan', 'set'),
+  randomCommand('srandmember', 'set'),
+  removeCommand('srem', 'set'),
+  collectionCommand('spop', -2, READ_WRITE, 'remove', popRandom),
+  moveCommand('smove', 4, move),
+];
