@@ -113,7 +113,11 @@ export function encodeElements(type: CollectionType, elements: readonly Element[
  */
 export function pack(type: CollectionType, elements: readonly Element[]): Uint8Array {
   if (type === 'list') return encodeElements(type, elements, headerOf(type));
-  const unique = [...new Map(elements.map((element) => [element.member, type === 'set' ? { member: element.member } : element])).values()];
+  const unique = [
+    ...new Map(
+      elements.map((element) => [element.member, type === 'set' ? { member: element.member } : element]),
+    ).values(),
+  ];
   return encodeElements(type, type === 'hash' ? unique : unique.sort(compareElements), headerOf(type));
 }
 
@@ -222,9 +226,13 @@ export class Packed {
 
   #compareMembers(one: number, other: number): number {
     const { bytes, offsets } = this;
-    const a = offsets[one] as number;
-    const b = offsets[other] as number;
-    return compareBytes(bytes, textStart(bytes, a), textEnd(bytes, a), bytes, textStart(bytes, b), textEnd(bytes, b));
+    const view = this.#view;
+    let a = textStart(bytes, offsets[one] as number);
+    let b = textStart(bytes, offsets[other] as number);
+    const aEnd = textEnd(bytes, offsets[one] as number);
+    const bEnd = textEnd(bytes, offsets[other] as number);
+    for (; a + 4 <= aEnd && b + 4 <= bEnd && view.getInt32(a, true) === view.getInt32(b, true); a += 4) b += 4;
+    return compareBytes(bytes, a, aEnd, bytes, b, bEnd);
   }
 
   /** Decodes only the members whose hash finds no free slot nearby, so that crafted collisions take linear time. */

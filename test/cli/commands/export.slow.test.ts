@@ -7,8 +7,10 @@ import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
 import { programEntry } from '../../../tools/cluster/checkout.ts';
 import { needs } from '../../helpers/needs.ts';
+import { readyNode } from '../../helpers/node.ts';
 import { folderFor, noteWhere } from '../../helpers/notes.ts';
 import { type Ended, keyval, startKeyval } from '../../helpers/processes.ts';
+import { inTurn, redisClient } from '../../redis/support/clients.ts';
 
 let node: RunningNode;
 let client: Client<Uint8Array>;
@@ -125,3 +127,14 @@ needs('linux', 'script').serial(
     t.is(stdout.split('\r\n')[0], '{"key":"key-2996","value":"value-2996"}');
   },
 );
+
+test.serial('export and import preserve a Redis hash and its TTL', async (t) => {
+  const [source, target, file] = [await readyNode(t), await readyNode(t), join(folderFor(t), 'all.ndjson')];
+  await inTurn(await redisClient(t, source.address), 'HSET h b \xff a 1', 'EXPIRE h 9000');
+  t.is((await keyval(t, source.address, ['export', file])).code, 0);
+  t.is((await keyval(t, target.address, ['import', file])).code, 0);
+  t.deepEqual(await inTurn(await redisClient(t, target.address), 'HGETALL h', 'PERSIST h'), [
+    ['b', '\xff', 'a', '1'],
+    1,
+  ]);
+});
