@@ -52,7 +52,8 @@ export class RenewalThread implements RenewalHost {
     const worker = new Worker(new URL(this.#program), {
       name: 'keyval renewal',
       execArgv: [],
-      env: { ...process.env, NODE_OPTIONS: '' },
+      // bufferutil aborts the entire process if its thread is terminated while the add-on loads.
+      env: { ...process.env, NODE_OPTIONS: '', WS_NO_BUFFER_UTIL: '1' },
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
     worker.on('message', ({ client }: LockBrokenNotice) => this.#clients.get(client)?.breakSuspected());

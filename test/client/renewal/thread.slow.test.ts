@@ -93,3 +93,18 @@ for (const [how, filename] of [
     t.is(warnings, 1);
   });
 }
+
+test.serial(
+  'the renewal thread loads ws without bufferutil, which could abort the process when the thread ends',
+  async (t) => {
+    const library = new URL('../../../src/io/net/web-socket/library.ts', import.meta.url).href;
+    const script = `(await import('${library}')).loadWs();
+    throw new Error(Object.keys(process.getBuiltinModule('module').createRequire('${library}').cache).join())`;
+    const thread = new RenewalThread(0, `data:text/javascript,${encodeURIComponent(script)}`);
+    // The thread does not keep the event loop alive.
+    using _timer = setInterval(() => undefined, 1000);
+    const { message } = await new Promise<Error>((resolve) => thread.begin({} as never, resolve, () => undefined));
+    t.regex(message, /buffer-util\.js/);
+    t.notRegex(message, /bufferutil/);
+  },
+);
