@@ -35,6 +35,7 @@ needs('git-history')(
     }
     t.deepEqual(new Set((await client.call('MGET', ...keys)) as string[]), new Set(['2']));
     t.deepEqual(((await client.call('KEYS', 'k*')) as string[]).sort(), keys.toSorted());
+    await until(async () => `${await client.call('PUBSUB', 'NUMSUB', 'a')}`.includes(`${peers[2]} is too old`));
 
     await releasedNode.close();
     await using upgraded = await startNode(optionsOf(2));

@@ -71,15 +71,6 @@ function commandsFor(kind: Kind, subscribe: string, unsubscribe: string): Comman
   ];
 }
 
-const PUBSUB_HELP: readonly string[] = [
-  'CHANNELS [<pattern>]',
-  'NUMPAT',
-  'NUMSUB [<channel> ...]',
-  'SHARDCHANNELS [<pattern>]',
-  'SHARDNUMSUB [<channel> ...]',
-];
-
-/** The SHARD forms find nothing, because there is no SSUBSCRIBE. */
 function pubsub(connection: Connection, [, sent = '', ...names]: Args): Reply | Promise<Reply> | undefined {
   const { census } = connection.gateway;
   const subcommand = optionOf(sent);
@@ -87,19 +78,20 @@ function pubsub(connection: Connection, [, sent = '', ...names]: Args): Reply | 
     case 'help':
     case 'numpat':
       if (names.length > 0) throw arityError(`pubsub|${subcommand}`);
-      if (subcommand === 'help') return helpOf('PUBSUB', PUBSUB_HELP);
+      if (subcommand === 'help') return helpOf('PUBSUB', ['CHANNELS [<pattern>]', 'NUMPAT', 'NUMSUB [<channel> ...]']);
       return census.list(connection, 'pattern', new Glob('*')).then(({ length }) => length);
     case 'channels':
-    case 'shardchannels':
       if (names.length > 1)
         throw new ReplyError(`ERR unknown subcommand or wrong number of arguments for '${sent}'. Try PUBSUB HELP.`);
-      return subcommand === 'channels' ? census.list(connection, 'channel', new Glob(names[0] ?? '*')) : [];
+      return census.list(connection, 'channel', new Glob(names[0] ?? '*'));
     case 'numsub':
       for (const name of names) if (name !== '') checkKey(connection.user, READ, name);
       // Socket.IO publishes on the same connection, so a slow node must not delay the later commands.
       return void connection.replyLater(census.count(names), sizeOf(names));
     case 'shardnumsub':
-      return names.flatMap((name) => [name, 0]);
+    case 'shardchannels':
+      // Redisson would conclude from an empty result that it can use SSUBSCRIBE and SPUBLISH.
+      throw new ReplyError(`ERR unknown subcommand '${sent}': keyval has no sharded channels; use ordinary ones`);
     default:
       throw unknownSubcommandError('pubsub', sent);
   }

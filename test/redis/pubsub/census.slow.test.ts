@@ -28,12 +28,8 @@ scenario('PUBSUB adds up the subscribers of all nodes, and counts a shared name 
   t.deepEqual(await pipelined(client, ...ALL), [['news', 2], 1, ['news']]);
   await pipelined(remote, 'UNSUBSCRIBE news', 'PSUBSCRIBE other*');
   t.deepEqual(await pipelined(client, 'SELECT 3', ...ALL), ['+OK', ['news', 1], 2, ['news']]);
-  t.deepEqual(await pipelined(client, 'PUBSUB NUMSUB', 'PUBSUB SHARDNUMSUB news', 'PUBSUB SHARDCHANNELS'), [
-    [],
-    ['news', 0],
-    [],
-  ]);
-  for (const line of ['NUMPAT a', 'HELP a', 'CHANNELS a b', 'OTHER'])
+  t.deepEqual(await client.call('PUBSUB', 'NUMSUB'), []);
+  for (const line of ['NUMPAT a', 'HELP a', 'CHANNELS a b', 'SHARDNUMSUB', 'OTHER'])
     t.regex(`${await pipelined(client, `PUBSUB ${line}`)}`, /^-ERR (wrong number|unknown subcommand)/);
 });
 
