@@ -7,6 +7,7 @@ import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
+import { sizeOf } from '../requests.ts';
 import { Overlay } from './overlay.ts';
 import type { Outcome, Unit } from './unit.ts';
 
@@ -17,8 +18,6 @@ const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
 const UNIT_MS_MAX = 250;
 /** A run stops after this many uses of unread keys, because a script may loop until one of them exists. */
 const MISSES_MAX = 1024;
-/** The approximate memory of a reply's element, apart from its content. */
-const ELEMENT_BYTES = 16;
 
 export interface Source {
   entryOf(key: string): ReadEntry;
@@ -95,7 +94,7 @@ export class Run extends Overlay {
       if (limit?.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
       if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
       const reply = executeCall(call, this);
-      this.#replyBytes += sizeOfReply(reply);
+      this.#replyBytes += sizeOf([reply]);
       return reply;
     });
     this.#recordChanges(unit);
@@ -119,15 +118,6 @@ export class Run extends Overlay {
 
 function blockLimitError(limit: string): KeyvalError {
   return new KeyvalError('KV_TOO_LARGE', `a MULTI block may ${limit}; use smaller blocks`);
-}
-
-/** Estimates the memory of a reply of any shape. */
-function sizeOfReply(reply: unknown): number {
-  if (typeof reply === 'string') return ELEMENT_BYTES + reply.length;
-  let bytes = ELEMENT_BYTES;
-  if (typeof reply === 'object' && reply !== null)
-    for (const part of Array.isArray(reply) ? reply : Object.values(reply)) bytes += sizeOfReply(part);
-  return bytes;
 }
 
 /** Runs a call. As in Redis, its error is its reply, and does not stop the other calls of a MULTI block. */

@@ -259,7 +259,7 @@ export class Transactions {
         ...this.limits,
         valueBytes: VALUE_BYTES_MAX,
       });
-      const reply = executeCall(call, overlay);
+      const reply = this.#pacer.charge(() => executeCall(call, overlay));
       if (overlay.changes.size === 0 && overlay.used.get(key) !== true) return reply;
       const change = overlay.plainChangeOf(key);
       if (change === null) return undefined;

@@ -127,7 +127,8 @@ export class SimGateway {
     this.#cluster.kill([this.#seat]);
   }
 
-  async connect(): Promise<RespClient> {
+  /** `onOpened` receives the client's end of the connection. */
+  async connect(onOpened?: (channel: Channel) => void): Promise<RespClient> {
     const socket = new EventEmitter();
     const channel = await this.#cluster.sim.addBystander(`redis${++lastId}`).transport.connect(
       { host: this.#seat.host, port: PORT },
@@ -138,6 +139,7 @@ export class SimGateway {
       }),
       1000,
     );
+    onOpened?.(channel);
     const write = (text: string): boolean => channel.write(Buffer.from(text, 'latin1'));
     const destroy = (): void => channel.destroy();
     return new RespClient(Object.assign(socket, { write, destroy, setEncoding: () => socket }) as unknown as Socket);
