@@ -13,7 +13,7 @@ import type { Outcome, Unit } from './unit.ts';
 
 /** A batch takes no further unit after running for this long, or once its replies have this size. */
 const BATCH_MS_MAX = 5;
-const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
+export const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
 /** A run stops after this many uses of unread keys, because a script may loop until one of them exists. */

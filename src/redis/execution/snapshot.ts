@@ -5,7 +5,7 @@ import { ATOMIC_VALUE_BYTES_MAX, type AtomicLimits } from '../../protocol/atomic
 import { rightsOf } from '../commands/command.ts';
 import type { LargeValues } from './large-values.ts';
 import { ABSENT } from './overlay.ts';
-import type { Source } from './run.ts';
+import { BATCH_REPLY_BYTES_MAX, type Source } from './run.ts';
 import type { Unit } from './unit.ts';
 
 /** The total size of the values that a transaction may read, which bounds the gateway's memory for it. */
@@ -83,7 +83,9 @@ export class Snapshot implements Source {
   async #readLargeValues(attempt: Attempt, all: readonly Unit[]): Promise<readonly Unit[]> {
     let selected = this.#select(all);
     requireReadable(this.bytes + selected.bytes);
-    await this.#large.reserve(this, selected.bytes);
+    // Each reply can be another copy of a value.
+    const replyBytes = selected.bytes * selected.units.reduce((sum, { valueCount }) => sum + valueCount, 0);
+    await this.#large.reserve(this, Math.max(selected.bytes, Math.min(replyBytes, BATCH_REPLY_BYTES_MAX)));
     // A client may have fallen behind during the wait.
     selected = this.#select(selected.units);
     this.bytes += selected.bytes;

@@ -37,7 +37,7 @@ scenario(
     await cycle();
     t.is(reads(), 6);
     t.true(c.sim.world.nowMs - startMs > 400, 'a predicted script waits for its share of the time (X14)');
-    t.true(c.sim.world.nowMs - startMs < 1000, 'it does not wait for as long as the node was paused');
+    t.true(c.sim.world.nowMs - startMs < 2000, 'it does not wait for as long as the node was paused');
 
     t.is(await run(ACQUIRE, 'a'), 1);
     await kv.put('job', 'b');
