@@ -76,7 +76,7 @@ export class ListWaits {
     else if (reply instanceof OutageError) {
       const slot = slotOf(connection, keys[0] as string);
       await new Promise((resolve) =>
-        connection.scheduler.add(taskUnit(slot, 'delete', () => Promise.reject(reply), resolve)),
+        connection.scheduler.add(taskUnit(slot, 'remove', () => Promise.reject(reply), resolve)),
       );
     }
     connection.completeReply(call.reply, reply, bytes);

@@ -10,8 +10,10 @@ import { delay, withTimeout } from '../waiting.ts';
 /** How long a query of all nodes waits for a node that has stalled but is not yet marked as down. */
 const QUERY_ALL_MS = 1000;
 const QUERY_ONE_MS = 5000;
-/** How often a query that needs a reply checks whether its member has been marked as down. */
+/** How often a query that needs a reply checks whether its member is still running. */
 const CHECK_MS = 50;
+/** After this much silence, a member that is marked as down is taken to be dead rather than paused. */
+const PAUSE_MS_MAX = 3000;
 
 interface Member {
   readonly slot: number;
@@ -35,25 +37,25 @@ export class OtherNodes {
 
   /** Returns what the member in `slot` has found, or null if it has nothing, is down or too old, or does not reply. */
   async queryOne(slot: number, query: RedisQuery): Promise<unknown> {
-    const member = this.members().find((other) => other.slot === slot);
+    const member = this.#members().find((other) => other.slot === slot);
     return member === undefined ? null : this.#query(member, query, false);
   }
 
   /** Queries all other members concurrently. It does not wait for a member whose connection has failed. */
   queryAll(query: RedisQuery): Promise<unknown>[] {
-    return this.members().map((member) => this.#query(member, query, true));
+    return this.#members().map((member) => this.#query(member, query, true));
   }
 
   /**
-   * Returns what a member has found, or null if it has nothing or is marked as down meanwhile.
+   * Returns what a member has found, or null if it has nothing or stops running meanwhile.
    * @throws KeyvalError KV_VERSION if it is too old for the query, or KV_UNREACHABLE if it stays up without replying.
    */
-  async queryOrFail({ address }: Member, query: RedisQuery, command: string): Promise<unknown> {
+  async queryOrFail(address: string, query: RedisQuery, command: string): Promise<unknown> {
     const { clock, timers } = this.#context.ports;
     const deadlineMs = clock.monotonicMs() + QUERY_ONE_MS + queryAllowanceMs(this.#context.peers);
     const problem = `${command} needs a reply from every running node, but ${address}`;
     let request: Promise<unknown> | null = null;
-    while (this.members().some((member) => member.address === address)) {
+    while (this.running().includes(address)) {
       const leftMs = deadlineMs - clock.monotonicMs();
       if (leftMs <= 0 || this.#context.stopping)
         throw new KeyvalError('KV_UNREACHABLE', `${problem} has sent none; try again, or check \`keyval status\``);
@@ -71,8 +73,23 @@ export class OtherNodes {
     return null;
   }
 
-  /** Returns the other members that are not marked as down. */
-  members(): Member[] {
+  /**
+   * Returns the addresses of the other members that may have clients. A member that has only paused is marked as down
+   * too, so it is included until its connection fails or stays silent.
+   */
+  running(): string[] {
+    const { clusterMap, settings } = this.#context;
+    const links = this.#clients.keys.dispatcher.router.links.filter(
+      ({ up, silentMs }) => up && silentMs < PAUSE_MS_MAX,
+    );
+    return (clusterMap?.members ?? [])
+      .filter((member) => member !== null)
+      .filter(({ address, health }) => health !== 'down' || links.some(({ endpoint }) => endpoint === address))
+      .map(({ address }) => address)
+      .filter((address) => address !== settings.address);
+  }
+
+  #members(): Member[] {
     const { clusterMap, settings } = this.#context;
     return (clusterMap?.members ?? [])
       .filter((member) => member !== null)

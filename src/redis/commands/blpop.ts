@@ -4,6 +4,7 @@ import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, type Reply, ReplyError } from '../reply.ts';
 import { collectionCommand } from './collections.ts';
 import { type Args, type DataCommand, READ_WRITE } from './command.ts';
+import { pop } from './elements.ts';
 import { FLOAT_TEXT_BYTES_MAX } from './long-double.ts';
 
 /**
@@ -27,19 +28,13 @@ export function popFirst(
   prefix: string,
   reservedOf: (key: string) => number,
 ): Reply {
-  for (const key of keys) {
-    const list = overlay.open(key, 'list');
-    if (list.length <= reservedOf(key)) continue;
-    const element = list.memberAt(0);
-    list.splice(0, 1);
-    overlay.save(key, list);
-    return [key.slice(prefix.length), element];
-  }
-  return NULL_ARRAY;
+  const key = keys.find((candidate) => overlay.open(candidate, 'list').length > reservedOf(candidate));
+  if (key === undefined) return NULL_ARRAY;
+  return [key.slice(prefix.length), ...pop(overlay, key, 'list', false, 1).map(({ member }) => member)];
 }
 
 export const blpop: DataCommand = {
-  ...collectionCommand('blpop', -3, READ_WRITE, 'delete', (overlay, args, { keys, prefix }) => {
+  ...collectionCommand('blpop', -3, READ_WRITE, 'remove', (overlay, args, { keys, prefix }) => {
     timeoutOf(args, overlay.unixMs);
     return popFirst(overlay, keys, prefix, () => 0);
   }),

@@ -100,10 +100,10 @@ export class Census {
         false,
         'PUBSUB needs a node that is in contact with a majority; try again, or use another node',
       );
-    const others = this.#others.members().map(
-      (member): Source =>
+    const others = this.#others.running().map(
+      (address): Source =>
         (action, id) =>
-          this.#others.queryOrFail(member, { action, user: '', id }, 'PUBSUB'),
+          this.#others.queryOrFail(address, { action, user: '', id }, 'PUBSUB'),
     );
     return [(action, id) => this.onQuery(action, id), ...others];
   }

@@ -3,16 +3,28 @@ import { KeyvalError } from '../../../src/errors.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { RespClient } from '../../../tools/resp-client.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
-import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 import { pipelined } from '../support/clients.ts';
 import { codesOf, SimGateway } from '../support/simulated.ts';
 
+/** TCP does not give up a connection, so only the gateway can notice that it is silent. */
+const PATIENT: Setup = {
+  network: {
+    quality: { delayMs: 0.2, jitterMs: 0, bytesPerMs: 100_000, tears: 0 },
+    roomBytes: 2 ** 20,
+    giveUpMs: 60_000,
+  },
+};
 const ALL = ['PUBSUB NUMSUB news', 'PUBSUB NUMPAT', 'PUBSUB CHANNELS'];
 
 async function subscriberAt(gateway: SimGateway): Promise<RespClient> {
   const client = await gateway.connect();
   await pipelined(client, 'SUBSCRIBE news', 'PSUBSCRIBE n*');
   return client;
+}
+
+function untilOneIsDown(c: StoredCluster, observer: Seat): Promise<void> {
+  return c.until(() => nodeOf(observer).clusterMap?.members.some((member) => member?.health === 'down') === true);
 }
 
 /** Subscribes at both backups. The primary has no gateway. */
@@ -50,7 +62,7 @@ scenario('PUBSUB handles more long binary names than fit into one query or page'
 });
 
 for (const fault of ['killed', 'stopped', 'cut off']) {
-  scenario(`PUBSUB waits only until a node that is ${fault} is down, and counts it on its return`, {}, async (t, c) => {
+  scenario(`PUBSUB stops waiting for a node that is ${fault}, and counts it on its return`, PATIENT, async (t, c) => {
     const { client, gateway, near, far, remote } = await setUp(c);
     await pipelined(client, ...ALL);
     await remote.call('QUIT');
@@ -58,10 +70,12 @@ for (const fault of ['killed', 'stopped', 'cut off']) {
     if (fault === 'killed') c.kill([far]);
     if (fault === 'stopped') await c.stop([far]);
     const replies = pipelined(client, ...ALL);
-    await c.until(() => nodeOf(near).clusterMap?.members.some((member) => member?.health === 'down') === true);
-    t.false(await c.waits(replies));
+    await untilOneIsDown(c, near);
+    if (fault !== 'cut off') t.false(await c.waits(replies));
     t.deepEqual(await replies, [['news', 1], 1, ['news']]);
+    t.false(await c.waits(pipelined(client, ...ALL)));
     await c.sleep(20_000);
+    t.false(await c.waits(pipelined(client, ...ALL)));
     for (const repair of repairs) repair();
     await c.start();
     await subscriberAt(new SimGateway(c, far));
@@ -80,6 +94,17 @@ scenario('PUBSUB waits for a slow node, and fails if a running node stays silent
   for (const reply of await pipelined(client, ...ALL)) t.regex(`${reply}`, RegExp(`^-ERR .*${far.address} is too old`));
   gateway.cutOff();
   for (const reply of await pipelined(client, ...ALL)) t.regex(`${reply}`, /^-CLUSTERDOWN .* n\d:7001 has sent none/);
+});
+
+scenario('PUBSUB counts the subscribers of a node that a short interruption has marked as down', {}, async (t, c) => {
+  const { client, gateway, near, far } = await setUp(c);
+  await pipelined(client, ...ALL);
+  const repairs = [c.cutOff(far), gateway.cutOff([far])];
+  await untilOneIsDown(c, near);
+  const reply = client.call('PUBSUB', 'NUMSUB', 'news');
+  t.true(await c.waits(reply));
+  for (const repair of repairs) repair();
+  t.deepEqual(await reply, ['news', 2]);
 });
 
 scenario('PUBSUB fails on a node that has lost the majority', {}, async (t, c) => {
