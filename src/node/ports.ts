@@ -89,5 +89,7 @@ export interface ProcessFacts {
   readonly pid: number;
   /** The user and system CPU time used so far, in microseconds. */
   readonly cpuMicros: number;
+  /** The system's part of `cpuMicros`. */
+  readonly systemMicros?: number;
   readonly residentBytes: number;
 }

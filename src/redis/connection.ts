@@ -39,6 +39,10 @@ export class Connection implements ChannelHandler {
   readonly remoteAddress: string;
   readonly remoteHost: string;
   readonly scheduler: Scheduler;
+  readonly openedAtMs: number;
+  /** When the connection's input was last parsed. */
+  activeAtMs = 0;
+  readonly library: Record<'lib-name' | 'lib-ver', string> = { 'lib-name': '', 'lib-ver': '' };
   user: User = ANONYMOUS;
   protocol: Protocol = 2;
   name = '';
@@ -92,12 +96,14 @@ export class Connection implements ChannelHandler {
   constructor(gateway: RedisGateway, channel: Channel, id: number) {
     this.gateway = gateway;
     this.id = id;
+    this.openedAtMs = gateway.node.context.ports.clock.monotonicMs();
+    this.activeAtMs = this.openedAtMs;
     this.remoteAddress = channel.remoteAddress;
     this.remoteHost = channel.remoteAddress.replace(/:\d+$/, '');
     this.scheduler = new Scheduler(gateway.executor, gateway.settings.order === 'strict');
     this.#channel = channel;
     this.#backlog = new Backlog(gateway.node.context.ports.clock);
-    this.#output = new Output(channel, gateway.node.context.ports.turn, () => this.resume());
+    this.#output = new Output(channel, gateway.node.context.ports.turn, gateway.stats, () => this.resume());
   }
 
   get isLoggedIn(): boolean {
@@ -115,6 +121,14 @@ export class Connection implements ChannelHandler {
   /** Aborted when the client disconnects or the node stops. */
   get signal(): AbortSignal {
     return this.#aborter.signal;
+  }
+
+  get usage(): { inputBytes: number; argumentBytes: number; pendingCount: number } {
+    return {
+      inputBytes: this.#inputBytes,
+      argumentBytes: this.#parser.heldBytes,
+      pendingCount: this.#output.pendingCount,
+    };
   }
 
   /** The size of the replies and messages that the client has not received yet. */
@@ -140,6 +154,7 @@ export class Connection implements ChannelHandler {
 
   received(chunk: Uint8Array): void {
     if (this.#hasInputEnded) return;
+    this.gateway.stats.receivedBytes += chunk.length;
     this.#backlog.onReceived();
     this.#pipelineBytes =
       chunk.length < SHORT_CHUNK_BYTES && this.#output.bytes === 0 ? 0 : this.#pipelineBytes + chunk.length;
@@ -191,6 +206,7 @@ export class Connection implements ChannelHandler {
       return false;
     const { clock, timers } = this.gateway.node.context.ports;
     const startMs = clock.monotonicMs();
+    this.activeAtMs = startMs;
     const args = this.#parse(bytes);
     if (args !== null) this.#start(args);
     this.#busyMs += clock.monotonicMs() - startMs;

@@ -96,8 +96,8 @@ export class RedisGateway {
     return action === 'flush-scripts' ? this.scripts.forget({ name: user }) : this.census.onQuery(action, id);
   }
 
-  get connectionCount(): number {
-    return this.#connections.size;
+  get connections(): ReadonlySet<Connection> {
+    return this.#connections;
   }
 
   /** Counts an error reply. Cache libraries ignore errors, so it also logs restrictions, at most once a minute. */
@@ -173,8 +173,10 @@ export class RedisGateway {
   admit(connection: Connection, user: User): void {
     const share = this.node.context.access.shareOf(user);
     if (this.#admitted.get(connection) === share || !this.#connections.has(connection)) return;
-    if (!this.#shares.admits(share, 1, this.node.connections.redisConnectionsMax))
+    if (!this.#shares.admits(share, 1, this.node.connections.redisConnectionsMax)) {
+      this.stats.rejectedConnections += 1;
       throw new KeyvalError('KV_OVERLOADED', 'max number of clients reached');
+    }
     this.#release(connection);
     this.#unauthenticated.delete(connection);
     this.#admitted.set(connection, share);

@@ -16,12 +16,14 @@ import { OutageError } from './errors.ts';
 import { bytesOf, type NativeKeys } from './execution/native-keys.ts';
 import { Pacer } from './execution/pacer.ts';
 import type { Glob } from './glob.ts';
-import { bytesOfText, latin1Of } from './reply.ts';
+import { bytesOfText, latin1Of, ReplyError } from './reply.ts';
 
 /** A batch is the work of one event-loop turn. */
 const BATCH = { keys: 256, bytes: 256 * 1024 } as const;
 /** The limits of one SCAN, whatever its COUNT. */
 const PAGE = { keys: 10_000, bytes: 1024 * 1024 } as const;
+/** The number of keys that RANDOMKEY reads on each side of a split. */
+const SAMPLE_KEYS = 32;
 const ADMISSION_BACKOFF = { baseMs: 2, capMs: 100 } as const;
 
 type Entries = AsyncIterable<{ readonly keyBytes: Uint8Array }>;
@@ -112,16 +114,81 @@ export class Listings {
     return '';
   }
 
+  /**
+   * Returns any key of a walk, or null if there is none. It splits the range of keys and continues on a random side
+   * until few keys remain, so it takes a logarithmic number of reads. Keys in sparse ranges are more likely.
+   */
+  async randomKey(walk: Walk): Promise<string | null> {
+    const below = (bound: number): number => this.#ports.random.u32() % bound;
+    let keys = await this.#sample(walk, '', '', false);
+    let [least = ''] = keys;
+    let [greatest = ''] = keys.length < SAMPLE_KEYS ? [] : await this.#sample(walk, least, '', true);
+    while (keys.length >= SAMPLE_KEYS && least < greatest) {
+      const middle = keyBetween(least, greatest);
+      const [lower, upper] = await Promise.all([
+        this.#sample(walk, least, middle, true),
+        this.#sample(walk, middle, `${greatest}\0`, false),
+      ]);
+      // If these keys have just been deleted, the previous ones still existed during the command.
+      if (lower.length + upper.length === 0) break;
+      keys = below(lower.length + upper.length) < lower.length ? lower : upper;
+      if (keys === lower) greatest = keys[0] as string;
+      else least = keys[0] as string;
+    }
+    return keys[below(keys.length)] ?? null;
+  }
+
+  /** Returns `SAMPLE_KEYS` keys from one end of a range, or all if it has fewer. An empty bound excludes nothing. */
+  async #sample(
+    walk: Walk,
+    from: string,
+    to: string,
+    reverse: boolean,
+    limit: number = SAMPLE_KEYS,
+  ): Promise<string[]> {
+    if (to !== '' && from >= to) return [];
+    const bounds = {
+      prefix: bytesOf(walk.prefix),
+      ...(from && { from: bytesOf(from) }),
+      ...(to && { to: bytesOf(to) }),
+    };
+    const read: string[] = [];
+    for await (const batch of this.#batches(
+      walk,
+      this.#keys.client.range({ ...bounds, reverse, limit, values: false }),
+    ))
+      read.push(...batch);
+    const count = read.findIndex((key) => !includes(walk, key));
+    if (count < 0) return read;
+    const skipped = databasePrefixOf(read[count] as string);
+    const [start, end] = reverse ? [from, skipped] : [endOfDatabase(skipped), to];
+    return [...read.slice(0, count), ...(await this.#sample(walk, start, end, reverse, limit - count))];
+  }
+
   /** Returns the names in the connection's database of the keys that match. */
   async matching(walk: Walk, glob: Glob, keys: readonly string[]): Promise<string[]> {
-    const { clock } = this.#ports;
     const matches: string[] = [];
     for (const key of keys) {
       for (let pause = this.#pause(); pause !== null; pause = this.#pause()) await pause.then(() => checkWalk(walk));
-      const startMs = clock.monotonicMs();
       const name = key.slice(walk.connection.prefix.length);
-      if (includes(walk, key) && glob.matches(name)) matches.push(name);
-      this.#pacer.charge(startMs);
+      if (includes(walk, key) && this.#pacer.charge(() => glob.matches(name))) matches.push(name);
+    }
+    return matches;
+  }
+
+  /** Returns the names whose values have a type. It reads only their first bytes (Y3). A damaged value has no type. */
+  async ofType(walk: Walk, type: string, names: readonly string[]): Promise<string[]> {
+    const typeOf = (name: string): Promise<string | null> =>
+      this.#keys
+        .typeOf(walk.connection.prefix + name)
+        .catch((error) => (error instanceof ReplyError ? null : Promise.reject(error)));
+    const matches: string[] = [];
+    for (let start = 0; start < names.length; start += BATCH.keys) {
+      const batch = names.slice(start, start + BATCH.keys);
+      const types = await Promise.all(batch.map(typeOf));
+      matches.push(...batch.filter((_, at) => types[at] === type));
+      await turnEnd(this.#ports.timers);
+      checkWalk(walk);
     }
     return matches;
   }
@@ -172,8 +239,19 @@ function includes({ connection, spansDatabases }: Walk, key: string): boolean {
 function resumeKeyOf({ connection }: Walk, { after, last }: Position): Uint8Array {
   const prefix = databasePrefixOf(after);
   if (prefix === '' || prefix === connection.prefix) return keyAfter(bytesOf(after));
-  // The prefix ends with '/', and '0' is the next byte.
-  return bytesOf(last.startsWith(prefix) ? last : `${prefix.slice(0, -1)}0`);
+  return bytesOf(last.startsWith(prefix) ? last : endOfDatabase(prefix));
+}
+
+/** The prefix ends with '/', and '0' is the next byte. */
+function endOfDatabase(prefix: string): string {
+  return `${prefix.slice(0, -1)}0`;
+}
+
+/** Returns a key above `least` and at most `greatest`, halfway between the first bytes in which they differ. */
+function keyBetween(least: string, greatest: string): string {
+  let at = 0;
+  while (least[at] === greatest[at]) at += 1;
+  return greatest.slice(0, at) + String.fromCharCode(((least.codePointAt(at) ?? 0) + greatest.charCodeAt(at) + 1) >> 1);
 }
 
 /** Ends a walk that has lost its permission, or a listing that has lost its client. A flush outlives its client. */

@@ -42,6 +42,7 @@ export class Output implements Flushable {
   pendingCount = 0;
   readonly #channel: Channel;
   readonly #turn: Turn;
+  readonly #stats: { sentBytes: number };
   readonly #onFlushed: () => void;
   #first: PendingReply | null = null;
   #last: PendingReply | null = null;
@@ -56,9 +57,10 @@ export class Output implements Flushable {
   #isMarked = false;
   #isDiscarding = false;
 
-  constructor(channel: Channel, turn: Turn, onFlushed: () => void) {
+  constructor(channel: Channel, turn: Turn, stats: { sentBytes: number }, onFlushed: () => void) {
     this.#channel = channel;
     this.#turn = turn;
+    this.#stats = stats;
     this.#onFlushed = onFlushed;
   }
 
@@ -152,6 +154,7 @@ export class Output implements Flushable {
         at += written;
       }
       this.#readyBytes -= length;
+      this.#stats.sentBytes += length;
       if (this.#channel.write(slice)) returnBuffer(buffer);
       else this.#inFlight = buffer;
     }

@@ -109,6 +109,24 @@ test.serial('each Redis command needs exactly its permissions', async (t) => {
   }
 });
 
+test.serial("CLIENT LIST needs admin, and RANDOMKEY and INFO show only the user's databases", async (t) => {
+  const { logIn } = await guardedNode(t, [
+    { ...anna, admin: [''] },
+    { name: 'ben', read: ['own/', 'redis/{db1}/'], admin: ['own/'] },
+  ]);
+  const [admin, ben] = [await logIn('anna'), await logIn('ben')];
+  await inTurn(admin, 'SET hidden 1', 'SELECT 1', 'SET shown 1');
+  t.deepEqual(await codes(ben, 'CLIENT LIST', 'RANDOMKEY', 'SELECT 1', 'RANDOMKEY'), [
+    '-NOPERM',
+    '-NOPERM',
+    '+OK',
+    'shown',
+  ]);
+  t.deepEqual(`${await ben.call('INFO')}`.match(/^db\d+/gm), ['db1']);
+  t.deepEqual(`${await ben.call('CLIENT', 'INFO')}`.match(/user=\w+/g), ['user=ben']);
+  t.deepEqual(`${await admin.call('CLIENT', 'LIST')}`.match(/user=\w+/g), ['user=anna', 'user=ben']);
+});
+
 test.serial('a lock handle does not work for another user', async (t) => {
   const { logIn } = await guardedNode(t, [anna, { ...anna, name: 'ben' }]);
   const [, handle] = (await (await logIn('anna')).call('KV.LOCK', 'k', 'LEASE', 60_000)) as string[];

@@ -132,7 +132,7 @@ test('INFO counts the keys, and the HELP that an unknown subcommand recommends e
   const client = await redisClient(t, (await readyNode(t)).address);
   const [, , touched] = await inTurn(client, 'SET a 1', 'SET b 1', 'TOUCH a b c');
   t.is(touched, 2);
-  t.regex(`${await client.call('INFO', 'keyspace')}`, /^db0:keys=2\r$/m);
+  t.regex(`${await client.call('INFO', 'keyspace')}`, /^db0:keys=2,expires=0,avg_ttl=0\r$/m);
   for (const name of ['CLIENT', 'COMMAND', 'SCRIPT'])
     t.regex(`${await client.call(name, 'HELP')}`, /^\+keyval supports these subcommands/);
 });

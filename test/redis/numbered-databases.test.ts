@@ -167,10 +167,13 @@ test.serial('SELECT in a block applies to the later commands, and lasts only if 
 test.serial('INFO counts the keys of each database, and estimates a large one', async (t) => {
   const client = await selected(t, 0, (await readyNode(t, { partitions: 1 })).address);
   await pipelined(client, 'SET a 1', 'SELECT 1', 'MSET a 1 b 2', 'SELECT 10', 'MSET a 1 b 2 c 3', 'SELECT 2');
-  t.is(await client.call('INFO', 'keyspace'), '# Keyspace\r\ndb0:keys=1\r\ndb1:keys=2\r\ndb10:keys=3\r\n');
+  t.is(
+    await client.call('INFO', 'keyspace'),
+    '# Keyspace\r\ndb0:keys=1,expires=0,avg_ttl=0\r\ndb1:keys=2,expires=0,avg_ttl=0\r\ndb10:keys=3,expires=0,avg_ttl=0\r\n',
+  );
   for (let at = 0; at < 3000; at += 100) {
     const mset = `MSET ${Array.from({ length: 100 }, (_, offset) => `${at + offset} 1`).join(' ')}`;
     await pipelined(client, 'SELECT 2', mset, 'SELECT 0', mset);
   }
-  t.regex(`${await client.call('INFO', 'keyspace')}`, /db0:keys=(29|30)\d\d\r.*db2:keys=(29|30)\d\d\r/s);
+  t.regex(`${await client.call('INFO', 'keyspace')}`, /db0:keys=(29|30)\d\d,.*db2:keys=(29|30)\d\d,/s);
 });

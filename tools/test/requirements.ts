@@ -33,6 +33,7 @@ export type RequirementName =
   | 'fish'
   | 'flock'
   | 'git-history'
+  | 'haproxy'
   | 'ip'
   | 'lintian'
   | 'linux'
@@ -48,6 +49,7 @@ export type RequirementName =
   | 'ps'
   | 'rails-cache'
   | 'redis'
+  | 'redis-exporter'
   | 'redis-py'
   | 'redis-reference'
   | 'redis-tools'
@@ -78,6 +80,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     isMet: () => succeeds('git', 'cat-file', '-e', `${OLDEST_RELEASE}^{commit}`),
     advice: 'use a git clone with the full history (git fetch --unshallow)',
   },
+  haproxy: { isMet: () => isOnPath('haproxy', PATH_WITH_SBIN), debianPackage: 'haproxy' },
   ip: { isMet: () => isOnPath('ip', PATH_WITH_SBIN), debianPackage: 'iproute2' },
   lintian: program('lintian', 'lintian'),
   linux: { isMet: () => process.platform === 'linux', advice: 'run the tests on Linux', isSystemFeature: true },
@@ -99,6 +102,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     debianPackage: 'ruby-activesupport',
   },
   redis: program('redis-server', 'redis-server'),
+  'redis-exporter': program('prometheus-redis-exporter', 'prometheus-redis-exporter'),
   'redis-py': { isMet: () => pythonWith('redis') !== undefined, debianPackage: 'python3-redis' },
   'redis-reference': { isMet: () => referenceRedis() !== undefined, advice: REFERENCE_ADVICE },
   'redis-tools': program('redis-benchmark', 'redis-tools'),

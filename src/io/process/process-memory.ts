@@ -54,7 +54,7 @@ function exposeCollector(): NodeJS.GCFunction {
 }
 
 /** Reports the process ID, CPU time and resident memory for the node's status. */
-export function processFacts(): { pid: number; cpuMicros: number; residentBytes: number } {
+export function processFacts(): { pid: number; cpuMicros: number; systemMicros: number; residentBytes: number } {
   const { user, system } = process.cpuUsage();
-  return { pid: process.pid, cpuMicros: user + system, residentBytes: process.memoryUsage.rss() };
+  return { pid: process.pid, cpuMicros: user + system, systemMicros: system, residentBytes: process.memoryUsage.rss() };
 }

@@ -30,7 +30,10 @@ const REDIS_ERRORS = ['AMBIGUOUS', 'CLUSTERDOWN', 'CROSSSLOT', 'FENCED', 'NOPERM
 /** The counters of the Redis gateway. */
 export class RedisStats {
   connections = 0;
+  rejectedConnections = 0;
   commands = 0;
+  receivedBytes = 0;
+  sentBytes = 0;
   /** The number of commands that were rejected because their keys span hash tags or they exceed a limit. */
   rejections = 0;
   /** The time of the latest warning about a collection above half of its size limit (Y9). */

@@ -30,7 +30,6 @@ export class Block {
   /** True if a command must wait for the connection's earlier units, so that EXEC must too. */
   hasBarrier = false;
   fence: { readonly key: string; readonly token: bigint } | null = null;
-  changesDatabase = false;
   /** The database at MULTI, which stays selected unless the block runs. */
   readonly database: Pick<Connection, 'prefix' | 'hasInvalidDatabase'>;
 

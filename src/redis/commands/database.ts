@@ -1,4 +1,4 @@
-/** The commands that walk the whole database: SCAN, KEYS, DBSIZE, FLUSHDB and FLUSHALL. They are not atomic. */
+/** The commands that walk a database: SCAN, KEYS, RANDOMKEY, DBSIZE, FLUSHDB and FLUSHALL. They are not atomic. */
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Connection } from '../connection.ts';
 import type { Position } from '../cursors.ts';
@@ -12,8 +12,9 @@ import type { Args, ConnectionCommand } from './command.ts';
 const DEFAULT_COUNT = 10;
 const KEYS_REPLY_BYTES_MAX: number = 32 * 1024 * 1024;
 
-function scanOptionsOf(args: Args): { glob: Glob; count: number; type: string } {
-  let [pattern, count, type] = ['*', DEFAULT_COUNT, 'string'];
+function scanOptionsOf(args: Args): { glob: Glob; count: number; type: string | null } {
+  let [pattern, count] = ['*', DEFAULT_COUNT];
+  let type: string | null = null;
   for (let at = 2; at < args.length; at += 2) {
     const [option, value] = [optionOf(args[at]), args[at + 1]];
     if (value === undefined) throw syntaxError();
@@ -48,9 +49,9 @@ async function scan(connection: Connection, args: Args): Promise<Reply> {
   const walk = listingOf(connection, glob);
   return listings.run(walk, async () => {
     const start = await positionOf(connection, cursor);
-    if (type !== 'string') return ['0', []];
     const { keys, next } = await listings.page(walk, start, count);
-    const matches = await listings.matching(walk, glob, keys);
+    const names = await listings.matching(walk, glob, keys);
+    const matches = type === null ? names : await listings.ofType(walk, type, names);
     return [next === null ? '0' : cursors.issue(connection.user.name, next), matches];
   });
 }
@@ -90,6 +91,12 @@ function countKeys(connection: Connection): Promise<Reply> {
   });
 }
 
+async function randomKey(connection: Connection): Promise<Reply> {
+  const { listings } = connection.gateway;
+  const walk: Walk = { connection, right: 'read', prefix: connection.prefix };
+  return (await listings.run(walk, () => listings.randomKey(walk)))?.slice(walk.prefix.length) ?? null;
+}
+
 /** ASYNC is accepted, but the reply still waits, because the deletions could otherwise remove later writes. */
 async function flush(connection: Connection, args: Args): Promise<Reply> {
   const { listings, settings } = connection.gateway;
@@ -112,6 +119,7 @@ function walking(name: string, arity: number, serve: ConnectionCommand['serve'])
 export const databaseCommands: readonly ConnectionCommand[] = [
   walking('scan', -2, scan),
   walking('keys', 2, keys),
+  walking('randomkey', 1, randomKey),
   walking('dbsize', 1, countKeys),
   walking('flushdb', -1, flush),
   walking('flushall', -1, flush),

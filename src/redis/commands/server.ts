@@ -1,74 +1,28 @@
 /** The commands that describe the server. Every node presents itself as one standalone Redis. */
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
-import { partitionOf } from '../../gateway/local-reads.ts';
-import { estimateCount } from '../../node/admin/key-counts.ts';
-import { version } from '../../version.ts';
 import type { Connection } from '../connection.ts';
 import { arityError, unknownSubcommandError } from '../errors.ts';
-import { bytesOf } from '../execution/native-keys.ts';
 import { Glob } from '../glob.ts';
-import { type Reply, ReplyError, ReplyMap, Status, verbatim } from '../reply.ts';
+import { OK, type Reply, ReplyError, ReplyMap, Status } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
 import type { Args, Command } from './command.ts';
+import { evictionPolicyOf, info } from './info.ts';
 
-/** The version of Redis whose commands and replies the gateway follows. Clients choose features by it. */
-export const REDIS_VERSION = '7.2.0';
 const PATTERNS_MAX = 64;
 const PATTERN_BYTES_MAX = 1024;
 const NAMES_MAX = 1024;
-
-function memorySettingsOf({ gateway }: Connection): { maxmemory: number; policy: string } {
-  const { settings, clusterMap } = gateway.node.context;
-  const eviction = clusterMap?.settings.eviction;
-  return {
-    maxmemory: settings.memoryBytesMax,
-    policy: eviction === 'lru' || eviction === 'ttl' ? `volatile-${eviction}` : 'noeviction',
-  };
-}
+const SAMPLE_ARGUMENTS = 7;
 
 /** Returns the reply to a HELP subcommand, to which the error for an unknown subcommand refers. */
 export function helpOf(command: string, subcommands: readonly string[]): Reply {
   return [`keyval supports these subcommands of ${command}:`, ...subcommands].map((line) => new Status(line));
 }
 
-/** Estimates the number of keys in each database that the user may read, from this node's replicas. */
-function keyspaceOf({ gateway: { node }, user }: Connection): string[] {
-  const { replicas, partitionCount } = node.context;
-  const sizes = replicas.flatMap((replica) => replica?.state.keys.size ?? []);
-  const prefixes = DATABASE_PREFIXES.map(bytesOf);
-  const numbered = prefixes.slice(1).map((prefix) => {
-    const keys = replicas[partitionOf(node, prefix)]?.state.keys;
-    return keys === undefined ? 0 : estimateCount(keys, prefix);
-  });
-  const others = sizes.reduce((sum, size) => sum + size, 0) - numbered.reduce((sum, count) => sum + count);
-  return [Math.round((others * partitionCount) / sizes.length), ...numbered].flatMap((count, database) =>
-    count > 0 && user.may('read', prefixes[database] as Buffer) ? `db${database}:keys=${count}` : [],
-  );
-}
-
-function info(connection: Connection, args: Args): Reply {
-  const { node, connectionCount, stats } = connection.gateway;
-  const { maxmemory, policy } = memorySettingsOf(connection);
-  const sections: Readonly<Record<string, readonly string[]>> = {
-    Server: [`redis_version:${REDIS_VERSION}`, 'redis_mode:standalone', `keyval_version:${version}`],
-    Clients: [`connected_clients:${connectionCount}`, 'blocked_clients:0'],
-    Memory: [`used_memory:${node.context.memory.usedBytes}`, `maxmemory:${maxmemory}`, `maxmemory_policy:${policy}`],
-    Persistence: ['loading:0'],
-    Stats: [
-      `total_connections_received:${connection.gateway.acceptedCount}`,
-      `total_commands_processed:${stats.commands}`,
-    ],
-    Replication: ['role:master', 'connected_slaves:0'],
-    Cluster: ['cluster_enabled:0'],
-    Keyspace: keyspaceOf(connection),
-  };
-  const wanted = new Set(args.slice(1).map(optionOf));
-  const isAll = wanted.size === 0 || ['all', 'default', 'everything'].some((name) => wanted.has(name));
-  const chosen = Object.entries(sections).filter(([name]) => isAll || wanted.has(name.toLowerCase()));
-  return verbatim(chosen.map(([name, lines]) => [`# ${name}`, ...lines, ''].join('\r\n')).join('\r\n'));
-}
-
 function checkConfig(args: Args): void {
+  if (optionOf(args[1]) === 'set' && optionOf(args[2]) === 'notify-keyspace-events')
+    throw new ReplyError(
+      'ERR keyval has no keyspace notifications; with Spring Session, use the non-indexed repository or ConfigureRedisAction.NO_OP',
+    );
   if (optionOf(args[1]) !== 'get')
     throw new ReplyError("ERR keyval supports only CONFIG GET; use the nodes' options or `keyval cluster settings`");
   if (args.length < 3 || args.length > 2 + PATTERNS_MAX) throw arityError('config|get');
@@ -78,14 +32,18 @@ function checkConfig(args: Args): void {
 
 function config(connection: Connection, args: Args): Reply {
   checkConfig(args);
-  const { maxmemory, policy } = memorySettingsOf(connection);
+  const { context, connections } = connection.gateway.node;
   const values = {
     appendonly: 'no',
     databases: `${DATABASE_PREFIXES.length}`,
-    maxmemory: `${maxmemory}`,
-    'maxmemory-policy': policy,
+    'latency-monitor-threshold': '0',
+    'latency-tracking': 'no',
+    maxclients: `${connections.redisConnectionsMax}`,
+    maxmemory: `${context.settings.memoryBytesMax}`,
+    'maxmemory-policy': evictionPolicyOf(context),
     'notify-keyspace-events': '',
     save: '',
+    'slowlog-log-slower-than': '-1',
     timeout: '0',
   };
   const patterns = args.slice(2).map((pattern) => new Glob(pattern.toLowerCase()));
@@ -95,13 +53,35 @@ function config(connection: Connection, args: Args): Reply {
 /** Returns a command's entry in the reply to COMMAND: its name, arity, flags and the positions of its keys. */
 function describe(command: Command): Reply {
   const { name, arity } = command;
-  if (command.form === 'connection') return [name, arity, [], 0, 0, 0];
-  const { effect, keyIndexes, prepare } = command.form === 'data' ? command : command.part;
+  // EXEC checks its arity itself, and the keys of MEMORY depend on its subcommand.
+  if (name === 'exec') return [name, 1, [], 0, 0, 0];
+  if (name === 'watch') return [name, arity, [], 1, -1, 1];
+  if (command.form === 'connection' || name === 'memory') return [name, arity, [], 0, 0, 0];
+  const { effect, keyIndexes } = command.form === 'data' ? command : command.part;
   const flags = [new Status(effect === 'read' ? 'readonly' : 'write')];
-  if (prepare !== undefined) return [name, arity, [...flags, new Status('movablekeys')], 0, 0, 0];
   if (effect === 'publish') return [name, arity, [new Status('pubsub')], 0, 0, 0];
-  const hasSeveral = command.form === 'multi-key' || keyIndexes !== undefined;
-  return [name, arity, flags, 1, hasSeveral ? -1 : 1, name.startsWith('mset') ? 2 : 1];
+  if (command.form === 'multi-key') return [name, arity, flags, 1, -1, name === 'mset' ? 2 : 1];
+  // Two sample commands show where the keys are, and whether an argument gives their number.
+  const indexesFor = (argument: string): readonly number[] =>
+    keyIndexes?.([name, ...Array(SAMPLE_ARGUMENTS).fill(argument)]) ?? [1];
+  const indexes = indexesFor('1');
+  if (indexes.length !== indexesFor('2').length)
+    return [name, arity, [...flags, new Status('movablekeys')], ...(indexes[0] === 1 ? [1, 1, 1] : [0, 0, 0])];
+  const [first = 0, second = first + 1] = indexes;
+  const last = indexes.at(-1) ?? 0;
+  return [name, arity, flags, first, indexes.length > 2 ? last - SAMPLE_ARGUMENTS - 1 : last, second - first];
+}
+
+/** Returns a command that replies as Redis does while that monitor is turned off, which is what CONFIG GET reports. */
+function disabledMonitor(name: string, replies: Readonly<Record<string, Reply>>): Command {
+  const serve = (_: Connection, args: Args): Reply => {
+    const subcommand = optionOf(args[1]);
+    if (Object.hasOwn(replies, subcommand)) return replies[subcommand] as Reply;
+    throw new ReplyError(
+      `ERR keyval records nothing for ${name.toUpperCase()}; see the latencies in the node's /metrics`,
+    );
+  };
+  return { form: 'connection', name, arity: -2, serve };
 }
 
 function listCommands(commands: ReadonlyMap<string, Command>, args: Args): Reply {
@@ -141,6 +121,8 @@ export function serverCommands(commands: ReadonlyMap<string, Command>): Command[
       serve: config,
     },
     { form: 'connection', name: 'command', arity: -1, serve: (_, args) => listCommands(commands, args) },
+    disabledMonitor('slowlog', { get: [], len: 0, reset: OK }),
+    disabledMonitor('latency', { latest: [], history: [], histogram: new ReplyMap([]), reset: 0 }),
     { form: 'connection', name: 'wait', arity: 3, isBarrier: true, serve: wait },
     { form: 'connection', name: 'time', arity: 1, scope: 'script', serve: time },
     { form: 'connection', name: 'role', arity: 1, scope: 'block', serve: () => ['master', 0, []] },

@@ -4,11 +4,13 @@ import { KeyvalError } from '../../errors.ts';
 import type { Credentials } from '../../node/access/access.ts';
 import type { Connection } from '../connection.ts';
 import { arityError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
-import { bytesOfText, OK, type Reply, ReplyError, ReplyMap, Status, textOfBytes } from '../reply.ts';
+import { bytesOfText, OK, type Reply, ReplyError, ReplyMap, Status, textOfBytes, verbatim } from '../reply.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
 import { queueWithoutCalls } from './blocks.ts';
+import { describeClient, listClients } from './client-list.ts';
 import type { Args, Command } from './command.ts';
-import { helpOf, REDIS_VERSION } from './server.ts';
+import { REDIS_VERSION } from './info.ts';
+import { helpOf } from './server.ts';
 
 const NAME_BYTES_MAX = 1024;
 const PONG = new Status('PONG');
@@ -30,10 +32,10 @@ async function logIn(connection: Connection, name: string, password: string): Pr
   }
 }
 
-function checkName(name: string): string {
-  if (name.length > NAME_BYTES_MAX) throw new ReplyError(`ERR a client name may have at most ${NAME_BYTES_MAX} bytes`);
+function checkName(name: string, subject = 'Client names'): string {
+  if (name.length > NAME_BYTES_MAX) throw new ReplyError(`ERR ${subject} may have at most ${NAME_BYTES_MAX} bytes`);
   if (/[^!-~]/.test(name))
-    throw new ReplyError('ERR Client names cannot contain spaces, newlines or special characters.');
+    throw new ReplyError(`ERR ${subject} cannot contain spaces, newlines or special characters.`);
   return name;
 }
 
@@ -71,23 +73,38 @@ async function hello(connection: Connection, args: Args): Promise<Reply> {
 }
 
 const CLIENT_ARITIES: ReadonlyMap<string, number> = new Map(
-  Object.entries({ id: 2, getname: 2, setname: 3, setinfo: 4, help: 2 }),
+  Object.entries({ id: 2, info: 2, getname: 2, setname: 3, setinfo: 4, help: 2 }),
 );
 
 function checkClient(args: Args): void {
   const subcommand = optionOf(args[1]);
+  if (subcommand === 'list') throw new ReplyError('ERR Command not allowed inside a transaction');
   const arity = CLIENT_ARITIES.get(subcommand);
   if (arity === undefined) throw unknownSubcommandError('client', args[1] as string);
   if (args.length !== arity) throw arityError(`client|${subcommand}`);
 }
 
-function client(connection: Connection, args: Args): Reply {
-  checkClient(args);
+function client(connection: Connection, args: Args): Reply | Promise<Reply> {
   const subcommand = optionOf(args[1]);
-  if (subcommand === 'help') return helpOf('CLIENT', ['ID', 'GETNAME', 'SETNAME <name>', 'SETINFO <option> <value>']);
+  if (subcommand === 'list') return listClients(connection, args);
+  checkClient(args);
+  if (subcommand === 'info') return verbatim(describeClient(connection));
+  if (subcommand === 'help')
+    return helpOf('CLIENT', [
+      'ID',
+      'INFO',
+      'LIST [TYPE <type> | ID <id> ...]',
+      'GETNAME',
+      'SETNAME <name>',
+      'SETINFO <option> <value>',
+    ]);
   if (subcommand === 'id') return connection.id;
   if (subcommand === 'getname') return connection.name || null;
+  const option = optionOf(args[2]);
   if (subcommand === 'setname') connection.name = checkName(args[2] as string);
+  else if (option === 'lib-name' || option === 'lib-ver')
+    connection.library[option] = checkName(args[3] as string, args[2]);
+  else throw new ReplyError(`ERR Unrecognized option '${shortened(args[2] as string)}'`);
   return OK;
 }
 
@@ -108,9 +125,8 @@ function select(connection: Connection, args: Args): Reply | Promise<Reply> {
   };
   if (block === null) return connection.idle().then(change);
   block.hasBarrier = true;
-  block.changesDatabase = true;
   change();
-  return queueWithoutCalls(block, args, change);
+  return queueWithoutCalls(block, args);
 }
 
 const anytime = {

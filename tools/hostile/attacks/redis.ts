@@ -1,4 +1,6 @@
 /** Attacks through the Redis protocol: malformed frames, and floods of commands that are expensive to serve. */
+import { headerOf } from '../../../src/base/packed.ts';
+import { connect } from '../../../src/index.ts';
 import { encodeCommand, RespClient } from '../../resp-client.ts';
 import { type Attack, patience, type Tally, untilOver } from '../attack.ts';
 
@@ -13,9 +15,13 @@ const MALFORMED = [
   'PING \0\n',
   'del /k HTTP/1.1\r\n\r\nPING\r\n',
 ];
+/** The invalid elements of packed lists. */
+const FORGED = ['', '\x05ab', '\xff\xff\xff\xff\x7f', '\x81\x00a'];
 const EXPENSIVE = [
   ['COMMAND'],
   ['X'],
+  ['INFO'],
+  ['CLIENT', 'LIST'],
   ['INCRBYFLOAT', 'hostile-redis', '1e-4900'],
   ['CONFIG', 'GET', '[^a]'.repeat(64)],
 ];
@@ -59,4 +65,49 @@ const expensive: Attack = {
     }),
 };
 
-export const redisAttacks: readonly Attack[] = [malformed, expensive];
+const inline: Attack = {
+  name: 'redis-inline',
+  does: 'sends floods of blank lines and the longest inline commands; each command must get a reply',
+  run: ({ nodes: [node = ''], seconds, tally }) =>
+    untilOver(seconds, { atATime: 2, perSecond: 20 }, async () => {
+      const lines = `${' \n'.repeat(50_000)}ECHO${' a'.repeat(32_000)}\nECHO "${'\\x41'.repeat(16_000)}"\n`;
+      const replies = (await exchange(node, lines, tally)).join('');
+      tally.expect(
+        /^-ERR wrong number.*\r\n\$16000\r\nA{16000}\r\n$/.test(replies),
+        `long lines got ${replies.slice(0, 100)}`,
+      );
+      tally.answered += 1;
+    }),
+};
+
+const collections: Attack = {
+  name: 'redis-collections',
+  does: 'edits a list of almost 1 MiB, overfills it and uses forged ones; a rejected command must change nothing',
+  async run({ nodes: [node = ''], seconds, tally }) {
+    const [full, forged] = ['hostile-full', 'hostile-forged'];
+    const send = async (...commands: string[][]): Promise<string> =>
+      (await exchange(node, commands.map(encodeCommand).join(''), tally)).map((reply) => reply.split(/\s/)[0]).join();
+    await using native = await connect(node, {
+      codec: 'buffer',
+      timeoutMs: patience.hangMs,
+      connectTimeoutMs: patience.hangMs,
+    });
+    await send(['RPUSH', full, ...Array(20_000).fill('x'.repeat(50))]);
+    await untilOver(seconds, { atATime: 1, perSecond: 50 }, async (number) => {
+      await native.put(forged, Buffer.from(headerOf('list') + FORGED[number % FORGED.length], 'latin1'));
+      const replies = await send(
+        ['LPUSH', full, 'a'],
+        ['RPUSH', full, 'a', 'b'.repeat(50_000)],
+        ['SADD', full, 'a'],
+        ['LTRIM', full, '1', '-1'],
+        ['LLEN', full],
+        ['LPOP', forged],
+      );
+      tally.expect(replies === ':20001,-ERR,-WRONGTYPE,+OK,:20000,-ERR', `the edits got ${replies}`);
+      tally.answered += 1;
+    });
+    await send(['DEL', full, forged]);
+  },
+};
+
+export const redisAttacks: readonly Attack[] = [malformed, expensive, inline, collections];
