@@ -57,6 +57,18 @@ scenario('no kind of release runs if the write that was pipelined before it fail
   t.is(await redis.call('DEL', lock), 1, 'a release that is sent after the error runs');
 });
 
+scenario('a removal or push follows an earlier write, and a DEL follows either', SPREAD, async (t, c) => {
+  const { redis, data, lock } = await partialOutage(c);
+  const releases = ['ZREM # a', 'ZINCRBY # -1 a', 'SPOP #', 'LPUSH # a', 'RPOPLPUSH # #', 'SUNIONSTORE # #'];
+  for (const release of releases)
+    for (const lines of [
+      [`SET ${data} new`, release.replaceAll('#', `{${lock}}x`)],
+      [release.replaceAll('#', `{${data}}x`), `DEL ${lock}`],
+    ])
+      t.is(codesOf(await pipelined(redis, ...lines))[1], '-CLUSTERDOWN', `${lines}`);
+  t.is(await c.client.get(lock), 'me');
+});
+
 scenario('with strict order, every command waits for a stalled one and fails with it', SPREAD, async (t, c) => {
   const { redis, data, other } = await partialOutage(c, { order: 'strict' });
   const replies = await pipelined(redis, `SET ${data} new`, `SET ${other} new`, `GET ${other}`);
