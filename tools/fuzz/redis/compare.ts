@@ -76,6 +76,7 @@ const RULES: readonly Rule[] = [
     },
   },
 ];
+const NAMED_COMMAND = "a script's error names the unknown command";
 const REST_OF_SET = 'a set lacks exactly the members that its own SPOP has returned';
 
 export function nameOf(args: Args | undefined): string {
@@ -153,6 +154,8 @@ export class Comparer {
       return isDeepStrictEqual(membersAt('redis'), membersAt('keyval')) ? [REST_OF_SET] : null;
     }
     if (redis === keyval) return [];
+    if (keyval === redis.replace(/^-ERR Unknown Redis command called from script/, `$&: '${args[0]}'`))
+      return [NAMED_COMMAND];
     const names = [nameOf(args), `${nameOf(args)} ${nameOf(args.slice(1))}`];
     const rule = RULES.find(({ commands }) => names.some((name) => commands.test(name)));
     return !/^[-+]/.test(redis) && rule?.accepts(exchange, { previous, elapsedMs }) ? [rule.text] : null;

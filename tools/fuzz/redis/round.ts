@@ -43,6 +43,7 @@ function plainCommand(source: CommandSource): Args {
 }
 
 function evaluation(source: CommandSource): Args {
+  if (source.chance(0.005)) return wrap(source, ['bogus']);
   if (source.chance(0.4))
     return wrap(
       source,

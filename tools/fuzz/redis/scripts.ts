@@ -7,7 +7,7 @@ export interface Script {
   readonly args: Args;
 }
 
-const OTHER_CALLS = [...PUBLISH, ...PUBLISH, ['bogus'], ['multi'], ['watch', 'key']];
+const OTHER_CALLS = [...PUBLISH, ...PUBLISH, ['multi'], ['watch', 'key']];
 const WRAPPERS = ['call', 'pcall'].map((name) => `return redis.${name}(unpack(ARGV))`);
 
 /**

@@ -16,10 +16,11 @@ import { entriesTarget } from './entries.ts';
 import { loginTarget } from './login.ts';
 import { peerTarget } from './peer.ts';
 import { requestsTarget } from './requests.ts';
-import { respTarget } from './resp.ts';
+import { inlineTarget, respTarget } from './resp.ts';
 import { snapshotTarget } from './snapshot.ts';
 import { storeTarget } from './store.ts';
 import { textsTarget } from './texts.ts';
+import { packedTarget, patchTarget } from './values.ts';
 
 const golden = fileURLToPath(new URL('../../../test/protocol/golden/', import.meta.url));
 
@@ -44,6 +45,9 @@ const makers: Readonly<Record<string, (seeds: readonly Uint8Array[]) => Target>>
   client: clientTarget,
   coordination: coordinationTarget,
   resp: respTarget,
+  inline: inlineTarget,
+  packed: packedTarget,
+  patch: patchTarget,
 };
 
 export const targetNames: readonly string[] = Object.keys(makers);

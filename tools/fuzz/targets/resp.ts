@@ -3,6 +3,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { CommandParser, STRING_OVERHEAD_BYTES } from '../../../src/redis/parser.ts';
 import { ReplyError } from '../../../src/redis/reply.ts';
 import { encodeCommand } from '../../resp-client.ts';
+import { encodeInline } from '../redis/inline.ts';
 import { mustHold, STATELESS, type Target } from '../target.ts';
 
 /** Returns the commands in a stream, and the protocol error that ended it if there was one. */
@@ -44,6 +45,28 @@ export function respTarget(): Target {
       const again = parseChunks(result.commands.map(encodeCommand).map(bytesOf));
       mustHold(isDeepStrictEqual(again.commands, result.commands), 'a parsed command can be encoded and parsed again');
       return undefined;
+    },
+  };
+}
+
+/** Also requires that any bytes survive quoting, and that no command runs after the start of an HTTP request (X17). */
+export function inlineTarget(): Target {
+  const resp = respTarget();
+  return {
+    ...resp,
+    name: 'inline',
+    files: [...resp.files, 'src/redis/inline.ts'],
+    seeds: ['PING\n', ` set\t"a\\x41\\n" 'it\\'s' x"y z"\r\n\r\n${encodeCommand(['PING'])}get ""\n`].map(bytesOf),
+    words: ['\r\n', '"', "'", '\\', '\\x', '\\xfF', ' ', '\v', '\0', ' HTTP/1.1\r\n', 'Host: '].map(bytesOf),
+    run(input) {
+      const args = ['echo', ...Buffer.from(input).toString('latin1').split('\0\0'), 'end'];
+      mustHold(
+        isDeepStrictEqual(parseChunks([bytesOf(encodeInline(args))]).commands, [args]),
+        'quoting retains all bytes',
+      );
+      const request = [bytesOf('POST / HTTP/1.1\r\nHost: a\r\n\r\n'), Buffer.from(input)];
+      mustHold(parseChunks(request).commands.length === 0, 'the body of an HTTP request contains no command');
+      return resp.run(input);
     },
   };
 }
