@@ -57,3 +57,13 @@ test('the comparison with Redis requires that SPOP removes the members that it r
   t.true(isAccepted(...pop, ['smembers k', array('bc'), array('ac')]));
   t.false(isAccepted(...pop, ['smembers k', array('bc'), array('bc')]));
 });
+
+test('the comparison with Redis accepts other digits of a score only if they are the shortest for the same double', (t) => {
+  const accepts = (redis: string, keyval: string): boolean =>
+    isAccepted(['zscore k m', `,${redis}\r\n`, `,${keyval}\r\n`]);
+  t.true(accepts('99999999999999990000000', '1e+23'));
+  t.false(accepts('0.1', '0.10000000000000001'));
+  t.false(accepts('0.30000000000000004', '0.3'));
+  t.false(accepts('1000', '1e+3'));
+  t.false(accepts('-0', '0'));
+});

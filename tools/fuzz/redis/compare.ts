@@ -43,8 +43,17 @@ const RULES: readonly Rule[] = [
   },
   {
     text: 'the page of a scan has another order',
-    commands: /^[hsz]scan$/,
+    commands: /^[hs]scan$/,
     accepts: equalBy((reply, name) => itemsOf(reply).map((item) => sorted(item, name === 'sscan' ? 1 : 2))),
+  },
+  {
+    text: 'ZSCAN has another order, or another notation of the same scores, which in Redis depends on the encoding',
+    commands: /^zscan$/,
+    accepts: equalBy((reply) => {
+      const [cursor, ...page] = leavesOf(reply);
+      const items = page.map((text, at) => (at % 2 === 0 ? text : `${Number(text.replace('inf', 'Infinity'))}`));
+      return [shapeOf(reply), cursor, groupsOf(items, 2).sort()];
+    }),
   },
   {
     text: 'a random choice has other existing elements',
@@ -74,6 +83,11 @@ const RULES: readonly Rule[] = [
       const unitMs = nameOf(args).startsWith('p') ? 1 : 1000;
       return Math.min(left, right) >= 0 && Math.abs(left - right) <= Math.ceil((elapsedMs + CLOCK_SLACK_MS) / unitMs);
     },
+  },
+  {
+    text: 'a score is the same double, but Redis does not print its shortest or nearest digits',
+    commands: /^(?:z|eval)/,
+    accepts: ({ redis, keyval }) => differsOnlyInDigits(redis, keyval),
   },
 ];
 const NAMED_COMMAND = "a script's error names the unknown command";
@@ -113,10 +127,23 @@ function shapeOf(reply: string): string {
   return decodeReply(reply) === null ? reply : reply.charAt(0);
 }
 
+function differsOnlyInDigits(redis: string, keyval: string): boolean {
+  if (redis === keyval) return true;
+  if (shapeOf(redis) !== shapeOf(keyval)) return false;
+  if (isAggregate(redis)) {
+    const items = itemsOf(keyval);
+    return itemsOf(redis).every((item, at) => differsOnlyInDigits(item, items[at] as string));
+  }
+  const [left = '', right = ''] = [redis, keyval].flatMap(leavesOf);
+  const digitsOf = (text: string): string => text.replace(/e.*|\D/g, '').replace(/^0+|0+$/g, '');
+  if (!/^[$,]/.test(redis) || Number(left) !== Number(right)) return false;
+  return digitsOf(left) !== digitsOf(right) && digitsOf(right) === digitsOf(`${Number(right)}`);
+}
+
 function isValidSample({ args, redis, keyval }: Exchange, { previous }: Context): boolean {
   const size = args.length > 3 ? 2 : 1;
   const omitsValues = size === 1 && /^[hz]/.test(nameOf(args));
-  const all = leavesOf(previous.redis).filter((_, at) => !omitsValues || at % 2 === 0);
+  const all = leavesOf(previous.keyval).filter((_, at) => !omitsValues || at % 2 === 0);
   const sample = groupsOf(leavesOf(keyval), size);
   const distinct = new Set(sample);
   if (shapeOf(redis) !== shapeOf(keyval) || !distinct.isSubsetOf(new Set(groupsOf(all, size)))) return false;
