@@ -107,7 +107,7 @@ const STRINGS = patterns(`
 const GENERIC = patterns(`
   del any+, unlink any+, rename twins, renamenx twins, copy twins DB:database? REPLACE?, persist any, exists any+,
   expire any ex condition*, pexpire any px condition*, expireat any exat condition*, pexpireat any pxat condition*,
-  type any, ping value?, echo value`);
+  touch any+, type any, ping value?, echo value`);
 /** The reads whose replies depend on the server's clock or memory. */
 export const MEASURES: readonly Args[] = patterns(
   'ttl any, pttl any, expiretime any, pexpiretime any, memory USAGE any SAMPLES:count?',
