@@ -106,7 +106,7 @@ export function requireReplyFits(repeats: number, bytes: number): void {
  * Returns up to `count` different random elements, or exactly `-count` elements that may repeat.
  * @throws RestrictionError if the repeated elements would be too many.
  */
-export function randomElements(collection: Collection, count: number, { connection }: Call): Element[] {
+function randomElements(collection: Collection, count: number, { connection }: Call): Element[] {
   const { random } = connection.gateway.node.context.ports;
   const { length, type } = collection;
   if (length === 0 || count >= length) return collection.elements();

@@ -6,15 +6,10 @@ import type { Overlay } from '../execution/overlay.ts';
 import { OK, type Reply, ReplyError, ReplyMap } from '../reply.ts';
 import { integerOf, tryInteger } from './arguments.ts';
 import { collectionCommand, randomCommand, requireReplyFits, scanCommand } from './collections.ts';
-import { type Args, type Command, type DataCommand, type Effect, READ, READ_WRITE, WRITE } from './command.ts';
+import { type Args, type Command, type Effect, READ_WRITE, WRITE } from './command.ts';
 import { addIntegers } from './counters.ts';
+import { readCommand, removeCommand } from './elements.ts';
 import { addDecimals, isFiniteDecimal } from './long-double.ts';
-
-function reading(name: string, arity: number, replyOf: (hash: Collection, fields: Args) => Reply): DataCommand {
-  return collectionCommand(name, arity, READ, 'read', (overlay, args) =>
-    replyOf(overlay.open(args[1] as string, 'hash'), args.slice(2)),
-  );
-}
 
 /** Returns the number of new fields. As in Redis, writing a field's current value also aborts a WATCH. */
 function setFields(overlay: Overlay, name: string, args: Args): number {
@@ -40,7 +35,7 @@ function getFields(hash: Collection, fields: Args): Reply {
 
 /** A reentrant lock is released by decrementing its counter (X8). */
 function effectOfIncrement(args: Args): Effect {
-  return args[3]?.startsWith('-') ? 'delete' : 'write';
+  return args[3]?.startsWith('-') ? 'remove' : 'write';
 }
 
 function updateField<T extends string | bigint>(
@@ -73,14 +68,19 @@ function incrementFloat(overlay: Overlay, args: Args): Reply {
 }
 
 export const hashCommands: readonly Command[] = [
-  reading('hget', 3, (hash, [field = '']) => hash.get(field)?.value ?? null),
-  reading('hmget', -3, getFields),
-  reading('hexists', 3, (hash, [field = '']) => Number(hash.has(field))),
-  reading('hstrlen', 3, (hash, [field = '']) => hash.get(field)?.value?.length ?? 0),
-  reading('hlen', 2, (hash) => hash.length),
-  reading('hkeys', 2, (hash) => hash.members()),
-  reading('hvals', 2, (hash) => hash.elements().map(({ value = '' }) => value)),
-  reading('hgetall', 2, (hash) => new ReplyMap(hash.elements().map(({ member, value = '' }) => [member, value]))),
+  readCommand('hget', 3, 'hash', (hash, [field = '']) => hash.get(field)?.value ?? null),
+  readCommand('hmget', -3, 'hash', getFields),
+  readCommand('hexists', 3, 'hash', (hash, [field = '']) => Number(hash.has(field))),
+  readCommand('hstrlen', 3, 'hash', (hash, [field = '']) => hash.get(field)?.value?.length ?? 0),
+  readCommand('hlen', 2, 'hash', (hash) => hash.length),
+  readCommand('hkeys', 2, 'hash', (hash) => hash.members()),
+  readCommand('hvals', 2, 'hash', (hash) => hash.elements().map(({ value = '' }) => value)),
+  readCommand(
+    'hgetall',
+    2,
+    'hash',
+    (hash) => new ReplyMap(hash.elements().map(({ member, value = '' }) => [member, value])),
+  ),
   scanCommand('hscan', 'hash'),
   randomCommand('hrandfield', 'hash', 'withvalues'),
   collectionCommand('hset', -4, WRITE, 'write', (overlay, args) => setFields(overlay, 'hset', args)),
@@ -91,12 +91,7 @@ export const hashCommands: readonly Command[] = [
   collectionCommand('hsetnx', 4, WRITE, 'write', (overlay, args) =>
     overlay.open(args[1] as string, 'hash').has(args[2] as string) ? 0 : setFields(overlay, 'hsetnx', args),
   ),
-  collectionCommand('hdel', -3, WRITE, 'delete', (overlay, [, key = '', ...fields]) => {
-    const hash = overlay.open(key, 'hash');
-    const removed = hash.remove(fields);
-    if (removed > 0) overlay.save(key, hash);
-    return removed;
-  }),
+  removeCommand('hdel', 'hash'),
   collectionCommand('hincrby', 4, READ_WRITE, effectOfIncrement, incrementInteger),
   { ...collectionCommand('hincrbyfloat', 4, READ_WRITE, effectOfIncrement, incrementFloat), isSlow: true },
 ];

@@ -10,7 +10,6 @@ import { KeyvalError } from '../../errors.ts';
 import { AtomicKind, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
 import { WrongTypeError } from '../errors.ts';
-import type { TimeLimit } from '../lua/limits.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
 import { markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
@@ -39,9 +38,6 @@ export type Watched = Pick<ReadEntry, 'revision' | 'deadlineMs'>;
 export const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: NO_TTL };
 const DELETED: Change = { value: null, ttlMs: NO_TTL };
 
-/** Reports that a unit needs a large value that its snapshot omits, but that a transaction could read. */
-export class OmittedValueError extends KeyvalError {}
-
 export class Overlay {
   /** The Unix time at which the overlay was created. All its commands use it as the current time. */
   readonly unixMs: number;
@@ -51,12 +47,8 @@ export class Overlay {
   readonly used: Map<string, boolean> = new Map();
   /** Undoes what the units have recorded outside the overlay, in case its changes do not take effect. */
   readonly undos: (() => void)[] = [];
-  /** The time limit of the current unit's scripts, or null before the first of them starts. */
-  scriptLimit: TimeLimit | null = null;
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
-  /** The total size of the collections that commands have opened, which bounds their work and their replies. */
-  openedBytes = 0;
   /** The size of the largest collection that the current command has saved. */
   largestSavedBytes = 0;
   readonly #snapshot: { entryOf(key: string): ReadEntry };
@@ -136,7 +128,7 @@ export class Overlay {
     const { size, value } = this.#read(key);
     this.requireFit(key, size);
     if (value.length < size)
-      throw new OmittedValueError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
+      throw new KeyvalError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
     return value;
   }
 
@@ -152,7 +144,6 @@ export class Overlay {
     if (collection?.type !== type) collection = this.#load(key, type);
     else if (opened?.savepoints !== this.#savepoints) collection = collection.fork();
     this.#opened.set(key, { collection, savepoints: this.#savepoints });
-    this.openedBytes += collection.byteLength;
     return collection;
   }
 

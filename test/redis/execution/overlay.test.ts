@@ -1,0 +1,114 @@
+import { deepStrictEqual as equal } from 'node:assert';
+import { mock } from 'node:test';
+import test from 'ava';
+import { type CollectionType, type Element, Packed, pack } from '../../../src/base/packed.ts';
+import { ATOMIC_LIMITS, AtomicKind, TTL_BYTES } from '../../../src/protocol/atomic-codec.ts';
+import { buildPatched, hasValidParts } from '../../../src/protocol/patch-codec.ts';
+import { ABSENT, type Change, Overlay, stepOfChange } from '../../../src/redis/execution/overlay.ts';
+import fc from '../../helpers/fast-check.ts';
+
+function overlayOf(value: Uint8Array): Overlay {
+  return new Overlay({ entryOf: () => ({ ...ABSENT, revision: 1n, value, size: value.length }) }, 0, ATOMIC_LIMITS);
+}
+
+/** Returns the value that the overlay's commit builds from `old`, or null if it deletes the key. */
+function committed(overlay: Overlay, old: Uint8Array): Uint8Array | null {
+  const change = overlay.changes.get('k');
+  if (change === undefined) return old;
+  const { kind, argument } = stepOfChange('k', change);
+  if (kind === AtomicKind.remove) return null;
+  if (kind !== AtomicKind.patch) return new Uint8Array(argument);
+  const patch = Buffer.concat([new Uint8Array(TTL_BYTES), argument]);
+  const built = new Uint8Array(overlay.storedSizeOf('k'));
+  equal(hasValidParts(patch, 0, patch.length), true);
+  buildPatched(patch, 0, patch.length, old, 0, built);
+  return built;
+}
+
+function normalized(type: CollectionType, elements: Element[]): Element[] {
+  if (elements.length === 0) return [];
+  const packed = new Packed(type, pack(type, elements));
+  return Array.from({ length: packed.length }, (_, index) => packed.elementAt(index));
+}
+
+const element = fc.record({ member: fc.nat(70).map(String), value: fc.string(), score: fc.nat(4) });
+const elements = fc.array(element, { minLength: 1, maxLength: 60, size: 'max' });
+const action = fc.constantFrom('put', 'put', 'remove', 'cut', 'delete', 'copy', 'expire', 'savepoint', 'rollback');
+const steps = fc.array(fc.tuple(action, elements, fc.nat(30)), { maxLength: 20, size: 'max' });
+
+for (const type of ['hash', 'list', 'set', 'zset'] as const)
+  test.serial(`Y6, Y7: edits, savepoints and patches of a ${type} agree with an array`, (t) => {
+    const property = fc.property(elements, steps, (initial, all) => {
+      const old = pack(type, initial);
+      const overlay = overlayOf(old);
+      let model = normalized(type, initial);
+      let saved = { model, rollBack: overlay.savepoint() };
+      for (const [name, given, number] of all) {
+        const collection = overlay.open('k', type);
+        const [members, at] = [given.map(({ member }) => member), Math.min(number, model.length)];
+        if (name === 'put') {
+          if (type === 'list') collection.splice(at, 0, given);
+          else collection.put(given.flatMap((one) => normalized(type, [one])));
+          model = normalized(type, model.toSpliced(type === 'list' ? at : model.length, 0, ...given));
+        } else if (name === 'remove') {
+          if (type === 'list') collection.removeWhere((index) => members.includes(collection.memberAt(index)));
+          else collection.remove(members);
+          model = model.filter(({ member }) => !members.includes(member));
+        } else if (name === 'cut') {
+          collection.splice(at, 5);
+          model = model.toSpliced(at, 5);
+        }
+        overlay.save('k', collection);
+        if (name === 'delete' && overlay.delete('k')) model = [];
+        else if (name === 'copy' && model.length > 0) overlay.copy('k', 'k');
+        else if (name === 'expire' && model.length > 0) overlay.expire('k', 1000);
+        else if (name === 'savepoint') saved = { model, rollBack: overlay.savepoint() };
+        else if (name === 'rollback') {
+          saved.rollBack();
+          model = saved.model;
+        }
+        equal(committed(overlay, old), model.length === 0 ? null : pack(type, model));
+        if (type !== 'list')
+          equal(
+            overlay.open('k', type).get(`${number}`),
+            model.find(({ member }) => member === `${number}`),
+          );
+      }
+    });
+    t.notThrows(() => fc.assert(property, { numRuns: 60 }));
+  });
+
+test.serial('Y6, Y7: one edit gives a short patch, and many edits do not each walk the collection', (t) => {
+  const many = Array.from({ length: 20_000 }, (_, at) => ({ member: `${at}`, value: 'v', score: at }));
+  for (const type of ['hash', 'set', 'zset'] as const) {
+    const overlay = overlayOf(pack(type, many));
+    const collection = overlay.open('k', type);
+    collection.remove(['5000']);
+    overlay.save('k', collection);
+    t.is(stepOfChange('k', overlay.changes.get('k') as Change).argument.length, 32);
+    let comparisons = 0;
+    const hasMemberAt = collection.hasMemberAt.bind(collection);
+    collection.hasMemberAt = (index, member) => ++comparisons > 0 && hasMemberAt(index, member);
+    const splice = mock.method(collection, 'splice');
+    t.is(
+      collection.put(
+        normalized(
+          type,
+          many.map((one) => ({ ...one, member: `${one.score + 10_000}` })),
+        ),
+      ),
+      10_000,
+    );
+    t.true(comparisons < 20 * many.length && splice.mock.callCount() <= 1);
+  }
+});
+
+test.serial('Y7: removing every second short element gives a patch that fits a transaction', (t) => {
+  const old = pack('list', new Array(500_000).fill({ member: '' }));
+  const overlay = overlayOf(old);
+  const list = overlay.open('k', 'list');
+  list.removeWhere((index) => index % 2 === 0);
+  overlay.save('k', list);
+  const { kind, argument } = stepOfChange('k', overlay.changes.get('k') as Change);
+  t.true(kind === AtomicKind.patch && argument.length < old.length);
+});
