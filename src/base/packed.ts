@@ -199,6 +199,19 @@ export class Packed {
     return true;
   }
 
+  /** Returns true if the member at an index sorts before `member`, without decoding it. */
+  precedes(index: number, member: string): boolean {
+    const { bytes } = this;
+    const offset = this.offsets[index] as number;
+    const start = textStart(bytes, offset);
+    const length = textEnd(bytes, offset) - start;
+    for (let at = 0; at < length && at < member.length; at += 1) {
+      const difference = (bytes[start + at] as number) - member.charCodeAt(at);
+      if (difference !== 0) return difference < 0;
+    }
+    return length < member.length;
+  }
+
   #textAt(at: number): string {
     return this.#decode(this.bytes, textStart(this.bytes, at), textEnd(this.bytes, at));
   }

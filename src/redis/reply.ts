@@ -97,14 +97,15 @@ export function encodeReply(reply: Reply, protocol: Protocol): string {
 /** Formats a double as Redis 7.2 does. */
 export function formatDouble(value: number): string {
   if (value < 0 || Object.is(value, -0)) return `-${formatDouble(-value)}`;
-  if (Number.isSafeInteger(value)) return `${value}`;
+  if (Number.isSafeInteger(value) || (value >= 1e-3 && value < 1e4)) return `${value}`;
   if (!Number.isFinite(value)) return Number.isNaN(value) ? 'nan' : 'inf';
   if (Number.isInteger(value) && value <= 2 ** 62) return `${BigInt(value)}`;
   const scientific = value.toExponential();
-  const [digits = '', exponent] = scientific.replace('.', '').split('e');
-  const decimals = digits.length - 1 - Number(exponent);
+  const end = scientific.indexOf('e');
+  const digits = scientific[0] + scientific.slice(2, end);
+  const decimals = digits.length - 1 - Number(scientific.slice(end + 1));
   if (decimals <= 0) return decimals > -8 ? digits + '0'.repeat(-decimals) : scientific;
-  return decimals < 7 || Math.abs(Number(exponent)) < 4 ? `${value}` : scientific;
+  return decimals < 7 ? `${value}` : scientific;
 }
 
 /** An encoded reply, as one string or as several that are sent in order. */

@@ -99,8 +99,13 @@ export class Collection {
   }
 
   /** Returns the index that an element has, or would have, in a set or sorted set. */
-  rankOf(element: Element): number {
-    return this.search((index) => compareElements(this.elementAt(index), element) < 0);
+  rankOf({ member, score = 0 }: Element): number {
+    return this.search((index) => {
+      const own = this.type === 'zset' ? this.scoreAt(index) : score;
+      if (own !== score) return own < score;
+      const row = this.#rows[index] as Row;
+      return typeof row === 'number' ? (this.base as Packed).precedes(row, member) : row.member < member;
+    });
   }
 
   /** Replaces `count` elements from `start` on. The caller must preserve the type's order and uniqueness. */
@@ -177,7 +182,7 @@ export class Collection {
 
   #find(member: string): Row | undefined {
     if (this.type === 'set') {
-      const index = this.search((at) => this.memberAt(at) < member);
+      const index = this.rankOf({ member });
       return index < this.length && this.hasMemberAt(index, member) ? this.#rows[index] : undefined;
     }
     if (++this.#walks <= WALKS_MAX) return this.#rows.find((_, index) => this.hasMemberAt(index, member));
