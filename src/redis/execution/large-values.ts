@@ -1,8 +1,10 @@
 /** Finds the large values that a read has omitted on this node, and bounds the memory of their transactions (Y8). */
+
+import { KeyvalError } from '../../errors.ts';
 import { storedValue } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../../protocol/atomic-codec.ts';
-import { bytesOf } from './native-keys.ts';
+import { bytesOf, type NativeKeys } from './native-keys.ts';
 import type { Change } from './overlay.ts';
 
 const CACHE_BYTES_MAX: number = 8 * 1024 * 1024;
@@ -10,6 +12,7 @@ const RESERVED_BYTES_MAX: number = 16 * 1024 * 1024;
 
 export class LargeValues {
   readonly #node: Node;
+  readonly #keys: NativeKeys;
   /** The values that this node has committed or fetched, oldest first. A backup applies a commit only after its reply. */
   readonly #cache: Map<string, { readonly revision: bigint; readonly value: Uint8Array }> = new Map();
   #cacheBytes = 0;
@@ -18,8 +21,9 @@ export class LargeValues {
   #reservedBytes = 0;
   readonly #waiting: Map<object, { readonly bytes: number; resolve(): void }> = new Map();
 
-  constructor(node: Node) {
+  constructor(node: Node, keys: NativeKeys) {
     this.#node = node;
+    this.#keys = keys;
   }
 
   /** Returns the value with exactly this revision, or null if the node lacks it. The bytes must not be modified. */
@@ -50,15 +54,22 @@ export class LargeValues {
     this.#cache.delete(key);
   }
 
-  /** Resolves when `owner` may use a total of `bytes` until `release`. The oldest owner never waits, so none can deadlock. */
+  /**
+   * Resolves when `owner` may use a total of `bytes` until `release`. The oldest owner never waits, so none can deadlock.
+   * @throws KeyvalError KV_OVERLOADED if the wait has outlasted the timeout of a command.
+   */
   async reserve(owner: object, bytes: number): Promise<void> {
     const heldBytes = this.#reserved.get(owner) ?? 0;
     if (bytes <= heldBytes) return;
     this.#reserved.set(owner, heldBytes);
+    const { clock } = this.#node.context.ports;
+    const untilMs = clock.monotonicMs() + this.#keys.client.timeoutMs;
     await new Promise<void>((resolve) => {
       this.#waiting.set(owner, { bytes, resolve });
       this.#grant();
     });
+    if (clock.monotonicMs() > untilMs)
+      throw new KeyvalError('KV_OVERLOADED', 'this node is busy with commands on large values; try again');
   }
 
   release(owner: object): void {

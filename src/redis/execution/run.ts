@@ -16,8 +16,8 @@ const BATCH_MS_MAX = 5;
 export const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
-/** A run stops after this many uses of unread keys, because a script may loop until one of them exists. */
-const MISSES_MAX = 1024;
+/** A run stops after this many unread keys, because a script may loop until one of them exists. */
+const UNREAD_KEYS_MAX = 1024;
 
 export interface Source {
   entryOf(key: string): ReadEntry;
@@ -32,7 +32,7 @@ export class Run extends Overlay {
   unit: Unit | null = null;
   readonly #source: Source;
   readonly #clock: Clock;
-  #misses = 0;
+  #unread: Set<string> | null = null;
   #replyBytes = 0;
 
   constructor(source: Source, clock: Clock, limits: AtomicLimits) {
@@ -42,7 +42,7 @@ export class Run extends Overlay {
   }
 
   get isDiscarded(): boolean {
-    return this.#misses > 0;
+    return this.#unread !== null;
   }
 
   /** Records that the current unit's script uses a key outside its KEYS. The caller has checked its slot and permissions. */
@@ -50,7 +50,9 @@ export class Run extends Overlay {
     const unit = this.unit as Unit;
     unit.undeclared ??= new Set();
     unit.undeclared.add(key);
-    if (!this.#source.covers(key) && ++this.#misses >= MISSES_MAX) this.abandon();
+    if (this.#source.covers(key)) return;
+    this.#unread ??= new Set();
+    if (this.#unread.add(key).size >= UNREAD_KEYS_MAX) this.abandon();
   }
 
   /** Ends a discarded run early, with an error that no script can catch. */

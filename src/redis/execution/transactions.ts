@@ -6,7 +6,7 @@ import { repeat, type TransactionParts } from '../../client/transactions/run.ts'
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { Node } from '../../node/node.ts';
-import { ATOMIC_LIMITS, type AtomicLimits, atomicLimitsAt } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
@@ -48,12 +48,12 @@ export class Transactions {
     this.#context = context;
     this.#keys = keys;
     this.#pacer = new Pacer(context.ports);
-    this.#large = new LargeValues(node);
+    this.#large = new LargeValues(node, keys);
     this.#publisher = new Publisher(context, keys);
   }
 
   get limits(): AtomicLimits {
-    return atomicLimitsAt(this.#context.clusterMap?.settings.clusterVersion ?? 0);
+    return this.#keys.limits;
   }
 
   /** Reads the revisions and deadlines of keys in one slot, for WATCH. */
