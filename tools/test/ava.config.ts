@@ -22,7 +22,8 @@ async function printFailures({ events }: ObservedRun): Promise<void> {
   });
   for await (const event of events) {
     if (event.type === 'selected-test') running.add(event.testFile);
-    if (event.type === 'worker-finished' || event.type === 'worker-failed') running.delete(event.testFile);
+    // ava's types omit the file of a failed worker.
+    if (/^worker-(finished|failed)$/.test(event.type)) running.delete((event as { testFile: string }).testFile);
     if (event.type !== 'test-failed') continue;
     const { err, testFile, title } = event;
     const details = (err.type === 'ava' ? err.formattedDetails : []) as { label: string; formatted: string }[];
