@@ -3,7 +3,7 @@ import { hash } from 'node:crypto';
 import { nameOf, tagOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, RestrictionError, syntaxError, unknownSubcommandError } from '../errors.ts';
+import { arityError, RestrictionError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import { executeCall, type Run } from '../execution/run.ts';
 import type { Unit } from '../execution/unit.ts';
@@ -28,7 +28,8 @@ import { helpOf } from './server.ts';
 /** Looks up the commands that scripts call. It is passed in, because the table of commands includes these. */
 interface Table {
   commandOf(name: string): Command | undefined;
-  unknownCommandError(args: Args): ReplyError;
+  /** Explains why keyval lacks the command with this lower-case name, if it belongs to a known feature. */
+  missingFeatureOf(name: string): string | undefined;
 }
 
 /** What the commands of a running script need. */
@@ -121,9 +122,9 @@ function runScript(run: Run, call: Call, table: Table): Reply {
 function callFromScript({ run, script, table, time }: Caller, args: Args): Reply {
   const command = table.commandOf(args[0] ?? '');
   if (command === undefined) {
-    const { message } = table.unknownCommandError(args.slice(0, 1));
-    const detail = message.replace(/^ERR (?:unknown command )?|, with args beginning with: $/g, '');
-    return new ReplyError(`ERR Unknown Redis command called from script: ${detail}`);
+    const start = `ERR Unknown Redis command called from script: '${shortened(args[0] ?? '')}'`;
+    const missing = table.missingFeatureOf(optionOf(args[0]));
+    return new ReplyError(missing === undefined ? start : `${start}: keyval ${missing}`);
   }
   if (!hasValidArity(command, args))
     return new ReplyError('ERR Wrong number of args calling Redis command from script');

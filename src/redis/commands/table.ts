@@ -36,7 +36,7 @@ for (const group of [
   channelCommands,
   lockCommands,
   sessionCommands,
-  scriptCommands({ commandOf, unknownCommandError }),
+  scriptCommands({ commandOf, missingFeatureOf: (name) => MISSING_FEATURES.find(([names]) => names.test(name))?.[1] }),
   serverCommands(commands),
 ])
   for (const command of group) commands.set(command.name, command);

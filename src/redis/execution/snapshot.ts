@@ -63,7 +63,8 @@ export class Snapshot implements Source {
     }
     if (this.#completed.size > 0) this.#completed.clear();
     this.#valueKeys = valueKeysOf(units);
-    if (units.some(({ undeclared }) => undeclared !== null)) this.keys = [...new Set(this.keys).union(this.#valueKeys)];
+    if (units.some(({ undeclared }) => undeclared !== null))
+      this.keys = [...new Set([...this.keys, ...this.#valueKeys])];
     await attempt.readEntries(this.keys);
     this.bytes = 0;
     let hasLargeValue = false;
