@@ -1,4 +1,5 @@
 import test from 'ava';
+import { REDIS_VERSION } from '../../../src/redis/commands/server.ts';
 import { SCRIPT_BYTES_MAX } from '../../../src/redis/lua/limits.ts';
 import { OK, type Reply, ReplyError } from '../../../src/redis/reply.ts';
 import { engine, evaluate, scriptOf } from './support/scripts.ts';
@@ -83,9 +84,27 @@ test('a run sees nothing that an earlier run has changed', (t) => {
   for (let run = 0; run < 3; run++) t.deepEqual(evaluate(source), ['A', 'nil', 0, 170829]);
 });
 
-test('scripts still run after more users and scripts than the engine retains', (t) => {
-  for (let i = 0; i < 20; i++) t.is(evaluate('return 1', { user: `user ${i % 10}` }), 1);
-  for (let i = 0; i < 140; i++) t.is(evaluate(`return ${i % 70}`), i % 70);
+test('math.random depends on the seed, and repeats its numbers after a restart', (t) => {
+  const numbersOf = (seed: number): string[] => {
+    const numbers: string[] = [];
+    evaluate('redis.call(math.random()) table.sort({})', { seed, call: (args) => numbers.push(...args) });
+    return numbers;
+  };
+  const numbers = [1, 2, 2 ** 47].flatMap(numbersOf);
+  t.deepEqual([numbers.length, new Set(numbers).size], [6, 3]);
+});
+
+test('positions beyond 32 bits lie beyond the end of a string', (t) => {
+  t.deepEqual(evaluate('local s = "ab" return {s:sub(1, 2^40), s:sub(2^40), {s:byte(1, 2^31)}}'), ['ab', '', [97, 98]]);
+});
+
+test('scripts see the version that INFO reports', (t) => {
+  const number = REDIS_VERSION.split('.').reduce((sum, part) => 256 * sum + Number(part), 0);
+  t.deepEqual(evaluate('return {redis.REDIS_VERSION, redis.REDIS_VERSION_NUM}'), [REDIS_VERSION, number]);
+});
+
+test('scripts still run after more scripts than the engine retains', (t) => {
+  for (let i = 0; i < 420; i++) t.is(evaluate(`return ${i % 400}`), i % 400);
 });
 
 test('a script restarts once for risky work, and not at all for ordinary work', (t) => {

@@ -20,6 +20,7 @@ const ENDLESS: Readonly<Record<string, string>> = {
   'removes from a sparse table': `${SPARSE} while true do table.remove(t, 1) end`,
   'sorts long strings': 'local s, t = ("\\0"):rep(9000), {} for i = 1, 3e4 do t[i] = s end table.sort(t)',
   'compares long strings': 'local s = ("\\0"):rep(2e6) while s <= s do end',
+  'measures a long struct': 'local s = ("x"):rep(2e6) while true do struct.size(s) end',
   'converts long numerals':
     'local s, t = ("0"):rep(9000), {} for i = 1, 2000 do t[i] = s end while math.max(unpack(t)) do end',
 };
@@ -37,6 +38,10 @@ const EXCESSIVE: Readonly<Record<string, readonly [string, RegExp]>> = {
   'sends one string many times': ['local s = ("x"):rep(9000) while true do redis.call(s) end', /memory limit/],
   'returns one table many times': [`${SHARED} return t`, /memory limit/],
   'encodes one table many times': [`${SHARED} pcall(cjson.encode, t)`, /memory limit/],
+  'packs one string many times': [
+    'local s, t = ("x"):rep(9000), {} for i = 1, 2000 do t[i] = s end struct.pack(("s"):rep(2000), unpack(t))',
+    /memory limit/,
+  ],
   'returns a cycle': ['local t = {} t[1] = t return t', /nested more than 1000 deep/],
   recurses: ['local function f() f() end f()', /overflowed its stack/],
   'recurses through C': ['local function f() string.gsub("a", "a", f) end f()', /overflowed its stack/],
