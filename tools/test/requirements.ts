@@ -35,6 +35,8 @@ export type RequirementName =
   | 'git-history'
   | 'haproxy'
   | 'ip'
+  | 'laravel-cache'
+  | 'laravel-redis'
   | 'lintian'
   | 'linux'
   | 'loopback-addresses'
@@ -43,10 +45,12 @@ export type RequirementName =
   | 'pgbouncer'
   | 'pgrep'
   | 'php'
+  | 'phpredis'
   | 'postgres'
   | 'predis'
   | 'promtool'
   | 'ps'
+  | 'python-limits'
   | 'rails-cache'
   | 'redis'
   | 'redis-exporter'
@@ -56,6 +60,7 @@ export type RequirementName =
   | 'root-namespaces'
   | 'ruby-redis'
   | 'script'
+  | 'symfony-lock'
   | 'systemd-analyze'
   | 'tun'
   | 'user-namespaces'
@@ -82,6 +87,8 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   },
   haproxy: { isMet: () => isOnPath('haproxy', PATH_WITH_SBIN), debianPackage: 'haproxy' },
   ip: { isMet: () => isOnPath('ip', PATH_WITH_SBIN), debianPackage: 'iproute2' },
+  'laravel-cache': phpLibrary('Illuminate/Cache', 'php-illuminate-cache'),
+  'laravel-redis': phpLibrary('Illuminate/Redis', 'php-illuminate-redis'),
   lintian: program('lintian', 'lintian'),
   linux: { isMet: () => process.platform === 'linux', advice: 'run the tests on Linux', isSystemFeature: true },
   'loopback-addresses': {
@@ -93,10 +100,12 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   pgbouncer: { isMet: () => isOnPath('pgbouncer', PATH_WITH_SBIN), debianPackage: 'pgbouncer' },
   pgrep: program('pgrep', 'procps'),
   php: program('php', 'php-cli'),
+  phpredis: { isMet: () => succeeds('php', '-r', 'new Redis();'), debianPackage: 'php-redis' },
   postgres: { isMet: () => postgresProgram('initdb') !== 'initdb' || isOnPath('initdb'), debianPackage: 'postgresql' },
-  predis: { isMet: () => succeeds('php', '-r', 'require "Predis/autoload.php";'), debianPackage: 'php-predis' },
+  predis: phpLibrary('Predis', 'php-predis'),
   promtool: program('promtool', 'prometheus'),
   ps: program('ps', 'procps'),
+  'python-limits': { isMet: () => pythonWith('limits') !== undefined, debianPackage: 'python3-limits' },
   'rails-cache': {
     isMet: () => succeeds('ruby', '-e', 'require "active_support"'),
     debianPackage: 'ruby-activesupport',
@@ -114,6 +123,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   'ruby-redis': { isMet: () => succeeds('ruby', '-e', 'require "redis"'), debianPackage: 'ruby-redis' },
   // The tests use the options of util-linux, which the `script` of macOS does not have.
   script: { isMet: () => succeeds('script', '--version'), debianPackage: 'bsdutils' },
+  'symfony-lock': phpLibrary('Symfony/Component/Lock', 'php-symfony-lock'),
   'systemd-analyze': program('systemd-analyze', 'systemd'),
   tun: {
     isMet: () =>
@@ -148,6 +158,10 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
 
 function program(name: string, debianPackage: string): Requirement {
   return { isMet: () => isOnPath(name), debianPackage };
+}
+
+function phpLibrary(folder: string, debianPackage: string): Requirement {
+  return { isMet: () => succeeds('php', '-r', `require "${folder}/autoload.php";`), debianPackage };
 }
 
 /** Returns the path of the browser for the dashboard's tests, or undefined if none is installed. */

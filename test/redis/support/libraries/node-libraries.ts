@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import type { AddressInfo } from 'node:net';
+import Bottleneck from 'bottleneck';
 import { RedisStore } from 'connect-redis';
 import express from 'express';
 import session from 'express-session';
@@ -160,3 +161,24 @@ export const reconnectingNodeRedis: Workload = withNodeRedis((redis, target) => 
     return count;
   });
 });
+
+/** Runs one job at a time among all clients. Each job also takes 1 from the reservoir. */
+export const bottleneck: Workload = async (target) => {
+  const reservoir = 1_000_000;
+  const limiter = new Bottleneck({
+    id: target.tag,
+    maxConcurrent: 1,
+    reservoir,
+    datastore: 'ioredis',
+    clientOptions: target.url,
+    clientTimeout: TTL_MS,
+  });
+  const failed = new Promise<never>((_, reject) => limiter.on('error', reject));
+  const job = async (): Promise<number> => {
+    const count = await readAndWrite(limiter.clients().client, target.tag);
+    const state = [await limiter.running(), await limiter.done(), await limiter.currentReservoir()];
+    assert.deepEqual(state, [1, count - 1, reservoir - count]);
+    return count;
+  };
+  await repeat(target, () => Promise.race([limiter.schedule(job), failed])).finally(() => limiter.disconnect(false));
+};

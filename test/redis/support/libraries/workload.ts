@@ -14,10 +14,11 @@ import { promisify } from 'node:util';
 const PAUSE_MS = 20;
 
 export interface Target {
-  /** The `rediss:` URL of one node, with the password. */
+  /** The URL of one node, with any password and database. */
   readonly url: string;
+  /** Empty without TLS. */
   readonly caFile: string;
-  /** The hash tag, with its braces, for the keys of this workload. */
+  /** The prefix for the keys of this workload. In database 0, it is a hash tag with its braces. */
   readonly tag: string;
   /** Distinguishes the clients that run the same workload concurrently. The first is 0. */
   readonly copy: number;
