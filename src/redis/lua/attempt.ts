@@ -22,7 +22,7 @@ export interface ScriptRun {
   readonly keys: readonly string[];
   readonly args: readonly string[];
   /** An integer below 2^48 that determines the results of `math.random`. Each call of a script has a new one (Y11). */
-  readonly seed?: number;
+  readonly seed: number;
   /**
    * Runs a command, and returns a failure as a ReplyError. If it throws, the engine unwinds the script so that `pcall`
    * cannot catch the exception, and rethrows it.
@@ -52,7 +52,7 @@ export class Attempt {
 
   constructor(run: ScriptRun, clock: Clock, hasWatchdog: boolean) {
     this.run = run;
-    this.randomState = run.seed ?? 0x330e;
+    this.randomState = run.seed;
     this.#clock = clock;
     this.hasWatchdog = hasWatchdog;
     this.#interruptAtMs = hasWatchdog ? clock.monotonicMs() + SCRIPT_MS_MAX : Number.POSITIVE_INFINITY;
