@@ -181,26 +181,29 @@ function call(args: readonly string[]): Reply {
 }
 
 for (const protocol of [2, 3] as const) {
-  needs('redis-reference')(`scripts return the same replies and error texts as in Redis, in RESP${protocol}`, async (t) => {
-    await using redis = await RedisServer.start();
-    const socket = connect(redis.port, '127.0.0.1').setEncoding('latin1');
-    let received = '';
-    socket.on('data', (text) => {
-      received += text;
-    });
-    const commands = [
-      ...[...SETUP, `HELLO ${protocol}`, 'PING'].map((line) => line.split(' ')),
-      ...SCRIPTS.flatMap((source) => [['EVAL', source, '0'], ['PING']]),
-      ['QUIT'],
-    ];
-    socket.write(commands.map((command) => encodeReply(command, 2)).join(''), 'latin1');
-    await once(socket, 'close');
-    const expected = received.split('+PONG\r\n');
-    const differences = SCRIPTS.map((source, index) => ({
-      source,
-      redis: expected[index + 1],
-      keyval: encodeReply(evaluate(source, { call }), protocol),
-    })).filter(({ redis, keyval }) => redis !== keyval);
-    t.deepEqual(differences, []);
-  });
+  needs('redis-reference')(
+    `scripts return the same replies and error texts as in Redis, in RESP${protocol}`,
+    async (t) => {
+      await using redis = await RedisServer.start();
+      const socket = connect(redis.port, '127.0.0.1').setEncoding('latin1');
+      let received = '';
+      socket.on('data', (text) => {
+        received += text;
+      });
+      const commands = [
+        ...[...SETUP, `HELLO ${protocol}`, 'PING'].map((line) => line.split(' ')),
+        ...SCRIPTS.flatMap((source) => [['EVAL', source, '0'], ['PING']]),
+        ['QUIT'],
+      ];
+      socket.write(commands.map((command) => encodeReply(command, 2)).join(''), 'latin1');
+      await once(socket, 'close');
+      const expected = received.split('+PONG\r\n');
+      const differences = SCRIPTS.map((source, index) => ({
+        source,
+        redis: expected[index + 1],
+        keyval: encodeReply(evaluate(source, { call }), protocol),
+      })).filter(({ redis, keyval }) => redis !== keyval);
+      t.deepEqual(differences, []);
+    },
+  );
 }
