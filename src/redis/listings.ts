@@ -157,7 +157,7 @@ export class Listings {
       walk,
       this.#keys.client.range({ ...bounds, reverse, limit, values: false }),
     ))
-      read.push(...batch);
+      for (const key of batch) read.push(key);
     const count = read.findIndex((key) => !includes(walk, key));
     if (count < 0) return read;
     const skipped = databasePrefixOf(read[count] as string);
@@ -186,7 +186,7 @@ export class Listings {
     for (let start = 0; start < names.length; start += BATCH.keys) {
       const batch = names.slice(start, start + BATCH.keys);
       const types = await Promise.all(batch.map(typeOf));
-      matches.push(...batch.filter((_, at) => types[at] === type));
+      for (const [at, name] of batch.entries()) if (types[at] === type) matches.push(name);
       await turnEnd(this.#ports.timers);
       checkWalk(walk);
     }

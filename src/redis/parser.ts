@@ -1,6 +1,6 @@
 /**
- * Parses a stream of Redis commands, each of which is an array of bulk strings or an inline command (X17). Memory is
- * used as data arrives, never for a declared length.
+ * Parses a stream of Redis commands, which are arrays of bulk strings or inline commands (X17). Memory is used as data
+ * arrives, never for a declared length.
  */
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { protocolError, splitInline } from './inline.ts';

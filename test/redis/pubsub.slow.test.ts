@@ -45,7 +45,6 @@ test.serial('one SUBSCRIBE confirms 3,000 channels in order, and each then recei
     await nextOfEach(),
     channels.map((channel, at) => ['subscribe', channel, at + 1]),
   );
-  // The node would close a connection that stayed silent during a slow SUBSCRIBE.
   const publisher = await redisClient(t, address);
   await publisher.pipeline(...channels.map((channel) => ['PUBLISH', channel, 'x']));
   t.deepEqual((await nextOfEach()).map((message) => (message as Value[])[1]).sort(), channels.toSorted());

@@ -182,7 +182,7 @@ needs('redis-tools').serial(
   },
 );
 
-needs('redis').serial("COMMAND reports the same arities and positions of keys as Redis's", async (t) => {
+needs('redis-reference').serial("COMMAND reports the same arities and positions of keys as Redis's", async (t) => {
   await using server = await RedisServer.start();
   const redis = await redisClient(t, `127.0.0.1:${server.port}`);
   const client = await redisClient(t, (await readyNode(t)).address);

@@ -174,7 +174,7 @@ test("a node compares a peer's options with its own only after the peer has auth
 });
 
 test('connections with a missing or partial login are closed after a timeout', async (t) => {
-  const silent = await RawClient.connect(open.address);
+  const silent = await RawClient.connect(secured.address);
   const slow = await RawClient.connect(open.address);
   slow.sendBytes(frame('HELO', 0, hello()).subarray(0, 20));
   const unproven = await RawClient.connect(secured.address);

@@ -27,7 +27,6 @@ const garbage: readonly [title: string, bytes: Uint8Array][] = [
   ['a length of 7', frame('HELO', 0, empty, 7)],
   ['a length of 2³²−1', frame('HELO', 0, empty, 0xffff_ffff)],
   ['a TLS client hello', Buffer.from('16030100f8010000f40303', 'hex')],
-  ['a memcached command', Buffer.from('get greeting\r\n')],
   ['bytes of 0xff', Buffer.alloc(10_000, 0xff)],
   ['bytes of 0', Buffer.alloc(10_000)],
 ];
@@ -54,6 +53,7 @@ for (const [title, bytes] of [...garbage, ...tooLongBeforeLogin]) {
 }
 
 const tooLongAfterLogin: readonly [title: string, bytes: Uint8Array][] = [
+  ['a memcached command', Buffer.from('get greeting\r\n')],
   ['an HTTP request', Buffer.from('GET / HTTP/1.1\r\nHost: localhost\r\n\r\n')],
   ['a length over the limit of clients', frame('PUTK', 1, empty, CLIENT_FRAME_LENGTH_MAX + 1)],
   ['a length over the limit', frame('PUTK', 1, empty, FRAME_LENGTH_MAX + 1)],
