@@ -283,7 +283,7 @@ export function planRound(source: CommandSource): Step[] {
     ...source.several(EPISODES, EPISODES, () => episode(source)).flat(),
     other(...source.allKeys.flatMap(reads), readAll('zset', source.lexKey)),
   ];
-  if (source.chance(0.4)) return pipelined(steps);
-  if (source.chance(0.5)) return steps;
+  if (source.chance(0.5)) return pipelined(steps);
+  if (source.chance(0.7)) return steps;
   return steps.flatMap((step) => step.commands.map((command) => ({ ...step, commands: [command] })));
 }
