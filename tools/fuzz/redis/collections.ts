@@ -25,7 +25,7 @@ export const COLLECTION_PATTERNS: Readonly<Record<CollectionType, Patterns>> = {
   list: {
     adds: 'lpush own member+, rpush own member+ member+',
     exact: `lpushx own member+, rpushx own member+, lpop own count?, rpop own count?, llen own, lindex own index,
-      lset own index member, linsert own BEFORE|AFTER member member, lrem own index member, ltrim own range,
+      lset own shortIndex member, linsert own BEFORE|AFTER member member, lrem own index member, ltrim own range,
       lrange own range, lpos own member RANK:index|COUNT:count|MAXLEN:count*, rpoplpush own own,
       lmove own own LEFT|RIGHT LEFT|RIGHT, lmpop counted LEFT|RIGHT COUNT:count?, blpop own+ timeout`,
     unordered: '',

@@ -36,7 +36,7 @@ export const MARKED: Args = [
   headerOf('hash').slice(0, -2),
   headerOf('list'),
   `${headerOf('string')}12`,
-  pack('set', [{ member: 'a' }]).toString('latin1'),
+  Buffer.from(pack('set', [{ member: 'a' }])).toString('latin1'),
 ];
 
 /** Returns the arguments for one word of a command's pattern. */
@@ -69,6 +69,8 @@ const PARTS: Readonly<Record<string, Part>> = {
   field: (source) => [source.member(), source.value()],
   scored: (source) => [source.score(), source.member()],
   index: (source) => (source.chance(0.85) ? `${source.below(9) - 4}` : source.integer()),
+  /** Redis 7.2 truncates the index of LSET to 32 bits and overwrites another item, whereas keyval rejects it. */
+  shortIndex: (source) => source.expand('index').map((index) => (LIMITS.includes(index) ? '2147483647' : index)),
   count: (source) => (source.chance(0.85) ? `${source.below(4)}` : source.integer()),
   /** The count of a random choice. Redis would try to serve a huge negative one. */
   sample: (source) => source.integer().replace(/^-9223372036854775807$/, '-300'),

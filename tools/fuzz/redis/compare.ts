@@ -47,7 +47,7 @@ const RULES: readonly Rule[] = [
     accepts: equalBy((reply, name) => itemsOf(reply).map((item) => sorted(item, name === 'sscan' ? 1 : 2))),
   },
   {
-    text: 'ZSCAN has another order, or another notation of the same scores, which in Redis depends on the encoding',
+    text: 'ZSCAN has another order, or other digits for the same scores',
     commands: /^zscan$/,
     accepts: equalBy((reply) => {
       const [cursor, ...page] = leavesOf(reply);
@@ -145,9 +145,9 @@ function isValidSample({ args, redis, keyval }: Exchange, { previous }: Context)
   const omitsValues = size === 1 && /^[hz]/.test(nameOf(args));
   const all = leavesOf(previous.keyval).filter((_, at) => !omitsValues || at % 2 === 0);
   const sample = groupsOf(leavesOf(keyval), size);
-  const distinct = new Set(sample);
-  if (shapeOf(redis) !== shapeOf(keyval) || !distinct.isSubsetOf(new Set(groupsOf(all, size)))) return false;
-  return Number(args[2]) < 0 || distinct.size === sample.length;
+  const existing = new Set(groupsOf(all, size));
+  if (shapeOf(redis) !== shapeOf(keyval) || !sample.every((one) => existing.has(one))) return false;
+  return Number(args[2]) < 0 || new Set(sample).size === sample.length;
 }
 
 /** Compares the replies of one conversation, in their order. */

@@ -10,8 +10,13 @@ import { planRound } from './round.ts';
 
 /** The options that keyval's nodes need for database 0. */
 export const NODE_ARGS: Args = ['--redis-flush', '--redis-cross-slot', 'split'];
-/** An idle Redis notices the timeout of a BLPOP only at this frequency. */
-export const REDIS_ARGS: Args = ['--hz', '200'];
+/**
+ * An idle Redis notices the timeout of a BLPOP only at the frequency `hz`. Its two encodings of sorted sets differ: the
+ * compact one stores the score -0 as 0, as keyval always does, and the other retains the sign.
+ */
+export const REDIS_ARGS: Args = '--hz 200 --zset-max-listpack-entries 10000 --zset-max-listpack-value 100000'.split(
+  ' ',
+);
 /** This many rounds run concurrently. Then the entire databases are compared and flushed. */
 const ROUNDS_PER_WAVE = 48;
 const DIFFERENCES_MAX = 20;
@@ -144,8 +149,9 @@ async function playRound(servers: Servers, report: Report, seed: number, round: 
     const pair = isOther ? other : own;
     if (mode === 'blocked') blocked = conversation.send(pair, sent);
     else if (mode === 'scan') await conversation.scan(pair, sent[0] as Args);
-    else await conversation.send(pair, sent).then(() => conversation.hasDiffered || blocked);
+    else await conversation.send(pair, sent);
     if (conversation.hasDiffered) return false;
+    if (mode !== 'blocked') await blocked;
     if (pauseMs !== undefined) await delay(pauseMs);
   }
   await conversation.send(own, [['publish', source.channel, LAST_MESSAGE], ['quit']]);

@@ -29,7 +29,7 @@ export function packedTarget(): Target {
       const packed = tryOpen(input);
       if (packed === null) return undefined;
       const decoded = Array.from({ length: packed.length }, (_, at) => packed.elementAt(at));
-      mustHold(pack(packed.type, decoded).equals(input), 'only the canonical encoding is accepted');
+      mustHold(Buffer.compare(pack(packed.type, decoded), input) === 0, 'only the canonical encoding is accepted');
       mustHold(
         decoded.every(({ member, score }, at) => packed.hasMemberAt(at, member) && !Number.isNaN(score)),
         'every element is usable',
