@@ -7,6 +7,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
+import { pack } from '../../src/base/packed.ts';
 import { commandNames } from '../../src/cli/command-list.ts';
 import { connect } from '../../src/client/index.ts';
 import { programEntry } from '../../tools/cluster/checkout.ts';
@@ -135,6 +136,20 @@ needs('linux', 'script').serial('on a terminal, values are escaped unless --raw 
   t.is(await onTerminal('get k --raw'), 'a\nb\x1b\u202e');
   t.true((await onTerminal('export')).includes(String.raw`"a\nb\u001b\u202e"`));
   t.is(await onTerminal('del k --print'), 'a\nb\\x1b\\u202e\n');
+
+  const hash = Buffer.from(
+    pack('hash', [
+      { member: 'name', value: 'Zo\xc3\xab' },
+      { member: '\n', value: '\x1b\xff' },
+    ]),
+  );
+  const rows = [hash, hash.subarray(0, -1)].map((value, at) => ({ key: `h${at}`, value64: value.toString('base64') }));
+  await keyval(t, address, ['import', '-'], { input: JSON.stringify(rows) });
+  t.regex(
+    await onTerminal('get h0 h1'),
+    /^Redis hash with 2 fields\n {2}name {2}Zoë\n {2}\\n {4}\\x1b\\xff\nDamaged .*\n$/,
+  );
+  t.is((await keyval(t, address, ['get', 'h0'])).stdout, `${hash}\n`);
 });
 
 needs('linux').serial('invalid UTF-8 is accepted in keys and values, but rejected in other arguments', async (t) => {

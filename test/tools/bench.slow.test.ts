@@ -125,3 +125,8 @@ test.serial('`bench <suite>` runs that suite, and lists the available suites if 
   t.like(error, { code: 2 });
   t.regex(error.message, /unknown suite 'toString'.*\n {2}cluster /s);
 });
+
+needs('redis').serial('the benchmark of an import from Redis finds every key unchanged at both sizes', async (t) => {
+  const { stdout } = await tool('bench/redis-import.ts', '--keys 200 --nodes 1');
+  t.regex(stdout, /^\W*20 .* 0\W*\n\W*200 .* 0\W*$/m);
+});

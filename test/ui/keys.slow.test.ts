@@ -2,6 +2,7 @@
 import { statSync } from 'node:fs';
 import type { ExecutionContext } from 'ava';
 import type { Locator, Page } from 'playwright-core';
+import { pack } from '../../src/base/packed.ts';
 import { percentEncoded } from '../../src/http/parameters.ts';
 import type { Client } from '../../src/index.ts';
 import { type Ask, httpOf } from '../helpers/http.ts';
@@ -65,9 +66,34 @@ needs('chromium')('users can browse, create, edit and delete keys in the dashboa
   await keepDrafts(scene);
   await openUnusualKeys(scene);
   await openLargeValue(scene);
+  await openCollection(scene);
   await actAsShop(scene, await connect({ nearCache: true }));
   await createWithoutReading(scene);
 });
+
+async function openCollection(scene: Scene): Promise<void> {
+  const { t, page, client } = scene;
+  const store = (value: Uint8Array): Promise<unknown> =>
+    client.load(Buffer.from(JSON.stringify({ key: 'profile', value64: Buffer.from(value).toString('base64') })));
+  const long = 'x'.repeat(300);
+  const hash = pack('hash', [
+    { member: 'name', value: '<b>Zo\xc3\xab' },
+    { member: '\x1b\xff', value: long },
+  ]);
+  await store(hash);
+  await open(page, 'keys/key?key=profile');
+  await page.getByText('Redis hash with 2 fields').waitFor();
+  t.deepEqual(await page.getByRole('cell').allInnerTexts(), ['name', '<b>Zoë', '\\x1b\\xff', long]);
+  t.is(await link(page, 'Edit').count(), 0);
+  await checkLayout(scene);
+  await store(hash.subarray(0, -1));
+  await alerted(page, 'Damaged Redis collection');
+  await link(page, 'Hex').click();
+  await shown(page, '00000000  ff');
+  await open(page, 'keys/edit?key=profile');
+  await page.getByText('A Redis collection cannot be edited here').waitFor();
+  await client.delete('profile');
+}
 
 async function browseColons({ t, page, client }: Scene): Promise<void> {
   await client.put('user:7/cart:open', 'v');

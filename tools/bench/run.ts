@@ -17,6 +17,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
   http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
   redis: ['./redis.ts', 'Redis clients on keyval, compared with Redis'],
+  'redis-import': ['./redis-import.ts', 'the speed, memory and result of an import from Redis'],
   dashboard: ['./dashboard.ts', "the dashboard's load times and its CPU cost, with many keys and locks"],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
   'busy-key': ['./busy-key.ts', 'alternating writes and reads of one key at a fixed rate'],

@@ -15,7 +15,7 @@ export interface ImportJob {
   /**
    * Reports a line that cannot be stored; called in file order. Returns false to stop the import after too many errors.
    */
-  readonly reportFailure: (failure: LoadFailure) => boolean;
+  readonly reportFailure: (failure: LoadFailure, chunk: LineChunk) => boolean;
   /** The progress file, or null if the import cannot be resumed, for example because it reads from a pipe. */
   readonly progressFile: ImportProgressFile | null;
   readonly rateLimiter: RateLimiter;
@@ -24,8 +24,9 @@ export interface ImportJob {
   readonly interruption: Interruption;
 }
 
-/** The maximum number of chunks (about 64 MiB) that are started while an earlier chunk is still incomplete. */
+/** The limits for the chunks that are started while an earlier chunk is still incomplete. */
 const PENDING_MAX = 128;
+const PENDING_BYTES_MAX: number = 64 * 1024 * 1024;
 const SPACE = 0x20;
 
 interface PendingChunk {
@@ -38,6 +39,7 @@ export class ImportRun {
   /** The chunks that have been started but not yet recorded as progress, in file order. */
   readonly #pending: PendingChunk[] = [];
   readonly #loads: Set<Promise<void>> = new Set();
+  #pendingBytes = 0;
   #failure: unknown = null;
   #hasTooManyErrors = false;
 
@@ -55,7 +57,10 @@ export class ImportRun {
     try {
       for await (const chunk of chunks) {
         await rateLimiter.take(chunk.lines, signal);
-        const isFull = (): boolean => this.#loads.size >= concurrency || this.#pending.length >= PENDING_MAX;
+        const isFull = (): boolean =>
+          this.#loads.size >= concurrency ||
+          this.#pending.length >= PENDING_MAX ||
+          this.#pendingBytes >= PENDING_BYTES_MAX;
         while (isFull() && !signal.aborted) await Promise.race(this.#loads);
         if (signal.aborted) break;
         this.#startLoad(chunk);
@@ -73,6 +78,7 @@ export class ImportRun {
   #startLoad(chunk: LineChunk): void {
     const entry: PendingChunk = { chunk, outcome: null };
     this.#pending.push(entry);
+    this.#pendingBytes += chunk.text.length;
     const load = this.#load(entry).finally(() => this.#loads.delete(load));
     this.#loads.add(load);
   }
@@ -83,7 +89,7 @@ export class ImportRun {
       const outcome = await load(quoteLiteralValues(entry.chunk));
       entry.outcome = outcome;
       counters.rows += outcome.rows;
-      counters.done += entry.chunk.text.length;
+      counters.done += counters.unit === 'bytes' ? entry.chunk.text.length : entry.chunk.lines;
       await this.#advance();
     } catch (error) {
       if (interruption.signal.aborted && error instanceof KeyvalError) return;
@@ -99,7 +105,8 @@ export class ImportRun {
       const { chunk, outcome } = first;
       if (outcome === null || this.#hasTooManyErrors) return;
       this.#pending.shift();
-      const last = this.#reportFailures(outcome.failures);
+      this.#pendingBytes -= chunk.text.length;
+      const last = this.#reportFailures(outcome.failures, chunk);
       if (last === null) await progressFile?.advance(chunk.end, chunk.lines, outcome.rows, outcome.failures.length);
       else {
         interruption.stop();
@@ -109,9 +116,9 @@ export class ImportRun {
   }
 
   /** Reports the failures in order. Returns the failure that reached the error limit, or null if none did. */
-  #reportFailures(failures: readonly LoadFailure[]): LoadFailure | null {
+  #reportFailures(failures: readonly LoadFailure[], chunk: LineChunk): LoadFailure | null {
     for (const failure of failures) {
-      if (this.#job.reportFailure(failure)) continue;
+      if (this.#job.reportFailure(failure, chunk)) continue;
       this.#hasTooManyErrors = true;
       return failure;
     }

@@ -26,11 +26,11 @@ const BAR_LENGTH = 12;
 export interface ProgressCounters {
   rows: number;
   failed: number;
-  /** The number of bytes or partitions processed so far, depending on `unit`. */
+  /** The number of bytes, rows or partitions processed so far, depending on `unit`. */
   done: number;
-  /** The total number of bytes or partitions, or 0 if it is unknown. */
+  /** The total number of bytes, rows or partitions, or 0 if it is unknown. */
   total: number;
-  readonly unit: 'bytes' | 'partitions';
+  readonly unit: 'bytes' | 'rows' | 'partitions';
 }
 
 export class Progress {
@@ -66,7 +66,7 @@ export class Progress {
   #leftMs(elapsedMs: number): number | null {
     const { done, total } = this.#counters;
     const since = done - this.#doneAtStart;
-    return total === 0 || since <= 0 ? null : (elapsedMs / since) * (total - done);
+    return total === 0 || since <= 0 ? null : (elapsedMs / since) * Math.max(0, total - done);
   }
 
   /** Prints a message above the progress line, with control characters escaped. */

@@ -1,5 +1,7 @@
 /** `keyval get KEY…` prints the values of one or more keys. */
 
+import { previewCollection } from '../../base/packed-preview.ts';
+import { printable } from '../../base/printable.ts';
 import type { Entry } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';
@@ -12,6 +14,8 @@ import { bytesField, type Document, documentText, formatOf, jsonText } from '../
 import { print, printRaw } from '../shared/streams.ts';
 
 const READ_MODES: readonly ReadMode[] = ['strict', 'lease', 'cached', 'stale'];
+/** A longer cell does not widen the other rows. */
+const COLUMN_WIDTH_MAX = 40;
 const LINE_END = Buffer.from('\n');
 
 export const get: Command = {
@@ -20,7 +24,7 @@ export const get: Command = {
   takesMore: true,
   summary: 'print the values of one or more keys',
   details:
-    'Prints each value followed by a newline, in the order of the keys. On a terminal, control characters are escaped unless you pass --raw. --output json adds the revision and the TTL. If a key does not exist, the other values are still printed and the exit code is 3.',
+    'Prints each value followed by a newline, in the order of the keys. On a terminal, control characters are escaped and a Redis collection is shown as its first elements, unless you pass --raw. --output json adds the revision and the TTL. If a key does not exist, the other values are still printed and the exit code is 3.',
   options: {
     ...keyOptions,
     raw: flag('print the exact bytes of the value, without a trailing newline'),
@@ -51,12 +55,24 @@ export const get: Command = {
     const found = entries.flatMap((entry, index) => (entry === null ? [] : [{ key: keys[index] as Key, ...entry }]));
     const documents = format === 'table' ? [] : found.map((one) => documentOf(one, reads));
     if (raw) await printRaw(Buffer.concat(found.map(({ value }) => value)));
-    else if (format === 'table') await print(Buffer.concat(found.flatMap(({ value }) => [value, LINE_END])));
+    else if (format === 'table') await print(Buffer.concat(found.flatMap(({ value }) => [displayed(value), LINE_END])));
     else if (format === 'json' && keys.length > 1) await print(jsonText(documents));
     else await print(documents.map((document) => `${documentText(format, document)}\n`).join(''));
     if (absent.length > 0) throw keyNotFound(absent);
   },
 };
+
+/** Returns the value itself, except for a Redis collection on a terminal, which becomes a table. */
+function displayed(value: Uint8Array): Uint8Array {
+  const preview = process.stdout.isTTY ? previewCollection(value) : null;
+  if (preview === null) return value;
+  const rows = preview.rows.map((row) => row.map((cell) => printable(cell, 'exact')));
+  const width = rows.reduce((widest, [first = '']) => Math.max(widest, Math.min(first.length, COLUMN_WIDTH_MAX)), 0);
+  const lines = rows.map(([first = '', second]) =>
+    second === undefined ? first : `${first.padEnd(width)}  ${second}`,
+  );
+  return Buffer.from([preview.summary, ...lines].join('\n  '));
+}
 
 interface Found extends Entry<Uint8Array> {
   readonly key: Key;

@@ -1,9 +1,12 @@
-/** `keyval import` loads keys from a file or from standard input into the cluster. */
+/** `keyval import` loads keys from a file, standard input or a Redis server into the cluster. */
 import { counted } from '../../base/counted.ts';
-import { ExitCode, KeyvalError, usage } from '../../errors.ts';
-import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
+import { redactCredentials } from '../../base/secret.ts';
+import { VERSION_7 } from '../../base/versions.ts';
+import { type Code, ExitCode, KeyvalError, usage } from '../../errors.ts';
+import { fileInfo, namesIn, readChunks } from '../../io/fs/long-files.ts';
 import { parseReason } from '../../protocol/error-texts.ts';
-import { retryLimitsOf } from '../bulk/attempts.ts';
+import { clusterStateOf } from '../backup/cluster-state.ts';
+import { type LoaderOptions, retryLimitsOf } from '../bulk/attempts.ts';
 import { ChunkLoader } from '../bulk/chunk-loader.ts';
 import { ImportProgressFile, importProgressPathOf } from '../bulk/import-progress.ts';
 import { checkChunk, type ImportJob, ImportRun } from '../bulk/import-run.ts';
@@ -14,6 +17,9 @@ import { countText, Progress, type ProgressCounters, summaryText } from '../bulk
 import { RateLimiter } from '../bulk/rate-limiter.ts';
 import { RestartDetector } from '../bulk/restart-detector.ts';
 import { type InputFormat, inputOptionTable, readInputOptions } from '../import/options.ts';
+import { rejectRedisFiles } from '../import/redis/files.ts';
+import { isRedisUrl, readRedisOptions, redisOptionTable } from '../import/redis/options.ts';
+import { RedisSource } from '../import/redis/source.ts';
 import { CONVERTED_BYTES_MAX, ImportSource } from '../import/source.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
@@ -47,7 +53,7 @@ const FLAT_OBJECT_HINT = 'if the input is one object whose members are the keys,
 export const importCommand: Command = {
   name: 'import',
   operands: ['FILE'],
-  summary: 'load keys from NDJSON, JSON, CSV, .env, Consul or etcd files',
+  summary: 'load keys from Redis, NDJSON, JSON, CSV, .env, Consul or etcd',
   details: `Pass - as FILE to read standard input. The format is detected automatically unless you pass --format. Existing keys are overwritten.
 
 
@@ -59,9 +65,13 @@ The other formats are json (one flat object, {"host":"db1","port":5432}), listin
 Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists any input that was skipped.
 
 
+If FILE is redis://[USER:PASSWORD@]HOST[:PORT][/DB], or rediss:// for TLS, the import copies that database's strings, hashes, lists, sets and sorted sets with their TTLs. It only reads the server, and can be repeated. It takes no snapshot, so stop the writers first. Each skipped key is listed on standard error and counts as an invalid line.
+
+
 FILE.import-progress records how far an interrupted import got, and --resume continues from there. If enough nodes restart to risk losing rows, the import fails with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
   options: {
     ...inputOptionTable,
+    ...redisOptionTable,
     rate: valueOption('maximum number of rows per second'),
     concurrency: valueOption(
       'number of chunks to write concurrently; 1 preserves the order of the lines',
@@ -79,6 +89,7 @@ FILE.import-progress records how far an interrupted import got, and --resume con
       'set -o pipefail; gunzip -c users.ndjson.gz | keyval import --rate 20000 -',
       'import from a pipe at a limited rate',
     ],
+    ['keyval import --redis-database 1 redis://localhost/0', 'copy database 0 of a Redis server into database 1'],
     ['set -o pipefail; consul kv export | keyval import -', 'copy all keys from Consul'],
     ['keyval import --key-column sku --value-column price prices.csv', 'import two columns of a CSV file'],
     ['keyval import --dry-run backup.ndjson', 'list the invalid lines of a file'],
@@ -87,7 +98,7 @@ FILE.import-progress records how far an interrupted import got, and --resume con
 };
 
 interface Input {
-  readonly source: ImportSource;
+  readonly source: ImportSource | RedisSource;
   /** The progress file, or null if the import cannot be resumed. */
   readonly progressFile: ImportProgressFile | null;
   /** The number of bytes to import, or 0 if it is unknown. */
@@ -99,10 +110,16 @@ interface Input {
  * @throws KeyvalError if the input does not exist, is malformed or cannot be resumed.
  */
 async function openInput(path: string, values: Values, warn: (message: string) => void): Promise<Input> {
+  if (isRedisUrl(path)) {
+    const fileOptions = Object.keys(inputOptionTable).filter((name) => name !== 'force');
+    rejectOptions(values, [...fileOptions, 'resume'], 'files');
+    return { source: new RedisSource(await readRedisOptions(path, values)), progressFile: null, totalBytes: 0 };
+  }
   const stream = path === '-';
   const info = stream ? null : await fileInfo(path);
-  if (!stream && info === null) throw usage(`${path} does not exist`);
+  if (!stream && info === null) throw usage(`${redactCredentials(path)} does not exist`);
   const file = info?.regular === true ? info : null;
+  if (!stream && !file?.size) rejectRedisFiles(Buffer.alloc(0), [path, ...(await namesIn(path))]);
   if (values.flag('resume') && file === null) throw usage(`--resume needs a regular file, got ${path}`);
   const onProgressError = (message: string): void =>
     warn(`${message}; the import continues, but its progress is not saved for --resume`);
@@ -121,9 +138,15 @@ async function openInput(path: string, values: Values, warn: (message: string) =
   );
   // A pipe is first read after connecting, so that a silent writer does not delay an error about the cluster.
   if (file !== null) await source.prepare();
+  rejectOptions(values, Object.keys(redisOptionTable), 'a redis:// URL');
   const converted = source.measureConversion();
   progressFile?.setConversion(converted?.digest ?? null);
   return { source, progressFile, totalBytes: converted?.bytes ?? file?.size ?? 0 };
+}
+
+function rejectOptions(values: Values, names: readonly string[], input: string): void {
+  const name = names.find((option) => values.isGiven(option));
+  if (name !== undefined) throw usage(`--${name} applies only to ${input}; omit it`);
 }
 
 async function run(path: string, values: Values): Promise<number> {
@@ -131,18 +154,25 @@ async function run(path: string, values: Values): Promise<number> {
   const dryRun = values.flag('dry-run');
   const warn = (line: string): void => progress.note(`keyval: ${line}`);
   const { source, progressFile, totalBytes } = await openInput(path, values, warn);
+  const isRedis = source instanceof RedisSource;
   const before = progressFile?.state ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
   const counters: ProgressCounters = {
     rows: before.rows,
     failed: before.failed,
     done: before.offset,
     total: totalBytes,
-    unit: 'bytes',
+    unit: isRedis ? 'rows' : 'bytes',
   };
   const interruption = new Interruption();
   if (stream) interruption.signal.addEventListener('abort', () => process.stdin.destroy());
   const rateLimiter = new RateLimiter(values.integerInRange('rate', 1));
-  const text = source.read(before.offset);
+  const onSkipped = (location: string, code: Code, message: string): void => {
+    counters.done += 1;
+    if (!report(location, { code, message })) interruption.stop();
+  };
+  const text = isRedis
+    ? source.read({ counters, signal: interruption.signal, keysMax: rateLimiter.batchSize, warn, onSkipped })
+    : source.read(before.offset);
   const chunks = lineChunks(text, {
     linesMax: rateLimiter.batchSize,
     offset: before.offset,
@@ -151,14 +181,16 @@ async function run(path: string, values: Values): Promise<number> {
   const concurrency = values.integerInRange('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
   const progress: Progress = new Progress(dryRun ? 'check' : 'import', counters);
   const errorsMax = values.integerInRange('max-errors') ?? DEFAULT_ERRORS_MAX;
-  const reportFailure = lineErrorReporter(errorsMax, counters, progress, source);
+  const report = errorReporter(errorsMax, counters, progress, isRedis ? 'skipped key' : 'invalid line');
+  const reportFailure: ImportJob['reportFailure'] = (failure, chunk) =>
+    report(source.locate(failure.line, chunk), failure);
   const job = { chunks, reportFailure, progressFile, rateLimiter, concurrency, counters, interruption };
   let isComplete = false;
   let cannotResume = false;
   try {
     isComplete = await (dryRun
       ? new ImportRun({ ...job, load: async (chunk) => checkChunk(chunk) }).run()
-      : withClient(values, (client) => importInto(client, job, values)));
+      : withClient(values, (client) => importInto(client, job, values, isRedis)));
   } catch (error) {
     cannotResume = error instanceof KeyvalError && (error.code === 'KV_RESTARTED' || error.code === 'KV_USAGE');
     throw error;
@@ -166,9 +198,10 @@ async function run(path: string, values: Values): Promise<number> {
     progress[Symbol.dispose]();
     if (isComplete) await progressFile?.remove();
     else if (progressFile?.exists === true && !cannotResume) progress.note(resumeHint(path, progressFile, values));
+    else if (isRedis && !dryRun && counters.rows > 0) warn('the copy is incomplete; it is safe to repeat the import');
   }
-  if (isComplete && source.isCutShort)
-    reportFailure({ line: counters.rows + counters.failed + 1, ...TRUNCATED_ARRAY_ERROR });
+  if (isComplete && !isRedis && source.isCutShort)
+    report(source.locate(counters.rows + counters.failed + 1), TRUNCATED_ARRAY_ERROR);
   if (stream) process.stdin.destroy();
   await unlessReaderGone(printSummary(values, source.format, dryRun, isComplete, counters, before, progress));
   if (!isComplete && interruption.exitCode !== null) return interruption.exitCode;
@@ -176,9 +209,15 @@ async function run(path: string, values: Values): Promise<number> {
 }
 
 /** Runs the import against a cluster, and fails it if restarts may have lost rows. */
-async function importInto(client: BytesClient, job: Omit<ImportJob, 'load'>, values: Values): Promise<boolean> {
+async function importInto(
+  client: BytesClient,
+  job: Omit<ImportJob, 'load'>,
+  values: Values,
+  isRedis: boolean,
+): Promise<boolean> {
   const { progressFile, concurrency, interruption } = job;
   const options = { ...retryLimitsOf(values), signal: interruption.signal };
+  if (isRedis) await requireCollections(client, options);
   const cluster = await RestartDetector.of(client, options.timeoutMs);
   progressFile?.begin(cluster);
   if (cluster.restartMessage !== null) throw new KeyvalError('KV_RESTARTED', cluster.restartMessage);
@@ -188,29 +227,37 @@ async function importInto(client: BytesClient, job: Omit<ImportJob, 'load'>, val
   return cluster.during(() => run.run(), interruption, RESTART_CONSEQUENCE, options.retryForMs);
 }
 
-/** Returns a function that reports an invalid input line, and returns false once there are more than `max` of them. */
-function lineErrorReporter(
+/** @throws KeyvalError KV_VERSION if a node could take collections for strings (Y5). */
+async function requireCollections(client: BytesClient, options: LoaderOptions): Promise<void> {
+  const { clusterVersion } = await clusterStateOf(client, options);
+  if (clusterVersion >= VERSION_7) return;
+  const problem = `an import from Redis requires cluster version ${VERSION_7}, but the cluster is at version ${clusterVersion}`;
+  throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes first`);
+}
+
+/** Returns a function that reports a line or key that failed, and returns false once there are more than `max` of them. */
+function errorReporter(
   max: number,
   counters: ProgressCounters,
   progress: Progress,
-  source: ImportSource,
-): ImportJob['reportFailure'] {
+  noun: string,
+): (location: string, failure: { line?: number; code: Code; message: string }) => boolean {
   let hasHinted = false;
   let reported = 0;
-  return ({ line, code, message }) => {
+  return (location, { line, code, message }) => {
     reported += 1;
     counters.failed += 1;
     const reason = parseReason(code, message);
     const field = reason?.kind === 'unknown-field' ? reason.name : null;
     // The row parser accepts only strings, but the command also accepts the values that `quoteLiteralValues` converts.
     const problem = reason?.kind === 'value-not-string' ? `${message}, a number or a boolean` : message;
-    progress.note(`${source.locate(line)}: ${code}: ${problem}`);
+    progress.note(`${location}: ${code}: ${problem}`);
     if (!hasHinted && field !== null && OTHER_FORMAT_FIELD.test(field)) {
       hasHinted = true;
       progress.note(`keyval: ${OTHER_FORMAT_HINT}`);
     } else if (line === 1 && field !== null) progress.note(`keyval: ${FLAT_OBJECT_HINT}`);
     if (reported <= max) return true;
-    progress.note(`keyval: aborted after more than ${counted(max, 'invalid line')}; raise --max-errors to allow more`);
+    progress.note(`keyval: aborted after more than ${counted(max, noun)}; raise --max-errors to allow more`);
     return false;
   };
 }
@@ -224,7 +271,7 @@ function resumeHint(path: string, { state: { lines, conversion } }: ImportProgre
 
 async function printSummary(
   values: Values,
-  format: InputFormat,
+  format: InputFormat | 'redis',
   dryRun: boolean,
   isComplete: boolean,
   { rows, failed }: ProgressCounters,

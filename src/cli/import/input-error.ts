@@ -11,6 +11,6 @@ const QUOTED_LENGTH_MAX = 60;
  * Returns a name from the input in quotes, shortened for a message. Messages never contain values, which may be
  * secrets.
  */
-export function quoted(name: string): string {
-  return `'${name.length > QUOTED_LENGTH_MAX ? `${name.slice(0, QUOTED_LENGTH_MAX)}…` : name}'`;
+export function quoted(name: string, lengthMax: number = QUOTED_LENGTH_MAX): string {
+  return `'${name.length > lengthMax ? `${name.slice(0, lengthMax)}…` : name}'`;
 }

@@ -10,6 +10,7 @@ import { Base64Evidence } from './base64-text.ts';
 import { type Conversion, type ConvertedFormat, convert, formatNames } from './convert.ts';
 import { detectFormat, SAMPLE_LENGTH } from './detect.ts';
 import { hasTableOptions, type InputFormat, type InputOptions } from './options.ts';
+import { rejectRedisFiles } from './redis/files.ts';
 import { encodingOf } from './text.ts';
 
 /** The maximum size of an input that needs conversion. It is large enough for the largest value in base64. */
@@ -175,6 +176,7 @@ export class ImportSource {
 }
 
 function rejectBinary(bytes: Buffer): void {
+  rejectRedisFiles(bytes);
   const problem = BINARY_FILES.find(([start]) => start.test(bytes.toString('hex', 0, 4)))?.[1];
   if (problem !== undefined) throw new KeyvalError('KV_BAD_REQUEST', `nothing was stored: the input ${problem}`);
 }

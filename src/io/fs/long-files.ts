@@ -7,6 +7,7 @@ import {
   type FileHandle,
   lstat,
   open,
+  readdir,
   readFile,
   readlink,
   realpath,
@@ -32,6 +33,11 @@ export interface FileInfo {
 export async function fileInfo(path: string): Promise<FileInfo | null> {
   const found = await stat(path).catch(nullIfMissing(path));
   return found && { size: found.size, mtimeMs: found.mtimeMs, regular: found.isFile() };
+}
+
+/** Returns the names in a directory, or none if `path` is not a readable directory. */
+export function namesIn(path: string): Promise<string[]> {
+  return readdir(path).catch(() => []);
 }
 
 /**

@@ -24,8 +24,9 @@ export function useEditSlot(name: string): DraftSlot<Edit> {
   return useDraftSlot<Edit>(`edit ${name}`);
 }
 
-function isEditable(stored: StoredKey | null | undefined): stored is Editable {
-  return Boolean(stored?.value);
+/** A collection is not editable, because almost any change of its bytes would damage it. */
+export function isEditable(stored: StoredKey | null | undefined): stored is Editable {
+  return Boolean(stored?.value) && !stored?.collection;
 }
 
 export function EditKey({ name }: { readonly name: string }): VNode {
@@ -49,7 +50,9 @@ export function EditKey({ name }: { readonly name: string }): VNode {
             <Empty>
               {stored === null
                 ? 'This key does not exist.'
-                : `A value above ${formatBytes(PREVIEW_BYTES_MAX)} cannot be edited here.`}
+                : stored.collection
+                  ? 'A Redis collection cannot be edited here. Use a Redis client.'
+                  : `A value above ${formatBytes(PREVIEW_BYTES_MAX)} cannot be edited here.`}
             </Empty>
           )}
         </Live>
@@ -152,7 +155,7 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
           ) : (
             <>
               <KeyProperties stored={current} />
-              <Value value={current.value} format={defaultFormat(current.value)} />
+              <Value stored={current} format={defaultFormat(current)} />
             </>
           )}
           <div class="actions">

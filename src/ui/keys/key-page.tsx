@@ -10,11 +10,11 @@ import { toApiError, useDocument } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
-import { useEditSlot } from './edit.tsx';
+import { isEditable, useEditSlot } from './edit.tsx';
 import { deleteKey, downloadKey, isConflict, type StoredKey } from './key-requests.ts';
 import { folderOf, shortenKey } from './key-text.ts';
 import { Breadcrumbs, Ephemeral, linkToPrefix, WriteError } from './parts.tsx';
-import { defaultFormat, FORMATS, type Format, KeyProperties, useStoredKey, Value } from './value.tsx';
+import { defaultFormat, type Format, formatsOf, KeyProperties, useStoredKey, Value } from './value.tsx';
 
 const LOCK_RELOAD_MS = 2000;
 /** The kinds of lock whose holder has an ephemeral key. */
@@ -62,7 +62,7 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
       <button type="button" aria-disabled={isDownloading} onClick={onDownload}>
         {isDownloading ? 'Downloading…' : 'Download'}
       </button>
-      {mayWrite && data.value !== null && (
+      {mayWrite && isEditable(data) && (
         <a class="button" href={linkTo('keys/edit', { key: name })}>
           Edit
         </a>
@@ -133,12 +133,12 @@ function EphemeralCheck({ name }: { readonly name: string }): VNode | null {
 function ValueCard({ name, format, stored }: KeyPageProps & { readonly stored: StoredKey }): VNode {
   const { value } = stored;
   const shown = useMemo(
-    () => (Object.hasOwn(FORMATS, format ?? '') ? (format as Format) : defaultFormat(value)),
+    () => (Object.hasOwn(formatsOf(stored), format ?? '') ? (format as Format) : defaultFormat(stored)),
     [format, value],
   );
   const tabs = value && (
     <nav class="tabs" aria-label="Format">
-      {Object.entries(FORMATS).map(([id, label]) => (
+      {Object.entries(formatsOf(stored)).map(([id, label]) => (
         <a key={id} href={linkTo('keys/key', { key: name, as: id })} aria-current={id === shown ? 'true' : undefined}>
           {label}
         </a>
@@ -148,7 +148,7 @@ function ValueCard({ name, format, stored }: KeyPageProps & { readonly stored: S
   return (
     <Card title="Value" actions={tabs}>
       <KeyProperties stored={stored} />
-      <Value value={value} format={shown} />
+      <Value stored={stored} format={shown} />
     </Card>
   );
 }

@@ -1,4 +1,5 @@
 /** Reads, writes and deletes single keys. Every change is conditional on the revision that the user has seen. */
+import { type CollectionPreview, previewCollection } from '../../base/packed-preview.ts';
 import type { KeyDetails } from '../../documents/key-json.ts';
 import { type Api, ApiError } from '../shared/api.ts';
 import { decodeBase64, textToBytes } from '../shared/bytes.ts';
@@ -15,6 +16,8 @@ export interface StoredKey {
   readonly ttlMs: number | undefined;
   /** Null if the value is too large for a preview. */
   readonly value: Uint8Array | null;
+  /** Null unless the value is a Redis collection. */
+  readonly collection: CollectionPreview | null;
 }
 
 /**
@@ -33,9 +36,10 @@ export async function readKey(
     const details = await readDetails(api, key, true, signal);
     if (details === null) return null;
     const { bytes, revision, ttlMs } = details;
+    if (revision === known?.revision) return { ...known, ttlMs };
     try {
-      const value = revision === known?.revision ? known.value : await readValue(api, key, details, signal);
-      return { bytes, revision, ttlMs, value };
+      const value = await readValue(api, key, details, signal);
+      return { bytes, revision, ttlMs, value, collection: value && previewCollection(value) };
     } catch (error) {
       if (attempt === READ_ATTEMPTS || !(isConflict(error) || isMissing(error))) throw error;
     }

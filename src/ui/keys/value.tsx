@@ -1,11 +1,12 @@
-/** Shows a stored key: its size, TTL and revision, and its value as text, JSON or hex. */
+/** Shows a stored key: its size, TTL and revision, and its value as text, JSON, hex or a collection's elements. */
 
 import type { VNode } from 'preact';
 import { useMemo, useRef } from 'preact/hooks';
+import type { CollectionPreview } from '../../base/packed-preview.ts';
 import { printable } from '../../base/printable.ts';
 import { bytesToText, decodeUtf8 } from '../shared/bytes.ts';
 import { counted, formatBytes } from '../shared/format.ts';
-import { Empty, Properties } from '../shared/page.tsx';
+import { Empty, Notice, Properties, Table, UserText } from '../shared/page.tsx';
 import { type Polled, usePoll } from '../shared/poll.ts';
 import { useSession } from '../shared/session.ts';
 import { PREVIEW_BYTES_MAX, readKey, type StoredKey } from './key-requests.ts';
@@ -16,8 +17,12 @@ const RELOAD_MS = 1000;
 /** Binary data grows about fivefold when it is formatted, so only this much of it is shown. */
 const BINARY_BYTES_MAX = 64 * 1024;
 
-export const FORMATS = { text: 'Text', json: 'JSON', hex: 'Hex' } as const;
-export type Format = keyof typeof FORMATS;
+export type Format = 'text' | 'json' | 'elements' | 'hex';
+
+/** Returns the labels of the formats in which a key's value can be shown. */
+export function formatsOf({ collection }: StoredKey): Partial<Record<Format, string>> {
+  return collection === null ? { text: 'Text', json: 'JSON', hex: 'Hex' } : { elements: 'Elements', hex: 'Hex' };
+}
 
 /** Polls a key. The data is null while the key does not exist. */
 export function useStoredKey(key: string): Polled<StoredKey | null> {
@@ -30,7 +35,8 @@ export function useStoredKey(key: string): Polled<StoredKey | null> {
   });
 }
 
-export function defaultFormat(value: Uint8Array | null): Format {
+export function defaultFormat({ value, collection }: StoredKey): Format {
+  if (collection !== null) return 'elements';
   const text = value === null ? '' : decodeUtf8(value);
   if (text === null) return 'hex';
   return /^\s*[[{]/.test(text) && formatJson(text) !== null ? 'json' : 'text';
@@ -43,7 +49,32 @@ export function KeyProperties({ stored }: { readonly stored: StoredKey }): VNode
   return <Properties class="facts" values={values} />;
 }
 
-export function Value({ value, format }: { readonly value: Uint8Array | null; readonly format: Format }): VNode {
+export function Value({ stored, format }: { readonly stored: StoredKey; readonly format: Format }): VNode {
+  const { value, collection } = stored;
+  return collection && format === 'elements' ? <Elements {...collection} /> : <Bytes value={value} format={format} />;
+}
+
+function Elements({ summary, columns, rows }: CollectionPreview): VNode {
+  if (rows.length === 0) return <Notice tone="danger">{summary}.</Notice>;
+  return (
+    <>
+      <p class="hint">{summary}. Use a Redis client to change it.</p>
+      <Table label="Elements" columns={columns}>
+        {rows.map((row, index) => (
+          <tr key={index} class="key-element">
+            {row.map((cell, column) => (
+              <td key={column}>
+                <UserText text={cell} />
+              </td>
+            ))}
+          </tr>
+        ))}
+      </Table>
+    </>
+  );
+}
+
+function Bytes({ value, format }: { readonly value: Uint8Array | null; readonly format: Format }): VNode {
   const shown = useMemo(() => value && formatValue(value, format), [value, format]);
   if (shown === null)
     return <Empty>This value is larger than {formatBytes(PREVIEW_BYTES_MAX)}, so it has no preview.</Empty>;

@@ -87,3 +87,19 @@ test('import rejects an option that does not apply to the input format with KV_U
   await t.throwsAsync(read('A=1', { format: 'env', separator: ';' }), { code: 'KV_USAGE' });
   await t.throwsAsync(read(ROW, { encoding: 'windows-1252' }), { code: 'KV_USAGE' });
 });
+
+test("import recognizes Redis's files, also in a pipe, and explains how to load them", async (t) => {
+  const files = [
+    ['REDIS0011\xfa\x08aof-base\xc0\0', 'as dump.rdb'],
+    ['REDIS0011\xfa\x08aof-base\xc0\x01', '--appendonly yes'],
+    ['REDIS0009\xfa\x0caof-preamble\xc0\x01', '--appendonly yes'],
+    ['#TS:1700000000\r\n*2\r\n$6\r\nSELECT\r\n', '--appendonly yes'],
+    ['file appendonly.aof.1.base.rdb seq 1 type b\n', '--appendonly yes'],
+  ] as const;
+  for (const [text, step] of files) {
+    const expected = { code: 'KV_BAD_REQUEST', message: new RegExp(`${step}.*keyval import redis://`) };
+    for (const options of [{}, { chunkBytes: 64 }, { format: 'csv' } as const])
+      await t.throwsAsync(read(Buffer.from(text, 'latin1'), options), expected);
+  }
+  t.deepEqual((await read('REDIS6379=up\n')).rows, [['REDIS6379', 'up']]);
+});

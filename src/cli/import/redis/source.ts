@@ -1,0 +1,113 @@
+/**
+ * A running Redis server as the input of an import, which becomes a stream of NDJSON lines. A lost connection ends the
+ * import, because a SCAN cursor would silently miss keys on a restarted or different server.
+ */
+import { DATABASE_PREFIXES, databasePrefixOf } from '../../../base/redis-databases.ts';
+import { TTL_MS_LIMIT } from '../../../bulk/line-reader.ts';
+import type { Code } from '../../../errors.ts';
+import { DISCARDED, RedisClient } from '../../../io/net/redis-client.ts';
+import { KEY_BYTES_MAX } from '../../../protocol/limits.ts';
+import { endOfLine, type LineChunk } from '../../bulk/line-chunks.ts';
+import { countText, type ProgressCounters } from '../../bulk/progress.ts';
+import { decodeLosslessly } from '../../shared/raw-bytes.ts';
+import { quoted } from '../input-error.ts';
+import { BATCH_BYTES, KeyReader, type RedisRow } from './key-reader.ts';
+import type { RedisOptions } from './options.ts';
+import { checkServer, openDatabase, replyError } from './server.ts';
+
+/** A page of small keys takes three round trips. */
+const PAGE_KEYS = 2000;
+const SHOWN_KEY_LENGTH = 300;
+
+export interface RedisJob {
+  readonly counters: ProgressCounters;
+  readonly signal: AbortSignal;
+  /** The number of keys to read ahead. Their TTLs do not run until they are stored. */
+  readonly keysMax: number;
+  warn(text: string): void;
+  onSkipped(location: string, code: Code, message: string): void;
+}
+
+export class RedisSource {
+  readonly format = 'redis';
+  readonly #options: RedisOptions;
+  readonly #prefix: string;
+
+  constructor(options: RedisOptions) {
+    this.#options = options;
+    this.#prefix = DATABASE_PREFIXES[options.targetDatabase] as string;
+  }
+
+  /** Names the key in a line that the cluster has rejected. */
+  locate(line: number, { text, firstLine }: LineChunk): string {
+    let start = 0;
+    for (let at = firstLine; at < line; at += 1) start = endOfLine(text, start);
+    const { key64 } = JSON.parse(new TextDecoder().decode(text.subarray(start, endOfLine(text, start))));
+    return describeKey(atob(key64).slice(this.#prefix.length));
+  }
+
+  /**
+   * Yields a line for every key that exists from the start to the end, unless it reports the key as skipped.
+   * @throws KeyvalError if the server is unsuitable, fails or rejects the import.
+   */
+  async *read({ counters, signal, keysMax, warn, onSkipped }: RedisJob): AsyncGenerator<Uint8Array> {
+    const { name, targetDatabase } = this.#options;
+    signal.throwIfAborted();
+    using redis = new RedisClient(this.#options, signal);
+    counters.total = await openDatabase(redis, this.#options, warn);
+    warn(`reading ${name} for keyval's database ${targetDatabase}`);
+    const skip = (key: string, code: Code, message: string): void => {
+      onSkipped(describeKey(key), code, message);
+      signal.throwIfAborted();
+    };
+    const reader = new KeyReader(redis, name, skip);
+    for await (const page of this.#scan(redis, Math.min(keysMax, PAGE_KEYS))) {
+      const keys: string[] = [];
+      for (const key of page) {
+        const problem = this.#keyProblem(key);
+        if (problem === null) keys.push(key);
+        else skip(key, 'KV_BAD_KEY', problem);
+      }
+      for await (const rows of reader.read(keys)) yield Buffer.from(rows.map((row) => this.#lineOf(row)).join(''));
+    }
+    // The server may have become a replica, or lost its primary.
+    await checkServer(redis, this.#options);
+    if (reader.vanished > 0) warn(`left out: ${countText(reader.vanished, 'key')} that expired or vanished meanwhile`);
+  }
+
+  /**
+   * Yields pages of keys. When its table shrinks, Redis repeats recent keys. Those of the previous page are dropped, and
+   * any others are stored twice, which is harmless.
+   */
+  async *#scan(redis: RedisClient, count: number): AsyncGenerator<string[]> {
+    const limits = { bytesMax: BATCH_BYTES, stringBytesMax: KEY_BYTES_MAX + 1 };
+    let previous = new Set<string>();
+    for (let cursor: string | null = null; cursor !== '0'; ) {
+      const [reply] = await redis.send([['SCAN', cursor ?? '0', 'COUNT', `${count}`]], limits);
+      if (reply === DISCARDED && count > 1) count = Math.ceil(count / 4);
+      else if (Array.isArray(reply) && Array.isArray(reply[1])) {
+        const keys = new Set(reply[1].map(String));
+        yield [...keys].filter((key) => !previous.has(key));
+        previous = keys;
+        cursor = String(reply[0]);
+      } else throw replyError(this.#options.name, 'SCAN', reply);
+    }
+  }
+
+  #keyProblem(key: string): string | null {
+    const bytesMax = KEY_BYTES_MAX - this.#prefix.length;
+    if (key.length > bytesMax) return `the key has more than ${countText(bytesMax)} bytes; rename it`;
+    if (this.#prefix !== '' || (key !== '' && databasePrefixOf(key) === '')) return null;
+    return 'a key in database 0 cannot be empty or start with redis/{dbN}/; choose another --redis-database';
+  }
+
+  #lineOf({ key, value, ttlMs }: RedisRow): string {
+    const ttl = ttlMs < 0 ? '' : `,"ttlMs":${Math.min(ttlMs, TTL_MS_LIMIT - 1)}`;
+    const value64 = Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64');
+    return `{"key64":"${btoa(this.#prefix + key)}","value64":"${value64}"${ttl}}\n`;
+  }
+}
+
+function describeKey(key: string): string {
+  return `key ${quoted(decodeLosslessly(Buffer.from(key, 'latin1')), SHOWN_KEY_LENGTH)}`;
+}

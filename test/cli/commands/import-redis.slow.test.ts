@@ -1,0 +1,161 @@
+/** Tests `keyval import redis://…` as a process, from a real Redis server into a real node. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { headerOf, pack } from '../../../src/base/packed.ts';
+import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { RedisServer } from '../../../tools/redis.ts';
+import { reservePort } from '../../../tools/reserve-port.ts';
+import { mapOf } from '../../helpers/cluster-maps.ts';
+import { MapNode } from '../../helpers/map-node.ts';
+import { needs } from '../../helpers/needs.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { type Ended, keyval, servingNode, startKeyval } from '../../helpers/processes.ts';
+
+const withRedis = needs('redis').serial;
+const HOUR_MS = 3_600_000;
+const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
+
+let node: RunningNode;
+let client: Client<Uint8Array>;
+
+test.before(async () => {
+  node = await startNode({ port: 0, logLevel: 'silent', partitions: 4 });
+  await node.ready();
+  client = await node.client({ codec: 'buffer', timeoutMs: 30_000, leaseMs: 60_000 });
+});
+
+test.after.always(async () => {
+  await client?.close();
+  await node?.close();
+});
+
+async function startRedis(
+  t: ExecutionContext,
+  ...args: string[]
+): Promise<{ redis: RedisServer['client']; url: string }> {
+  const server = await RedisServer.start(args);
+  t.teardown(() => server[Symbol.asyncDispose]());
+  return { redis: server.client, url: `redis://127.0.0.1:${server.port}` };
+}
+
+function run(t: ExecutionContext, ...args: string[]): Promise<Ended> {
+  return keyval(t, node.address, ['import', ...args]);
+}
+
+withRedis('a read-only user imports all five types with their TTLs, and skipped keys are listed', async (t) => {
+  const { redis, url } = await startRedis(t, '--user', 'ro', 'on', '>hunter/é', '~*', '+@read', '+select', '+info');
+  await redis.set('other', 1);
+  await redis.select(3);
+  await redis.set(bytes('\xff\n'), bytes('\0\xfe'), 'PX', HOUR_MS);
+  await redis.set('', bytes(headerOf('set')), 'PX', 2 ** 50);
+  await redis.hset('hash', 'f', bytes('\xff'));
+  await redis.rpush('list', 'b', '', 'b');
+  await redis.sadd('set', 9, 10);
+  await redis.zadd('zset', '-inf', 'a', 0.1, 'b');
+  await redis.pexpire('zset', HOUR_MS);
+  await redis.xadd('events\x1b', '*', 'a', 1);
+  await redis.set('held', 1);
+  await client.register('redis/{db1}/held', bytes('mine'));
+  const source = `${url.replace('//', '//ro:hunter%2Fé@')}/3`;
+  const { code, stdout, stderr } = await run(t, source, '--redis-database', '1', '--output', 'json');
+  t.like({ code, ...JSON.parse(stdout) }, { code: 1, rows: 6, failed: 2, complete: true, format: 'redis' });
+  t.regex(stderr, /own imports: 0\n.*\nkey 'events\\x1b': KV_BAD_REQUEST: .* stream.*\nkey 'held': KV_FENCED/);
+  t.notRegex(stderr, /hunter/);
+  const expected = [
+    ['\xff\n', bytes('\0\xfe'), HOUR_MS],
+    ['', bytes(headerOf('string') + headerOf('set')), 2 ** 47],
+    ['hash', pack('hash', [{ member: 'f', value: '\xff' }]), 0],
+    ['list', pack('list', [{ member: 'b' }, { member: '' }, { member: 'b' }]), 0],
+    ['set', pack('set', [{ member: '10' }, { member: '9' }]), 0],
+    [
+      'zset',
+      pack('zset', [
+        { member: 'a', score: -Infinity },
+        { member: 'b', score: 0.1 },
+      ]),
+      HOUR_MS,
+    ],
+  ] as const;
+  for (const [key, value, ttlMs] of expected) {
+    const entry = await client.getEntry(bytes(`redis/{db1}/${key}`));
+    t.deepEqual([...(entry?.value ?? [])], [...value]);
+    t.true(Math.abs((entry?.ttlMs ?? 0) - ttlMs) <= ttlMs / 4, key);
+  }
+  const aborted = await run(t, source, '--max-errors', '0', '--dry-run');
+  t.regex(aborted.stderr + aborted.stdout, /more than 0 skipped keys.*\nchecked .* not complete/);
+});
+
+withRedis('an interrupted import can be repeated, by default into the database with the same number', async (t) => {
+  const { redis, url } = await startRedis(t);
+  await redis.select(2);
+  await redis.mset(Array.from({ length: 5000 }, (_, index) => [`k${index}`, 'v']).flat());
+  const slow = startKeyval(t, node.address, ['import', `${url}/2`, '--rate', '10']);
+  await slow.until(() => slow.stderr.includes('reading') || undefined);
+  slow.child.kill('SIGINT');
+  t.is((await slow.ended).code, 130);
+  t.regex(slow.stdout, /not complete/);
+  t.is((await run(t, `${url}/2`)).code, 0);
+  t.is(await client.deletePrefix('redis/{db2}/'), 5000);
+});
+
+withRedis('rediss:// verifies the server, and logs in with a certificate and a password file', async (t) => {
+  const folder = folderFor(t);
+  const file = (name: string): string => join(folder, name);
+  await keyval(t, node.address, ['tls', 'init', folder, '--nodes', '127.0.0.1', '--clients', 'me']);
+  const [ca, cert, key, port] = [
+    file('ca.pem'),
+    file('node-127.0.0.1.pem'),
+    file('node-127.0.0.1.key'),
+    await reservePort(),
+  ];
+  const { redis } = await startRedis(
+    t,
+    '--tls-port',
+    `${port}`,
+    '--tls-ca-cert-file',
+    ca,
+    '--tls-cert-file',
+    cert,
+    '--tls-key-file',
+    key,
+  );
+  await redis.set('secure', 1);
+  await redis.config('SET', 'requirepass', 'pw');
+  writeFileSync(file('password'), 'pw\n');
+  const args = [
+    `rediss://127.0.0.1:${port}`,
+    '--redis-cert',
+    file('client-me.pem'),
+    '--redis-key',
+    file('client-me.key'),
+  ];
+  t.regex((await run(t, ...args)).stderr, /KV_TLS: .*--redis-ca/);
+  const { stdout, stderr } = await run(t, ...args, '--redis-ca', ca, '--redis-password-file', file('password'));
+  t.regex(stdout, /^imported 1 row/, stderr);
+});
+
+withRedis('an import fails if the target is too old or full', async (t) => {
+  const { redis, url } = await startRedis(t);
+  const address = `127.0.0.1:${await reservePort()}`;
+  const map = mapOf({ addresses: [address], partitions: 1 });
+  await MapNode.on(t, address, { ...map, settings: { ...map.settings, clusterVersion: 6 } });
+  t.regex((await keyval(t, address, ['import', url])).stderr, /^keyval: KV_VERSION: .*at version 6; upgrade/);
+  for (let index = 0; index < 250; index += 1) await redis.setrange(`k${index}`, 100_000, 'x');
+  const small = await servingNode(t, ['--max-memory', '16M', '--partitions', '1']);
+  const { code, stderr } = await keyval(t, small.address, ['import', url, '--retry-for', '0']);
+  t.regex(stderr, /KV_OUT_OF_MEMORY/);
+  t.is(code, 1);
+});
+
+// The test connects to the node with a redis: URL.
+const inPlainText = process.env.TEST_TRANSPORT === 'tls' ? test.serial.skip : test.serial;
+
+inPlainText('import rejects the target as its source, --resume with a URL, and the directory of an AOF', async (t) => {
+  const url = `redis://${node.address}`;
+  t.regex((await run(t, url, '--force')).stderr, /KV_USAGE: .* is a keyval node/);
+  t.regex((await run(t, url, '--resume')).stderr, /--resume applies only to files/);
+  const folder = folderFor(t);
+  writeFileSync(join(folder, 'appendonly.aof.manifest'), '');
+  t.regex((await run(t, folder)).stderr, /AOF format.*--appendonly yes/);
+});
