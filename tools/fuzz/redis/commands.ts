@@ -86,6 +86,8 @@ const PARTS: Readonly<Record<string, Part>> = {
   timeout: (source) => (source.chance(0.9) ? '0.002' : source.pick(['-1', 'x', '', 'nan', '1e30'])),
   database: (source) => (source.chance(0.8) ? source.database : source.pick(['x', '-1', '16'])),
   value: (source) => source.value(),
+  /** Redis 7.2 validates a client's name only up to a zero byte, whereas keyval rejects that byte. */
+  name: (source) => source.value().replaceAll('\0', '\x01'),
   integer: (source) => source.integer(),
   float: (source) => (source.chance(0.7) ? source.pick(FLOATS) : source.integer()),
   offset: (source) => (source.chance(0.1) ? source.pick([...NOT_INTEGERS, '-1', '4294967296']) : `${source.below(40)}`),
@@ -119,7 +121,7 @@ const COLLECTIONS = new Map(
 );
 export const PUBLISH: readonly Args[] = patterns('publish channel value');
 export const SESSION: readonly Args[] = patterns(`
-  client getname, client setname value, client bogus, unwatch, config get maxmemory-policy, config get bogus,
+  client getname, client setname name, client bogus, unwatch, config get maxmemory-policy, config get bogus,
   bogus value*`);
 
 /** Draws the commands of one round, which has its own keys and channel. */
