@@ -261,7 +261,7 @@ test.serial('a repeated input counts towards the limit of a union only if its sc
     'GET text',
   );
   t.deepEqual([stored, shared, text], [1000, 1000, 'x']);
-  t.regex(`${rejected}`, /^-ERR the inputs .* at most 200000 elements in total, got 1000000;/);
+  t.regex(`${rejected}`, /^-ERR the inputs .* at most 100000 elements in total, got 1000000;/);
 });
 
 test.serial('a move to a full collection leaves the element in its source', async (t) => {

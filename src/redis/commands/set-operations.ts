@@ -12,8 +12,9 @@ import { countedKeyIndexes, countOf, keyCountOf, storeCommand } from './elements
 import { scoreOf } from './scores.ts';
 import { elementsReplyOf } from './sorted-sets.ts';
 
-/** Bounds the time of one command, which could otherwise walk millions of short members. */
-const INPUT_ELEMENTS_MAX = 200_000;
+/** These bound the time of one command, which could otherwise walk millions of short members. Scores double its cost. */
+const INPUT_MEMBERS_MAX = 200_000;
+const INPUT_SCORES_MAX = 100_000;
 
 type Scores = Map<string, number>;
 type Aggregate = (total: number, score: number) => number;
@@ -74,12 +75,17 @@ function subtract(scores: Scores, { set }: Input): Scores {
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if the inputs have too many elements, which fails the entire unit. */
-function combine(operation: Operation, sets: readonly Collection[], { weights, aggregate }: Options): Scores {
+function combine(
+  operation: Operation,
+  sets: readonly Collection[],
+  { weights, aggregate }: Options,
+  elementsMax: number = INPUT_SCORES_MAX,
+): Scores {
   const elements = sets.reduce((total, { length }) => total + length, 0);
-  if (elements > INPUT_ELEMENTS_MAX)
+  if (elements > elementsMax)
     throw new KeyvalError(
       'KV_TOO_LARGE',
-      `the inputs of a union, intersection or difference may have at most ${INPUT_ELEMENTS_MAX} elements in total, got ${elements}; combine fewer or smaller keys`,
+      `the inputs of this command may have at most ${elementsMax} elements in total, got ${elements}; combine fewer or smaller keys`,
     );
   const inputs = sets.map((set, at) => ({ set, weight: weights[at] ?? 1 }));
   // Redis starts with the smallest input, and the order affects how a sum is rounded.
@@ -93,7 +99,7 @@ function combine(operation: Operation, sets: readonly Collection[], { weights, a
 /** Combines inputs whose scores do not matter, so that repeating one has no effect unless it is subtracted from itself. */
 function combineMembers(operation: Operation, sets: readonly Collection[]): string[] {
   if (operation === subtract && sets.includes(sets[0] as Collection, 1)) return [];
-  return [...combine(operation, [...new Set(sets)], DEFAULTS).keys()];
+  return [...combine(operation, [...new Set(sets)], DEFAULTS, INPUT_MEMBERS_MAX).keys()];
 }
 
 /** Opens each key once. A set is valid wherever a sorted set is. */

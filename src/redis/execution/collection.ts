@@ -99,13 +99,15 @@ export class Collection {
   }
 
   /** Returns the index that an element has, or would have, in a set or sorted set. */
-  rankOf({ member, score = 0 }: Element): number {
-    return this.search((index) => {
-      const own = this.type === 'zset' ? this.scoreAt(index) : score;
-      if (own !== score) return own < score;
-      const row = this.#rows[index] as Row;
-      return typeof row === 'number' ? (this.base as Packed).precedes(row, member) : row.member < member;
-    });
+  rankOf(element: Element): number {
+    return this.search((index) => this.#precedes(index, element));
+  }
+
+  #precedes(index: number, { member, score = 0 }: Element): boolean {
+    const own = this.type === 'zset' ? this.scoreAt(index) : score;
+    if (own !== score) return own < score;
+    const row = this.#rows[index] as Row;
+    return typeof row === 'number' ? (this.base as Packed).precedes(row, member) : row.member < member;
   }
 
   /** Replaces `count` elements from `start` on. The caller must preserve the type's order and uniqueness. */
@@ -197,7 +199,7 @@ export class Collection {
     const rows: Row[] = [];
     let next = 0;
     for (const element of sorted) {
-      for (const end = this.rankOf(element); next < end; next += 1) rows.push(this.#rows[next] as Row);
+      for (; next < this.length && this.#precedes(next, element); next += 1) rows.push(this.#rows[next] as Row);
       rows.push(element);
       this.#onAdded(element);
     }
