@@ -15,8 +15,8 @@ import { isRedisInstalled, RedisServer } from '../redis.ts';
 
 const BATCH_KEYS = 500;
 const DAY_MS = 86_400_000;
-/** A TTL starts again when its key is stored, so a deadline moves by the time that the key was in flight. */
-const TTL_SHIFT_MS_MAX = 5000;
+/** A deadline moves by the time that its key is in flight. This limit is half the step between the TTLs of two keys. */
+const TTL_SHIFT_MS_MAX = 30_000;
 const WRITES = ['set', 'hset', 'rpush', 'sadd', 'zadd'] as const;
 const READS = [['GET'], ['HGETALL'], ['LRANGE', 0, -1], ['SMEMBERS'], ['ZRANGE', 0, -1, 'WITHSCORES']] as const;
 
