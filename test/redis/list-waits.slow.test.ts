@@ -117,7 +117,7 @@ for (const moment of ['wait', 'read']) {
       await pusher.call('RPUSH', 'a', '1');
       t.deepEqual(await reply, ['a', '1']);
       t.is(await pusher.call('GET', 'text'), '1');
-      t.is(near.gateway.connectionCount, 1);
+      t.is(near.gateway.connections.size, 1);
     },
   );
 }
