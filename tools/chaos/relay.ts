@@ -9,6 +9,7 @@
 
 import { once } from 'node:events';
 import { createServer, connect as dial, type Server, type Socket } from 'node:net';
+import { resetSocket } from '../reset-socket.ts';
 import { Tamperer, type Tampering } from './tampering.ts';
 
 /**
@@ -187,7 +188,7 @@ class RelayedConnection {
 
   reset(): void {
     this.#forget();
-    for (const { from } of this.#directions) from.resetAndDestroy();
+    for (const { from } of this.#directions) resetSocket(from);
   }
 
   #forget(): void {

@@ -9,6 +9,7 @@ import { decodeWelcome, type Welcome } from '../../src/protocol/hello-codec.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { opcodeName } from '../../src/protocol/opcode.ts';
 import { frame, type HelloParts, hello as plainHello } from '../../test/helpers/bodies.ts';
+import { resetSocket } from '../reset-socket.ts';
 
 export interface ReceivedFrame {
   readonly opcode: string;
@@ -108,7 +109,7 @@ export class Wire {
 
   /** Closes the connection with a TCP reset, and discards any data in flight. */
   reset(): void {
-    this.socket.resetAndDestroy();
+    resetSocket(this.socket);
   }
 
   destroy(): void {
