@@ -60,10 +60,13 @@ for (const [seed, losesReplies] of [
       setLinks('heal');
 
       const returned = [...ledger.popped, ...((await redis.call('LRANGE', 'list', 0, -1)) as Value[])];
-      const [seen, pushed] = [new Set(returned), new Set(ledger.pushed)];
+      const [seen, sent] = [new Set(returned), new Set<Value>([...ledger.pushed, ...ledger.maybePushed])];
       t.is(seen.size, returned.length);
-      t.deepEqual([...seen.difference(pushed).difference(new Set(ledger.maybePushed))], []);
-      t.true(pushed.difference(seen).size <= ledger.ambiguousPops);
+      t.deepEqual(
+        returned.filter((element) => !sent.has(element)),
+        [],
+      );
+      t.true(ledger.pushed.filter((element) => !seen.has(element)).length <= ledger.ambiguousPops);
       t.is(ledger.ambiguousPops > 0, losesReplies);
     },
   );
