@@ -136,9 +136,11 @@ export function requireReadable(bytes: number): void {
 }
 
 /** Returns true if a unit could return `bytes` of large values, for which its connection has no memory. */
-function mustAwaitClient({ calls, valueCount, awaitedBytes }: Unit, bytes: number): boolean {
+function mustAwaitClient({ calls, effect, valueCount, awaitedBytes }: Unit, bytes: number): boolean {
   const connection = calls[0]?.connection;
-  if (bytes === 0 || valueCount === 0 || awaitedBytes > 0 || connection?.isClosed !== false) return false;
+  if (bytes === 0 || valueCount === 0 || awaitedBytes > 0 || connection === undefined) return false;
+  // The wait fails for a closed connection, which spares the reads whose replies no client would receive.
+  if (connection.isClosed) return effect === 'read';
   const { outputBytes, gateway } = connection;
   return outputBytes >= OUTPUT_BYTES_MAX || outputBytes + bytes >= gateway.buffers.shareBytes;
 }
