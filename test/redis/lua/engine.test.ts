@@ -1,5 +1,5 @@
 import test from 'ava';
-import { REDIS_VERSION } from '../../../src/redis/commands/server.ts';
+import { REDIS_VERSION } from '../../../src/redis/commands/info.ts';
 import { SCRIPT_BYTES_MAX } from '../../../src/redis/lua/limits.ts';
 import { OK, type Reply, ReplyError } from '../../../src/redis/reply.ts';
 import { engine, evaluate, scriptOf } from './support/scripts.ts';
