@@ -4,11 +4,11 @@ import { ReplyError } from '../reply.ts';
 
 export const SCRIPT_MS_MAX: number = 100;
 /** On an overloaded machine, elapsed time may exceed a limit by this much, which is too short to cause a failover. */
-const OVERTIME_MS = 100;
+const OVERTIME_MS = 25;
 /** Work always gets this share of its limit as CPU time, however often the node is paused. */
-const CPU_SHARE_MIN = 0.25;
+const CPU_SHARE_MIN = 0.1;
 /** An interrupted attempt is repeated if it has used less than this share of its limit as CPU time. */
-const PAUSED_CPU_SHARE_MAX = 0.75;
+const PAUSED_CPU_SHARE_MAX = 0.25;
 export const SCRIPT_BYTES_MAX: number = 65536;
 /** Bounds a script's heap. It also bounds, separately, the total size of its commands and its reply. */
 export const MEMORY_BYTES_MAX: number = 16 * 1024 * 1024;

@@ -44,7 +44,7 @@ test('a pause does not shorten the time of a script, even if it is reported as C
 
 for (const [kind, start] of Object.entries({ 'without a watchdog': '', 'under a watchdog': WATCHED })) {
   test(`a short script ${kind} takes effect once after many pauses`, (t) => {
-    t.is(run(times(20, [130, 1]), start), 500);
+    t.is(run(times(20, [130, 0.25]), start), 500);
   });
 
   test(`a script ${kind} is stopped after 100 ms of work, and soon after that on an overloaded machine`, (t) => {
