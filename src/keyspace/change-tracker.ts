@@ -10,11 +10,11 @@
 import { copyInto } from '../base/arrays.ts';
 import { copyBytes, hashBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
 import { FloatColumn, IntColumn, PAGE_LENGTH, powerOfTwoAbove } from '../base/column.ts';
-import { NumberSet } from '../base/number-set.ts';
 import { ChangedHashes } from './changed-hashes.ts';
 import { ChangedPrefixes } from './changed-prefixes.ts';
 import type { KeyRange } from './key-range.ts';
 import type { KeyTable } from './key-table.ts';
+import type { SlotFilter, Slots } from './table-snapshot.ts';
 
 /** The offset of the key in a removal record, whose layout is: position u48 | key length u16 | key. */
 export const REMOVAL_KEY = 8;
@@ -27,8 +27,14 @@ const SEARCHED_BYTES_MAX = 64 * 1024;
 const UNSUMMARIZED_BYTES_MAX = 256 * 1024;
 /** A summary or a check of a range reads at most this many changed keys. With more, every key counts as changed. */
 const EXAMINED_KEYS_MAX = 32_768;
-/** A check of a range also gives up if it would have to find these keys among more records than this. */
+/** The lower limit for the written keys of a summary, each of which must be fetched and hashed. */
+const SUMMARIZED_WRITES_MAX = 8192;
+/** A check of a range also gives up if it would have to find the changed keys among more records than this. */
 const SEARCHED_RECORDS_MAX = 2 ** 20;
+/** One call of `forget` removes at most this many records. */
+const SWEPT_RECORDS_MAX = 32_768;
+/** Listing more written slots than this takes too long for one step. */
+const LISTED_SLOTS_MAX = 2 ** 17;
 /** A full buffer with this many bytes of removal records is sealed instead of doubled. */
 const SEALED_BYTES_MIN = 1024 * 1024;
 const NO_REMOVALS: Removals = [];
@@ -48,7 +54,8 @@ export interface ChangeSummary {
   readonly prefixes: ChangedPrefixes;
 }
 
-const examinedSlots = new Int32Array(EXAMINED_KEYS_MAX);
+const listedSlots = new Int32Array(LISTED_SLOTS_MAX);
+const examinedSlots = listedSlots.subarray(0, EXAMINED_KEYS_MAX);
 const never = (): boolean => false;
 
 export class ChangeTracker {
@@ -61,6 +68,12 @@ export class ChangeTracker {
   readonly #slots: IntColumn = new IntColumn();
   readonly #positions: FloatColumn = new FloatColumn();
   #count = 0;
+  /** How many of the records `forget` has discarded but not removed yet. Their positions are at most `#knownSince`. */
+  #obsolete = 0;
+  /** No record before this index is obsolete. */
+  #sweptUntil = 0;
+  /** The open results of `selectAfter`. No record is removed while there is one. */
+  #filters: readonly SlotFilter[] = [];
   /** For each slot, its index in `#slots` and `#positions` (see `#indexOf`). `forget` leaves obsolete indexes behind. */
   readonly #indexBySlot: IntColumn = new IntColumn();
   /**
@@ -112,13 +125,13 @@ export class ChangeTracker {
     const knownSince = Math.max(this.#knownSince, Math.min(position, lastChange));
     this.#hashes?.listAfter(knownSince, hashes, positions, EXAMINED_KEYS_MAX);
     const count = this.#hashes === null ? -1 : this.copySlotsAfter(knownSince, examinedSlots);
-    if (count < 0 || count + hashes.length > EXAMINED_KEYS_MAX)
+    if (count < 0 || count > SUMMARIZED_WRITES_MAX || count + hashes.length > EXAMINED_KEYS_MAX)
       return { knownSince: lastChange, lastChange, hashes: [], positions: [], prefixes };
     prefixes.addAll(this.#prefixes, knownSince);
     this.#addRemovedNames(prefixes, knownSince, this.#removalsEnd);
     for (const slot of examinedSlots.subarray(0, count)) {
       if (!hasPersistentKey(table, slot)) continue;
-      const changed = this.#positions.get(this.#indexOf(slot));
+      const changed = this.#positionOf(slot);
       const start = table.keyOffset(slot);
       const end = start + table.keyLength(slot);
       hashes.push(hashBytes(table.keyChunk(slot), start, end));
@@ -155,7 +168,7 @@ export class ChangeTracker {
 
   /** The part of `bytes` that `forget` can release. */
   get notedBytes(): number {
-    return this.#count * 12 + this.#sealedBytes + this.#removalsEnd - this.#removalsStart;
+    return (this.#count - this.#obsolete) * 12 + this.#sealedBytes + this.#removalsEnd - this.#removalsStart;
   }
 
   /** Records a write to the key in `slot`. */
@@ -166,7 +179,7 @@ export class ChangeTracker {
       index = this.#count++;
       this.#slots.set(index, slot);
       this.#indexBySlot.set(slot, index);
-    }
+    } else if (this.#obsolete > 0 && this.#positions.get(index) <= this.#knownSince) this.#obsolete -= 1;
     this.#positions.set(index, this.position);
   }
 
@@ -214,8 +227,12 @@ export class ChangeTracker {
 
   /** Returns true if the key in `slot` may have been written after log position `position`. Ignores inherited writes. */
   isWrittenAfter(position: number, slot: number): boolean {
+    return position < this.#knownSince || position < this.#positionOf(slot);
+  }
+
+  #positionOf(slot: number): number {
     const index = this.#indexOf(slot);
-    return position < (index < 0 ? this.#knownSince : this.#positions.get(index));
+    return index < 0 ? 0 : this.#positions.get(index);
   }
 
   /**
@@ -260,13 +277,29 @@ export class ChangeTracker {
 
   /** Returns the slots written after log position `position`, in ascending order. Some may have been freed since. */
   slotsAfter(position: number): Int32Array {
-    const count = this.#count > EXAMINED_KEYS_MAX ? -1 : this.copySlotsAfter(position, examinedSlots);
-    if (count >= 0) return examinedSlots.slice(0, count).sort();
-    const slots = new NumberSet();
-    const pageSlots = new Int32Array(PAGE_LENGTH);
-    for (let first = 0; first < this.#count; first += PAGE_LENGTH)
-      addAll(slots, pageSlots, this.#copyPage(first, position, pageSlots, 0));
-    return slots.toArray();
+    const slots = new Int32Array(this.#count);
+    return slots.slice(0, this.copySlotsAfter(position, slots)).sort();
+  }
+
+  /** Like `slotsAfter`, but returns a filter if there are many slots. `forget` does not affect it until it is closed. */
+  selectAfter(position: number): Slots {
+    const count = this.copySlotsAfter(position, listedSlots);
+    if (count >= 0) return listedSlots.slice(0, count).sort();
+    const filter: SlotFilter = {
+      has: (slot) => this.#positionOf(slot) > position,
+      close: () => {
+        this.#filters = this.#filters.filter((other) => other !== filter);
+      },
+    };
+    this.#filters = [...this.#filters, filter];
+    return filter;
+  }
+
+  #countAfter(position: number): number {
+    let count = 0;
+    for (let first = 0; first < this.#count && position < this.lastChange; first += PAGE_LENGTH)
+      count += countAbove(this.#positions.pageOf(first), Math.min(PAGE_LENGTH, this.#count - first), position);
+    return count;
   }
 
   /**
@@ -284,9 +317,10 @@ export class ChangeTracker {
   #copyPage(first: number, position: number, target: Int32Array, copied: number): number {
     const positions = this.#positions.pageOf(first);
     const slots = this.#slots.pageOf(first);
+    const after = Math.max(position, this.#knownSince);
     let count = copied;
     for (let index = 0, end = Math.min(PAGE_LENGTH, this.#count - first); index < end; index += 1) {
-      if ((positions[index] as number) <= position) continue;
+      if ((positions[index] as number) <= after) continue;
       if (count === target.length) return -1;
       target[count++] = slots[index] as number;
     }
@@ -306,28 +340,42 @@ export class ChangeTracker {
     return at;
   }
 
-  /** Discards the recorded changes up to and including log position `position`. */
+  /** Discards the changes up to and including log position `position`. Freeing their memory can take further calls. */
   forget(position: number): void {
     const since = Math.min(position, this.lastChange);
-    if (since <= this.#knownSince) return;
-    this.#knownSince = since;
-    this.#hashes?.forget(since);
-    this.#prefixes.forget(since);
-    this.forgetRemovedNames(since);
-    let count = since === this.lastChange ? 0 : this.#count;
-    for (let index = 0; index < count; index += 1) {
-      if (this.#positions.get(index) > since) continue;
-      // The last record that remains fills the gap, so that as few records as possible move.
-      do count -= 1;
-      while (count > index && this.#positions.get(count) <= since);
+    if (since > this.#knownSince) {
+      this.#knownSince = since;
+      this.#hashes?.forget(since);
+      this.#prefixes.forget(since);
+      this.forgetRemovedNames(since);
+      this.#obsolete = this.#count - this.#countAfter(since);
+      this.#sweptUntil = 0;
+    }
+    if (this.#obsolete > 0 && this.#filters.length === 0) this.#removeObsolete();
+  }
+
+  #removeObsolete(): void {
+    const remaining = this.#count - this.#obsolete;
+    let count = remaining === 0 ? 0 : this.#count;
+    for (const end = Math.max(remaining, count - SWEPT_RECORDS_MAX); count > end; ) {
+      const position = this.#positions.get(--count);
+      if (position <= this.#knownSince) continue;
+      // The last record that remains fills the first gap, so that as few records as possible move.
+      const index = this.#nextObsolete();
       this.#slots.replace(index, this.#slots.at(count));
-      this.#positions.set(index, this.#positions.get(count));
+      this.#positions.set(index, position);
       this.#indexBySlot.replace(this.#slots.at(index), index);
     }
     this.#count = count;
+    this.#obsolete = count - remaining;
     if (this.#slots.bytes <= 4 * (count + SPARE_RECORDS) * Int32Array.BYTES_PER_ELEMENT) return;
     this.#slots.truncate(powerOfTwoAbove(count + SPARE_RECORDS));
     this.#positions.truncate(powerOfTwoAbove(count + SPARE_RECORDS));
+  }
+
+  #nextObsolete(): number {
+    while (this.#positions.get(this.#sweptUntil) > this.#knownSince) this.#sweptUntil += 1;
+    return this.#sweptUntil;
   }
 
   /**
@@ -361,8 +409,11 @@ function chunksAfter(chunks: Removals, position: number): Removals {
   return at === chunk.length ? chunks.slice(index + 1) : chunks.slice(index).with(0, chunk.slice(at));
 }
 
-function addAll(set: NumberSet, numbers: Int32Array, count: number): void {
-  for (let index = 0; index < count; index += 1) set.add(numbers[index] as number);
+/** Returns how many of the first `length` of `positions` exceed `limit`. */
+function countAbove(positions: Float64Array, length: number, limit: number): number {
+  let count = 0;
+  for (let index = 0; index < length; index += 1) if ((positions[index] as number) > limit) count += 1;
+  return count;
 }
 
 /** Returns false if the key that was written to `slot` has been removed since. It then has a removal record. */

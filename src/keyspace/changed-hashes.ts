@@ -9,7 +9,7 @@ import { hashBytes } from '../base/bytes.ts';
 const CAPACITY_MIN = 16;
 const LOAD_MAX = 0.75;
 /** A table of this capacity takes too long to rebuild, so another one is started when it is full. */
-const CAPACITY_MAX = 2 ** 19;
+const CAPACITY_MAX = 2 ** 18;
 
 export class ChangedHashes {
   /** An open-addressing table with linear probing. Position 0 marks a free cell. */
@@ -56,7 +56,11 @@ export class ChangedHashes {
 
   /** Returns the position of the last change of the key, or 0 if none is recorded. */
   positionOf(key: Uint8Array, start: number, end: number): number {
-    return this.#positions[this.#cellOf(hashBytes(key, start, end))] || (this.#older?.positionOf(key, start, end) ?? 0);
+    return this.#positionOfHash(hashBytes(key, start, end));
+  }
+
+  #positionOfHash(hash: number): number {
+    return this.#positions[this.#cellOf(hash)] || (this.#older === null ? 0 : this.#older.#positionOfHash(hash));
   }
 
   /** Marks the records up to log position `position` as obsolete, so that their memory can be reclaimed. */

@@ -19,7 +19,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
-import type { KeyRange } from './key-range.ts';
+import { KeyRange } from './key-range.ts';
 import type { ChangeWatcher, KeyTable } from './key-table.ts';
 
 /**
@@ -40,6 +40,16 @@ export interface EntrySink {
     deadlineMs: number,
   ): boolean;
 }
+
+/** Selects slots without listing them. The result for a slot may change only when its entry changes. */
+export interface SlotFilter {
+  has(slot: number): boolean;
+  /** Called when the snapshot ends. */
+  close(): void;
+}
+
+/** Some slots of a table. A list is in ascending order. */
+export type Slots = Int32Array | SlotFilter;
 
 export const SnapshotState = {
   open: 0,
@@ -84,8 +94,9 @@ export class TableSnapshot implements ChangeWatcher {
   readonly #slotsEnd: number;
   #cursor = 0;
   #keysVisited = 0;
-  /** The slots to which the snapshot is restricted, in ascending order, or null if it covers all slots. */
+  /** The slots to which the snapshot is restricted, in ascending order, or null if they are not listed. */
   readonly #only: Int32Array | null;
+  readonly #filter: SlotFilter | null;
   /** The keys that have not been visited yet, or null if the snapshot walks the slots. */
   readonly #range: KeyRange | null;
   /**
@@ -104,18 +115,19 @@ export class TableSnapshot implements ChangeWatcher {
    * Takes a snapshot of the table at revision (epoch, operation). No existing entry may be newer than that revision,
    * and all later writes must be newer.
    * @param reserve Returns true if the snapshot may allocate the given number of bytes.
-   * @param only Restricts the snapshot to these slots, which must be in ascending order, or to a range of keys. The
-   *   snapshot takes ownership of the range, and emits the keys that do not change in byte order.
+   * @param only Restricts the snapshot to these slots or to a range of keys. The snapshot takes ownership of the range,
+   *   and emits the keys that do not change in byte order.
    */
   constructor(
     table: KeyTable,
     epoch: number,
     operation: number,
     reserve: (bytes: number) => boolean,
-    only: Int32Array | KeyRange | null = null,
+    only: Slots | KeyRange | null = null,
   ) {
     this.#only = only instanceof Int32Array ? only : null;
-    this.#range = only instanceof Int32Array ? null : only;
+    this.#range = only instanceof KeyRange ? only : null;
+    this.#filter = only instanceof Int32Array || only instanceof KeyRange ? null : only;
     this.#table = table;
     this.epoch = epoch;
     this.operation = operation;
@@ -172,8 +184,11 @@ export class TableSnapshot implements ChangeWatcher {
   }
 
   beforeDeadline(slot: number): void {
-    if (slot < this.#cursor || !this.#isPending(slot) || !this.#isWanted(slot)) return;
-    if (!this.#allocateMarks() || !this.#saveCopy(slot)) return this.#end(SnapshotState.noRoom);
+    if (slot < this.#cursor || !this.#isPending(slot)) return;
+    const isWanted = this.#isWanted(slot);
+    // A filter may accept the slot after this change, so the slot needs a mark even if it needs no copy.
+    if (!isWanted && this.#filter === null) return;
+    if (!this.#allocateMarks() || (isWanted && !this.#saveCopy(slot))) return this.#end(SnapshotState.noRoom);
     this.#marks[slot >>> 3] = (this.#marks[slot >>> 3] as number) | (1 << (slot & 7));
   }
 
@@ -187,6 +202,7 @@ export class TableSnapshot implements ChangeWatcher {
     this.#large.length = 0;
     this.#marks = NO_MARKS;
     this.#bytes = 0;
+    this.#filter?.close();
     this.#table.unwatch(this);
   }
 
@@ -200,6 +216,7 @@ export class TableSnapshot implements ChangeWatcher {
 
   #isWanted(slot: number): boolean {
     if (this.#range !== null) return this.#range.includes(this.#table, slot);
+    if (this.#filter !== null) return this.#filter.has(slot);
     return this.#only === null || this.#only[lowerBound(this.#only, slot)] === slot;
   }
 
@@ -225,6 +242,7 @@ export class TableSnapshot implements ChangeWatcher {
       const slot = table.next(this.#cursor, end);
       this.#cursor = slot < 0 ? end : slot + 1;
       if (slot < 0) break;
+      if (this.#filter?.has(slot) === false) continue;
       if (this.#isPending(slot) && !emitSlot(this.#table, slot, sink)) return false;
     }
     return this.#cursor >= this.#slotsEnd;

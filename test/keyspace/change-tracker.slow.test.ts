@@ -248,9 +248,46 @@ test('S3: the change tracker lists exactly the remaining slots of many writes af
     const expected = slots.filter((slot) => (positions[slot] as number) > stored).join();
     t.true(notes.slotsAfter(0).join() === expected);
     t.true(slots.filter((slot) => notes.isWrittenAfter(stored, slot)).join() === expected);
+    t.is(notes.notedBytes, 12 * notes.slotsAfter(0).length);
+    // The first round leaves obsolete records for the writes of the second. Further calls free them.
+    if (writes < 400_000) for (let tick = 0; tick < 10; tick += 1) notes.forget(stored);
+    t.true(notes.slotsAfter(0).join() === expected);
     t.true(notes.bytes < 5 * slots.length + 4 * notes.notedBytes);
   }
 });
+
+for (const isKnown of [false, true]) {
+  test(`S1: a batch of too many keys to list${isKnown ? ' and a known key' : ''} is unaffected by changes and discards`, (t) => {
+    const { table, notes } = new Subject();
+    const [stored, count, key] = [20_000, 300_000, Buffer.alloc(4)];
+    const put = (id: number): number => table.put(key, 0, key.writeInt32BE(id), key, 0, 0, 1, ++notes.position, 0);
+    const slotOf = (id: number): number => table.find(key, 0, key.writeInt32BE(id));
+    for (let id = 1; id <= count; id += 1) put(id);
+    const part = { partition: 0, to: { epoch: 1, operation: count } } as BatchPart;
+    const batch = new TableBatch(() => true);
+    const known = { mark: part.to, position: stored, slots: Int32Array.of(slotOf(stored)), removals: [] };
+    if (isKnown) batch.addKnown(part, table, known);
+    else batch.add(part, table, stored);
+    notes.forget(count);
+    for (const id of [100, 200_000]) {
+      put(id);
+      table.setDeadline(slotOf(id + 1), 5000);
+      table.remove(slotOf(id + 2));
+    }
+    t.is(notes.notedBytes, 6 * 12);
+    const operations: number[] = [];
+    for (let page: Page | undefined; !page?.isLast; notes.forget(count)) {
+      page = batch.next() as Page;
+      for (const row = new RowReader(page.rows); row.next(); ) operations.push(row.deadlineMs ? -1 : row.operation);
+    }
+    const first = isKnown ? stored : stored + 1;
+    t.is(operations.length, count + 1 - first);
+    t.true(operations.sort((one, other) => one - other).every((operation, index) => operation === first + index));
+    for (let tick = 0; tick < 10; tick += 1) notes.forget(count);
+    t.is(notes.slotsAfter(count).length, 4);
+    t.true(notes.bytes < 5 * count);
+  });
+}
 
 test('S37: with too many unsettled keys to examine, every key counts as changed until they are settled', (t) => {
   const subject = new Subject();

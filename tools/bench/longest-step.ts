@@ -65,12 +65,22 @@ function measureNotes(table: KeyTable, count: number, put: () => void): void {
       notes.position += 1;
       change();
     });
-    for (const settled of [stored, Math.max(stored, notes.position - 32_000)]) {
+    for (const settled of [count, 32_000, 8000].map((unsettled) => Math.max(stored, notes.position - unsettled))) {
       measureOnce('  summarize', () => notes.restartedAt(notes.position).inherit(notes.summarize(settled, table)));
       measureOnce('  check range', () => notes.isRangeChangedAfter(settled, UNCHANGED, table));
     }
-    measureOnce('  start batch', () => [notes.slotsAfter(stored), notes.removalsAfter(stored)]);
-    measureOnce('  forget half', () => notes.forget(stored + Math.ceil(count / 2)));
+    let batch: TableSnapshot;
+    measureOnce('  start batch', () => {
+      batch = new TableSnapshot(table, 1, 1, () => true, notes.selectAfter(stored));
+      notes.removalsAfter(stored);
+    });
+    measure('  read batch', () => batch.page({ entry: () => true }) === SnapshotState.open);
+    let ticks = 0;
+    measure('  forget half', () => {
+      notes.forget(stored + Math.ceil(count / 2));
+      // A node repeats the call on every tick, and each call frees a part of the records.
+      return ++ticks < count / BATCH;
+    });
     measureOnce('  forget all', () => notes.forget(notes.position));
   }
   table.notes = null;

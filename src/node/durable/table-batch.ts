@@ -2,11 +2,12 @@
  * A write batch for the durable store. It yields the rows of several partitions page by page while they keep changing
  * (S1). A difference reads a point-in-time snapshot. A comparison reads the live table and ends with a difference.
  */
+import { NumberSet } from '../../base/number-set.ts';
 import type { Batch, BatchPart, Page, Watermark } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
 import { type ChangeTracker, REMOVAL_KEY, type Removals, removalEnd } from '../../keyspace/change-tracker.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
-import { emitSlot, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
+import { emitSlot, type Slots, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import type { StoredDifference } from '../../state/snapshot/base-copy.ts';
 import { LiveWalk } from './live-walk.ts';
 
@@ -69,10 +70,10 @@ export class TableBatch implements Batch {
       this.#rows.partition = part.partition;
       if (this.#copyIfSmall(keys, removals, notes.copySlotsAfter(position, SMALL_SLOTS))) return;
     }
-    this.#cursors.push(this.#cursorOf(part, keys, notes.slotsAfter(position), removals));
+    this.#cursors.push(this.#cursorOf(part, keys, notes.selectAfter(position), removals));
   }
 
-  #cursorOf({ partition, to }: BatchPart, keys: KeyTable, slots: Int32Array, removals: Removals): PartCursor {
+  #cursorOf({ partition, to }: BatchPart, keys: KeyTable, slots: Slots, removals: Removals): PartCursor {
     const snapshot = new TableSnapshot(keys, to.epoch, to.operation, this.#reserve, slots).withoutEphemeral();
     return { partition, snapshot, removals: [...removals], removalAt: 0 };
   }
@@ -80,7 +81,7 @@ export class TableBatch implements Batch {
   /** Adds a partition to the batch with the keys in `known` and the keys that changed after it (S36). */
   addKnown(part: BatchPart, keys: KeyTable, known: StoredDifference): void {
     const notes = keys.notes as ChangeTracker;
-    const slots = unionOf(known.slots, notes.slotsAfter(known.position));
+    const slots = unionOf(known.slots, notes.selectAfter(known.position));
     const removals = known.removals.concat(notes.removalsAfter(known.position));
     this.parts.push(part);
     this.#cursors.push(this.#cursorOf(part, keys, slots, removals));
@@ -140,7 +141,7 @@ export class TableBatch implements Batch {
     if (notes.lastChange <= started.to.position) return null;
     const part = { ...started, to };
     this.parts[index] = part;
-    this.#cursors[this.#cursorIndex] = this.#cursorOf(part, keys, notes.slotsAfter(since), notes.removalsAfter(since));
+    this.#cursors[this.#cursorIndex] = this.#cursorOf(part, keys, notes.selectAfter(since), notes.removalsAfter(since));
     this.onCompared?.(part);
     return part;
   }
@@ -164,8 +165,12 @@ export class TableBatch implements Batch {
   }
 }
 
-/** Returns the slots that are in either list, in ascending order. */
-function unionOf(one: Int32Array, other: Int32Array): Int32Array {
+function unionOf(one: Int32Array, other: Slots): Slots {
+  if (!(other instanceof Int32Array)) {
+    const listed = new NumberSet();
+    for (const slot of one) listed.add(slot);
+    return { has: (slot) => listed.has(slot) || other.has(slot), close: () => other.close() };
+  }
   const slots = new Int32Array(one.length + other.length);
   slots.set(one);
   slots.set(other, one.length);
