@@ -81,7 +81,7 @@ test('the node replies only to the first of several pipelined health probes, and
   t.is((await said).match(/HTTP\/1\.1/g)?.length, 1);
   eager.destroy();
   const strange = await open(address);
-  strange.write('QUIT now\r\n\r\n');
+  strange.write('QUIT now HTTP/1.1\r\n\r\n');
   t.regex(await heard(strange), /^HTTP\/1\.1 400 /);
   strange.destroy();
 });

@@ -1,7 +1,7 @@
 /**
  * Detects the protocol of an accepted connection from its first byte: 0x16 is TLS, 0xd6 is gossip, `*` and text are
- * Redis, and anything else is keyval's binary protocol. After an uppercase letter, the first line decides between HTTP
- * and Redis. After a TLS handshake, detection runs again on the decrypted stream.
+ * Redis, and anything else is keyval's binary protocol. Text that starts like an HTTP request is
+ * HTTP. After a TLS handshake, detection runs again on the decrypted stream.
  *
  * The socket is wrapped in a channel before any data arrives, so that the node's limits on unauthenticated connections
  * also cover clients that send nothing or stall in the handshake.
@@ -16,10 +16,10 @@ import type { TlsServer } from '../tls/tls-server.ts';
 import { chunksTo, readingFor, SocketChannel, type SocketParts } from './socket-channel.ts';
 
 const TLS_HANDSHAKE = 0x16;
-const LINE_FEED = 0x0a;
+/** A binary frame starts with the high byte of its length, which is smaller than all of these. */
 const REDIS_START = /[*a-zA-Z"' \t\r\n]/;
-/** A first line that is still incomplete at this size, or after this time, is judged by its start. */
-const FIRST_LINE = { bytes: 1024, ms: 3000 } as const;
+const HTTP_REQUEST_LINE = /^[A-Z].* HTTP\/[\d.]+\r?\n/;
+/** These select HTTP without its version, which may arrive much later, and which some health checks omit. */
 const HTTP_STARTS: readonly string[] = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'].flatMap(
   (method) => [`${method} /`, `${method} http://`, `${method} https://`],
 );
@@ -68,29 +68,24 @@ export function dispatchAccepted(socket: Socket, protocols: Protocols): void {
 
 function dispatchOnFirstByte(socket: Socket, channel: SocketChannel, protocols: Protocols): void {
   let received: Buffer | null = null;
-  let timer: NodeJS.Timeout | undefined;
-  const decide = (): void => {
-    clearTimeout(timer);
+  socket.on('data', function onData(chunk: Buffer): void {
+    received = received === null ? chunk : Buffer.concat([received, chunk]);
+    if (mayBecomeHttp(received)) return;
     socket.off('data', onData);
     // Ignore the data if the connection is already closing, for example for being idle.
-    if (socket.writable && socket.readable) dispatch(received as Buffer, socket, channel, protocols);
-  };
-  const onData = (chunk: Buffer): void => {
-    received = received === null ? chunk : Buffer.concat([received, chunk]);
-    const isAmbiguous = protocols.onRedis !== null && isLetter(received[0] as number) && !received.includes(LINE_FEED);
-    if (isAmbiguous && received.length < FIRST_LINE.bytes) timer ??= setTimeout(decide, FIRST_LINE.ms).unref();
-    else decide();
-  };
-  socket.on('data', onData);
+    if (socket.writable) dispatch(received, socket, channel, protocols);
+    received = null;
+  });
+}
+
+function mayBecomeHttp(first: Buffer): boolean {
+  return HTTP_STARTS.some((start) => first.length < start.length && start.startsWith(first.toString('latin1')));
 }
 
 /** Tells HTTP from an inline command. A wrong guess runs nothing, because the Redis parser rejects HTTP itself (X17). */
 function isHttp(first: Buffer): boolean {
-  if (!isLetter(first[0] as number)) return false;
-  const end = first.indexOf(LINE_FEED);
-  if (end >= 0) return / HTTP\/[\d.]+\s*$/.test(first.toString('latin1', 0, end));
   const text = first.toString('latin1');
-  return HTTP_STARTS.some((start) => text.startsWith(start) || start.startsWith(text));
+  return HTTP_STARTS.some((start) => text.startsWith(start)) || HTTP_REQUEST_LINE.test(text);
 }
 
 function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protocols: Protocols): void {
@@ -121,14 +116,6 @@ function toGossip(first: Buffer, socket: Socket, channel: SocketChannel, handler
   channel.handOver(handler);
   socket.on('data', chunksTo(handler));
   chunksTo(handler)(first);
-}
-
-/**
- * Returns true for an uppercase ASCII letter, the start of an HTTP method. A binary frame starts with the high byte of
- * its length, which is always much smaller.
- */
-function isLetter(byte: number): boolean {
-  return byte >= 0x41 && byte <= 0x5a;
 }
 
 /** Pushes `chunk` back onto the socket and resets the stream to its initial state, as if nothing had been read. */
