@@ -116,7 +116,7 @@ test('every design rule ID (such as R12) cited in the code is defined in docs/in
     ...below('tools/mutants', '.txt'),
     ...below('test', '.test.ts'),
     'src/ARCHITECTURE.md',
-  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPSVCX][1-9]\d?\b/g) ?? []);
+  ].flatMap((path) => readFileSync(join(root, path), 'utf8').match(/\b[RLHPSVCXY][1-9]\d?\b/g) ?? []);
   const defined = below('docs/internals', '.md')
     .map((page) => pages.get(page))
     .join('');
