@@ -1,5 +1,6 @@
 /** Logins, permissions and TLS for Redis clients. */
 import { execFile } from 'node:child_process';
+import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { connect } from 'node:tls';
@@ -171,7 +172,15 @@ for (const [tls, plainReply] of [
       t.teardown(() => void socket.destroy());
       return new RespClient(socket);
     };
-    t.deepEqual(await codes(secured(certificates.authority.client('app', 1)), 'GET a', 'SET a 1'), ['null', '-NOPERM']);
+    const app = secured(certificates.authority.client('app', 1));
+    await once(app.socket, 'secureConnect');
+    // A user's connection may stay silent, so it outlasts a later one that needs AUTH.
+    if (tls === 'require') {
+      const { socket, closed } = secured(certificates.authority.client('unknown', 1));
+      socket.removeAllListeners('data').resume();
+      await closed;
+    }
+    t.deepEqual(await codes(app, 'GET a', 'SET a 1'), ['null', '-NOPERM']);
     t.deepEqual(await codes(secured(certificates.authority.client('other', 1)), 'GET a'), ['-NOAUTH']);
     t.deepEqual(await codes(secured({}), 'GET a', `AUTH ${SECRET}`, 'SET a 1'), ['-NOAUTH', '+OK', '+OK']);
     const inline = secured({});

@@ -202,3 +202,14 @@ scenario('a node limits the awaited keys, and frees them when their waits end', 
   t.regex(`${await wait(client, 16)}`, /^-ERR .* may wait for 1024 keys/);
   t.deepEqual([await wait(client, 0), await wait(client, 16), ...(await replies)], Array(18).fill(null));
 });
+
+scenario(
+  "with one partition, a pipeline's first command shares the batch of the others",
+  { ...DISTANT, partitions: 1 },
+  async (t, c) => {
+    const { near, client } = await setUp(c);
+    const counts = countRuns(near);
+    t.deepEqual(await pipelined(client, 'RPUSH a 1', 'RPUSH b 2', 'BLPOP b 0'), [1, 1, ['b', '2']]);
+    t.deepEqual(counts, { batches: 1, units: 3 });
+  },
+);

@@ -17,10 +17,17 @@ import { servingCluster } from '../helpers/process-cluster.ts';
 const PATIENCE = { timeoutMs: 60_000, intervalMs: 50 };
 const ROOMS = ['red', 'green', 'blue'];
 const EVENTS_PER_ROUND = 40;
+const entry = await buildEntry();
 
 /** Starts a server whose adapter uses one node, and a client of that server that is in every room. */
 async function startSite(t: ExecutionContext, address: string) {
-  const pubClient = createClient({ url: `redis://${address}/1` });
+  // Unlike in the adapter's quick start, timeouts allow for an overloaded machine, and no client reconnects.
+  const { timeoutMs: timeout } = PATIENCE;
+  const pubClient = createClient({
+    url: `redis://${address}/1`,
+    socket: { connectTimeout: timeout, reconnectStrategy: false },
+    commandOptions: { timeout },
+  });
   const subClient = pubClient.duplicate();
   const errors: unknown[] = [];
   for (const client of [pubClient, subClient]) {
@@ -29,9 +36,9 @@ async function startSite(t: ExecutionContext, address: string) {
     await client.connect();
   }
   const http = createServer();
-  // Only the timeout differs from the adapter's quick start, because the machine may be overloaded.
   const io = new Server(http, {
-    adapter: createAdapter(pubClient, subClient, { requestsTimeout: PATIENCE.timeoutMs }),
+    adapter: createAdapter(pubClient, subClient, { requestsTimeout: timeout }),
+    pingTimeout: timeout,
   });
   t.teardown(async () => {
     await io.close();
@@ -40,7 +47,11 @@ async function startSite(t: ExecutionContext, address: string) {
   });
   io.on('connection', (socket) => socket.join(ROOMS));
   await once(http.listen(0, '127.0.0.1'), 'listening');
-  const socket = connect(`http://127.0.0.1:${(http.address() as AddressInfo).port}`, { transports: ['websocket'] });
+  const socket = connect(`http://127.0.0.1:${(http.address() as AddressInfo).port}`, {
+    transports: ['websocket'],
+    reconnection: false,
+    timeout,
+  });
   t.teardown(() => void socket.close());
   const received: number[][] = [[], []];
   socket.on('count', (sender: number, count: number) => received[sender]?.push(count));
@@ -51,9 +62,16 @@ async function startSite(t: ExecutionContext, address: string) {
 
 test('Socket.IO delivers events in order and finds all sockets while the primary is killed', async (t) => {
   t.timeout(180_000);
-  const cluster = await servingCluster(t, await reservePort(), { entry: await buildEntry() });
+  const cluster = await servingCluster(t, await reservePort(), { entry });
   await using kv = await cluster.connect({ timeoutMs: 60_000, connectTimeoutMs: 60_000 });
   const { partition } = await kv.locate(RELAY_PREFIX);
+  const isSettled = async (): Promise<boolean> =>
+    (await kv.admin().partitions()).every(
+      ({ primary, target, inSync }) => primary === target[0] && inSync.length === 3,
+    );
+  const untilSettled = (): Promise<void> =>
+    until(isSettled, { ...PATIENCE, goal: 'all partitions have their preferred primary and are in sync' });
+  await untilSettled();
   const primary = (await kv.admin().partitions())[partition]?.target[0] as string;
   const sites: Awaited<ReturnType<typeof startSite>>[] = [];
   for (const address of cluster.endpoints) if (address !== primary) sites.push(await startSite(t, address));
@@ -69,14 +87,7 @@ test('Socket.IO delivers events in order and finds all sockets while the primary
   };
 
   await runRound();
-  const isSettled = async (): Promise<boolean> => {
-    const all = await kv.admin().partitions();
-    return all[partition]?.primary === primary && all.every(({ inSync }) => inSync.length === 3);
-  };
-  await until(isSettled, {
-    ...PATIENCE,
-    goal: 'the node without a server is the primary, and all replicas are in sync',
-  });
+  await untilSettled();
   const node = cluster.node(cluster.endpoints.indexOf(primary));
   void node.signal('SIGSTOP');
   await Promise.all([runRound(), delay(200).then(() => node.kill())]);
