@@ -41,6 +41,7 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
       - run: git config --system --add safe.directory '*' && .ci/run --install-only
       - run: ${{ matrix.command }}
 
