@@ -5,18 +5,18 @@
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { isDeepStrictEqual, promisify } from 'node:util';
-import { Redis } from 'ioredis';
 import { root } from '../cluster/checkout.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, table } from '../figures.ts';
 import { integer, runTool, usage } from '../options.ts';
 import { processUsage } from '../proc.ts';
 import { isRedisInstalled, RedisServer } from '../redis.ts';
+import { RespClient, type Value } from '../resp-client.ts';
 
 const BATCH_KEYS = 500;
 const DAY_MS = 86_400_000;
-/** A deadline moves by the time that its key is in flight. This limit is half the step between the TTLs of two keys. */
-const TTL_SHIFT_MS_MAX = 30_000;
+/** Four clock readings are rounded to milliseconds: Redis's, the partition's at the write and the read, and the gateway's. */
+const ROUNDING_MS = 4;
 const WRITES = ['set', 'hset', 'rpush', 'sadd', 'zadd'] as const;
 const READS = [['GET'], ['HGETALL'], ['LRANGE', 0, -1], ['SMEMBERS'], ['ZRANGE', 0, -1, 'WITHSCORES']] as const;
 
@@ -33,21 +33,19 @@ await runTool(
   async ({ keys, nodes, port }) => {
     if (!isRedisInstalled()) throw usage('this suite needs redis-server; install it');
     await using server = await RedisServer.start();
+    using source = await RespClient.connect(`127.0.0.1:${server.port}`);
     const rows: string[][] = [];
     let exitCode = 0;
     for (const count of [Math.floor(keys / 10), keys]) {
-      await fill(server.client, await server.client.dbsize(), count);
+      await fill(source, await server.client.dbsize(), count);
       await using cluster = await startBuiltCluster({ port, nodes, args: ['--log-level', 'warn'] });
       const url = `redis://127.0.0.1:${server.port}/0`;
       const { seconds, peakBytes } = await cluster.whileServing(runImport(url, cluster.endpoints));
       process.stderr.write(`imported ${count} keys, comparing\n`);
-      const { different, shiftMs } = await compare([url, `redis://${cluster.endpoints[0]}/1`], count);
-      rows.push([
-        `${count}`,
-        ...[seconds, count / seconds, peakBytes / 2 ** 20].map(digits),
-        `${shiftMs}`,
-        `${different}`,
-      ]);
+      using target = await RespClient.connect(cluster.endpoints[0] as string);
+      const { different, shiftMs } = await compare(source, target, count, seconds * 1000);
+      const figures = [seconds, count / seconds, peakBytes / 2 ** 20].map(digits);
+      rows.push([count, ...figures, shiftMs, different].map(String));
       if (different > 0) exitCode = 1;
     }
     const columns = ['keys', 'seconds', 'keys/s', 'peak MiB', 'largest TTL shift ms', 'different keys'];
@@ -57,8 +55,8 @@ await runTool(
 );
 
 /** Every seventh key is binary, and so are its elements. */
-function textOf(index: number, label: string): string | Buffer {
-  return index % 7 === 0 ? Buffer.from(`${label}:\xff\0\r\n${index}`, 'latin1') : `${label}:${index}`;
+function textOf(index: number, label: string): string {
+  return index % 7 === 0 ? `${label}:\xff\0\r\n${index}` : `${label}:${index}`;
 }
 
 function* batches(first: number, end: number): Generator<number[]> {
@@ -66,25 +64,18 @@ function* batches(first: number, end: number): Generator<number[]> {
     yield Array.from({ length: Math.min(BATCH_KEYS, end - start) }, (_, at) => start + at);
 }
 
-async function run(pipeline: ReturnType<Redis['pipeline']>): Promise<unknown[]> {
-  return ((await pipeline.exec()) ?? []).map(([error, reply]) => {
-    if (error !== null) throw error;
-    return reply;
-  });
-}
-
-async function fill(redis: Redis, first: number, end: number): Promise<void> {
+async function fill(redis: RespClient, first: number, end: number): Promise<void> {
   for (const batch of batches(first, end)) {
-    const pipeline = redis.pipeline();
+    const commands: (string | number)[][] = [];
     for (const index of batch) {
       const write = WRITES[index % WRITES.length] as string;
       const length = write === 'set' ? 1 : index % 1009 === 0 ? 600 : 1 + (index % 8);
       const items = Array.from({ length }, (_, at) => textOf(index, `element-${length - at}`));
       const hasPairs = write === 'hset' || write === 'zadd';
-      pipeline.call(write, textOf(index, 'key'), ...(hasPairs ? items.flatMap((item, at) => [at / 3, item]) : items));
-      if (index % 3 === 0) pipeline.pexpire(textOf(index, 'key'), DAY_MS + (index % 1000) * 60_000);
+      commands.push([write, textOf(index, 'key'), ...(hasPairs ? items.flatMap((item, at) => [at / 3, item]) : items)]);
+      if (index % 3 === 0) commands.push(['PEXPIRE', textOf(index, 'key'), DAY_MS + (index % 1000) * 60_000]);
     }
-    await run(pipeline);
+    await redis.pipeline(...commands);
   }
 }
 
@@ -99,41 +90,46 @@ async function runImport(url: string, endpoints: readonly string[]): Promise<{ s
   return { seconds, peakBytes };
 }
 
-async function compare(urls: readonly string[], count: number): Promise<{ different: number; shiftMs: number }> {
-  const clients = urls.map((url) => new Redis(url, { protocol: 2, retryStrategy: () => null }));
-  try {
-    let different = Math.abs((await (clients[1] as Redis).dbsize()) - count);
-    let shiftMs = 0;
-    for (const batch of batches(0, count)) {
-      const [expected = [], actual = []] = await Promise.all(clients.map((client) => readBatch(client, batch)));
-      for (const [at, index] of batch.entries()) {
-        const shift = Math.abs(Number(expected[2 * at + 1]) - Number(actual[2 * at + 1]));
-        const isEqual = isDeepStrictEqual(normalize(index, expected[2 * at]), normalize(index, actual[2 * at]));
-        shiftMs = Math.max(shiftMs, shift);
-        if (!isEqual || !(shift <= TTL_SHIFT_MS_MAX)) different += 1;
-      }
+/**
+ * Rows have relative TTLs, so a deadline may be later than its source by at most the duration of the import, and never
+ * earlier. The gateway computes a deadline from two clocks, so the duration of its reply is the measuring error.
+ */
+async function compare(
+  source: RespClient,
+  target: RespClient,
+  count: number,
+  importMs: number,
+): Promise<{ different: number; shiftMs: number }> {
+  const [, size] = await target.pipeline(['SELECT', 1], ['DBSIZE']);
+  if (typeof size !== 'number') throw new Error(`DBSIZE failed: ${size}`);
+  let different = Math.abs(size - count);
+  let shiftMs = 0;
+  for (const batch of batches(0, count)) {
+    const commands = batch.flatMap((index) => {
+      const [name, ...args] = READS[index % READS.length] as (typeof READS)[number];
+      return [
+        [name, textOf(index, 'key'), ...args],
+        ['PEXPIRETIME', textOf(index, 'key')],
+      ];
+    });
+    const expected = await source.pipeline(...commands);
+    const startMs = performance.now();
+    const actual = await target.pipeline(...commands);
+    const errorMs = performance.now() - startMs + ROUNDING_MS;
+    for (const [at, index] of batch.entries()) {
+      const shift = Number(actual[2 * at + 1]) - Number(expected[2 * at + 1]);
+      const isEqual = isDeepStrictEqual(normalize(index, expected[2 * at]), normalize(index, actual[2 * at]));
+      shiftMs = Math.max(shiftMs, Math.abs(shift));
+      if (!(isEqual && shift >= -errorMs && shift <= importMs + errorMs)) different += 1;
     }
-    return { different, shiftMs };
-  } finally {
-    for (const client of clients) client.disconnect();
   }
-}
-
-/** Returns the value and the deadline of each key. A key of the wrong type causes an error. */
-function readBatch(redis: Redis, batch: readonly number[]): Promise<unknown[]> {
-  const pipeline = redis.pipeline();
-  for (const index of batch) {
-    const [name, ...args] = READS[index % READS.length] as (typeof READS)[number];
-    pipeline.callBuffer(name, textOf(index, 'key'), ...args).pexpiretime(textOf(index, 'key'));
-  }
-  return run(pipeline);
+  return { different, shiftMs };
 }
 
 /** Removes what may differ between servers: the order of sets and hashes, and the notation of scores. */
-function normalize(index: number, reply: unknown): unknown {
-  if (!Array.isArray(reply)) return reply;
+function normalize(index: number, items: Value | undefined): unknown {
+  if (!Array.isArray(items)) return items;
   const write = WRITES[index % WRITES.length];
-  const items = reply.map((item: Buffer) => item.toString('latin1'));
   if (write === 'zadd') return items.map((item, at) => (at % 2 === 0 ? item : Number(item)));
   if (write === 'hset') return items.flatMap((item, at) => (at % 2 === 0 ? `${item}=${items[at + 1]}` : [])).sort();
   return write === 'sadd' ? items.sort() : items;
