@@ -87,8 +87,10 @@ const LITERAL_VALUE = new RegExp(`("value"${JSON_SPACE}:${JSON_SPACE})(${LITERAL
  * never parsed, so a number keeps all its digits. The line numbers and `end` still refer to the input.
  */
 export function quoteLiteralValues(chunk: LineChunk): LineChunk {
+  const bytes = Buffer.from(chunk.text.buffer, chunk.text.byteOffset, chunk.text.length);
+  if (!bytes.includes('"value"')) return chunk;
   // The latin1 encoding preserves every byte, so the row parser can still report invalid UTF-8.
-  const original = Buffer.from(chunk.text.buffer, chunk.text.byteOffset, chunk.text.length).toString('latin1');
+  const original = bytes.toString('latin1');
   const quoted = original.replace(LITERAL_VALUE, '$1"$2"');
   if (quoted.length === original.length) return chunk;
   return { ...chunk, text: Buffer.from(quoted, 'latin1'), long: quoted.length > LOAD_BYTES_MAX };

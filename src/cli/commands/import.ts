@@ -33,7 +33,7 @@ const CONCURRENCY_MAX = 32;
 const DEFAULT_ERRORS_MAX = 100;
 
 const RESTART_CONSEQUENCE =
-  'while rows were being stored, so rows that were already imported may be lost; import the file again from the start';
+  'while rows were being stored, so rows that were already imported may be lost; repeat the import from the start';
 
 const TRUNCATED_ARRAY_ERROR = {
   code: 'KV_BAD_REQUEST',

@@ -1,10 +1,11 @@
 /**
  * A pipelined RESP2 connection, through which `keyval import` reads a Redis server. Client libraries buffer each reply
  * entirely, and a key can grow after its size was checked. This client discards what exceeds a limit as it arrives.
- * Arguments and replies are Latin-1 strings, with one character for each byte.
+ * Strings are Latin-1, with one character for each byte. A bulk string outside an array, which may be huge, is a Buffer.
  */
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, type SecureContext, type TLSSocket } from 'node:tls';
+import { COLLECTION_BYTES_MAX } from '../../base/packed.ts';
 import type { Address } from '../../base/ports.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { reasonOf } from '../tls/tls-context.ts';
@@ -22,14 +23,7 @@ export class RedisError {
 
 /** Replaces a reply that did not fit the limit. */
 export const DISCARDED: unique symbol = Symbol('discarded');
-export type RedisReply = string | number | null | RedisError | typeof DISCARDED | RedisReply[];
-
-export interface ReplyLimits {
-  /** The limit for the bulk strings and arrays in all replies together. Each element also counts `ELEMENT_BYTES`. */
-  readonly bytesMax: number;
-  /** Longer strings are truncated. */
-  readonly stringBytesMax?: number;
-}
+export type RedisReply = string | Buffer | number | null | RedisError | typeof DISCARDED | RedisReply[];
 
 export interface RedisClientOptions extends Address {
   /** The server's URL without credentials. */
@@ -39,6 +33,9 @@ export interface RedisClientOptions extends Address {
   readonly timeoutMs: number;
 }
 
+/** The reply for every collection that keyval can store fits, although it is up to four times as large. */
+const REPLY_BYTES_MAX: number = 8 * COLLECTION_BYTES_MAX;
+/** What each element of an array counts in addition to its text. */
 const ELEMENT_BYTES = 4;
 const LINE_BYTES_MAX = 65_536;
 const DEPTH_MAX = 8;
@@ -69,21 +66,32 @@ export class RedisClient implements Disposable {
   }
 
   /**
-   * Sends commands in one round trip and returns their replies. Calls must not overlap.
+   * Sends commands in one round trip and returns their replies. Calls must not overlap. `bytesMax` limits the bulk
+   * strings and arrays in all replies together, and strings are truncated to `stringBytesMax`.
    * @throws KeyvalError KV_UNREACHABLE, KV_DEADLINE, KV_TLS or KV_BAD_FRAME, after which the client is unusable.
    */
-  async send(commands: readonly (readonly string[])[], limits: ReplyLimits): Promise<RedisReply[]> {
+  async send(
+    commands: readonly (readonly string[])[],
+    bytesMax: number = REPLY_BYTES_MAX,
+    stringBytesMax: number = Infinity,
+  ): Promise<RedisReply[]> {
     let text = '';
     for (const args of commands) {
       text += `*${args.length}\r\n`;
       for (const arg of args) text += `$${arg.length}\r\n${arg}\r\n`;
     }
     this.#socket.setTimeout(this.#options.timeoutMs).write(text, 'latin1');
-    const parser = this.#parseReplies(commands.length, limits);
-    let step = parser.next();
-    while (!step.done) step = parser.next(await this.#receive());
+    const replies: RedisReply[] = [];
+    for (let left = bytesMax; replies.length < commands.length; ) {
+      this.#bytesLeft = left;
+      const parser = this.#parseReply(stringBytesMax, 0);
+      let step = parser.next();
+      while (!step.done) step = parser.next(await this.#receive());
+      replies.push(this.#bytesLeft < 0 ? DISCARDED : step.value);
+      if (this.#bytesLeft >= 0) left = this.#bytesLeft;
+    }
     this.#socket.setTimeout(0);
-    return step.value;
+    return replies;
   }
 
   [Symbol.dispose](): void {
@@ -100,18 +108,6 @@ export class RedisClient implements Disposable {
     });
     if (next.done) throw this.#error('KV_UNREACHABLE', `it closed the connection; ${advice}`);
     return next.value;
-  }
-
-  *#parseReplies(count: number, { bytesMax, stringBytesMax = Infinity }: ReplyLimits): Parser<RedisReply[]> {
-    const replies: RedisReply[] = [];
-    this.#bytesLeft = bytesMax;
-    while (replies.length < count) {
-      const before = this.#bytesLeft;
-      const reply = yield* this.#parseReply(stringBytesMax, 0);
-      replies.push(this.#bytesLeft < 0 ? DISCARDED : reply);
-      if (this.#bytesLeft < 0) this.#bytesLeft = before;
-    }
-    return replies;
   }
 
   *#parseReply(stringBytesMax: number, depth: number): Parser<RedisReply> {
@@ -136,19 +132,19 @@ export class RedisClient implements Disposable {
     this.#bytesLeft -= number * ELEMENT_BYTES;
     for (let left = number; left > 0; left -= 1) {
       const element = yield* this.#parseReply(stringBytesMax, depth + 1);
-      if (this.#bytesLeft >= 0) elements.push(element);
+      if (this.#bytesLeft >= 0) elements.push(element instanceof Buffer ? element.toString('latin1') : element);
     }
     return elements;
   }
 
   /** Consumes `length` bytes and their line ending. Returns the first `wanted` bytes if they fit the limit. */
-  *#parseString(length: number, wanted: number): Parser<string> {
+  *#parseString(length: number, wanted: number): Parser<Buffer> {
     this.#bytesLeft -= wanted;
-    let text = '';
-    for (let end = this.#at + length + 2; ; this.#at = 0) {
-      if (this.#bytesLeft >= 0) text += this.#input.toString('latin1', this.#at, this.#at + wanted - text.length);
+    const bytes = Buffer.allocUnsafe(this.#bytesLeft < 0 ? 0 : wanted);
+    for (let filled = 0, end = this.#at + length + 2; ; this.#at = 0) {
+      filled += this.#input.copy(bytes, filled, this.#at);
       this.#at = end;
-      if (end <= this.#input.length) return text;
+      if (end <= this.#input.length) return bytes;
       end -= this.#input.length;
       this.#input = yield;
     }

@@ -1,4 +1,5 @@
 /** Tests `keyval import redis://…` as a process, from a real Redis server into a real node. */
+import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -44,6 +45,7 @@ function run(t: ExecutionContext, ...args: string[]): Promise<Ended> {
 }
 
 withRedis('a read-only user imports all five types with their TTLs, and skipped keys are listed', async (t) => {
+  const startMs = performance.now();
   const { redis, url } = await startRedis(t, '--user', 'ro', 'on', '>hunter/é', '~*', '+@read', '+select', '+info');
   await redis.set('other', 1);
   await redis.select(3);
@@ -56,10 +58,12 @@ withRedis('a read-only user imports all five types with their TTLs, and skipped 
   await redis.pexpire('zset', HOUR_MS);
   await redis.xadd('events\x1b', '*', 'a', 1);
   await redis.set('held', 1);
+  const large = randomBytes(5_000_000);
+  await redis.set('large', large);
   await client.register('redis/{db1}/held', bytes('mine'));
   const source = `${url.replace('//', '//ro:hunter%2Fé@')}/3`;
   const { code, stdout, stderr } = await run(t, source, '--redis-database', '1', '--output', 'json');
-  t.like({ code, ...JSON.parse(stdout) }, { code: 1, rows: 6, failed: 2, complete: true, format: 'redis' });
+  t.like({ code, ...JSON.parse(stdout) }, { code: 1, rows: 7, failed: 2, complete: true, format: 'redis' });
   t.regex(stderr, /own imports: 0\n.*\nkey 'events\\x1b': KV_BAD_REQUEST: .* stream.*\nkey 'held': KV_FENCED/);
   t.notRegex(stderr, /hunter/);
   const expected = [
@@ -80,8 +84,10 @@ withRedis('a read-only user imports all five types with their TTLs, and skipped 
   for (const [key, value, ttlMs] of expected) {
     const entry = await client.getEntry(bytes(`redis/{db1}/${key}`));
     t.deepEqual([...(entry?.value ?? [])], [...value]);
-    t.true(Math.abs((entry?.ttlMs ?? 0) - ttlMs) <= ttlMs / 4, key);
+    const usedMs = ttlMs - (entry?.ttlMs ?? 0);
+    t.true(usedMs >= 0 && usedMs <= performance.now() - startMs, key);
   }
+  t.true(large.equals((await client.get('redis/{db1}/large')) as Uint8Array));
   const aborted = await run(t, source, '--max-errors', '0', '--dry-run');
   t.regex(aborted.stderr + aborted.stdout, /more than 0 skipped keys.*\nchecked .* not complete/);
 });

@@ -143,7 +143,7 @@ withRedis('long keys are read in smaller pages, and invalid or forbidden keys ar
   ]);
 });
 
-withRedis('a replica that is not in sync, even if only at the end, and a Cluster node need --force', async (t) => {
+withRedis('--force accepts a Cluster node or a replica that is not in sync, but no later problem', async (t) => {
   const { client, port } = await startRedis(t, '--user', 'reader', 'on', '>pw', '~*', '+@read');
   await client.set('a', 1);
   const silent = await serve(t, () => undefined);
@@ -151,7 +151,8 @@ withRedis('a replica that is not in sync, even if only at the end, and a Cluster
     if (text.includes('PTTL')) await client.replicaof('127.0.0.1', silent);
     return null;
   });
-  for (const source of [proxy, port]) await t.throwsAsync(read(source), { message: /not in sync.*--force/ });
+  await t.throwsAsync(read(proxy, { force: true }), { message: /changed during the import.*not in sync/ });
+  await t.throwsAsync(read(port), { message: /not in sync.*--force/ });
   await t.throwsAsync(read(port, {}, 'reader:pw@'), { message: /does not reveal.*\+info/ });
   t.deepEqual((await read(port, { force: true })).rows, ['a string 1']);
   await client.replicaof('NO', 'ONE');

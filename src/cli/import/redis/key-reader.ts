@@ -7,9 +7,11 @@ import {
   type CollectionType,
   type Element,
   elementBytesOf,
+  HEADER_BYTES,
+  hasMark,
+  headerOf,
   pack,
   type ValueType,
-  wrapString,
 } from '../../../base/packed.ts';
 import type { Code } from '../../../errors.ts';
 import { DISCARDED, type RedisClient, RedisError, type RedisReply } from '../../../io/net/redis-client.ts';
@@ -17,8 +19,6 @@ import { VALUE_BYTES_MAX } from '../../../protocol/limits.ts';
 import { replyError } from './server.ts';
 
 export const BATCH_BYTES: number = 4 * 1024 * 1024;
-/** The reply for every collection that keyval can store fits, although it is up to four times as large. */
-const LIMITS = { bytesMax: 8 * COLLECTION_BYTES_MAX };
 const ATTEMPTS_MAX = 4;
 /** The assumed size of an element if the server does not allow MEMORY USAGE. */
 const ELEMENT_BYTES_GUESS = 256;
@@ -78,7 +78,7 @@ export class KeyReader {
       ['TYPE', key],
       ['MEMORY', 'USAGE', key, 'SAMPLES', '1000'],
     ]);
-    const replies = await this.#redis.send(commands, LIMITS);
+    const replies = await this.#redis.send(commands);
     return keys.flatMap((key, index) => {
       const [type, bytes] = replies.slice(2 * index, 2 * index + 2);
       if (typeof type !== 'string') this.#onRejected(key, 'TYPE', type);
@@ -94,10 +94,7 @@ export class KeyReader {
   async #dropOversized(candidates: readonly Candidate[]): Promise<Set<Candidate>> {
     const remaining = new Set(candidates);
     const suspects = candidates.filter(({ bytes }) => bytes > COLLECTION_BYTES_MAX);
-    const lengths = await this.#redis.send(
-      suspects.map(({ key, type }) => [COMMANDS[type].length, key]),
-      LIMITS,
-    );
+    const lengths = await this.#redis.send(suspects.map(({ key, type }) => [COMMANDS[type].length, key]));
     for (const [index, suspect] of suspects.entries()) {
       const length = lengths[index];
       if (typeof length !== 'number') continue;
@@ -118,7 +115,7 @@ export class KeyReader {
     for (let cursor = '0', total = 0; ; ) {
       const end = Number(cursor) + count;
       const extent = type === 'list' ? [`${end - 1}`] : ['COUNT', `${count}`];
-      const [reply] = await this.#redis.send([[COMMANDS[type].page, key, cursor, ...extent]], LIMITS);
+      const [reply] = await this.#redis.send([[COMMANDS[type].page, key, cursor, ...extent]]);
       if (!Array.isArray(reply)) return reply === DISCARDED;
       const [next, items] = type === 'list' ? [end < length ? end : 0, reply] : reply;
       for (const element of elementsOf(type, items as string[])) {
@@ -141,8 +138,10 @@ export class KeyReader {
       ];
     });
     const isAlone = batch.length === 1;
-    const limits = isAlone && batch[0]?.type === 'string' ? { bytesMax: VALUE_BYTES_MAX } : LIMITS;
-    const replies = await this.#redis.send(commands, limits);
+    const replies = await this.#redis.send(
+      commands,
+      isAlone && batch[0]?.type === 'string' ? VALUE_BYTES_MAX : undefined,
+    );
     return batch.flatMap((candidate, index) => {
       const { key, type } = candidate;
       const [reply, ttlMs] = replies.slice(2 * index, 2 * index + 2);
@@ -191,8 +190,10 @@ function batchesOf(candidates: Iterable<Candidate>): Candidate[][] {
 }
 
 function encodeValue(type: ValueType, reply: RedisReply): Uint8Array {
-  if (type === 'string') return Buffer.from(wrapString(reply as string), 'latin1');
-  return pack(type, elementsOf(type, reply as string[]));
+  if (type !== 'string') return pack(type, elementsOf(type, reply as string[]));
+  const bytes = reply as Buffer;
+  const looksPacked = hasMark(bytes.toString('latin1', 0, HEADER_BYTES));
+  return looksPacked ? Buffer.concat([Buffer.from(headerOf(type), 'latin1'), bytes]) : bytes;
 }
 
 function elementsOf(type: CollectionType, items: readonly string[]): Element[] {

@@ -3,7 +3,6 @@ import { KeyvalError, usage } from '../../../errors.ts';
 import { type RedisClient, RedisError, type RedisReply } from '../../../io/net/redis-client.ts';
 import type { RedisOptions } from './options.ts';
 
-const LIMITS = { bytesMax: 1024 * 1024 };
 const LOGIN_ADVICE = 'check USER:PASSWORD@ in the URL, or --redis-password-file';
 const ACL_ADVICE = 'grant the Redis user ~* +@read +@connection +info';
 
@@ -19,49 +18,51 @@ export function replyError(name: string, command: string, reply: RedisReply | un
   return new KeyvalError('KV_UNREACHABLE', `${text}; repeat the import when the server is ready`);
 }
 
-/** Logs in, checks the server and selects the database. Returns the number of its keys, or 0 if that is unknown. */
+/** Logs in, checks the server and selects the database. Returns the initial INFO. */
 export async function openDatabase(
   redis: RedisClient,
   options: RedisOptions,
   warn: (text: string) => void,
-): Promise<number> {
-  const { name, credentials, database } = options;
-  const [login] = credentials.length === 0 ? [] : await redis.send([['AUTH', ...credentials]], LIMITS);
+): Promise<string> {
+  const { name, credentials, database, force } = options;
+  const [login] = credentials.length === 0 ? [] : await redis.send([['AUTH', ...credentials]]);
   // The text of this error can quote the password.
   if (login instanceof RedisError)
     throw new KeyvalError('KV_UNAUTHORIZED', `${name} rejected the login (${login.code}); ${LOGIN_ADVICE}`);
-  const info = await checkServer(redis, options, warn);
-  const [selected] = database === 0 ? ['OK'] : await redis.send([['SELECT', `${database}`]], LIMITS);
+  const info = await readInfo(redis, name);
+  for (const { problem, fix } of doubtsAbout(info, database)) {
+    if (!force) throw usage(`${name} ${problem}; ${fix}`);
+    warn(`accepted with --force: ${name} ${problem}`);
+  }
+  const [selected] = database === 0 ? ['OK'] : await redis.send([['SELECT', `${database}`]]);
   if (selected !== 'OK') throw replyError(name, 'SELECT', selected);
   const others = info.match(/(?<=^db)\d+(?=:keys=)/gm)?.filter((number) => Number(number) !== database) ?? [];
   if (others.length > 0) warn(`these databases also have keys, and need their own imports: ${others.join(', ')}`);
-  const [size] = await redis.send([['DBSIZE']], LIMITS);
-  return typeof size === 'number' ? size : 0;
+  return info;
+}
+
+/** @throws KeyvalError KV_USAGE if a problem has appeared since the INFO `before`, which `--force` has not accepted. */
+export async function checkAgain(redis: RedisClient, { name, database }: RedisOptions, before: string): Promise<void> {
+  const accepted = Array.from(doubtsAbout(before, database), ({ problem }) => problem);
+  for (const { problem, fix } of doubtsAbout(await readInfo(redis, name), database))
+    if (!accepted.includes(problem)) throw usage(`${name} changed during the import, and now ${problem}; ${fix}`);
 }
 
 /**
  * Returns the server's INFO, or as much of it as HELLO reveals, which every user may run.
- * @throws KeyvalError KV_USAGE if the server is unsuitable or, without `--force`, if the copy could be incomplete.
+ * @throws KeyvalError KV_USAGE if the server is unsuitable.
  */
-export async function checkServer(
-  redis: RedisClient,
-  { name, database, force }: RedisOptions,
-  warn?: (text: string) => void,
-): Promise<string> {
-  let [reply] = await redis.send([['INFO']], LIMITS);
+async function readInfo(redis: RedisClient, name: string): Promise<string> {
+  let [reply] = await redis.send([['INFO']]);
   if (reply instanceof RedisError) {
     if (reply.code !== 'ERR' && reply.code !== 'NOPERM') throw replyError(name, 'INFO', reply);
-    [reply] = await redis.send([['HELLO', '2']], LIMITS);
+    [reply] = await redis.send([['HELLO', '2']]);
   }
   const info = Array.isArray(reply) ? reply.join('\n').replace(/^(mode|role)\n/gm, '$1:') : String(reply);
   if (/^keyval_version:/m.test(info))
     throw usage(`${name} is a keyval node, not Redis; name the target with --endpoints, or copy with keyval export`);
   if (/mode:sentinel/.test(info))
     throw usage(`${name} is a Sentinel, which has no keys; import the primary that SENTINEL MASTERS lists`);
-  for (const doubt of doubtsAbout(info, database)) {
-    if (!force) throw usage(`${name} ${doubt.problem}; ${doubt.fix}`);
-    warn?.(`accepted with --force: ${name} ${doubt.problem}`);
-  }
   return info;
 }
 

@@ -3,6 +3,7 @@
  * import, because a SCAN cursor would silently miss keys on a restarted or different server.
  */
 import { DATABASE_PREFIXES, databasePrefixOf } from '../../../base/redis-databases.ts';
+import { base64Length, writeBase64 } from '../../../bulk/base64.ts';
 import { TTL_MS_LIMIT } from '../../../bulk/line-reader.ts';
 import type { Code } from '../../../errors.ts';
 import { DISCARDED, RedisClient } from '../../../io/net/redis-client.ts';
@@ -13,7 +14,7 @@ import { decodeLosslessly } from '../../shared/raw-bytes.ts';
 import { quoted } from '../input-error.ts';
 import { BATCH_BYTES, KeyReader, type RedisRow } from './key-reader.ts';
 import type { RedisOptions } from './options.ts';
-import { checkServer, openDatabase, replyError } from './server.ts';
+import { checkAgain, openDatabase, replyError } from './server.ts';
 
 /** A page of small keys takes three round trips. */
 const PAGE_KEYS = 2000;
@@ -54,7 +55,9 @@ export class RedisSource {
     const { name, targetDatabase } = this.#options;
     signal.throwIfAborted();
     using redis = new RedisClient(this.#options, signal);
-    counters.total = await openDatabase(redis, this.#options, warn);
+    const info = await openDatabase(redis, this.#options, warn);
+    const [size] = await redis.send([['DBSIZE']]);
+    if (typeof size === 'number') counters.total = size;
     warn(`reading ${name} for keyval's database ${targetDatabase}`);
     const skip = (key: string, code: Code, message: string): void => {
       onSkipped(describeKey(key), code, message);
@@ -68,10 +71,13 @@ export class RedisSource {
         if (problem === null) keys.push(key);
         else skip(key, 'KV_BAD_KEY', problem);
       }
-      for await (const rows of reader.read(keys)) yield Buffer.from(rows.map((row) => this.#lineOf(row)).join(''));
+      for await (const rows of reader.read(keys)) {
+        const lines = rows.map((row) => this.#lineOf(row));
+        yield* lines.length > 1 ? [Buffer.concat(lines)] : lines;
+      }
     }
     // The server may have become a replica, or lost its primary.
-    await checkServer(redis, this.#options);
+    await checkAgain(redis, this.#options, info);
     if (reader.vanished > 0) warn(`left out: ${countText(reader.vanished, 'key')} that expired or vanished meanwhile`);
   }
 
@@ -80,10 +86,9 @@ export class RedisSource {
    * any others are stored twice, which is harmless.
    */
   async *#scan(redis: RedisClient, count: number): AsyncGenerator<string[]> {
-    const limits = { bytesMax: BATCH_BYTES, stringBytesMax: KEY_BYTES_MAX + 1 };
     let previous = new Set<string>();
     for (let cursor: string | null = null; cursor !== '0'; ) {
-      const [reply] = await redis.send([['SCAN', cursor ?? '0', 'COUNT', `${count}`]], limits);
+      const [reply] = await redis.send([['SCAN', cursor ?? '0', 'COUNT', `${count}`]], BATCH_BYTES, KEY_BYTES_MAX + 1);
       if (reply === DISCARDED && count > 1) count = Math.ceil(count / 4);
       else if (Array.isArray(reply) && Array.isArray(reply[1])) {
         const keys = new Set(reply[1].map(String));
@@ -101,10 +106,14 @@ export class RedisSource {
     return 'a key in database 0 cannot be empty or start with redis/{dbN}/; choose another --redis-database';
   }
 
-  #lineOf({ key, value, ttlMs }: RedisRow): string {
+  /** The value is encoded in place, because each copy of the largest one takes 85 MiB. */
+  #lineOf({ key, value, ttlMs }: RedisRow): Buffer {
     const ttl = ttlMs < 0 ? '' : `,"ttlMs":${Math.min(ttlMs, TTL_MS_LIMIT - 1)}`;
-    const value64 = Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64');
-    return `{"key64":"${btoa(this.#prefix + key)}","value64":"${value64}"${ttl}}\n`;
+    const [head, tail] = [`{"key64":"${btoa(this.#prefix + key)}","value64":"`, `"${ttl}}\n`];
+    const line = Buffer.allocUnsafe(head.length + base64Length(value.length) + tail.length);
+    writeBase64(value, 0, value.length, line, line.write(head));
+    line.write(tail, line.length - tail.length);
+    return line;
   }
 }
 
