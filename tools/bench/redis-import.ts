@@ -15,7 +15,7 @@ import { RespClient, type Value } from '../resp-client.ts';
 
 const BATCH_KEYS = 500;
 const DAY_MS = 86_400_000;
-/** Four clock readings are rounded to milliseconds: Redis's, the partition's at the write and the read, and the gateway's. */
+/** Four clock readings are rounded to milliseconds: one by Redis, two by the partition and one by the gateway. */
 const ROUNDING_MS = 4;
 const WRITES = ['set', 'hset', 'rpush', 'sadd', 'zadd'] as const;
 const READS = [['GET'], ['HGETALL'], ['LRANGE', 0, -1], ['SMEMBERS'], ['ZRANGE', 0, -1, 'WITHSCORES']] as const;

@@ -1,7 +1,7 @@
 /**
  * A pipelined RESP2 connection, through which `keyval import` reads a Redis server. Client libraries buffer each reply
  * entirely, and a key can grow after its size was checked. This client discards what exceeds a limit as it arrives.
- * Strings are Latin-1, with one character for each byte. A bulk string outside an array, which may be huge, is a Buffer.
+ * Strings are Latin-1, with one character for each byte. A bulk string outside an array is a Buffer, to save copies.
  */
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, type SecureContext, type TLSSocket } from 'node:tls';
