@@ -5,7 +5,6 @@
  */
 import { connect, isIP, type Socket } from 'node:net';
 import { connect as connectTls, type SecureContext, type TLSSocket } from 'node:tls';
-import { COLLECTION_BYTES_MAX } from '../../base/packed.ts';
 import type { Address } from '../../base/ports.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { reasonOf } from '../tls/tls-context.ts';
@@ -31,10 +30,10 @@ export interface RedisClientOptions extends Address {
   readonly tls: SecureContext | null;
   /** The longest silence while a reply is pending. */
   readonly timeoutMs: number;
+  /** The default for `bytesMax` in `send`. */
+  readonly replyBytesMax: number;
 }
 
-/** The reply for every collection that keyval can store fits, although it is up to four times as large. */
-const REPLY_BYTES_MAX: number = 8 * COLLECTION_BYTES_MAX;
 /** What each element of an array counts in addition to its text. */
 const ELEMENT_BYTES = 4;
 const LINE_BYTES_MAX = 65_536;
@@ -72,7 +71,7 @@ export class RedisClient implements Disposable {
    */
   async send(
     commands: readonly (readonly string[])[],
-    bytesMax: number = REPLY_BYTES_MAX,
+    bytesMax: number = this.#options.replyBytesMax,
     stringBytesMax: number = Infinity,
   ): Promise<RedisReply[]> {
     let text = '';

@@ -1,4 +1,5 @@
 /** The URL and the options of an import from a Redis server. No error quotes the URL, which may contain a password. */
+import { COLLECTION_BYTES_MAX } from '../../../base/packed.ts';
 import { DATABASE_PREFIXES } from '../../../base/redis-databases.ts';
 import { usage } from '../../../errors.ts';
 import { readConfigText, readSecretFile } from '../../../io/fs/files.ts';
@@ -51,6 +52,8 @@ export async function readRedisOptions(text: string, values: Values): Promise<Re
     port,
     tls: await readTls(url.protocol === 'rediss:', values),
     timeoutMs: retryLimitsOf(values).timeoutMs,
+    // The reply for every collection that keyval can store fits, although it is up to four times as large.
+    replyBytesMax: 8 * COLLECTION_BYTES_MAX,
     // As in redis-cli, a single word before the @ is the password.
     credentials: [percentDecode(url.username), password].filter((word) => word !== ''),
     database,
