@@ -25,6 +25,8 @@ const FORMAT = 1;
 /** The index is the type byte. */
 const TYPES: readonly ValueType[] = ['string', 'hash', 'list', 'set', 'zset'];
 const SCORE_BYTES = 8;
+/** Up to this size with its prefix, a loop decodes a text faster than a call to Buffer does. */
+const SHORT_TEXT_BYTES = 4;
 const PROBES_MAX = 8;
 export const HEADER_BYTES = 14;
 export const COLLECTION_BYTES_MAX: number = 1024 * 1024;
@@ -113,11 +115,8 @@ export function encodeElements(type: CollectionType, elements: readonly Element[
  */
 export function pack(type: CollectionType, elements: readonly Element[]): Uint8Array {
   if (type === 'list') return encodeElements(type, elements, headerOf(type));
-  const unique = [
-    ...new Map(
-      elements.map((element) => [element.member, type === 'set' ? { member: element.member } : element]),
-    ).values(),
-  ];
+  const latest = new Map(elements.map((one) => [one.member, type === 'set' ? { member: one.member } : one]));
+  const unique = [...latest.values()];
   return encodeElements(type, type === 'hash' ? unique : unique.sort(compareElements), headerOf(type));
 }
 
@@ -213,7 +212,12 @@ export class Packed {
   }
 
   #textAt(at: number): string {
-    return this.#decode(this.bytes, textStart(this.bytes, at), textEnd(this.bytes, at));
+    const { bytes } = this;
+    const end = textEnd(bytes, at);
+    if (end - at > SHORT_TEXT_BYTES) return this.#decode(bytes, textStart(bytes, at), end);
+    let text = '';
+    for (let next = at + 1; next < end; next += 1) text += String.fromCharCode(bytes[next] as number);
+    return text;
   }
 
   #index(): void {

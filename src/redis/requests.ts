@@ -114,13 +114,14 @@ export function unitOf(call: Call, onEnded: (outcome: Outcome) => void): Unit {
   const slot = keys.length > 1 ? sharedSlot(connection, keys, false) : slotOfCall(call);
   const unique = keys.length > 1 ? uniqueKeys(connection, keys) : keys;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
-  if (connection.watched !== null) unit.observed = observedBy(connection, unique);
+  if (connection.watched !== null) unit.observed = observedBy(connection, unit);
   return unit;
 }
 
-/** Returns the connection's watched keys if one of `keys` is among them and may have been absent at its WATCH. */
-function observedBy({ watched }: Connection, keys: readonly string[]): Unit['observed'] {
-  return watched !== null && keys.some((key) => watched.has(key) && !watched.get(key)?.revision) ? watched : null;
+/** Returns the connection's watched keys if the unit can use one that may have been absent at its WATCH. */
+function observedBy({ watched }: Connection, { calls, keys }: Unit): Unit['observed'] {
+  if (watched === null || calls.some(({ script }) => script !== null)) return watched;
+  return keys.some((key) => watched.has(key) && !watched.get(key)?.revision) ? watched : null;
 }
 
 export function firstReplyOf(outcome: Outcome): Reply {
@@ -177,7 +178,7 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
     });
     unit.isAtomic = !request.isSplittable;
     unit.watched = watched;
-    unit.observed = observedBy(connection, unit.keys);
+    unit.observed = observedBy(connection, unit);
     unit.fence = fence && ({ key: bytesOf(fence.key), token: fence.token } satisfies Fence);
     unit.isAlone = fence !== null;
     units.push(unit);

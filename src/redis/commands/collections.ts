@@ -1,9 +1,9 @@
 /** What the commands of hashes, lists, sets and sorted sets share. */
 import { INT64_MIN } from '../../base/int64.ts';
-import { COLLECTION_BYTES_MAX, type CollectionType, type Element, elementBytesOf } from '../../base/packed.ts';
+import { COLLECTION_BYTES_MAX, type CollectionType, type Element } from '../../base/packed.ts';
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { RestrictionError, syntaxError } from '../errors.ts';
-import type { Collection } from '../execution/collection.ts';
+import { type Collection, indexesBelow } from '../execution/collection.ts';
 import { Glob } from '../glob.ts';
 import { formatDouble, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
@@ -102,27 +102,31 @@ export function requireReplyFits(repeats: number, bytes: number): void {
   );
 }
 
-/**
- * Returns up to `count` different random elements, or exactly `-count` elements that may repeat.
- * @throws RestrictionError if the repeated elements would be too many.
- */
-function randomElements(collection: Collection, count: number, { connection }: Call): Element[] {
+/** Returns up to `count` different random indexes, or exactly `-count` indexes that may repeat. */
+export function drawIndexes({ length }: Collection, count: number, { connection }: Call): number[] {
   const { random } = connection.gateway.node.context.ports;
-  const { length, type } = collection;
-  if (length === 0 || count >= length) return collection.elements();
-  // This is the start of a Fisher-Yates shuffle, which stores only the indexes that it has moved.
-  const moved = new Map<number, number>();
-  const elements: Element[] = [];
-  for (let at = 0, bytes = 0; at < Math.abs(count); at += 1) {
-    const left = count < 0 ? length : length - at;
-    const drawn = random.u32() % left;
-    const element = collection.elementAt(moved.get(drawn) ?? drawn);
-    if (count > 0) moved.set(drawn, moved.get(left - 1) ?? left - 1);
-    bytes += elementBytesOf(type, element);
-    requireReplyFits(-count, bytes);
-    elements.push(element);
-  }
-  return elements;
+  if (length === 0 || count >= length) return indexesBelow(length);
+  requireReplyFits(-count, 0);
+  if (count <= 1) return Array.from({ length: Math.abs(count) }, () => random.u32() % length);
+  // This is the start of a Fisher-Yates shuffle.
+  const left = indexesBelow(length);
+  return indexesBelow(count).map((at) => {
+    const drawn = at + (random.u32() % (length - at));
+    const index = left[drawn] as number;
+    left[drawn] = left[at] as number;
+    return index;
+  });
+}
+
+/** @throws ReplyError unless the text and its negation are 64-bit integers. */
+export function negatableOf(text: string): bigint {
+  if (integerOf(text) !== INT64_MIN) return BigInt(text);
+  throw new ReplyError(`ERR value is out of range, value must between ${INT64_MIN + 1n} and ${-INT64_MIN - 1n}`);
+}
+
+/** Returns a member with its value or score. */
+export function pairOf({ member, value, score = 0 }: Element): [Reply, Reply] {
+  return [member, value ?? new ReplyDouble(score)];
 }
 
 /** Defines HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. With `pairOption`, the reply includes values or scores. */
@@ -130,17 +134,18 @@ export function randomCommand(name: string, type: CollectionType, pairOption?: s
   const command = collectionCommand(name, -2, READ, 'read', (overlay, args, call) => {
     const [, key = '', countText, option] = args;
     if (option !== undefined && pairOption === undefined) throw syntaxError();
-    const count = integerOf(countText ?? '1');
-    if (count === INT64_MIN)
-      throw new ReplyError(`ERR value is out of range, value must between ${INT64_MIN + 1n} and ${-INT64_MIN - 1n}`);
+    const count = negatableOf(countText ?? '1');
     if (option !== undefined) {
       if (args.length > 4 || optionOf(option) !== pairOption) throw syntaxError();
       if (2n * count <= INT64_MIN || -2n * count <= INT64_MIN) throw new ReplyError('ERR value is out of range');
     }
-    const elements = randomElements(overlay.open(key, type), Number(count), call);
-    if (countText === undefined) return elements[0]?.member ?? null;
-    if (option === undefined) return elements.map(({ member }) => member);
-    return new ReplyPairs(elements.map(({ member, value, score = 0 }) => [member, value ?? new ReplyDouble(score)]));
+    const collection = overlay.open(key, type);
+    const indexes = drawIndexes(collection, Number(count), call);
+    const bytes = count < 0 ? indexes.reduce((sum, index) => sum + collection.bytesAt(index), 0) : 0;
+    requireReplyFits(0, bytes);
+    if (option !== undefined) return new ReplyPairs(indexes.map((index) => pairOf(collection.elementAt(index))));
+    const members = indexes.map((index) => collection.memberAt(index));
+    return countText === undefined ? (members[0] ?? null) : members;
   });
   return { ...command, isSlow: true };
 }

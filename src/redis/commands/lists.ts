@@ -1,11 +1,10 @@
 /** The commands of lists that never wait. */
-import { INT64_MIN } from '../../base/int64.ts';
 import { arityError, syntaxError } from '../errors.ts';
 import type { Collection } from '../execution/collection.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, OK, type Reply, ReplyError } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
-import { collectionCommand } from './collections.ts';
+import { collectionCommand, negatableOf } from './collections.ts';
 import { type Args, type Command, type DataCommand, READ, READ_WRITE, WRITE } from './command.ts';
 import {
   countOf,
@@ -84,9 +83,7 @@ function find(list: Collection, member: string, { rank, count = 1, maxLength }: 
 }
 
 function rankOf(text: string): number {
-  const rank = integerOf(text);
-  if (rank === INT64_MIN)
-    throw new ReplyError(`ERR value is out of range, value must between ${INT64_MIN + 1n} and ${-INT64_MIN - 1n}`);
+  const rank = negatableOf(text);
   if (rank !== 0n) return Number(rank);
   throw new ReplyError(
     "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list",
@@ -132,15 +129,9 @@ function remove(overlay: Overlay, [, key = '', countText = '', member = '']: Arg
   const list = overlay.open(key, 'list');
   const found = find(list, member, { rank: count < 0 ? -1 : 1, count: Math.abs(count) });
   if (found.length === 0) return 0;
-  if (count < 0) found.reverse();
-  let removed = 0;
-  list.removeWhere((index) => {
-    if (index !== found[removed]) return false;
-    removed += 1;
-    return true;
-  });
+  list.removeAt(found);
   overlay.save(key, list);
-  return removed;
+  return found.length;
 }
 
 /** As in Redis, LTRIM aborts a WATCH even if it removes nothing. */

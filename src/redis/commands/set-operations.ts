@@ -156,9 +156,8 @@ function onSortedSets(name: string, operation: Operation, allowed: readonly stri
   });
   const storing = storeCommand(`${name}store`, -4, 'zset', (overlay, args) => {
     const scores = combine(operation, ...operandsOf(overlay, `${name}store`, args.slice(2), allowed));
-    return sortedElementsOf(scores).map((element) =>
-      Object.is(element.score, -0) ? { ...element, score: 0 } : element,
-    );
+    // Adding 0 turns -0 into 0.
+    return sortedElementsOf(scores).map(({ member, score = 0 }) => ({ member, score: score + 0 }));
   });
   return [reading, { ...storing, keyIndexes: (args) => countedKeyIndexes(args, 2) }];
 }

@@ -2,7 +2,7 @@
 import { syntaxError } from '../errors.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { type Reply, ReplySet } from '../reply.ts';
-import { collectionCommand, randomCommand, scanCommand } from './collections.ts';
+import { collectionCommand, drawIndexes, randomCommand, scanCommand } from './collections.ts';
 import { type Args, type Call, type Command, READ_WRITE, WRITE } from './command.ts';
 import { countOf, moveCommand, readCommand, removeCommand } from './elements.ts';
 
@@ -24,22 +24,13 @@ function move(overlay: Overlay, [, source = '', target = '', member = '']: Args)
   return 1;
 }
 
-function popRandom(overlay: Overlay, [, key = '', countText, extra]: Args, { connection }: Call): Reply {
+function popRandom(overlay: Overlay, [, key = '', countText, extra]: Args, call: Call): Reply {
   if (extra !== undefined) throw syntaxError();
   const count = countOf(countText ?? '1');
-  const { random } = connection.gateway.node.context.ports;
   const set = overlay.open(key, 'set');
-  // Floyd's sampling draws indexes, which saves searching the set for each popped member.
-  const isDrawn = new Uint8Array(set.length);
-  const members: string[] = [];
-  for (let last = Math.max(set.length - count, 0); last < set.length; last += 1) {
-    const drawn = random.u32() % (last + 1);
-    const index = isDrawn[drawn] === 1 ? last : drawn;
-    isDrawn[index] = 1;
-    members.push(set.memberAt(index));
-  }
-  if (members.length > 1) set.removeWhere((index) => isDrawn[index] === 1);
-  else set.remove(members);
+  const indexes = drawIndexes(set, count, call);
+  const members = indexes.map((index) => set.memberAt(index));
+  set.removeAt(indexes);
   if (members.length > 0) overlay.save(key, set);
   return countText === undefined ? (members[0] ?? null) : new ReplySet(members);
 }

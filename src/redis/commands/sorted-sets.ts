@@ -4,17 +4,13 @@ import { arityError, syntaxError } from '../errors.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
-import { collectionCommand, randomCommand, scanCommand } from './collections.ts';
+import { collectionCommand, pairOf, randomCommand, scanCommand } from './collections.ts';
 import { type Args, type Command, type DataCommand, type Effect, READ, READ_WRITE, WRITE } from './command.ts';
 import { countOf, membersOf, multiPopCommand, pop, readCommand, removeCommand, storeCommand } from './elements.ts';
 import { memberRange, type RangeParser, rankRange, scoreRange } from './ranges.ts';
 import { scoreOf } from './scores.ts';
 
 const ADD_FLAGS: ReadonlySet<string> = new Set(['nx', 'xx', 'gt', 'lt', 'ch', 'incr']);
-
-function pairOf({ member, score = 0 }: Element): [Reply, Reply] {
-  return [member, new ReplyDouble(score)];
-}
 
 function scoreReplyOf(element: Element | undefined): Reply {
   return element === undefined ? null : new ReplyDouble(element.score as number);
@@ -69,7 +65,7 @@ function add(overlay: Overlay, args: Args, isIncrement: boolean): Reply {
     changed.set(member, { member, score });
     changes += 1;
   }
-  const added = set.put(changed.values());
+  const added = set.put([...changed.values()]);
   if (changes > 0) overlay.save(args[1] as string, set);
   if (flags.has('incr')) return score === null ? null : new ReplyDouble(score);
   return flags.has('ch') ? changes : added;

@@ -63,6 +63,10 @@ export class Collection {
     return this.#elementOf(this.#rows[index] as Row);
   }
 
+  bytesAt(index: number): number {
+    return this.#bytesOf(this.#rows[index] as Row);
+  }
+
   /** Compares a member without decoding it. */
   hasMemberAt(index: number, member: string): boolean {
     const row = this.#rows[index] as Row;
@@ -119,9 +123,15 @@ export class Collection {
     else this.#rows = rows.slice(0, start).concat(added, rows.slice(start + count));
   }
 
-  /** Removes the elements at the indexes that match, which are tested in ascending order, and returns their number. */
-  removeWhere(matches: (index: number) => boolean): number {
-    return this.#replace((row, index) => (matches(index) ? null : row));
+  /** Removes the elements at different indexes. */
+  removeAt(indexes: readonly number[]): void {
+    const rows: (Row | null)[] = this.#rows;
+    for (const index of indexes) {
+      this.#onRemoved(rows[index] as Row);
+      rows[index] = null;
+    }
+    if (indexes.length === 1) rows.splice(indexes[0] as number, 1);
+    else this.#rows = rows.filter((row) => row !== null);
   }
 
   /** Removes members from a hash, set or sorted set, and returns how many existed. */
@@ -136,8 +146,9 @@ export class Collection {
   }
 
   /** Adds or replaces elements of a hash, set or sorted set, and returns how many are new. A member's last one counts. */
-  put(elements: Iterable<Element>): number {
+  put(elements: readonly Element[]): number {
     const { length, type } = this;
+    if (type === 'set' && elements.length > WALKS_MAX) return this.#merge(elements) - length;
     const latest = new Map<string, Element>();
     for (const one of elements) latest.set(one.member, Object.is(one.score, -0) ? { ...one, score: 0 } : one);
     const replaced = new Map<Row, Element | null>();
@@ -149,7 +160,7 @@ export class Collection {
     }
     this.#replaceRows(replaced);
     if (type === 'hash') this.splice(length, 0, added);
-    else if (added.length > WALKS_MAX) this.#merge(added.sort(compareElements));
+    else if (added.length > WALKS_MAX) this.#merge(added);
     else for (const element of added) this.splice(this.rankOf(element), 0, [element]);
     return this.length - length;
   }
@@ -195,34 +206,37 @@ export class Collection {
     return this.#rowsByMember.get(member);
   }
 
-  #merge(sorted: readonly Element[]): void {
+  /** Inserts elements in their order, except for members that a set already has. Returns the new length. */
+  #merge(elements: readonly Element[]): number {
     const rows: Row[] = [];
     let next = 0;
-    for (const element of sorted) {
+    elements.toSorted(compareElements).forEach((element, at, sorted) => {
       for (; next < this.length && this.#precedes(next, element); next += 1) rows.push(this.#rows[next] as Row);
+      const { member } = element;
+      if (member === sorted[at + 1]?.member || (next < this.length && this.hasMemberAt(next, member))) return;
       rows.push(element);
       this.#onAdded(element);
-    }
-    this.#rows = rows.concat(this.#rows.slice(next));
-  }
-
-  #replaceRows(replaced: ReadonlyMap<Row, Element | null>): void {
-    if (replaced.size > WALKS_MAX) this.#replace((row) => (replaced.has(row) ? (replaced.get(row) ?? null) : row));
-    else for (const [row, next] of replaced) this.splice(this.#rows.indexOf(row), 1, next === null ? [] : [next]);
-  }
-
-  /** Replaces each row with its result, or removes it if that is null. Returns the number of removed rows. */
-  #replace(resultOf: (row: Row, index: number) => Row | null): number {
-    const { length } = this;
-    const results = this.#rows.map(resultOf);
-    this.#rows.forEach((row, index) => {
-      const result = results[index] ?? null;
-      if (result === row) return;
-      this.#onRemoved(row);
-      if (result !== null) this.#onAdded(result as Element);
     });
-    this.#rows = results.filter((row) => row !== null);
-    return length - this.length;
+    this.#rows = rows.concat(this.#rows.slice(next));
+    return this.length;
+  }
+
+  /** Replaces rows, or removes those whose replacement is null. */
+  #replaceRows(replaced: ReadonlyMap<Row, Element | null>): void {
+    // Updating this much of the map would cost more than building it again.
+    if (4 * replaced.size > this.length) this.#rowsByMember = null;
+    if (replaced.size <= WALKS_MAX) {
+      for (const [row, next] of replaced) this.splice(this.#rows.indexOf(row), 1, next === null ? [] : [next]);
+      return;
+    }
+    const rows: Row[] = [];
+    for (const row of this.#rows) {
+      const next = replaced.get(row);
+      if (next !== undefined) this.#onRemoved(row);
+      if (next) this.#onAdded(next);
+      if (next !== null) rows.push(next ?? row);
+    }
+    this.#rows = rows;
   }
 
   #onAdded(element: Element): void {
@@ -233,12 +247,14 @@ export class Collection {
   }
 
   #onRemoved(row: Row): void {
-    const offsets = this.base?.offsets as number[];
-    this.byteLength -=
-      typeof row === 'number'
-        ? (offsets[row + 1] as number) - (offsets[row] as number)
-        : elementBytesOf(this.type, row);
+    this.byteLength -= this.#bytesOf(row);
     this.#rowsByMember?.delete(this.#memberOf(row));
+  }
+
+  #bytesOf(row: Row): number {
+    if (typeof row !== 'number') return elementBytesOf(this.type, row);
+    const { offsets } = this.base as Packed;
+    return (offsets[row + 1] as number) - (offsets[row] as number);
   }
 
   #memberOf(row: Row): string {
@@ -250,7 +266,7 @@ export class Collection {
   }
 }
 
-function indexesBelow(length: number): number[] {
+export function indexesBelow(length: number): number[] {
   const indexes = new Array<number>(length);
   for (let index = 0; index < length; index += 1) indexes[index] = index;
   return indexes;

@@ -61,7 +61,8 @@ export class Executor implements Runner {
       const call = calls[0] as Call;
       const isPlain =
         calls.length === 1 && keys.length === 1 && call.script === null && watched === null && fence === null;
-      const reply = isPlain ? await this.#transactions.runOnLargeValue(call) : undefined;
+      const reply =
+        isPlain && !call.command.opensCollections ? await this.#transactions.runOnLargeValue(call) : undefined;
       if (reply === undefined) throw error;
       return [reply];
     }

@@ -5,7 +5,7 @@ import { storedValue } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../../protocol/atomic-codec.ts';
 import { bytesOf, type NativeKeys } from './native-keys.ts';
-import type { Change } from './overlay.ts';
+import { bytesOfValue, type Change, sizeOfValue } from './overlay.ts';
 
 const CACHE_BYTES_MAX: number = 8 * 1024 * 1024;
 const RESERVED_BYTES_MAX: number = 16 * 1024 * 1024;
@@ -35,10 +35,8 @@ export class LargeValues {
   onCommitted(key: string, { value }: Change, revision: bigint): void {
     if (value === undefined) return;
     this.#forget(key);
-    if (value === null || (typeof value === 'string' ? value.length : value.byteLength) <= ATOMIC_VALUE_BYTES_MAX)
-      return;
-    if (this.find(key, revision) === null)
-      this.remember(key, revision, typeof value === 'string' ? bytesOf(value) : value.toBytes());
+    if (value !== null && sizeOfValue(value) > ATOMIC_VALUE_BYTES_MAX && this.find(key, revision) === null)
+      this.remember(key, revision, bytesOfValue(value));
   }
 
   remember(key: string, revision: bigint, value: Uint8Array): void {

@@ -7,7 +7,7 @@ import type { Codec } from '../../client/input/codecs.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
 import { putStreamed } from '../../client/requests/streamed-values.ts';
-import { repeat } from '../../client/transactions/run.ts';
+import { Attempt } from '../../client/transactions/attempt.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { BUFFERED_BYTES_MAX, type Clients } from '../../gateway/clients.ts';
 import { storedValue, tryReadSync } from '../../gateway/local-reads.ts';
@@ -21,7 +21,6 @@ import { sourceOf } from './large-writes.ts';
 import { ABSENT, type Change, Overlay, stepOfChange } from './overlay.ts';
 import { storedOf, stringOf } from './stored-values.ts';
 
-const ADVICE = 'try again';
 const NOT_ASCII = /[\x80-\xff]/;
 
 export function bytesOf(text: string): Buffer {
@@ -86,10 +85,9 @@ export class NativeKeys {
     }
     const parts = this.client.transactionParts();
     parts.valueLimitOf = () => 0;
-    return repeat(parts, ADVICE, async (attempt) => {
-      await attempt.readEntries([key]);
-      return new Overlay(attempt, unixMs, limits);
-    });
+    const attempt = new Attempt(parts, null);
+    await attempt.readEntries([key]);
+    return new Overlay(attempt, unixMs, limits);
   }
 
   /** Returns a key's string if this node can serve it immediately, and undefined otherwise. */
@@ -164,10 +162,8 @@ export class NativeKeys {
     const { client } = this;
     const { value, ttlMs, patched } = change;
     try {
-      if (patched !== undefined) {
-        const steps = [stepOfChange(key, change)];
-        return (await repeat(client.transactionParts(), ADVICE, (attempt) => attempt.commit(steps, []))).revision;
-      }
+      if (patched !== undefined)
+        return (await new Attempt(client.transactionParts(), null).commit([stepOfChange(key, change)], [])).revision;
       const stored = typeof value === 'string' ? value : value?.toBytes().toString('latin1');
       if (stored !== undefined)
         return await this.#put(key, stored, ttlMs === 0 ? { ifRevision } : { ifRevision, ttlMs });

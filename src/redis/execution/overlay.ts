@@ -12,7 +12,7 @@ import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
 import { WrongTypeError } from '../errors.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
-import { markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
+import { malformedError, markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
 
 export const NO_TTL = 0;
 export const KEEP_TTL = -1;
@@ -85,7 +85,7 @@ export class Overlay {
   /** Returns the length of the stored value of a key that exists. */
   storedSizeOf(key: string): number {
     const written = this.changes.get(key)?.value;
-    return written instanceof Collection ? written.byteLength : (written?.length ?? this.#read(key).size);
+    return written === undefined ? this.#read(key).size : sizeOfValue(written);
   }
 
   /** Returns the type in the header of an existing key's value. Before version 7, an omitted value has no header. */
@@ -151,10 +151,9 @@ export class Overlay {
     if (!this.has(key)) return new Collection(type);
     const written = this.changes.get(key)?.value;
     if (written instanceof Collection) return written.fork();
-    return new Collection(
-      type,
-      packedOf(key, type, written ? Buffer.from(written, 'latin1') : this.#snapshotValue(key)),
-    );
+    if (this.storedSizeOf(key) > COLLECTION_BYTES_MAX) throw malformedError(key, 'it is too large for one');
+    const bytes = written ? bytesOfValue(written) : this.#snapshotValue(key);
+    return new Collection(type, packedOf(key, type, bytes));
   }
 
   /**
@@ -216,11 +215,8 @@ export class Overlay {
   }
 
   #write(key: string, value: string | Collection, ttlMs: number, patched?: ReadEntry): void {
-    this.#change(key, {
-      value,
-      patched,
-      ttlMs: ttlMs === KEEP_TTL ? (this.changes.get(key)?.ttlMs ?? KEEP_TTL) : ttlMs,
-    });
+    const earlier = ttlMs === KEEP_TTL ? this.changes.get(key) : undefined;
+    this.#change(key, { value, patched, ttlMs: earlier?.ttlMs ?? ttlMs });
   }
 
   /** Sets or removes the TTL of a key that exists. */
@@ -283,20 +279,22 @@ function patchOf(collection: Collection, { revision, size, value }: ReadEntry): 
     : encodePatch(revision, size, [collection.toBytes()]);
 }
 
+export function sizeOfValue(value: string | Collection | null): number {
+  return typeof value === 'string' ? value.length : (value?.byteLength ?? 0);
+}
+
+export function bytesOfValue(value: string | Collection): Buffer {
+  return typeof value === 'string' ? Buffer.from(value, 'latin1') : value.toBytes();
+}
+
 export function stepOfChange(key: string, { value, ttlMs, patched }: Change): Step {
-  if (value instanceof Collection && patched !== undefined)
-    return {
-      kind: AtomicKind.patch,
-      key,
-      ttlMs: ttlMs === KEEP_TTL ? PATCH_KEEPS_TTL : ttlMs,
-      argument: patchOf(value, patched),
-    };
   if (value === null) return plainStep(AtomicKind.remove, key);
   if (value === undefined) return { ...plainStep(AtomicKind.expire, key), ttlMs };
-  const argument = typeof value === 'string' ? Buffer.from(value, 'latin1') : value.toBytes();
-  return ttlMs === KEEP_TTL
-    ? { kind: AtomicKind.putKeepingTtl, key, ttlMs: 0, argument }
-    : { kind: AtomicKind.put, key, ttlMs, argument };
+  const isPatch = value instanceof Collection && patched !== undefined;
+  const argument = isPatch ? patchOf(value, patched) : bytesOfValue(value);
+  if (isPatch) return { kind: AtomicKind.patch, key, ttlMs: ttlMs === KEEP_TTL ? PATCH_KEEPS_TTL : ttlMs, argument };
+  if (ttlMs === KEEP_TTL) return { kind: AtomicKind.putKeepingTtl, key, ttlMs: 0, argument };
+  return { kind: AtomicKind.put, key, ttlMs, argument };
 }
 
 export function stepOfMessage({ channel, text }: Message): Step {

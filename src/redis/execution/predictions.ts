@@ -4,8 +4,7 @@
  */
 import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import type { Call } from '../commands/command.ts';
-import { bytesOf } from './native-keys.ts';
-import { ABSENT, type Change } from './overlay.ts';
+import { ABSENT, bytesOfValue, type Change, sizeOfValue } from './overlay.ts';
 
 const ENTRIES_MAX = 4096;
 /** The size limit of a remembered key together with its value. */
@@ -37,12 +36,11 @@ export class Predictions {
   /** Records a change that was committed with `revision`. */
   onCommitted(key: string, { value }: Change, revision: bigint): void {
     if (value === undefined) return;
-    const size = typeof value === 'string' ? value.length : (value?.byteLength ?? 0);
+    const size = sizeOfValue(value);
     if (value === null || key.length + size > ENTRY_BYTES_MAX) return void this.#entries.delete(key);
     if (this.#entries.size >= ENTRIES_MAX) this.#entries.clear();
-    const bytes = typeof value === 'string' ? bytesOf(value) : value.toBytes();
     // A pooled buffer would retain the rest of its pool.
-    this.#entries.set(key, { ...ABSENT, revision, value: new Uint8Array(bytes), size });
+    this.#entries.set(key, { ...ABSENT, revision, value: new Uint8Array(bytesOfValue(value)), size });
   }
 }
 

@@ -50,7 +50,7 @@ export class Run extends Overlay {
     const unit = this.unit as Unit;
     unit.undeclared ??= new Set();
     unit.undeclared.add(key);
-    if (this.#source.covers(key)) return;
+    if (this.#source.covers(key)) return this.#recordChanges(unit, [key]);
     this.#unread ??= new Set();
     if (this.#unread.add(key).size >= UNREAD_KEYS_MAX) this.abandon();
   }
@@ -89,7 +89,7 @@ export class Run extends Overlay {
     // A run that was discarded because of another unit does not count against this one.
     if (unit.scripts !== null && unit.undeclared === null) unit.scripts.limit = new TimeLimit();
     unit.undeclared = null;
-    this.#recordChanges(unit);
+    this.#recordChanges(unit, unit.keys);
     const limit = calls.length > 1 ? new TimeLimit(UNIT_MS_MAX) : null;
     limit?.start(this.#clock.monotonicMs());
     const replies = calls.map((call) => {
@@ -99,7 +99,8 @@ export class Run extends Overlay {
       this.#replyBytes += sizeOf([reply]);
       return reply;
     });
-    this.#recordChanges(unit);
+    this.#recordChanges(unit, unit.keys);
+    if (unit.undeclared !== null) this.#recordChanges(unit, unit.undeclared);
     return replies;
   }
 
@@ -107,8 +108,8 @@ export class Run extends Overlay {
    * Makes the connection's next EXEC fail if a watched key of the unit has changed. An uncommitted change counts
    * immediately, because that EXEC may be in the same batch.
    */
-  #recordChanges({ observed, keys }: Unit): void {
-    if (observed === null) return;
+  #recordChanges({ observed }: Unit, keys: Iterable<string>): void {
+    if (observed === null || this.isDiscarded) return;
     for (const key of keys) {
       const state = observed.get(key);
       if (!state || this.isUnchanged(key, state)) continue;

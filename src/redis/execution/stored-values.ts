@@ -20,11 +20,13 @@ function checked<T>(key: string, decode: () => T): T {
   try {
     return decode();
   } catch (error) {
-    if (!(error instanceof PackedError)) throw error;
-    throw new ReplyError(
-      `ERR the value of ${bytesOfText(nameOf({ key }))} is marked as a Redis collection, but ${error.message}; delete or overwrite the key`,
-    );
+    throw error instanceof PackedError ? malformedError(key, error.message) : error;
   }
+}
+
+export function malformedError(key: string, reason: string): ReplyError {
+  const problem = `the value of ${bytesOfText(nameOf({ key }))} is marked as a Redis collection, but ${reason}`;
+  return new ReplyError(`ERR ${problem}; delete or overwrite the key`);
 }
 
 /**
@@ -64,8 +66,6 @@ export function storedOf(key: string, text: string, source: { readonly limits: A
 /** @throws KeyvalError KV_VERSION if the limits are those of a cluster version without collections (Y5). */
 export function requireTypes(key: string, subject: string, { operations }: AtomicLimits): void {
   if (operations >= ATOMIC_LIMITS.operations) return;
-  throw new KeyvalError(
-    'KV_VERSION',
-    `${nameOf({ key })} cannot hold ${subject} before cluster version ${VERSION_7}; upgrade all nodes`,
-  );
+  const problem = `${nameOf({ key })} cannot hold ${subject} before cluster version ${VERSION_7}`;
+  throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes`);
 }

@@ -25,8 +25,9 @@ import type { Outcome, Unit } from './unit.ts';
 const ADVICE = 'try again';
 /** The number of runs in which a script must have named all its undeclared keys (Y11). */
 const RUNS_MAX = 16;
-/** Commands on values of this total size are paced like scripts (Y6). */
+/** Commands on values of this total size, or with this many arguments, are paced like scripts (Y6). */
 const PACED_BYTES_MIN: number = 16 * 1024;
+const PACED_ARGS_MIN = 1024;
 /** After a conflict, the transactions of its keys ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
 const CONTENDED_KEYS_MAX = 1024;
@@ -134,14 +135,9 @@ export class Transactions {
       if (++readConflicts >= READ_CONFLICTS_MAX || 2 * leftMs < this.#keys.client.timeoutMs)
         throw new KeyvalError('KV_TOO_LARGE', 'the keys change faster than they can be read together; use fewer keys');
     };
+    const contendedKeys = keys.length > 0 && this.#isContended(units) ? keys : undefined;
     try {
-      return await repeat(
-        parts,
-        ADVICE,
-        run,
-        keys.length > 0 && this.#isContended(units) ? keys : undefined,
-        onConflict,
-      );
+      return await repeat(parts, ADVICE, run, contendedKeys, onConflict);
     } finally {
       this.#large.release(snapshot);
     }
@@ -297,6 +293,6 @@ function firstCallOf(units: readonly Unit[]): Call {
   return (units[0] as Unit).calls[0] as Call;
 }
 
-function maybeSlow({ calls }: Unit): boolean {
-  return calls.length > 1 || calls[0]?.script !== null || calls[0].command.isSlow === true;
+function maybeSlow({ calls: [call, second] }: Unit): boolean {
+  return second !== undefined || call?.script !== null || call.command.isSlow || call.args.length >= PACED_ARGS_MIN;
 }

@@ -51,7 +51,8 @@ for (const type of ['hash', 'list', 'set', 'zset'] as const)
           else collection.put(given.flatMap((one) => normalized(type, [one])));
           model = normalized(type, model.toSpliced(type === 'list' ? at : model.length, 0, ...given));
         } else if (name === 'remove') {
-          if (type === 'list') collection.removeWhere((index) => members.includes(collection.memberAt(index)));
+          if (type === 'list')
+            collection.removeAt(model.flatMap(({ member }, index) => (members.includes(member) ? [index] : [])));
           else collection.remove(members);
           model = model.filter(({ member }) => !members.includes(member));
         } else if (name === 'cut') {
@@ -107,7 +108,7 @@ test.serial('Y7: removing every second short element gives a patch that fits a t
   const old = pack('list', new Array(500_000).fill({ member: '' }));
   const overlay = overlayOf(old);
   const list = overlay.open('k', 'list');
-  list.removeWhere((index) => index % 2 === 0);
+  list.removeAt([...list.members().keys()].filter((index) => index % 2 === 0));
   overlay.save('k', list);
   const { kind, argument } = stepOfChange('k', overlay.changes.get('k') as Change);
   t.true(kind === AtomicKind.patch && argument.length < old.length);

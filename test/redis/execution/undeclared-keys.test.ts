@@ -118,3 +118,14 @@ scenario('the error for an unknown command in a script names it and its missing 
   t.is(await errorOf('nothing'), "-ERR Unknown Redis command called from script: 'nothing'");
   t.regex(await errorOf('pfadd'), /from script: 'pfadd': keyval has no bitmaps or HyperLogLogs/);
 });
+
+scenario('EXEC fails if scripts have created and deleted a watched key that they did not declare', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const execAfter = async (...commands: string[]) => {
+    const scripts = commands.map((command) => ['EVAL', `return redis.call('${command}', 'k')`, 0]);
+    return (await redis.pipeline(['WATCH', 'k'], ...scripts, ['MULTI'], ['SET', 'k', 1], ['EXEC'])).at(-1);
+  };
+  t.is(await execAfter('incr', 'del'), null);
+  t.deepEqual(await execAfter('get'), ['+OK'], 'the key is absent');
+  t.deepEqual(await execAfter('get'), ['+OK'], 'the key exists, but looks absent in the first run');
+});
