@@ -178,14 +178,15 @@ export class Listings {
 
   /** Returns the names whose values have a type. It reads only their first bytes (Y3). A damaged value has no type. */
   async ofType(walk: Walk, type: string, names: readonly string[]): Promise<string[]> {
-    const typeOf = (name: string): Promise<string | null> =>
+    const typeOf = (key: string): Promise<string | null> =>
       this.#keys
-        .typeOf(walk.connection.prefix + name)
+        .readHeader(key)
+        .then((header) => header.typeOf(key))
         .catch((error) => (error instanceof ReplyError ? null : Promise.reject(error)));
     const matches: string[] = [];
     for (let start = 0; start < names.length; start += BATCH.keys) {
       const batch = names.slice(start, start + BATCH.keys);
-      const types = await Promise.all(batch.map(typeOf));
+      const types = await Promise.all(batch.map((name) => typeOf(walk.connection.prefix + name)));
       for (const [at, name] of batch.entries()) if (types[at] === type) matches.push(name);
       await turnEnd(this.#ports.timers);
       checkWalk(walk);

@@ -39,9 +39,9 @@ function counter(name: string, arity: number, amountOf: (args: Args) => bigint):
       keys.increment(args[1] as string, amountOf(args)).catch(async (error: KeyvalError) => {
         if (error.code !== 'KV_NOT_INTEGER') throw error;
         // keyval has one error for the three that Redis has.
-        if (((await keys.sizeOf(args[1] as string)) ?? 0) > INTEGER_BYTES_MAX) throw notIntegerError();
-        const found = await keys.read(args[1] as string);
-        throw tryInteger(found?.value ?? '') === null ? notIntegerError() : overflowError();
+        const key = args[1] as string;
+        if (((await keys.readHeader(key)).sizeOf(key) ?? 0) > INTEGER_BYTES_MAX) throw notIntegerError();
+        throw tryInteger((await keys.read(key))?.value ?? '') === null ? notIntegerError() : overflowError();
       }),
   };
 }

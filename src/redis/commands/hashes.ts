@@ -5,7 +5,7 @@ import type { Collection } from '../execution/collection.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { OK, type Reply, ReplyError, ReplyMap } from '../reply.ts';
 import { integerOf, tryInteger } from './arguments.ts';
-import { collectionCommand, randomCommand, requireReplyFits, scanCommand } from './collections.ts';
+import { collectionCommand, pairOf, randomCommand, requireReplyFits, scanCommand } from './collections.ts';
 import { type Args, type Command, type Effect, READ_WRITE, WRITE } from './command.ts';
 import { addIntegers } from './counters.ts';
 import { readCommand, removeCommand } from './elements.ts';
@@ -75,12 +75,7 @@ export const hashCommands: readonly Command[] = [
   readCommand('hlen', 2, 'hash', (hash) => hash.length),
   readCommand('hkeys', 2, 'hash', (hash) => hash.members()),
   readCommand('hvals', 2, 'hash', (hash) => hash.elements().map(({ value = '' }) => value)),
-  readCommand(
-    'hgetall',
-    2,
-    'hash',
-    (hash) => new ReplyMap(hash.elements().map(({ member, value = '' }) => [member, value])),
-  ),
+  readCommand('hgetall', 2, 'hash', (hash) => new ReplyMap(hash.elements().map(pairOf))),
   scanCommand('hscan', 'hash'),
   randomCommand('hrandfield', 'hash', 'withvalues'),
   collectionCommand('hset', -4, WRITE, 'write', (overlay, args) => setFields(overlay, 'hset', args)),

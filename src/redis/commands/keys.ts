@@ -177,7 +177,7 @@ export const keyCommands: readonly Command[] = [
     ...existence,
     name: 'type',
     run: (overlay, [, key = '']) => new Status(overlay.typeOf(key) ?? 'none'),
-    send: (keys, [, key = '']) => keys.typeOf(key).then((type) => new Status(type ?? 'none')),
+    send: (keys, [, key = '']) => keys.readHeader(key).then((header) => new Status(header.typeOf(key) ?? 'none')),
   },
   copy,
   memory,

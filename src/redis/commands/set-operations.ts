@@ -90,10 +90,9 @@ function combine(
   const inputs = sets.map((set, at) => ({ set, weight: weights[at] ?? 1 }));
   // Redis starts with the smallest input, and the order affects how a sum is rounded.
   if (operation !== subtract) inputs.sort((one, other) => one.set.length - other.set.length);
-  return inputs.reduce<Scores>(
-    (scores, input, at) => (at === 0 ? unite : operation)(scores, input, aggregate),
-    new Map(),
-  );
+  let scores: Scores = new Map();
+  for (const input of inputs) scores = (input === inputs[0] ? unite : operation)(scores, input, aggregate);
+  return scores;
 }
 
 /** Combines inputs whose scores do not matter, so that repeating one has no effect unless it is subtracted from itself. */

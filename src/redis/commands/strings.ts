@@ -236,7 +236,7 @@ export const stringCommands: readonly Command[] = [
     effect: 'read',
     ignoresValues: true,
     run: (overlay, [, key = '']) => overlay.sizeOf(key) ?? 0,
-    send: (keys, [, key = '']) => keys.sizeOf(key).then((size) => size ?? 0),
+    send: (keys, [, key = '']) => keys.readHeader(key).then((header) => header.sizeOf(key) ?? 0),
   },
   {
     form: 'multi-key',

@@ -135,12 +135,9 @@ export class Collection {
   }
 
   /** Removes members from a hash, set or sorted set, and returns how many existed. */
-  remove(members: Iterable<string>): number {
-    const removed = new Map<Row, null>();
-    for (const member of members) {
-      const row = this.#find(member);
-      if (row !== undefined) removed.set(row, null);
-    }
+  remove(members: readonly string[]): number {
+    const rows = members.map((member) => this.#find(member)).filter((row) => row !== undefined);
+    const removed = new Map(rows.map((row) => [row, null]));
     this.#replaceRows(removed);
     return removed.size;
   }
@@ -188,9 +185,8 @@ export class Collection {
   /** Builds the packed value. */
   toBytes(): Buffer {
     const old = this.base?.bytes as Uint8Array;
-    return Buffer.concat(
-      this.pieces().map((one) => (one instanceof Uint8Array ? one : old.subarray(one.start, one.end))),
-    );
+    const parts = this.pieces().map((one) => (one instanceof Uint8Array ? one : old.subarray(one.start, one.end)));
+    return Buffer.concat(parts);
   }
 
   #find(member: string): Row | undefined {

@@ -1,6 +1,5 @@
 /** Sends the commands that have a native request (X1), with keys and values in the gateway's representation. */
 
-import type { ValueType } from '../../base/packed.ts';
 import type { Client } from '../../client/client.ts';
 import { type Content, type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Codec } from '../../client/input/codecs.ts';
@@ -66,18 +65,8 @@ export class NativeKeys {
     return atomicLimitsAt(this.#node.context.clusterMap?.settings.clusterVersion ?? 0);
   }
 
-  /** Returns a key's type, or null if it does not exist. */
-  async typeOf(key: string): Promise<ValueType | null> {
-    return (await this.#readHeader(key)).typeOf(key);
-  }
-
-  /** Returns the length of a string, or null if the key does not exist. */
-  async sizeOf(key: string): Promise<number | null> {
-    return (await this.#readHeader(key)).sizeOf(key);
-  }
-
   /** Reads a key with only the first bytes of its value (Y3). A cluster without collections needs none. */
-  async #readHeader(key: string): Promise<Overlay> {
+  async readHeader(key: string): Promise<Overlay> {
     const { limits, unixMs } = this;
     if (limits !== ATOMIC_LIMITS) {
       const { revision, size } = (await this.outline(key)) ?? ABSENT;

@@ -45,8 +45,6 @@ export class Overlay {
   readonly messages: Message[] = [];
   /** The keys whose snapshot the units have used. The flag is true if they have also used the TTL. */
   readonly used: Map<string, boolean> = new Map();
-  /** Undoes what the units have recorded outside the overlay, in case its changes do not take effect. */
-  readonly undos: (() => void)[] = [];
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
   /** The size of the largest collection that the current command has saved. */

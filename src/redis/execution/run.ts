@@ -32,6 +32,7 @@ export class Run extends Overlay {
   unit: Unit | null = null;
   readonly #source: Source;
   readonly #clock: Clock;
+  readonly #undos: (() => void)[] = [];
   #unread: Set<string> | null = null;
   #replyBytes = 0;
 
@@ -78,7 +79,7 @@ export class Run extends Overlay {
 
   /** Undoes what the units have recorded outside the overlay. */
   undo(): void {
-    for (const undo of this.undos.splice(0)) undo();
+    for (const undo of this.#undos.splice(0)) undo();
   }
 
   #executeUnit(unit: Unit): Outcome {
@@ -114,7 +115,7 @@ export class Run extends Overlay {
       const state = observed.get(key);
       if (!state || this.isUnchanged(key, state)) continue;
       observed.set(key, null);
-      if (this.changes.has(key)) this.undos.push(() => observed.set(key, state));
+      if (this.changes.has(key)) this.#undos.push(() => observed.set(key, state));
     }
   }
 }

@@ -59,14 +59,11 @@ export class Transactions {
 
   /** Reads the revisions and deadlines of keys in one slot, for WATCH. */
   watch(keys: readonly string[]): Promise<Watched[]> {
-    return repeat(
-      this.#partsFor(null, () => 0),
-      ADVICE,
-      async (attempt) => {
-        await attempt.readEntries(keys);
-        return keys.map((key) => attempt.entryOf(key)).map(({ revision, deadlineMs }) => ({ revision, deadlineMs }));
-      },
-    );
+    const parts = this.#partsFor(null, () => 0);
+    return repeat(parts, ADVICE, async (attempt) => {
+      await attempt.readEntries(keys);
+      return keys.map((key) => attempt.entryOf(key)).map(({ revision, deadlineMs }) => ({ revision, deadlineMs }));
+    });
   }
 
   /**
@@ -251,10 +248,8 @@ export class Transactions {
         found === null || found.bytes === null
           ? ABSENT
           : { ...ABSENT, revision: found.revision, ttlMs: NO_TTL, value: found.bytes, size: found.bytes.length };
-      const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, {
-        ...this.limits,
-        valueBytes: VALUE_BYTES_MAX,
-      });
+      const limits = { ...this.limits, valueBytes: VALUE_BYTES_MAX };
+      const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, limits);
       const reply = this.#pacer.charge(() => executeCall(call, overlay));
       if (overlay.changes.size === 0 && overlay.used.get(key) !== true) return reply;
       const change = overlay.plainChangeOf(key);
