@@ -9,8 +9,10 @@
  * These counts decide which data fits. The size of the process is measured at the allocator (process-budget.ts), so it
  * does not depend on them being complete.
  */
+
 import type { Arena } from '../base/arena.ts';
 import type { Clock } from '../base/ports.ts';
+import { SIGNAL_TTL_MS_MAX } from '../protocol/limits.ts';
 import { type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
 import type { ProcessMemory } from './ports.ts';
 import { ProcessBudget } from './process-budget.ts';
@@ -22,6 +24,8 @@ import { ProcessBudget } from './process-budget.ts';
 const TICKS_PER_MEASUREMENT = 4;
 const STARTUP_TICKS = 50;
 const NEAR_SHARE = 0.5;
+/** The share of the limit that signals may add within their longest TTL. */
+const SIGNAL_SHARE = 0.01;
 
 interface Measured {
   readonly unbuiltBytes?: number;
@@ -59,6 +63,7 @@ export class NodeMemory {
   #lockBytes = 0;
   #copyBytes = 0;
   #ticks = 0;
+  #signalsEvenAtMs = 0;
 
   /** `bytesMax` is --max-memory; 0 means no limit. */
   constructor(arena: Arena, bytesMax: number) {
@@ -136,6 +141,15 @@ export class NodeMemory {
     }
     this.#admittedBytes += bytes;
     this.budget?.onAllocated(bytes);
+    return true;
+  }
+
+  /** Admits signals (see `addsOnlySignals`). Their rate is limited too, because the full node may be a backup. */
+  admitSignals(bytes: number, nowMs: number): boolean {
+    const share = bytes / (SIGNAL_SHARE * this.limits.writes);
+    const evenAtMs = Math.max(this.#signalsEvenAtMs, nowMs) + share * SIGNAL_TTL_MS_MAX;
+    if (share === 0 || evenAtMs > nowMs + SIGNAL_TTL_MS_MAX || !this.admit(bytes, this.limits.deadlines)) return false;
+    this.#signalsEvenAtMs = evenAtMs;
     return true;
   }
 

@@ -84,3 +84,5 @@ export const LOGGED_VALUE_BYTES_MAX: number = 16 * 1024;
 export const LOGGED_REPLY_BYTES_MAX: number = 32 * 1024;
 
 export { KEEP_SUFFIX } from '../base/protected-keys.ts';
+/** The longest TTL of a key that the release of a Redis lock may add on a full node (Y7). */
+export const SIGNAL_TTL_MS_MAX = 60_000;

@@ -7,7 +7,7 @@ import { VERSION_7 } from '../../base/versions.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { LOCK_BYTES, type LockTable } from '../../lock/lock-table.ts';
 import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
-import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { INLINE_VALUE_BYTES_MAX, SIGNAL_TTL_MS_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
 import { NO_VALUE } from '../../protocol/request-keys.ts';
@@ -47,6 +47,7 @@ export const CONGESTED_BYTES: number = 4 * 1024 * 1024;
 const CONGESTED_BYTES_PER_MS: number = 768 * 1024;
 /** A release that stores a larger value is paced like a put, or such releases could abort every snapshot (H7). */
 const UNPACED_VALUE_BYTES_MAX = 1024;
+const SIGNAL_BYTES_MAX = 64;
 /** The maximum number of queued lock requests in a partition, per session and in total, before `limitScaleOf`. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
@@ -186,6 +187,21 @@ export function addsDeadline(
     if (setsTtl && lacksDeadline(keys, bytes, operation.keyStart, operation.keyEnd)) return true;
   }
   return false;
+}
+
+/**
+ * Returns whether a transaction deletes or shrinks a key, and adds only *signals*: short-lived keys, with which Redis
+ * libraries record or announce the release of a lock (Y7).
+ */
+export function addsOnlySignals(keys: KeyTable, bytes: Uint8Array, start: number, end: number): boolean {
+  let releases = false;
+  for (const step = operationsIn(bytes, keyEndOf(bytes, start), end); step.next(); ) {
+    const isSignal = step.kind === AtomicKind.put && step.ttlMs > 0 && step.ttlMs <= SIGNAL_TTL_MS_MAX;
+    if (step.neverGrows || step.kind === AtomicKind.remove)
+      releases ||= keys.find(bytes, step.keyStart, step.keyEnd) >= 0;
+    else if (step.valueBytes > (isSignal ? SIGNAL_BYTES_MAX : NO_VALUE)) return false;
+  }
+  return releases;
 }
 
 function lacksDeadline(keys: KeyTable, bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {

@@ -46,6 +46,7 @@ import { PrimaryLocks } from '../locks/primary-locks.ts';
 import type { WritePace } from '../replication/write-pace.ts';
 import {
   addsDeadline,
+  addsOnlySignals,
   bytesAddedBy,
   exceedsBatchBacklog,
   hasDelay,
@@ -404,8 +405,8 @@ export class PartitionPrimary {
   }
 
   /**
-   * Returns whether there is memory for a write. Locks, ephemeral keys and new TTLs may use a reserve above the limit
-   * for keys (H9).
+   * Returns whether there is memory for a write. Locks, ephemeral keys, signals and new TTLs may use a reserve above
+   * the limit for keys (H9).
    */
   #hasMemory(row: OperationRow, attachment: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
@@ -418,6 +419,8 @@ export class PartitionPrimary {
     if (needed === 0 || followers.hasMemory(needed, this)) return true;
     const user = this.state.attachments.user(attachment);
     if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
+    if (row.entryKind === WriteKind.atomic && addsOnlySignals(this.state.keys, bytes, start, end))
+      return memory.admitSignals(needed, this.#context.nowMs);
     return reserveOf(row, bytes, start, end) !== null && shares.admitEphemeralBytes(user, needed);
   }
 

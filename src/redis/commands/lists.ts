@@ -128,9 +128,8 @@ function remove(overlay: Overlay, [, key = '', countText = '', member = '']: Arg
   const count = Number(integerOf(countText));
   const list = overlay.open(key, 'list');
   const found = find(list, member, { rank: count < 0 ? -1 : 1, count: Math.abs(count) });
-  if (found.length === 0) return 0;
   list.removeAt(found);
-  overlay.save(key, list);
+  if (found.length > 0) overlay.save(key, list);
   return found.length;
 }
 

@@ -99,6 +99,41 @@ scenario(
   },
 );
 
+async function fillMemory(redis: RespClient): Promise<void> {
+  for (const bytes of [60_000, 2000, 50])
+    for (let index = 0; (await redis.call('SET', `${bytes}:${index}`, 'x'.repeat(bytes))) === '+OK'; ) index += 1;
+}
+
+scenario(
+  'a full node releases locks that leave short-lived keys, up to a limit',
+  { memoryBytesMax: 2 ** 21 },
+  async (t, c) => {
+    const redis = await new SimGateway(c).connect();
+    await inTurn(redis, 'HSET lock me 2', 'HSET deep me 9999', 'SET plain me');
+    await fillMemory(redis);
+    const script = `local left = redis.call('hincrby', KEYS[1], 'me', -1)
+    if left > 0 then redis.call('pexpire', KEYS[1], 30000)
+    else redis.call('del', KEYS[1]) redis.call('publish', 'released', 0) end
+    redis.call('set', KEYS[2], ARGV[2], 'px', ARGV[1]) return left`;
+    let calls = 0;
+    const release = (lock: string, ttlMs = 15_000, value = '1') =>
+      redis.call('EVAL', script, 2, lock, `${++calls}`.padEnd(100, '.'), ttlMs, value);
+    const rejected = [
+      await release('lock', 61_000),
+      await release('lock', 1000, 'x'.repeat(100)),
+      await release('none'),
+    ];
+    t.deepEqual(codesOf(rejected), ['-OOM', '-OOM', '-OOM']);
+    t.deepEqual([await release('lock'), await release('lock')], [1, 0]);
+    const block = await pipelined(redis, 'MULTI', 'LPUSH signal 1', 'PEXPIRE signal 1000', 'DEL plain', 'EXEC');
+    t.deepEqual(block.at(-1), [1, 1, 1]);
+    let reply = await release('deep');
+    while (typeof reply === 'number' && calls < 200) reply = await release('deep');
+    t.regex(`${reply}`, /^-OOM/);
+    t.true(calls > 20, `${calls} calls`);
+  },
+);
+
 scenario('HDEL, ZREM and LPOP succeed when memory is full', { memoryBytesMax: 2 ** 21 }, async (t, c) => {
   const redis = await new SimGateway(c).connect();
   for (const bytes of [10, 100_000]) {
@@ -110,8 +145,7 @@ scenario('HDEL, ZREM and LPOP succeed when memory is full', { memoryBytesMax: 2 
       `RPUSH l${bytes} a ${padding}`,
     );
   }
-  for (const bytes of [60_000, 2000, 50])
-    for (let index = 0; (await redis.call('SET', `${bytes}:${index}`, 'x'.repeat(bytes))) === '+OK'; ) index += 1;
+  await fillMemory(redis);
   for (const bytes of [10, 100_000]) {
     const growth = `HSET h${bytes} c ${'x'.repeat(60_000)}`;
     const replies = await pipelined(redis, growth, `HDEL h${bytes} a`, `ZREM z${bytes} a`, `LPOP l${bytes}`);
@@ -182,4 +216,16 @@ scenario('a block fails after 250 ms of CPU time, but not because its node was p
   cpuMsPerCall = 100;
   t.regex(`${await runBlock()}`, /^-ERR a MULTI block may run for at most 250 ms/);
   t.is(await c.client.get('n'), '40');
+});
+
+scenario('scripts that contend for a large undeclared hash and for memory all succeed', {}, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const clients = await Promise.all(times(24, () => gateway.connect()));
+  await createHash(clients[0] as RespClient, 900_000);
+  const script = "redis.call('hset', 'hash', ARGV[1], 1) return redis.call('hincrby', 'hash', 'n', 1)";
+  const sums = await Promise.all(clients.map((redis, at) => redis.call('EVAL', script, 0, at)));
+  t.deepEqual(
+    sums.map(Number).sort((a, b) => a - b),
+    times(clients.length, (at) => at + 1),
+  );
 });
