@@ -31,8 +31,9 @@ const EXAMINED_KEYS_MAX = 32_768;
 const SUMMARIZED_WRITES_MAX = 8192;
 /** A check of a range also gives up if it would have to find the changed keys among more records than this. */
 const SEARCHED_RECORDS_MAX = 2 ** 20;
-/** One call of `forget` removes at most this many records. */
-const SWEPT_RECORDS_MAX = 32_768;
+/** One call of `forget` removes at most this many records, and moves at most the second number into their gaps. */
+const SWEPT_RECORDS_MAX = 2 ** 20;
+const MOVED_RECORDS_MAX = 32_768;
 /** Listing more written slots than this takes too long for one step. */
 const LISTED_SLOTS_MAX = 2 ** 17;
 /** A full buffer with this many bytes of removal records is sealed instead of doubled. */
@@ -357,11 +358,13 @@ export class ChangeTracker {
   #removeObsolete(): void {
     const remaining = this.#count - this.#obsolete;
     let count = remaining === 0 ? 0 : this.#count;
-    for (const end = Math.max(remaining, count - SWEPT_RECORDS_MAX); count > end; ) {
+    const end = Math.max(remaining, count - SWEPT_RECORDS_MAX);
+    for (let moved = 0; count > end && moved < MOVED_RECORDS_MAX; ) {
       const position = this.#positions.get(--count);
       if (position <= this.#knownSince) continue;
       // The last record that remains fills the first gap, so that as few records as possible move.
       const index = this.#nextObsolete();
+      moved += 1;
       this.#slots.replace(index, this.#slots.at(count));
       this.#positions.set(index, position);
       this.#indexBySlot.replace(this.#slots.at(index), index);

@@ -349,3 +349,11 @@ test('S3: a batch has exactly the removals after its position when they fill sev
     t.is(notes.notedBytes, 1008 * removed.length);
   }
 });
+
+test('one call of forget frees a stored backlog if few changes remain', (t) => {
+  const notes = new ChangeTracker(0, true);
+  while (notes.position < 500_000) notes.written(notes.position++);
+  notes.forget(499_998);
+  t.deepEqual([...notes.slotsAfter(0)], [499_998, 499_999]);
+  t.true(notes.bytes < 5 * 500_000);
+});

@@ -39,6 +39,13 @@ import {
  * while the flow-control window fills.
  */
 const PAGES_PER_ACK = 2;
+/**
+ * A smaller page comes from a walk that skips most keys, and hardly counts against the window. Only one page follows it,
+ * in a later turn, or a single turn could walk the entire table.
+ */
+const FULL_PAGE_BYTES_MIN: number = 16 * 1024;
+
+const isSparse = (flow: Flow): boolean => flow.kind === 'taken' && flow.bytes < FULL_PAGE_BYTES_MIN;
 
 export class StoreProxy implements StorePort {
   readonly kind: StoreKind;
@@ -85,7 +92,7 @@ export class StoreProxy implements StorePort {
       { kind: 'write', parts: batch.parts, page: next(), deferMs: batch.deferMs ?? 0 },
       (flow, reply) => {
         if (flow.kind === 'taken') bytesInFlight -= flow.bytes;
-        for (let pages = 0; pages < PAGES_PER_ACK && hasMore && bytesInFlight < WINDOW_BYTES; pages += 1)
+        for (let left = isSparse(flow) ? 1 : PAGES_PER_ACK; left > 0 && hasMore && bytesInFlight < WINDOW_BYTES; left--)
           reply({ kind: 'page', page: next() });
       },
     );
@@ -197,19 +204,23 @@ class StoreThread {
     if (message.kind === 'alive') return;
     if (message.kind === 'warning') return this.#warn(message.message, message.event);
     const { id } = message;
+    if (message.kind === 'page' || message.kind === 'taken')
+      return isSparse(message) ? void setImmediate(() => this.#onFlow(id, message)) : this.#onFlow(id, message);
     const pending = this.#pending.get(id) as Pending;
-    if (message.kind === 'page' || message.kind === 'taken') {
-      try {
-        return pending.onFlow?.(message, (flow) => this.#post({ ...flow, id }));
-      } catch (error) {
-        pending.reject(error);
-        return this.#terminate(new StoreError('transient', 'aborted because another store call failed'));
-      }
-    }
     this.#pending.delete(id);
     if (this.#pending.size === 0) this.#worker?.unref();
     if (message.kind === 'done') pending.resolve(message.result as never);
     else pending.reject(new StoreError(message.category, message.message));
+  }
+
+  #onFlow(id: number, flow: Flow): void {
+    const pending = this.#pending.get(id);
+    try {
+      pending?.onFlow?.(flow, (reply) => this.#post({ ...reply, id }));
+    } catch (error) {
+      pending?.reject(error);
+      this.#terminate(new StoreError('transient', 'aborted because another store call failed'));
+    }
   }
 
   /**
