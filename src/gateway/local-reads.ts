@@ -37,14 +37,18 @@ export function tryReadSync(node: Node, key: Uint8Array, scratch?: Buffer): Foun
 }
 
 /**
- * Returns a large value from this node's replica if the replica has exactly the given revision, otherwise null. A
- * revision identifies a single value, so the result is correct even if the replica is lagging.
+ * Returns a value from this node's replica if the replica has exactly the given revision, otherwise null. A revision
+ * identifies a single value, so the result is correct even if the replica is lagging. With 'any', it may be outdated.
  */
-export function storedValue(node: Node, key: Uint8Array, revision: bigint): Uint8Array | null {
+export function storedValue(node: Node, key: Uint8Array, revision: bigint | 'any'): Uint8Array | null {
   const keys = node.dataPlane.staleReads.readable(partitionOf(node, key))?.state.keys;
   const slot = keys?.find(key, 0, key.length) ?? -1;
   if (keys === undefined || slot < 0) return null;
-  return revisionOf(keys.epoch(slot), keys.operation(slot)) === revision ? keys.largeValue(slot) : null;
+  if (revision !== 'any' && revisionOf(keys.epoch(slot), keys.operation(slot)) !== revision) return null;
+  if (keys.valueLength(slot) > INLINE_VALUE_BYTES_MAX) return keys.largeValue(slot);
+  const value = Buffer.allocUnsafe(keys.valueLength(slot));
+  keys.copyValue(slot, value, 0);
+  return value;
 }
 
 function revisionOf(epoch: number, operation: number): bigint {

@@ -2,13 +2,14 @@
 import { hash } from 'node:crypto';
 import { nameOf, tagOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
+import { delay } from '../../waiting.ts';
 import type { Connection } from '../connection.ts';
 import { arityError, RestrictionError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import { executeCall, type Run } from '../execution/run.ts';
 import type { Unit } from '../execution/unit.ts';
 import type { LuaEngine, Script } from '../lua/engine.ts';
-import { SCRIPT_BYTES_MAX, ScriptLimitError, TimeLimit } from '../lua/limits.ts';
+import { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError, STARVED, TimeLimit } from '../lua/limits.ts';
 import { bytesOfText, OK, type Reply, ReplyError } from '../reply.ts';
 import { callOf, slotOf } from '../requests.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
@@ -54,19 +55,25 @@ function scriptOf(source: string): Script {
 }
 
 /** Adds a script to the cache if it compiles, and otherwise returns the error. */
-function load({ gateway, user }: Connection, engine: LuaEngine, script: Script): ReplyError | null {
-  if (gateway.scripts.get(user, script.sha) !== undefined) return null;
-  const error = engine.compile(user.name, script);
-  if (error === null) gateway.scripts.add(user, script);
-  return error;
+async function load({ gateway, user }: Connection, script: Script): Promise<ReplyError | null> {
+  const engine = gateway.scripts.engine ?? (await gateway.scripts.loadEngine());
+  for (let limit = new TimeLimit(); gateway.scripts.get(user, script.sha) === undefined; limit = limit.forNextRun(true))
+    try {
+      const error = engine.compile(user.name, script, limit);
+      if (error === null) gateway.scripts.add(user, script);
+      return error;
+    } catch (error) {
+      if (error !== STARVED) throw error;
+      await delay(gateway.node.context.ports.timers, SCRIPT_MS_MAX);
+    }
+  return null;
 }
 
 function prepareSource(call: Call): Promise<void> | void {
-  const { connection } = call;
-  const { engine } = connection.gateway.scripts;
-  if (engine === null) return connection.gateway.scripts.loadEngine().then(() => prepareSource(call));
+  const { gateway, user } = call.connection;
   call.script = scriptOf(call.args[1] as string);
-  load(connection, engine, call.script);
+  if (gateway.scripts.engine === null || gateway.scripts.get(user, call.script.sha) === undefined)
+    return load(call.connection, call.script).then(() => undefined);
 }
 
 function prepareSha(call: Call): Promise<void> | void {
@@ -111,7 +118,7 @@ function runScript(run: Run, call: Call, table: Table): Reply {
   } catch (error) {
     restart();
     if (!(error instanceof ScriptLimitError && run.isDiscarded) || shared.wasLimitRenewed) throw error;
-    // The script may have looped only because a key looked absent.
+    // The script may have looped only because a key was guessed wrongly.
     shared.limit = new TimeLimit();
     shared.wasLimitRenewed = true;
     return run.abandon();
@@ -173,7 +180,7 @@ async function serveScript(connection: Connection, args: Args): Promise<Reply> {
   if (subcommand === 'load') {
     if (args.length !== 3) throw arityError('script|load');
     const script = scriptOf(args[2] as string);
-    return load(connection, await gateway.scripts.loadEngine(), script) ?? script.sha;
+    return (await load(connection, script)) ?? script.sha;
   }
   if (subcommand === 'exists') {
     if (args.length < 3) throw arityError('script|exists');

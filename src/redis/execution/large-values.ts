@@ -26,8 +26,8 @@ export class LargeValues {
     this.#keys = keys;
   }
 
-  /** Returns the value with exactly this revision, or null if the node lacks it. The bytes must not be modified. */
-  find(key: string, revision: bigint): Uint8Array | null {
+  /** Returns the value with this revision, or null if the node lacks it. The bytes must not be modified. */
+  find(key: string, revision: bigint | 'any'): Uint8Array | null {
     const cached = this.#cache.get(key);
     return cached?.revision === revision ? cached.value : storedValue(this.#node, bytesOf(key), revision);
   }

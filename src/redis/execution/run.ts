@@ -5,7 +5,7 @@ import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
-import { TimeLimit } from '../lua/limits.ts';
+import { STARVED, TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOf } from '../requests.ts';
 import { Overlay } from './overlay.ts';
@@ -23,6 +23,8 @@ export interface Source {
   entryOf(key: string): ReadEntry;
   /** Returns whether a key has been read together with its value. */
   covers(key: string): boolean;
+  /** Gives an unread key its probable value, so that a discarded run continues to the script's further keys. */
+  guess?(key: string): void;
 }
 
 export class Run extends Overlay {
@@ -54,6 +56,7 @@ export class Run extends Overlay {
     if (this.#source.covers(key)) return this.#recordChanges(unit, [key]);
     this.#unread ??= new Set();
     if (this.#unread.add(key).size >= UNREAD_KEYS_MAX) this.abandon();
+    this.#source.guess?.(key);
   }
 
   /** Ends a discarded run early, with an error that no script can catch. */
@@ -72,7 +75,7 @@ export class Run extends Overlay {
         if (isHalfFull || this.#replyBytes >= BATCH_REPLY_BYTES_MAX || this.#clock.monotonicMs() > untilMs) break;
       }
     } catch (error) {
-      if (!(this.isDiscarded && error instanceof KeyvalError)) throw error;
+      if (!(this.isDiscarded && (error === STARVED || error instanceof KeyvalError))) throw error;
       this.outcomes.push(null);
     }
   }
@@ -88,10 +91,11 @@ export class Run extends Overlay {
       for (const [key, state] of watched) if (state === null || !this.isUnchanged(key, state)) return null;
     this.unit = unit;
     // A run that was discarded because of another unit does not count against this one.
-    if (unit.scripts !== null && unit.undeclared === null) unit.scripts.limit = new TimeLimit();
+    if (unit.scripts !== null) unit.scripts.limit = unit.scripts.limit.forNextRun(unit.undeclared !== null);
     unit.undeclared = null;
     this.#recordChanges(unit, unit.keys);
-    const limit = calls.length > 1 ? new TimeLimit(UNIT_MS_MAX) : null;
+    if (calls.length > 1) unit.limit = unit.limit?.forNextRun(false) ?? new TimeLimit(UNIT_MS_MAX);
+    const { limit } = unit;
     limit?.start(this.#clock.monotonicMs());
     const replies = calls.map((call) => {
       if (limit?.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);

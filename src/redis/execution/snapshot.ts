@@ -25,7 +25,7 @@ export class Snapshot implements Source {
   #attempt: Attempt | null = null;
   /** The keys whose values the units may use, unlike those that they only overwrite, delete or test. */
   #valueKeys: ReadonlySet<string> = new Set();
-  /** The entries whose omitted values were found on this node. */
+  /** The entries whose omitted values were found on this node, and the guesses of a discarded run. */
   readonly #completed: Map<string, ReadEntry> = new Map();
   /** The keys whose fetch has met a conflict. Later attempts read their values together with their revisions. */
   #unfetched: readonly string[] = [];
@@ -41,6 +41,13 @@ export class Snapshot implements Source {
 
   covers(key: string): boolean {
     return this.#valueKeys.has(key);
+  }
+
+  guess(key: string): void {
+    const value = this.#completed.has(key) ? null : this.#large.find(key, 'any');
+    if (value === null || this.bytes + value.length > READ_BYTES_MAX) return;
+    this.bytes += value.length;
+    this.#completed.set(key, { ...ABSENT, revision: 1n, value, size: value.length });
   }
 
   /** Returns the size above which a read omits the key's value. */

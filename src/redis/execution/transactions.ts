@@ -8,8 +8,10 @@ import type { NodeContext } from '../../node/context.ts';
 import type { Node } from '../../node/node.ts';
 import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { delay } from '../../waiting.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
+import { STARVED } from '../lua/limits.ts';
 import { announceRelayUse } from '../pubsub/relay-use.ts';
 import type { Reply } from '../reply.ts';
 import { LargeValues } from './large-values.ts';
@@ -25,6 +27,8 @@ import type { Outcome, Unit } from './unit.ts';
 const ADVICE = 'try again';
 /** The number of runs in which a script must have named all its undeclared keys (Y11). */
 const RUNS_MAX = 16;
+/** A backup applies a commit after its reply, so the last run that can guess values first waits this long. */
+const REPLICA_LAG_MS = 120;
 /** Commands on values of this total size, or with this many arguments, are paced like scripts (Y6). */
 const PACED_BYTES_MIN: number = 16 * 1024;
 const PACED_ARGS_MIN = 1024;
@@ -150,8 +154,10 @@ export class Transactions {
   ): Promise<Outcome[]> {
     let units = all;
     for (const unit of units) unit.scripts = null;
-    for (let runs = 0; runs < RUNS_MAX; runs += 1) {
-      units = await snapshot.read(attempt, units, keys);
+    for (let runs = 0, isStarved = false; runs < RUNS_MAX; runs += isStarved ? 0 : 1) {
+      // A starved run awaits only the pacer, so it is the first to continue after the pause (X14).
+      if (!isStarved) units = await snapshot.read(attempt, units, keys);
+      isStarved = false;
       if (units.length === 0) return [];
       if (snapshot.bytes >= PACED_BYTES_MIN || units.some(maybeSlow))
         for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) await pause;
@@ -162,13 +168,17 @@ export class Transactions {
           return run.isDiscarded ? run.undo() : this.#commit(units, snapshot.keys, attempt, run);
         });
       } catch (error) {
-        if (error instanceof KeyvalError && error.outcome !== 'unknown') run.undo();
-        throw error;
+        isStarved = error === STARVED;
+        if (isStarved || (error instanceof KeyvalError && error.outcome !== 'unknown')) run.undo();
+        if (!isStarved) throw error;
+        if (this.#context.ports.clock.monotonicMs() < deadlineMs) continue;
+        throw new KeyvalError('KV_OVERLOADED', `${STARVED.message}; try again, or reduce the load on its machine`);
       }
       if (!run.isDiscarded) return run.outcomes;
       units = units.slice(0, run.outcomes.length);
+      if (runs === RUNS_MAX - 3) await delay(this.#context.ports.timers, REPLICA_LAG_MS);
     }
-    const text = `the script still used new undeclared keys after ${RUNS_MAX} runs, so it had no effect; each key whose name depends on another undeclared key takes one run, so pass more keys in KEYS`;
+    const text = `the script still used new undeclared keys after ${RUNS_MAX} runs, so it had no effect; a run finds at most 1024 keys, and may end at the first one of which this node has no current copy, so pass more keys in KEYS`;
     throw new KeyvalError('KV_TOO_LARGE', text);
   }
 

@@ -50,6 +50,8 @@ export class Unit {
   /** The keys outside their KEYS that the unit's scripts have used in their latest run. */
   undeclared: Set<string> | null = null;
   scripts: ScriptRuns | null = null;
+  /** The time limit of a unit with several calls. */
+  limit: TimeLimit | null = null;
   /** If not 0, the unit runs alone, once its connection has memory for a reply of this size. */
   awaitedBytes = 0;
 

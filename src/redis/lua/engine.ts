@@ -16,6 +16,7 @@ import {
   SCRIPT_BYTES_MAX,
   SCRIPT_MS_MAX,
   ScriptLimitError,
+  STARVED,
   stopped,
   TimeLimit,
 } from './limits.ts';
@@ -52,10 +53,10 @@ export class LuaEngine {
     return new LuaEngine(await compileInterpreter(), clock, watchdog);
   }
 
-  /** Returns Redis's error if the script does not compile, otherwise null. */
-  compile(user: string, script: Script): ReplyError | null {
+  /** Returns Redis's error if the script does not compile, otherwise null. Like `run`, it may throw STARVED. */
+  compile(user: string, script: Script, limit: TimeLimit = new TimeLimit()): ReplyError | null {
     try {
-      const image = this.#imageOf(user, script, new TimeLimit());
+      const image = this.#imageOf(user, script, limit);
       return image instanceof ReplyError ? image : null;
     } catch (error) {
       return this.#abandon(error);
@@ -130,6 +131,7 @@ export class LuaEngine {
 
   /** Returns the error to report after a limit or a trap. A trap also drops the interpreter. */
   #abandon(error: unknown): ScriptLimitError {
+    if (error === STARVED) throw error;
     if (error instanceof ScriptLimitError) return error;
     this.#sandbox = null;
     const reason = error instanceof Error ? error.message : String(error);

@@ -3,12 +3,10 @@ import { threadCpuMs } from '../../io/lua/timers.ts';
 import { ReplyError } from '../reply.ts';
 
 export const SCRIPT_MS_MAX: number = 100;
-/** On an overloaded machine, elapsed time may exceed a limit by this much, which is too short to cause a failover. */
+/** On an overloaded machine, a run's elapsed time may exceed a limit by this much, which is too short to cause a failover. */
 const OVERTIME_MS = 25;
-/** Work always gets this share of its limit as CPU time, however often the node is paused. */
+/** A run always gets this share of its limit as CPU time, however often the node is paused. */
 const CPU_SHARE_MIN = 0.1;
-/** An interrupted attempt is repeated if it has used less than this share of its limit as CPU time. */
-const PAUSED_CPU_SHARE_MAX = 0.25;
 export const SCRIPT_BYTES_MAX: number = 65536;
 /** Bounds a script's heap. It also bounds, separately, the total size of its commands and its reply. */
 export const MEMORY_BYTES_MAX: number = 16 * 1024 * 1024;
@@ -35,13 +33,25 @@ export class TimeLimit {
   #longestIntervalMs = 0;
   #checkedAtMs = 0;
   #startedAtMs = 0;
-  /** The CPU time of the runs that have stopped. */
+  /** The CPU time that was used before `#startCpuMs`. */
   #earlierCpuMs = 0;
   #startCpuMs = 0;
-  #wasInterrupted = false;
+  /** The totals at the start of the current run, before which the node could do other work. */
+  #runStart = { elapsedMs: 0, cpuMs: 0 };
+  #longestRunIntervalMs = 0;
+  #isStarved = false;
 
   constructor(limitMs: number = SCRIPT_MS_MAX) {
     this.#limitMs = limitMs;
+  }
+
+  /** Returns the limit for another run. The time used so far still counts if `isShared`, or after a starved run. */
+  forNextRun(isShared: boolean): TimeLimit {
+    if (!isShared && !this.#isStarved) return new TimeLimit(this.#limitMs);
+    this.#runStart = { elapsedMs: this.#elapsedMs, cpuMs: this.#earlierCpuMs };
+    this.#longestRunIntervalMs = 0;
+    this.#isStarved = false;
+    return this;
   }
 
   start(nowMs: number): void {
@@ -54,26 +64,28 @@ export class TimeLimit {
     this.#advance(nowMs);
     const runMs = nowMs - this.#startedAtMs;
     // A short run is not worth another system call.
-    this.#earlierCpuMs = runMs < 1 ? this.#earlierCpuMs + runMs : this.#cpuMs();
+    this.#earlierCpuMs = runMs < 1 ? this.#earlierCpuMs + runMs : this.#countCpu();
   }
 
+  /** @throws STARVED if the run has taken too long without exceeding the limit. */
   isExceeded(nowMs: number): boolean {
     this.#advance(nowMs);
-    const overtimeMs = this.#elapsedMs - this.#longestIntervalMs - this.#limitMs;
-    return overtimeMs >= 0 && this.#cpuMs() >= this.#limitMs * (overtimeMs < OVERTIME_MS ? 1 : CPU_SHARE_MIN);
+    if (this.#elapsedMs - this.#longestIntervalMs < this.#limitMs) return false;
+    if (this.#countCpu() >= this.#limitMs) return true;
+    const runMs = this.#elapsedMs - this.#runStart.elapsedMs - this.#longestRunIntervalMs;
+    if (runMs >= this.#limitMs + OVERTIME_MS) this.#endRunAfterShare();
+    return false;
   }
 
-  /**
-   * Prepares another attempt after the watchdog, which knows only elapsed time, has interrupted one.
-   *
-   * @throws ScriptLimitError unless the CPU time shows that the node was paused.
-   */
+  /** @throws ScriptLimitError or STARVED, unless an attempt that the watchdog has interrupted may restart immediately. */
   excuseInterruption(): void {
-    if (this.#earlierCpuMs >= this.#limitMs * (this.#wasInterrupted ? CPU_SHARE_MIN : PAUSED_CPU_SHARE_MAX))
-      throw outOfTime();
-    this.#wasInterrupted = true;
-    this.#elapsedMs = 0;
-    this.#longestIntervalMs = 0;
+    if (this.#earlierCpuMs >= this.#limitMs) throw outOfTime();
+    this.#endRunAfterShare();
+  }
+
+  #endRunAfterShare(): void {
+    this.#isStarved = this.#earlierCpuMs - this.#runStart.cpuMs >= this.#limitMs * CPU_SHARE_MIN;
+    if (this.#isStarved) throw STARVED;
   }
 
   #advance(nowMs: number): void {
@@ -81,10 +93,14 @@ export class TimeLimit {
     this.#checkedAtMs = nowMs;
     this.#elapsedMs += intervalMs;
     if (intervalMs > this.#longestIntervalMs) this.#longestIntervalMs = intervalMs;
+    if (intervalMs > this.#longestRunIntervalMs) this.#longestRunIntervalMs = intervalMs;
   }
 
-  #cpuMs(): number {
-    return this.#earlierCpuMs + threadCpuMs() - this.#startCpuMs;
+  #countCpu(): number {
+    const nowCpuMs = threadCpuMs();
+    this.#earlierCpuMs += nowCpuMs - this.#startCpuMs;
+    this.#startCpuMs = nowCpuMs;
+    return this.#earlierCpuMs;
   }
 }
 
@@ -92,6 +108,8 @@ export function outOfMemory(): ScriptLimitError {
   return stopped(`exceeded the memory limit of ${MEMORY_BYTES_MAX / 2 ** 20} MiB`, 'handle less data in one script');
 }
 
+/** Is thrown to end a run that must be repeated after the node has done other work. */
+export const STARVED: Error = new Error('this node got too little CPU time to finish the script or MULTI block');
 /** Is thrown to abandon an attempt that has no watchdog, before it starts work that the hook could not interrupt. */
 export const NEEDS_WATCHDOG: Error = new Error('the script must run under a watchdog');
 /** Is thrown when the watchdog has fired, or is about to. */

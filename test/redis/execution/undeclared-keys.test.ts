@@ -1,8 +1,9 @@
 /** Y11: scripts that use keys outside their KEYS, on a simulated cluster. */
 import { mock } from 'node:test';
-import { outOfTime } from '../../../src/redis/lua/limits.ts';
+import { outOfTime, STARVED } from '../../../src/redis/lua/limits.ts';
 import { runLoops } from '../../../tools/load.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
+import { nodeOf } from '../../node/support/coordination.ts';
 import { scenario } from '../../node/support/stored-cluster.ts';
 import { engine } from '../lua/support/scripts.ts';
 import { SimGateway } from '../support/simulated.ts';
@@ -45,11 +46,46 @@ scenario('scripts see undeclared keys in blocks, in batches and after successful
   t.deepEqual(await redis.call('MGET', 'copy', 'b'), ['22', '22']);
 });
 
+scenario('one run finds all undeclared keys of a script that needs their values', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  await redis.call('MSET', ...Array.from({ length: 100 }, (_, at) => [`u${at}`, at + 1]).flat());
+  for (const [step, result] of [
+    ["s + redis.call('get', 'u' .. i)", 5050],
+    ["cjson.decode(redis.call('get', 'u' .. s))", 100],
+  ])
+    t.is(await redis.call('EVAL', `local s = 0 for i = 0, 99 do s = ${step} end return s`, 0), result as number);
+});
+
+scenario('a starved script takes effect once, or fails without effect at its deadline', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const { clock } = nodeOf(c.backups[0]).context.ports;
+  const [run, monotonicMs] = [engine.run.bind(engine), clock.monotonicMs.bind(clock)];
+  let [starvedRuns, lostMs] = [0, 0];
+  t.teardown(() => mock.reset());
+  mock.method(clock, 'monotonicMs', () => monotonicMs() + lostMs);
+  mock.method(engine, 'compile').mock.mockImplementationOnce(() => {
+    throw STARVED;
+  });
+  mock.method(engine, 'run', (script: Parameters<typeof run>[0]) => {
+    const reply = run(script);
+    if (starvedRuns-- <= 0) return reply;
+    lostMs += 125;
+    throw STARVED;
+  });
+  const sha = `${await redis.call('SCRIPT', 'LOAD', INCREMENT)}`;
+  starvedRuns = 3;
+  t.is(await redis.call('EVALSHA', sha, 1, 'n', 'n'), 1);
+  starvedRuns = Number.POSITIVE_INFINITY;
+  t.regex(`${await redis.call('EVALSHA', sha, 1, 'n', 'n')}`, /^-CLUSTERDOWN .*too little CPU time/);
+  t.is(await c.client.get('n'), '1');
+});
+
 scenario(
-  'a script follows a chain of 15 undeclared keys, and fails alone and without effect at 16',
+  'without a replica, a script follows a chain of 15 undeclared keys, and fails alone and without effect at 16',
   {},
   async (t, c) => {
     const redis = await new SimGateway(c).connect();
+    nodeOf(c.backups[0]).dataPlane.staleReads.readable = () => null;
     await redis.call('MSET', ...Array.from({ length: 16 }, (_, at) => [at, at + 1]).flat());
     const script = `redis.call('incr', KEYS[1]) local key = '0'
     for i = 1, ARGV[1] + 0 do key = redis.call('get', key) end return key`;
@@ -74,6 +110,7 @@ scenario('the runs of a call share TIME and the seed, which differs between call
 
 scenario('a script succeeds although it loops or times out while a key looks absent', {}, async (t, c) => {
   const redis = await new SimGateway(c).connect();
+  nodeOf(c.backups[0]).dataPlane.staleReads.readable = () => null;
   await redis.call('MSET', 'k3', 'next', 'next', 'last');
   t.is(await redis.call('EVAL', "local i = 0 repeat i = i + 1 until redis.call('get', 'k' .. i) return i", 0), 3);
   t.teardown(() => mock.reset());
@@ -127,5 +164,5 @@ scenario('EXEC fails if scripts have created and deleted a watched key that they
   };
   t.is(await execAfter('incr', 'del'), null);
   t.deepEqual(await execAfter('get'), ['+OK'], 'the key is absent');
-  t.deepEqual(await execAfter('get'), ['+OK'], 'the key exists, but looks absent in the first run');
+  t.deepEqual(await execAfter('get'), ['+OK'], 'the key exists, but is unread in the first run');
 });

@@ -2,7 +2,7 @@ import test from 'ava';
 import { systemClock } from '../../../src/io/process/clock.ts';
 import { LuaEngine } from '../../../src/redis/lua/engine.ts';
 import { ScriptLimitError } from '../../../src/redis/lua/limits.ts';
-import { evaluate, runOf } from './support/scripts.ts';
+import { evaluate, runOf, untilFinished } from './support/scripts.ts';
 
 const timedEngine = await LuaEngine.load(systemClock);
 const SPARSE = 'local t = {} for i = 29, 0, -1 do t[2^i] = 1 end';
@@ -27,8 +27,8 @@ const ENDLESS: Readonly<Record<string, string>> = {
 
 for (const [behaviour, source] of Object.entries(ENDLESS)) {
   test(`the time limit stops a script that ${behaviour}`, (t) => {
-    const run = runOf(source);
-    t.throws(() => timedEngine.run(run), { instanceOf: ScriptLimitError, message: /time limit of 100 ms/ });
+    const run = () => untilFinished((limit) => timedEngine.run(runOf(source, { limit })));
+    t.throws(run, { instanceOf: ScriptLimitError, message: /time limit of 100 ms/ });
   });
 }
 

@@ -2,9 +2,9 @@
 import { mock } from 'node:test';
 import test from 'ava';
 import { LuaEngine } from '../../../src/redis/lua/engine.ts';
-import { TimeLimit } from '../../../src/redis/lua/limits.ts';
+import { STARVED, TimeLimit } from '../../../src/redis/lua/limits.ts';
 import type { Reply } from '../../../src/redis/reply.ts';
-import { loadEngine, runOf } from './support/scripts.ts';
+import { loadEngine, runOf, untilFinished } from './support/scripts.ts';
 
 type Step = readonly [elapsedMs: number, cpuMs: number];
 
@@ -50,9 +50,20 @@ for (const [kind, start] of Object.entries({ 'without a watchdog': '', 'under a 
   test(`a script ${kind} is stopped after 100 ms of work, and soon after that on an overloaded machine`, (t) => {
     t.throws(() => run(work(102), start), TIMEOUT);
     t.throws(() => run([PAUSE, ...work(102)], start), TIMEOUT);
-    t.throws(() => run(times(42, [5, 1]), start), TIMEOUT);
+    t.throws(() => run(times(42, [5, 1]), start), { is: STARVED });
+  });
+
+  test(`a starved script ${kind} can run again until it has used 100 ms of CPU time`, (t) => {
+    const finish = (steps: Step[]): Reply => untilFinished((limit) => run(steps, start, limit));
+    t.is(finish(times(95, [5, 1])), 500);
+    t.throws(() => finish(times(102, [5, 1])), TIMEOUT);
   });
 }
+
+test('the elapsed time of earlier runs does not stop a run', (t) => {
+  const limit = new TimeLimit();
+  for (let round = 0; round < 6; round++) t.is(run(times(15, [7, 1]), '', limit.forNextRun(true)), 500);
+});
 
 test('runs that share a limit add up their time, but not the time between them', (t) => {
   const limit = new TimeLimit();

@@ -1,7 +1,7 @@
 /** Runs scripts on an engine whose clock stands still, so that a slow machine cannot exceed the time limit. */
 import { hash } from 'node:crypto';
 import { LuaEngine, type Script, type ScriptRun } from '../../../../src/redis/lua/engine.ts';
-import { TimeLimit } from '../../../../src/redis/lua/limits.ts';
+import { STARVED, TimeLimit } from '../../../../src/redis/lua/limits.ts';
 import type { Reply } from '../../../../src/redis/reply.ts';
 
 /** Loads an engine that does not depend on real time. */
@@ -26,6 +26,16 @@ export function runOf(source: string, overrides: Partial<ScriptRun> = {}): Scrip
     restart: () => undefined,
   };
   return { ...defaults, script: scriptOf(source), call: (args) => args, ...overrides };
+}
+
+/** Repeats a starved run, as the gateway does. */
+export function untilFinished(run: (limit: TimeLimit) => Reply): Reply {
+  for (let limit = new TimeLimit(); ; limit = limit.forNextRun(false))
+    try {
+      return run(limit);
+    } catch (error) {
+      if (error !== STARVED) throw error;
+    }
 }
 
 export function evaluate(source: string, overrides: Partial<ScriptRun> = {}): Reply {
