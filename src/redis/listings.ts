@@ -36,6 +36,7 @@ export interface Walk {
   readonly prefix: string;
   /** True if the walk includes the keys of other databases than the connection's. */
   readonly spansDatabases?: boolean;
+  readonly noun?: 'channel';
 }
 
 export class Listings {
@@ -256,9 +257,9 @@ function keyBetween(least: string, greatest: string): string {
 }
 
 /** Ends a walk that has lost its permission, or a listing that has lost its client. A flush outlives its client. */
-function checkWalk({ connection, right, prefix }: Walk): void {
+function checkWalk({ connection, right, prefix, noun }: Walk): void {
   const { user } = connection;
   const bytes = bytesOf(prefix);
-  if (!user.may(right, bytes)) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, right, bytes));
+  if (!user.may(right, bytes)) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, right, bytes, noun));
   if (right === 'read' && connection.isClosed) throw new KeyvalError('KV_CLOSED', 'the connection has closed');
 }

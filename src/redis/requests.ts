@@ -50,7 +50,7 @@ export interface Request {
 }
 
 /** @throws KeyvalError KV_BAD_KEY if a key or channel is invalid, or KV_FORBIDDEN if the user lacks a permission for it. */
-export function checkKey(user: User, rights: readonly Right[], key: string): void {
+export function checkKey(user: User, rights: readonly Right[], key: string, noun?: 'channel'): void {
   if (key.length === 0 || key.length > KEY_BYTES_MAX) {
     const prefix = key.startsWith(RELAY_PREFIX) ? RELAY_PREFIX : databasePrefixOf(key);
     const size = prefix === '' ? key.length : `${key.length}, including ${prefix.length} for the prefix '${prefix}'`;
@@ -59,7 +59,7 @@ export function checkKey(user: User, rights: readonly Right[], key: string): voi
   if (user === SUPERUSER) return;
   const bytes = bytesOf(key);
   const missing = rights.find((right) => !user.may(right, bytes));
-  if (missing !== undefined) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, missing, bytes));
+  if (missing !== undefined) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, missing, bytes, noun));
 }
 
 /** Checks the permissions of a call (X16). PUBLISH has no keys, and needs its permission for the channel. */
@@ -69,7 +69,7 @@ export function checkCall(call: Call): void {
   for (let at = 0; at < keys.length; at += 1)
     checkKey(connection.user, command.rightsOfKey?.(at) ?? rights, keys[at] as string);
   if (command.effect !== 'publish') return;
-  checkKey(connection.user, rights, args[1] as string);
+  checkKey(connection.user, rights, args[1] as string, 'channel');
   // The native name needs no permission, but it may be too long.
   checkKey(SUPERUSER, rights, nativeChannelOf(prefix, args[1] as string));
 }
@@ -293,13 +293,13 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
   }
   const names = bytesOfText(`${nameOf({ key: first })} and ${nameOf({ key: other })}`);
   const splitting = couldBeSplit ? ', or start the nodes with --redis-cross-slot split to give up atomicity' : '';
-  const problem =
-    databasePrefixOf(first) === databasePrefixOf(other)
-      ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
-      : 'are in different databases; a command or MULTI block may watch and use the keys of only one database';
+  const isOneDatabase = databasePrefixOf(first) === databasePrefixOf(other);
+  const problem = isOneDatabase
+    ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
+    : 'are in different databases; a command or MULTI block may watch and use the keys of only one database';
   throw new RestrictionError(
     `CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`,
-    'its keys span hash tags',
+    `its keys span ${isOneDatabase ? 'hash tags' : 'databases'}`,
   );
 }
 

@@ -206,8 +206,10 @@ test.serial('PUBSUB reveals only the channels that the user may read', async (t)
   await inTurn(await logIn('anna'), 'SUBSCRIBE shop:a', 'SUBSCRIBE other');
   const shop = await logIn('shop');
   t.deepEqual(await inTurn(shop, 'PUBSUB CHANNELS shop:*', 'PUBSUB NUMSUB shop:a'), [['shop:a'], ['shop:a', 1]]);
-  for (const line of ['CHANNELS', 'NUMPAT', 'NUMSUB shop:a other'])
-    t.deepEqual(await codes(shop, `PUBSUB ${line}`), ['-NOPERM']);
+  for (const line of ['PUBSUB CHANNELS', 'PUBSUB NUMPAT', 'PSUBSCRIBE *'])
+    t.regex(`${await inTurn(shop, line)}`, /^-NOPERM .* for all channels /, line);
+  for (const line of ['PUBSUB NUMSUB shop:a other', 'PUBLISH other x', 'SUBSCRIBE other'])
+    t.regex(`${await inTurn(shop, line)}`, /^-NOPERM .* for the channel 'other'/, line);
 });
 
 test.serial('a waiting BLPOP pops nothing after its user has lost a permission or was removed', async (t) => {

@@ -119,6 +119,7 @@ test('the command of a feature that keyval lacks fails with an error that names 
   const client = await connected(t);
   for (const [names, problem] of [
     ['BRPOP BRPOPLPUSH BLMOVE BLMPOP BZPOPMIN BZPOPMAX BZMPOP XADD XREADGROUP', 'is no job queue'],
+    ['BRPOP', '.*BLPOP works'],
     ['HEXPIRE HPEXPIREAT HTTL HPERSIST HSETEX', 'has no TTLs for hash fields'],
     ['SORT SORT_RO', 'has no SORT'],
     ['GEOADD GEOSEARCHSTORE', 'has no geospatial indexes'],

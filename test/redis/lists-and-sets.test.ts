@@ -38,6 +38,19 @@ function replies(title: string, steps: readonly (readonly [line: string, reply: 
   });
 }
 
+replies('SMEMBERS returns integers in numeric order', [
+  [`SADD s 10 ${HUGE} -9223372036854775806 -${HUGE} -1`, 5],
+  ['SMEMBERS s', [`-${HUGE}`, '-9223372036854775806', '-1', '1', '2', '3', '10', HUGE]],
+]);
+
+test.serial('SMEMBERS sorts by number only if the set consists of at most 512 integers', async (t) => {
+  const client = await connected(t);
+  const members = Array.from({ length: 512 }, (_, at) => `${at}`);
+  t.deepEqual(await inTurn(client, `SADD n ${members.join(' ')}`, 'SMEMBERS n'), [512, members]);
+  t.deepEqual(await inTurn(client, 'SADD n 512', 'SMEMBERS n'), [1, [...members, '512'].sort()]);
+  t.deepEqual(await inTurn(client, 'SADD s 07', 'SMEMBERS s'), [1, ['07', '1', '2', '3']]);
+});
+
 replies('ZADD applies its flags to each pair in turn', [
   ['ZADD z NX 9 a 4 d 5 d', 1],
   ['ZADD z XX CH 1 a 7 b 2 b 1 e', 2],

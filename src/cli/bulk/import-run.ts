@@ -92,6 +92,7 @@ export class ImportRun {
       counters.done += counters.unit === 'bytes' ? entry.chunk.text.length : entry.chunk.lines;
       await this.#advance();
     } catch (error) {
+      counters.isLowerBound = true;
       if (interruption.signal.aborted && error instanceof KeyvalError) return;
       this.#failure ??= error;
       interruption.stop();

@@ -25,6 +25,8 @@ const BAR_LENGTH = 12;
 /** The counters shown in the progress line. The running command updates them. */
 export interface ProgressCounters {
   rows: number;
+  /** True if batches were abandoned in flight, so that more than `rows` may have been stored. */
+  isLowerBound?: boolean;
   failed: number;
   /** The number of bytes, rows or partitions processed so far, depending on `unit`. */
   done: number;

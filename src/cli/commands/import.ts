@@ -119,7 +119,9 @@ async function openInput(path: string, values: Values, warn: (message: string) =
   const info = stream ? null : await fileInfo(path);
   if (!stream && info === null) throw usage(`${redactCredentials(path)} does not exist`);
   const file = info?.regular === true ? info : null;
-  if (!stream && !file?.size) rejectRedisFiles(Buffer.alloc(0), [path, ...(await namesIn(path))]);
+  const inputOptions = readInputOptions(values);
+  if (!stream && !file?.size)
+    rejectRedisFiles(Buffer.alloc(0), inputOptions.redisDatabase, [path, ...(await namesIn(path))]);
   if (values.flag('resume') && file === null) throw usage(`--resume needs a regular file, got ${path}`);
   const onProgressError = (message: string): void =>
     warn(`${message}; the import continues, but its progress is not saved for --resume`);
@@ -127,7 +129,6 @@ async function openInput(path: string, values: Values, warn: (message: string) =
     file === null || values.flag('dry-run')
       ? null
       : await ImportProgressFile.open(path, file, values.flag('resume'), onProgressError);
-  const inputOptions = readInputOptions(values);
   // An import that was started as NDJSON is resumed as NDJSON, whatever the file looks like.
   const resumesNdjson = progressFile?.exists === true && progressFile.state.conversion === undefined;
   const open = (start: number): AsyncIterable<Uint8Array> => (stream ? process.stdin : readChunks(path, start));
@@ -274,11 +275,11 @@ async function printSummary(
   format: InputFormat | 'redis',
   dryRun: boolean,
   isComplete: boolean,
-  { rows, failed }: ProgressCounters,
+  { rows, failed, isLowerBound }: ProgressCounters,
   before: { readonly rows: number; readonly failed: number },
   { elapsedMs }: Progress,
 ): Promise<void> {
-  const verb = dryRun ? 'checked' : 'imported';
+  const verb = dryRun ? 'checked' : `imported${isLowerBound ? ' at least' : ''}`;
   const earlier = before.failed === 0 ? '' : ` (${countText(before.failed)} before)`;
   const failedText = `${countText(failed - before.failed)} failed${earlier}`;
   const text = `${verb} ${summaryText(rows - before.rows, elapsedMs)}, ${failedText}${isComplete ? '' : ', not complete'}`;

@@ -1,5 +1,6 @@
 /** The options of `keyval import` that specify how its input is read. */
 
+import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { usage } from '../../errors.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import type { Values } from '../shared/values.ts';
@@ -22,6 +23,7 @@ export interface InputOptions {
   readonly valueColumn?: string | undefined;
   /** Accept input that is well-formed but looks incomplete or encoded. */
   readonly force?: boolean | undefined;
+  readonly redisDatabase?: number | undefined;
 }
 
 export const inputOptionTable: OptionTable = {
@@ -49,6 +51,7 @@ export function readInputOptions(values: Values): InputOptions {
     keyColumn: values.text('key-column'),
     valueColumn: values.text('value-column'),
     force: values.flag('force'),
+    redisDatabase: values.integerInRange('redis-database', 0, DATABASE_PREFIXES.length - 1),
   };
 }
 

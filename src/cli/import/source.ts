@@ -130,7 +130,7 @@ export class ImportSource {
       if (!isFinal && (this.#length < 4 || (examined > SAMPLE_LENGTH && this.#length < 2 * examined))) continue;
       examined = this.#length;
       const bytes = Buffer.concat(this.#chunks);
-      rejectBinary(bytes);
+      rejectBinary(bytes, this.#options);
       const head = new TextDecoder(encodingOf(bytes, this.#options.encoding)).decode(bytes, { stream: true });
       const format = detectFormat(head, this.#input.path, isFinal);
       if (format === 'ndjson' && hasBase64Values(head.slice(0, SAMPLE_LENGTH))) {
@@ -161,7 +161,7 @@ export class ImportSource {
       throw new KeyvalError('KV_TOO_LARGE', `the input is larger than ${limit}, so nothing was stored; ${fix}`);
     } while (await this.#readChunk());
     const bytes = Buffer.concat(this.#chunks.splice(0));
-    rejectBinary(bytes);
+    rejectBinary(bytes, this.#options);
     return bytes;
   }
 
@@ -175,8 +175,8 @@ export class ImportSource {
   }
 }
 
-function rejectBinary(bytes: Buffer): void {
-  rejectRedisFiles(bytes);
+function rejectBinary(bytes: Buffer, { redisDatabase }: InputOptions): void {
+  rejectRedisFiles(bytes, redisDatabase);
   const problem = BINARY_FILES.find(([start]) => start.test(bytes.toString('hex', 0, 4)))?.[1];
   if (problem !== undefined) throw new KeyvalError('KV_BAD_REQUEST', `nothing was stored: the input ${problem}`);
 }

@@ -53,10 +53,11 @@ export class User {
   }
 }
 
-/** Returns the KV_FORBIDDEN message for a user that lacks `right` for a key or prefix. */
-export function forbiddenText({ name }: User, right: Right, keyOrPrefix: Uint8Array): string {
-  const what = keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${displayKey(keyOrPrefix)}'`;
-  return `user '${name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file`;
+/** Returns the KV_FORBIDDEN message for a user that lacks `right` for a key, a channel or a prefix. */
+export function forbiddenText(user: User, right: Right, name: Uint8Array, noun?: 'channel'): string {
+  const label = noun === undefined ? '' : `the ${noun} `;
+  const what = name.length === 0 ? `all ${noun ?? 'key'}s (the prefix "")` : `${label}'${displayKey(name)}'`;
+  return `user '${user.name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file`;
 }
 
 /**

@@ -466,7 +466,8 @@ export class Durability implements Flushable {
     const { clusterMap, settings } = this.#context;
     if (settings.isWitness || isSameChoice(this.#configuredStore, clusterMap?.store))
       return this.#own?.duplicateClusterWarning ?? null;
-    const both = `this node has ${choiceText(this.#configuredStore)}, but the cluster has ${choiceText(clusterMap?.store)}`;
+    const active = clusterMap?.store ? choiceText(clusterMap.store) : 'not activated a store yet';
+    const both = `this node has ${choiceText(this.#configuredStore)}, but the cluster has ${active}`;
     if (this.#isStandby && clusterMap !== null && !canStore(clusterMap, this.#configuredStore))
       return `${both}; this node is assigned no partitions until it is restarted with the cluster's kind of store`;
     return `${both}; the cluster switches once every data node runs with the same store settings and has opened its store`;

@@ -85,7 +85,7 @@ function pubsub(connection: Connection, [, sent = '', ...names]: Args): Reply | 
         throw new ReplyError(`ERR unknown subcommand or wrong number of arguments for '${sent}'. Try PUBSUB HELP.`);
       return census.list(connection, 'channel', new Glob(names[0] ?? '*'));
     case 'numsub':
-      for (const name of names) if (name !== '') checkKey(connection.user, READ, name);
+      for (const name of names) if (name !== '') checkKey(connection.user, READ, name, 'channel');
       // Socket.IO publishes on the same connection, so a slow node must not delay the later commands.
       return void connection.replyLater(census.count(names), sizeOf(names));
     case 'shardnumsub':

@@ -2,9 +2,16 @@
 import { syntaxError } from '../errors.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { type Reply, ReplySet } from '../reply.ts';
+import { tryInteger } from './arguments.ts';
 import { collectionCommand, drawIndexes, randomCommand, scanCommand } from './collections.ts';
 import { type Args, type Call, type Command, READ_WRITE, WRITE } from './command.ts';
 import { countOf, moveCommand, readCommand, removeCommand } from './elements.ts';
+
+/** Applications rely on the numeric order in which Redis returns up to 512 integers (set-max-intset-entries). */
+function inRedisOrder(members: string[]): string[] {
+  if (members.length > 512 || members.some((member) => tryInteger(member) === null)) return members;
+  return members.toSorted((one, other) => Number(one) - Number(other) || Number(BigInt(one) - BigInt(other)));
+}
 
 function add(overlay: Overlay, key: string, members: Args): number {
   const set = overlay.open(key, 'set');
@@ -38,7 +45,7 @@ function popRandom(overlay: Overlay, [, key = '', countText, extra]: Args, call:
 export const setCommands: readonly Command[] = [
   collectionCommand('sadd', -3, WRITE, 'write', (overlay, args) => add(overlay, args[1] as string, args.slice(2))),
   readCommand('scard', 2, 'set', (set) => set.length),
-  readCommand('smembers', 2, 'set', (set) => new ReplySet(set.members())),
+  readCommand('smembers', 2, 'set', (set) => new ReplySet(inRedisOrder(set.members()))),
   readCommand('sismember', 3, 'set', (set, [member = '']) => Number(set.has(member))),
   readCommand('smismember', -3, 'set', (set, members) => members.map((member) => Number(set.has(member)))),
   scanCommand('sscan', 'set'),

@@ -45,7 +45,7 @@ for (const group of [
 const MISSING_FEATURES: readonly (readonly [names: RegExp, problem: string])[] = [
   [
     /^b(?:rpop|rpoplpush|lmove|[lz]mpop|zpopmin|zpopmax)$/,
-    'is no job queue, because a collection holds at most 1 MiB; use another server for queues',
+    'is no job queue, because a collection holds at most 1 MiB; BLPOP works and is the only blocking pop, but use another server for queues',
   ],
   [
     /^x(?:ack\w*|add|autoclaim|claim|del\w*|group|info|len|pending|range|read\w*|revrange|setid|trim)$/,

@@ -175,9 +175,9 @@ export class Broker {
     const share = this.#context.access.shareOf(user);
     const known = this.#audiences[kind].get(name);
     const glob = kind === 'channel' ? null : (known?.glob ?? new Glob(flatCopyOf(name)));
-    if (glob?.prefix !== '') checkKey(user, READ, glob?.prefix ?? name);
+    if (glob?.prefix !== '') checkKey(user, READ, glob?.prefix ?? name, 'channel');
     else if (!user.may('read', bytesOf('')))
-      throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, 'read', bytesOf('')));
+      throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, 'read', bytesOf(''), 'channel'));
     if (subscriber.size >= SUBSCRIPTIONS_PER_CONNECTION_MAX) throw tooManySubscriptionsError();
     this.#checkLimit('subscription', share);
     const audience = known ?? this.#addAudience(flatCopyOf(name), glob, share);

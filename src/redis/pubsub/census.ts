@@ -72,7 +72,8 @@ export class Census {
 
   /** Returns the distinct channels or patterns that match. As for KEYS, the user needs `read` for the literal prefix. */
   list(connection: Connection, kind: Kind, glob: Glob): Promise<string[]> {
-    return connection.gateway.listings.run({ connection, right: 'read', prefix: glob.prefix }, async () => {
+    const walk = { connection, right: 'read', prefix: glob.prefix, noun: 'channel' } as const;
+    return connection.gateway.listings.run(walk, async () => {
       const matches = new Set<string>();
       const visit = (name: string): unknown => glob.matches(name) && matches.add(name);
       let heldBytes = 0;

@@ -165,3 +165,25 @@ inPlainText('import rejects the target as its source, --resume with a URL, and t
   writeFileSync(join(folder, 'appendonly.aof.manifest'), '');
   t.regex((await run(t, folder)).stderr, /AOF format.*--appendonly yes/);
 });
+
+withRedis('HyperLogLogs are copied with one warning, which a dry run prints too', async (t) => {
+  const { redis, url } = await startRedis(t);
+  await redis.select(5);
+  await redis.set('text', 'HYLL is only the start of this text');
+  t.notRegex((await run(t, `${url}/5`, '--dry-run')).stderr, /HyperLogLog/);
+  await Promise.all(Array.from({ length: 3000 }, (_, index) => redis.pfadd(`visits${index}`, 'a')));
+  for (const options of [['--dry-run'], []]) {
+    const { code, stderr } = await run(t, `${url}/5`, ...options);
+    t.deepEqual([code, stderr.match(/key 'visits\d+' is a HyperLogLog/g)?.length], [0, 1]);
+  }
+  t.is(await client.deletePrefix('redis/{db5}/'), 3001);
+});
+
+test.serial('the advice for an RDB file retains --redis-database, or suggests it', async (t) => {
+  const folder = folderFor(t);
+  const file = join(folder, 'dump.rdb');
+  writeFileSync(file, bytes('REDIS0011\xfa'));
+  for (const path of [file, folder])
+    t.regex((await run(t, path, '--redis-database', '1')).stderr, /`keyval import redis:\S+ --redis-database 1`/);
+  t.regex((await run(t, file)).stderr, /`keyval import redis:\S+`.*--redis-database N/);
+});

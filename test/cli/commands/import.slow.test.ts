@@ -3,8 +3,9 @@ import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { until } from '../../../tools/until.ts';
 import { folderFor, noteWhere } from '../../helpers/notes.ts';
-import { type Ended, keyval, type RunOptions, startKeyval } from '../../helpers/processes.ts';
+import { type Ended, keyval, type RunOptions, servingNode, startKeyval } from '../../helpers/processes.ts';
 
 let node: RunningNode;
 let client: Client<Uint8Array>;
@@ -185,6 +186,17 @@ test.serial('an import interrupted by Ctrl-C exits with 130 and prints the comma
   t.is(code, 130);
   t.regex(stderr, /^keyval: [\d,]+ lines of .* are done .* continue with: keyval import --resume .*rows\.ndjson\n$/);
   t.regex(stdout, /0 failed, not complete\n$/);
+});
+
+test.serial('an import that is interrupted with a batch in flight reports its rows as a lower bound', async (t) => {
+  const { address } = await servingNode(t, ['--max-memory', '16M', '--partitions', '1']);
+  // The first row never fits, so its batch is still being retried when the second row has arrived.
+  const input = `{"key":"large","value":"${'x'.repeat(20_000_000)}"}\n${rows('small', 1)}`;
+  const importer = startKeyval(t, address, ['import', '--format', 'ndjson', '--retry-for', '600s', '-'], { input });
+  await until(async () => (await keyval(t, address, ['get', 'small-0'])).code === 0, { timeoutMs: 120_000 });
+  importer.child.kill('SIGINT');
+  const { stdout, stderr } = await importer.ended;
+  t.regex(stdout, /^imported at least [01] rows? .* not complete\n$/, stderr);
 });
 
 interface WholeNote extends Note {

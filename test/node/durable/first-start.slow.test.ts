@@ -32,6 +32,7 @@ for (const nodes of [1, 3]) {
       ];
       await fresh.sleep(10_000);
       t.deepEqual([fresh.map.store, acknowledged, readyNodes(fresh)], [undefined, [], 0]);
+      for (const seat of fresh.seats) t.notRegex(String(fresh.facts(seat).failure), /no --store/);
       resume();
       await Promise.all(requests);
       t.deepEqual(fresh.storedKeys(), ['a']);
@@ -49,7 +50,7 @@ scenario(
     const [first, second] = fresh.seats as [Seat, Seat];
     first.store.choice = null;
     fresh.boot();
-    t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster has no --store/);
+    t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster has not activated a store yet/);
     t.regex(String(second.node?.obstacles()[0]), /store is not active yet/);
   },
 );

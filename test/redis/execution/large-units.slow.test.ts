@@ -79,6 +79,12 @@ scenario(
   },
 );
 
+scenario('the log says that the keys of a COPY span databases', { partitions: 4 }, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  await redis.call('COPY', 'h', 'h2', 'DB', 3);
+  t.like(c.logged('Redis command rejected'), [{ reason: 'its keys span databases' }]);
+});
+
 scenario('size errors identify the command and its database, even in a pipeline', { partitions: 4 }, async (t, c) => {
   const redis = await new SimGateway(c).connect();
   await redis.pipeline(['SELECT', 1], ['PUBLISH', 'a', 'x'.repeat(MIB + 1)], ['SELECT', 2]);

@@ -9,6 +9,7 @@ import { retryLimitsOf } from '../../bulk/attempts.ts';
 import { type OptionTable, valueOption } from '../../shared/command-line.ts';
 import { decodePassword } from '../../shared/user-options.ts';
 import type { Values } from '../../shared/values.ts';
+import { readInputOptions } from '../options.ts';
 
 export const redisOptionTable: OptionTable = {
   'redis-database': valueOption("Redis: keyval's database, from 0 to 15, that receives the keys", 'DB in the URL'),
@@ -38,7 +39,7 @@ export async function readRedisOptions(text: string, values: Values): Promise<Re
     throw usage('the URL must be redis[s]://[USER:PASSWORD@]HOST[:PORT][/DB]; percent-encode the password');
   const port = Number(url.port || 6379);
   const database = Number(url.pathname.slice(1));
-  const targetDatabase = values.integerInRange('redis-database', 0, DATABASE_PREFIXES.length - 1) ?? database;
+  const targetDatabase = readInputOptions(values).redisDatabase ?? database;
   if (targetDatabase >= DATABASE_PREFIXES.length)
     throw usage(`keyval has no database ${database}; choose one from 0 to 15 with --redis-database`);
   const file = values.text('redis-password-file');

@@ -19,6 +19,7 @@ import { checkAgain, openDatabase, replyError } from './server.ts';
 /** A page of small keys takes three round trips. */
 const PAGE_KEYS = 2000;
 const SHOWN_KEY_LENGTH = 300;
+const HYPERLOGLOG_WARNING = 'is a HyperLogLog; such keys are copied, but PFADD and PFCOUNT work only in Redis';
 
 export interface RedisJob {
   readonly counters: ProgressCounters;
@@ -64,6 +65,7 @@ export class RedisSource {
       signal.throwIfAborted();
     };
     const reader = new KeyReader(redis, name, skip);
+    let hasWarned = false;
     for await (const page of this.#scan(redis, Math.min(keysMax, PAGE_KEYS))) {
       const keys: string[] = [];
       for (const key of page) {
@@ -72,6 +74,9 @@ export class RedisSource {
         else skip(key, 'KV_BAD_KEY', problem);
       }
       for await (const rows of reader.read(keys)) {
+        const example: RedisRow | undefined = hasWarned ? undefined : rows.find(isHyperLogLog);
+        if (example !== undefined) warn(`${describeKey(example.key)} ${HYPERLOGLOG_WARNING}`);
+        hasWarned ||= example !== undefined;
         const lines = rows.map((row) => this.#lineOf(row));
         yield* lines.length > 1 ? [Buffer.concat(lines)] : lines;
       }
@@ -115,6 +120,11 @@ export class RedisSource {
     line.write(tail, line.length - tail.length);
     return line;
   }
+}
+
+/** Redis reports the type as a string, so only the header identifies it. */
+function isHyperLogLog({ value }: RedisRow): boolean {
+  return value[5] === 0 && /^HYLL.\0{3}/.test(String.fromCharCode(...value.subarray(0, 8)));
 }
 
 function describeKey(key: string): string {
