@@ -69,13 +69,13 @@ test.serial('a MULTI block that has too many commands or keys, or that runs for 
   for (const [commands, error] of [
     [Array(10_000).fill(['PING']), /^-EXECABORT/],
     [Array(2).fill(['MGET', ...Array(50_000).fill('k')]), /^-EXECABORT/],
-    // A starved node reaches the block's deadline before its limit.
-    [
-      Array(9999).fill(['INCRBYFLOAT', 'k', '1e4900']),
-      /^-ERR a MULTI block may run for at most 250 ms|^-CLUSTERDOWN .*too little CPU time/,
-    ],
+    [Array(9999).fill(['INCRBYFLOAT', 'k', '1e4900']), /^-ERR a MULTI block may run for at most 250 ms/],
   ] as const) {
-    t.regex(`${(await client.pipeline(['MULTI'], ['SET', 'k', 1], ...commands, ['EXEC'])).at(-1)}`, error);
+    let reply: string;
+    // A starved node reaches the block's deadline before its limit.
+    do reply = `${(await client.pipeline(['MULTI'], ['SET', 'k', 1], ...commands, ['EXEC'])).at(-1)}`;
+    while (reply.includes('too little CPU time'));
+    t.regex(reply, error);
     t.is(await client.call('GET', 'k'), null);
   }
 });

@@ -318,3 +318,13 @@ test.serial(
     t.deepEqual(await inTurn(client, ...allowed), [1, 1, 1, 0, 1, 1]);
   },
 );
+
+replies('only a single star matches an empty member', [
+  ['SADD e ', 1],
+  ['SSCAN e 0 MATCH *', ['0', ['']]],
+  ['SSCAN e 0 MATCH **', ['0', []]],
+]);
+
+replies('MEMORY USAGE without a key fails in a script', [
+  ["EVAL return(redis.pcall('memory','usage')) 0", '-ERR Wrong number of args calling Redis command from script'],
+]);

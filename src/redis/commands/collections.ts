@@ -74,7 +74,8 @@ function scanOptionsOf(args: Args): { glob: Glob; count: number } {
     else if (value !== undefined && option === 'count' && integerOf(value) > 0) count = Number(value);
     else throw syntaxError();
   }
-  return { glob: new Glob(pattern), count: Math.max(count, SCAN_COUNT_MIN) };
+  // In Redis, several stars do not match an empty member.
+  return { glob: new Glob(pattern.replace(/^\*{2,}$/, '?*')), count: Math.max(count, SCAN_COUNT_MIN) };
 }
 
 /** Defines HSCAN, SSCAN or ZSCAN. */

@@ -133,7 +133,8 @@ function callFromScript({ run, script, table, time }: Caller, args: Args): Reply
     const missing = table.missingFeatureOf(optionOf(args[0]));
     return new ReplyError(missing === undefined ? start : `${start}: keyval ${missing}`);
   }
-  if (!hasValidArity(command, args))
+  const lacksKey = command.name === 'memory' && args.length === 2 && optionOf(args[1]) === 'usage';
+  if (lacksKey || !hasValidArity(command, args))
     return new ReplyError('ERR Wrong number of args calling Redis command from script');
   if (command.form === 'connection' ? command.scope !== 'script' : command.form === 'data' && command.prepare)
     return new ReplyError('ERR This Redis command is not allowed from script');

@@ -141,7 +141,8 @@ function largeValues(source: CommandSource): Step[] {
     [['mset', small, source.value(), from, value]],
     [['multi'], ['set', from, value, 'ex', source.time('ex')], ['incr', small], ['exec']],
     [
-      ['set', from, value.slice(1)],
+      // Without its first byte, the value could start with the type mark, whose header counts against the limit.
+      ['set', from, value.slice(0, -1)],
       ['append', from, '!'],
     ],
     [['eval', "return redis.call('set', KEYS[1], ARGV[1])", '1', from, value]],
