@@ -152,7 +152,10 @@ async function playRound(servers: Servers, report: Report, seed: number, round: 
     else await conversation.send(pair, sent);
     if (conversation.hasDiffered) return false;
     if (mode !== 'blocked') await blocked;
-    if (pauseMs !== undefined) await delay(pauseMs);
+    if (pauseMs === undefined) continue;
+    await delay(pauseMs);
+    // Redis's MEMORY USAGE reports an expired key until another command or a background task has removed it.
+    await other[0].call('exists', ...source.allKeys);
   }
   await conversation.send(own, [['publish', source.channel, LAST_MESSAGE], ['quit']]);
   if (!conversation.hasDiffered)
