@@ -23,7 +23,7 @@ export const Redlock: new (
 );
 
 export function isRedisInstalled(): boolean {
-  return referenceRedis() !== undefined || spawnSync('redis-server', ['--version']).status === 0;
+  return spawnSync('redis-server', ['--version']).status === 0;
 }
 
 export class RedisServer implements AsyncDisposable {
