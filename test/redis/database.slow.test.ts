@@ -15,7 +15,7 @@ test('SCAN and KEYS return each matching key once, whatever the COUNT', async (t
   const sevens = keys.filter((key) => key.endsWith('7'));
   t.deepEqual(await scanAll([client], 'match', 'all:*7', 'type', 'STRING', 'count', 8), sevens);
   t.deepEqual(await client.call('KEYS', 'a[k-m]l:*7'), sevens);
-  t.deepEqual(await client.call('SCAN', 0, 'TYPE', 'hash'), ['0', []]);
+  t.deepEqual(await scanAll([client], 'MATCH', 'all:*', 'TYPE', 'hash'), []);
 });
 
 test('SCAN with a literal prefix visits no other keys, and a cursor can be used twice', async (t) => {

@@ -54,26 +54,34 @@ function scriptOf(source: string): Script {
   return { sha: hash('sha1', bytesOf(source)), source };
 }
 
-/** Adds a script to the cache if it compiles, and otherwise returns the error. */
-async function load({ gateway, user }: Connection, script: Script): Promise<ReplyError | null> {
-  const engine = gateway.scripts.engine ?? (await gateway.scripts.loadEngine());
-  for (let limit = new TimeLimit(); gateway.scripts.get(user, script.sha) === undefined; limit = limit.forNextRun(true))
-    try {
-      const error = engine.compile(user.name, script, limit);
-      if (error === null) gateway.scripts.add(user, script);
-      return error;
-    } catch (error) {
-      if (error !== STARVED) throw error;
-      await delay(gateway.node.context.ports.timers, SCRIPT_MS_MAX);
-    }
-  return null;
+/**
+ * Adds a script to the cache if it compiles, and otherwise returns the error. It returns a promise only if it must wait,
+ * because that separates an EVAL from the batch of the commands behind it.
+ */
+function load(
+  connection: Connection,
+  script: Script,
+  limit?: TimeLimit,
+): Promise<ReplyError | null> | ReplyError | null {
+  const { gateway, user } = connection;
+  const { engine } = gateway.scripts;
+  if (engine === null) return gateway.scripts.loadEngine().then(() => load(connection, script));
+  if (gateway.scripts.get(user, script.sha) !== undefined) return null;
+  const runLimit = limit?.forNextRun(true) ?? new TimeLimit();
+  try {
+    const error = engine.compile(user.name, script, runLimit);
+    if (error === null) gateway.scripts.add(user, script);
+    return error;
+  } catch (error) {
+    if (error !== STARVED) throw error;
+    return delay(gateway.node.context.ports.timers, SCRIPT_MS_MAX).then(() => load(connection, script, runLimit));
+  }
 }
 
 function prepareSource(call: Call): Promise<void> | void {
-  const { gateway, user } = call.connection;
   call.script = scriptOf(call.args[1] as string);
-  if (gateway.scripts.engine === null || gateway.scripts.get(user, call.script.sha) === undefined)
-    return load(call.connection, call.script).then(() => undefined);
+  const loading = load(call.connection, call.script);
+  if (loading instanceof Promise) return loading.then(() => undefined);
 }
 
 function prepareSha(call: Call): Promise<void> | void {
