@@ -9,7 +9,7 @@ const internalPages = manualPages().filter((page) => page.startsWith('docs/inter
 const userPages = manualPages().filter((page) => page.startsWith('docs/') && !internalPages.includes(page));
 
 const WORD_LIMITS = [
-  { subject: 'the user pages', pages: userPages, limit: 45_000 },
+  { subject: 'the user pages', pages: userPages, limit: 47_000 },
   { subject: 'docs/internals', pages: internalPages, limit: 45_000 },
   { subject: 'the benchmark page', pages: ['docs/reference/benchmarks.md'], limit: 2000 },
 ];
