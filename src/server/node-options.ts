@@ -495,7 +495,7 @@ export const nodeOptions: NodeOptionTable = {
     name: 'replicas',
     type: integer(1, REPLICAS_MAX),
     defaultValue: DEFAULT_REPLICAS,
-    describe: 'number of copies of each key, at most one per node',
+    describe: 'number of replicas of each key, at most one per node',
   },
   min: {
     name: 'min',

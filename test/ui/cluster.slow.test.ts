@@ -40,7 +40,7 @@ needs('chromium')(
       .waitFor();
     await page.getByRole('img', { name: /^Chart of requests per second\. Highest values: Reads/ }).waitFor();
 
-    await page.getByText('It is normal for a node to hold only backups').waitFor();
+    await page.getByText('It is normal for a node to hold replicas but no primaries').waitFor();
 
     await nodes.node(victim).kill();
     await row('Partition map', victim).getByRole('img', { name: 'missing, changed recently' }).first().waitFor();

@@ -20,7 +20,7 @@ export const removeAction: Action = {
   name: 'remove',
   synopsis: 'remove ADDRESS [--lost [--yes]] [--keep] [--force]',
   summary:
-    "copy a node's replicas to other nodes, then remove the node from the cluster. Waits until that is done or --timeout expires. --lost removes a permanently failed node immediately, and also needs --yes if the node holds the only copy of some data. --keep cancels a removal",
+    "copy a node's replicas to other nodes, then remove the node from the cluster. Waits until that is done or --timeout expires. --lost removes a permanently failed node immediately, and also needs --yes if the node holds the only replica of some data. --keep cancels a removal",
   options: ['lost', 'keep', 'yes', 'force'],
   takesOperand: true,
   check(values, operand) {

@@ -87,7 +87,7 @@ const clusterSettings: readonly ClusterSetting[] = [
   {
     name: 'replicas',
     rule: 'a positive integer',
-    summary: 'the number of copies of each key',
+    summary: 'the number of replicas of each key',
     change: (value) => (/^[1-9]\d{0,2}$/.test(value) ? { replicas: Number(value) } : null),
     shown: ({ replicas }) => `${replicas}`,
   },

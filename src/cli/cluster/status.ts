@@ -110,9 +110,9 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
     node.commander === '' ? NO_COMMANDER_ADVICE : `commander ${node.commander}`,
     `voters ${voters.join(', ')}`,
     `${counted(members.total, 'member')}: ${members.up} up${others === '' ? '' : `, ${others}`}`,
-    `${counted(partitions.total, 'partition')}: ${healthy}${unhealthy === '' ? '' : `, ${unhealthy}`} (${counted(settings.replicas, 'copy', 'copies')}, min ${settings.min})`,
+    `${counted(partitions.total, 'partition')}: ${healthy}${unhealthy === '' ? '' : `, ${unhealthy}`} (${counted(settings.replicas, 'replica')}, min ${settings.min})`,
   ];
-  if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} in progress`);
+  if (partitions.copying) lines.push(`${counted(partitions.copying, 'replica')} catching up`);
   if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');
   if (evictsKeys(settings.eviction))
     lines.push(`Keys with a TTL are evicted near the memory limit (eviction=${settings.eviction})`);

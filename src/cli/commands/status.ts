@@ -41,7 +41,7 @@ export const status: Command = {
   operands: [],
   summary: 'show the state, keys, locks and memory use of every node',
   details:
-    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts all keys that a node holds, including those that it holds as a backup. AS PRIMARY, locks and sessions count only the partitions of which it is the primary.',
+    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary.',
   options: { hot: flag('show the hot keys instead, with their read rates and where they are cached') },
   examples: [
     ['keyval status', 'show one row per node'],
@@ -198,7 +198,7 @@ function storeOf({ endpoint, store }: UpNode): string[] {
   const parts = [
     `${endpoint}: store ${name}`,
     mode === 'off' ? ', not in use' : `, write-${mode}, lag ${lagMs} ms`,
-    backupLagMs > 0 ? ` (${backupLagMs} ms for its backup replicas)` : '',
+    backupLagMs > 0 ? ` (${backupLagMs} ms for its non-primary replicas)` : '',
     reading === undefined ? '' : `; ${readingText(reading)}`,
     loading > 0 ? `; ${counted(loading, 'partition')} to load` : '',
     refusedRows > 0 ? `; rows rejected: ${refusedRows} (${refusedKeys.join(', ')})` : '',

@@ -82,11 +82,11 @@ export interface RemovalOptions {
   readonly to?: string;
   /**
    * Declares the member permanently down, so that it is removed immediately. The request is rejected if the member
-   * holds the only copy of a partition. The default is false.
+   * holds the only replica of a partition. The default is false.
    */
   readonly isLost?: boolean;
   /**
-   * With `isLost`, removes the member even if it holds the only copy of a partition, whose data is then lost. The
+   * With `isLost`, removes the member even if it holds the only replica of a partition, whose data is then lost. The
    * default is false.
    */
   readonly mayLose?: boolean;

@@ -193,7 +193,7 @@ export function upgradeLines(
   if (!cluster?.members.down) return [text];
   const end =
     cluster.partitions.withoutPrimary > 0
-      ? 'as long as it holds the last copy of a partition'
+      ? 'as long as it holds the last replica of a partition'
       : 'until replace-after has passed';
   return [text, `the upgrade waits for a member that is down ${end}`];
 }

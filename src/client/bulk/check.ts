@@ -112,7 +112,7 @@ class PartitionChecker {
       if (one.kind !== 'digest' || one.digest.revision === at) return one;
       const error = new KeyvalError(
         'KV_NO_QUORUM',
-        'this replica lags behind another backup, and the primary cannot send the missing writes',
+        'this replica lags behind another replica, and the primary cannot send the missing writes',
       );
       return { link: one.link, kind: 'failed', error };
     });

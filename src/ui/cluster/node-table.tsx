@@ -13,7 +13,10 @@ const NUMBER_COLUMNS = ['Store lag', 'Primaries', 'Keys', 'As primary', 'Locks',
 export function NodeTable({ status }: { readonly status: StatusDocument }): VNode {
   const hasBackupOnlyNode = status.nodes.some(({ partitions }) => partitions.primary === 0 && partitions.inSync > 0);
   return (
-    <Card title="Nodes" actions={<span class="hint">Keys include backups. Locks are counted at their primary.</span>}>
+    <Card
+      title="Nodes"
+      actions={<span class="hint">Keys are counted on every replica. Locks are counted at their primary.</span>}
+    >
       <Table label="Nodes" columns={[...TEXT_COLUMNS, ...NUMBER_COLUMNS.map((name) => [name, 'number'] as const)]}>
         {status.nodes.map((node) => (
           <NodeRow key={node.address} node={node} isServing={node.address === status.servedBy} />
@@ -21,8 +24,9 @@ export function NodeTable({ status }: { readonly status: StatusDocument }): VNod
       </Table>
       {hasBackupOnlyNode && (
         <p class="hint">
-          It is normal for a node to hold only backups: by default, one node is the primary for all partitions of its
-          group. To distribute the primaries, run <code>keyval cluster settings primaries=spread</code>.
+          It is normal for a node to hold replicas but no primaries: by default, one node is the primary for all
+          partitions of its group. To distribute the primaries, run{' '}
+          <code>keyval cluster settings primaries=spread</code>.
         </p>
       )}
     </Card>

@@ -88,7 +88,7 @@ test('cluster status of a healthy cluster prints a summary and one row per node'
     'commander 127.0.0.1:21901',
     `voters ${addresses.join(', ')}`,
     '3 members: 3 up',
-    '4 partitions: 4 ok (3 copies, min 2)',
+    '4 partitions: 4 ok (3 replicas, min 2)',
     'can lose 1 node and stay available, 2 without losing a key',
   ]);
   const lines = (rows ?? '').split('\n');
@@ -111,7 +111,7 @@ test('cluster status of a degraded cluster lists the down nodes and under-replic
   const text = statusText(await (await adminOf(t, addresses.slice(0, 2), 3000)).views());
   t.regex(text, /\ncommander 127\.0\.0\.1:21902\n/);
   t.regex(text, /\n3 members: 2 up, 1 down\n/);
-  t.regex(text, /\n4 partitions: 2 ok, 1 under-replicated, 1 without primary \(3 copies, min 2\)\n/);
+  t.regex(text, /\n4 partitions: 2 ok, 1 under-replicated, 1 without primary \(3 replicas, min 2\)\n/);
   t.regex(text, /\n127\.0\.0\.3:21902 +silent +- /);
   t.regex(text, /\n127\.0\.0\.3:21902 does not reply: KV_\w+: /);
   t.regex(text, /\n127\.0\.0\.1:21902 is member: it waits for its copies\n/);

@@ -15,7 +15,9 @@ test('a single-node cluster reports that it tolerates no node failure', async (t
   await using client = await connect(address, { timeoutMs: 30_000 });
   const text = statusText(await client.admin().views());
   t.true(
-    text.includes(`\ncommander ${address}\nvoters ${address}\n1 member: 1 up\n4 partitions: 4 ok (3 copies, min 1)\n`),
+    text.includes(
+      `\ncommander ${address}\nvoters ${address}\n1 member: 1 up\n4 partitions: 4 ok (3 replicas, min 1)\n`,
+    ),
   );
   t.regex(text, /\ncan lose 0 nodes and stay available, 0 without losing a key\n/);
   await t.throwsAsync(client.admin().transfer(0), { code: 'KV_NO_QUORUM', message: /no other in-sync replica is up/ });
