@@ -68,6 +68,7 @@ export {
   type RateLimiterOptions,
   type RateLimitResult,
 } from './client/recipes/rate-limiter.ts';
+export type { ScheduledRun, ScheduleOptions } from './client/recipes/schedule.ts';
 export { type AcquireOptions, Semaphore } from './client/recipes/semaphore.ts';
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
 export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';

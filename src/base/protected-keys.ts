@@ -5,3 +5,6 @@ export const KEEP_SUFFIX = '/.keep';
 
 /** The prefix of the keys that hold the votes of elections. Released clients write them without `KEEP_SUFFIX`. */
 export const ELECTION_PREFIX = 'vine/elections/';
+
+/** The prefix of the index of schedules. The permissions for a name also apply to this prefix followed by the name. */
+export const SCHEDULE_INDEX_PREFIX = '.schedules/';

@@ -74,6 +74,7 @@ import { clientValues, type EphemeralValues } from './recipes/ephemeral-values.t
 import { Latch, type LatchOptions } from './recipes/latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from './recipes/once-per.ts';
 import { RateLimiter, type RateLimiterOptions } from './recipes/rate-limiter.ts';
+import { type ScheduledRun, type ScheduleOptions, schedule } from './recipes/schedule.ts';
 import { LimitWarnings, Semaphore } from './recipes/semaphore.ts';
 import { listen } from './requests/aborts.ts';
 import { type BatchOperation, type BatchResult, runBatch } from './requests/batch.ts';
@@ -1140,6 +1141,23 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    */
   rateLimiter(name: string, options: RateLimiterOptions): RateLimiter {
     return new RateLimiter(this.text, name, options);
+  }
+
+  /**
+   * Runs `body` on a schedule until the signal aborts or the client closes. Every process makes this call, and one runs
+   * each occurrence under the lock `name`. Of the occurrences that were missed, only the latest runs. An error of `body`
+   * goes to `onError` or the `warning` event, and does not end the call.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_ABORTED, KV_CLOSED or KV_FORBIDDEN.
+   * @example
+   * ```ts
+   * const shop = kv.namespace('{shop}/');
+   * await shop.schedule('report', { cron: '30 2 * * *', timeZone: 'Europe/Berlin' }, async (run) => {
+   *   await shop.put('report/latest', await compute(), { fence: run });
+   * });
+   * ```
+   */
+  schedule(name: string, options: ScheduleOptions, body: (run: ScheduledRun) => unknown): Promise<never> {
+    return schedule(this.#core, this.text, name, options, body);
   }
 
   /**

@@ -151,6 +151,7 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: true,
   },
+  { files: 'client/recipes/schedule-croner.ts', may: [], mayTypes: ['croner'] },
   { files: 'client/index.ts', may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges], builtins: 'pure' },
   // The worker thread that renews the client's leases is an entry point, so it may import real sockets and clocks.
   {

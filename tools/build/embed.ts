@@ -14,12 +14,13 @@ const require = createRequire(import.meta.url);
 
 /**
  * Rewrites the compiled modules in `dist` to inline what they would load at run time: the package version, `ws`,
- * jsonc-parser, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
+ * croner, jsonc-parser, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
  */
 export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
+  embedCroner(join(dist, 'client/recipes/schedule-croner.js'));
   embedJsonc(join(dist, 'json/jsonc.js'));
   embedLua(join(dist, 'io/lua/wasm-file.js'));
   const { bundleUi } = await import('./ui.ts');
@@ -52,6 +53,15 @@ function embedWs(file: string): void {
   const code = bundle(entry, { format: 'cjs', external: ['bufferutil', 'utf-8-validate'] });
   const body = `/*! ws\n${licence}*/\nconst module = {};\n${code}return module.exports;`;
   writeFileSync(file, `export function evaluateEmbeddedWs(require) {\n${body}\n}\n`);
+}
+
+/** Embeds croner and its licence in a function, so that only programs with a cron expression evaluate it. */
+function embedCroner(file: string): void {
+  if (!existsSync(file)) return;
+  const entry = require.resolve('croner');
+  const licence = readFileSync(join(dirname(entry), '../LICENSE'), 'utf8');
+  const body = `/*! croner\n${licence}*/\nconst module = {};\n${bundle(entry, { format: 'cjs' })}return module.exports;`;
+  writeFileSync(file, `export function evaluateCroner() {\n${body}\n}\n`);
 }
 
 /** Inlines the ES module build of jsonc-parser, with its licence. */

@@ -34,6 +34,7 @@ import type { EphemeralValues } from '../recipes/ephemeral-values.ts';
 import { Latch, type LatchOptions } from '../recipes/latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from '../recipes/once-per.ts';
 import { RateLimiter, type RateLimiterOptions } from '../recipes/rate-limiter.ts';
+import { type ScheduledRun, type ScheduleOptions, schedule } from '../recipes/schedule.ts';
 import { Semaphore } from '../recipes/semaphore.ts';
 import { type BatchOperation, type BatchResult, runBatch } from '../requests/batch.ts';
 import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
@@ -379,6 +380,12 @@ export class Namespace<V = string, Input = V> {
   leaders(name: string, options: MirrorOptions = {}, extra?: unknown): AsyncIterable<Leader<V> | null> {
     rejectExtraArgument('leaders(name, options)', extra, "write for await (const leader of namespace.leaders('name'))");
     return leaders<V>(this, name, options);
+  }
+
+  /** Runs each occurrence of a schedule in one of the processes that make this call. See `Client.schedule`. */
+  async schedule(name: string, options: ScheduleOptions, body: (run: ScheduledRun) => unknown): Promise<never> {
+    const fullName = this.#scope.nameOf('schedule', name);
+    return await schedule(this.#host.core, this.#host.client.text, fullName, options, body, name);
   }
 
   /** Runs `body` unless it has run in the current period, and returns whether it ran. See `Client.oncePer`. */

@@ -64,7 +64,7 @@ export function escapeId(id: string): string {
 }
 
 /** Returns the prefix of a recipe's keys. They are in the same partition as the key `name`. */
-export function statePrefix(name: string, kind: 'barrier' | 'latch' | 'once'): string {
+export function statePrefix(name: string, kind: 'barrier' | 'latch' | 'once' | 'schedule'): string {
   return hasTag(name) ? `${name}/${kind}/` : `${name}/${kind}{${name}}/`;
 }
 

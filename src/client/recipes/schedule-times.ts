@@ -1,0 +1,63 @@
+/** Computes the occurrences of a schedule, as Unix times in milliseconds. */
+import { describeValue } from '../../base/option-table.ts';
+import { usage } from '../../errors.ts';
+import { DURATION_MS_MAX, requireInteger } from './names.ts';
+import { evaluateCroner } from './schedule-croner.ts';
+
+/** @internal */
+export interface Times {
+  /** Identifies the times, and describes them in listings. */
+  readonly spec: string;
+  /** Returns the first occurrence after `afterMs`, or Infinity if there is none. */
+  next(afterMs: number): number;
+}
+
+const CRON_LENGTH_MAX = 512;
+let croner: ReturnType<typeof evaluateCroner> | undefined;
+
+/** @internal Throws KV_USAGE unless the options describe at least one occurrence after `nowMs`. */
+export function parseTimes(
+  call: string,
+  options: { cron?: string; timeZone?: string; everyMs?: number },
+  nowMs: number,
+): Times {
+  const { cron, timeZone = 'UTC', everyMs } = options;
+  if (everyMs !== undefined && cron === undefined && options.timeZone === undefined) {
+    requireInteger(call, 'everyMs', everyMs, DURATION_MS_MAX);
+    return { spec: `every ${everyMs} ms`, next: (afterMs) => (Math.floor(afterMs / everyMs) + 1) * everyMs };
+  }
+  if (cron === undefined || everyMs !== undefined)
+    throw usage(`${call} requires either cron, with an optional timeZone, or everyMs`);
+  try {
+    if (timeZone !== 'UTC') new Date(0).toLocaleString('en', { timeZone });
+  } catch {
+    throw usage(`${call}: timeZone must be an IANA name such as 'Europe/Berlin', got ${describeValue(timeZone)}`);
+  }
+  croner ??= evaluateCroner();
+  try {
+    if (cron.length > CRON_LENGTH_MAX) throw new Error(`it has more than ${CRON_LENGTH_MAX} characters`);
+    // croner would take this for the date of a single run.
+    if (cron.includes(':')) throw new Error('it is a date or a time');
+    const fields = cron.trim().replace(/\s+/g, ' ');
+    const pattern = new croner.Cron(fields, timeZone === 'UTC' ? { utcOffset: 0 } : { timezone: timeZone });
+    const next = (afterMs: number): number => pattern.nextRun(new Date(afterMs))?.getTime() ?? Infinity;
+    if (next(nowMs) === Infinity) throw new Error('it matches no future date');
+    return { spec: `${fields} ${timeZone}`, next };
+  } catch (error) {
+    throw usage(
+      `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message}`,
+    );
+  }
+}
+
+/** @internal Returns the latest occurrence up to `nowMs` by bisection, given that `firstMs` is one of them. */
+export function latestOccurrence(times: Times, firstMs: number, nowMs: number): number {
+  let [latestMs, limitMs] = [firstMs, nowMs];
+  while (latestMs < limitMs && times.next(latestMs) <= limitMs) {
+    const middleMs = Math.floor((latestMs + limitMs) / 2);
+    const nextMs = times.next(middleMs);
+    if (nextMs > middleMs && nextMs <= limitMs) latestMs = nextMs;
+    else limitMs = middleMs;
+  }
+  return latestMs;
+}
