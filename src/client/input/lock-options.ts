@@ -99,6 +99,11 @@ export interface LockOptions extends ConvertOptions {
    */
   readonly delayMs?: number;
   /**
+   * How long the caller may hold the lock, in milliseconds; default: no limit. At the limit, `lock.signal` aborts with
+   * KV_LOCK_LOST. The lock stays held for cleanup, and is lost one lease later unless it has been released.
+   */
+  readonly maxHoldMs?: number;
+  /**
    * A description of the lock's purpose, shown in lock listings. It may have at most 255 bytes and is empty by default.
    */
   readonly label?: string;
@@ -119,6 +124,7 @@ const takeKinds: Kinds<Omit<LockOptions, keyof ConvertOptions>> = {
   leaseMs: number,
   renew: flag,
   delayMs: number,
+  maxHoldMs: number,
   label: text,
   within: anything,
 };
@@ -150,6 +156,7 @@ export interface LockSettings extends WaitSettings {
   readonly minLeaseMs: number;
   readonly renew: boolean;
   readonly delayMs: number;
+  readonly maxHoldMs: number;
   readonly label: string;
   /** `LOCK_SKIPS_GRACE` for a registration (C22), `LOCK_STEALS` for a stolen Web Lock (C30), and otherwise 0. */
   readonly flags: number;
@@ -191,6 +198,8 @@ export function waitSettings(options: ConvertOptions, defaults: Defaults): WaitS
  */
 export function lockSettings(options: LockOptions, defaults: Defaults): LockSettings {
   const { mode = 'exclusive', leaseMs = defaults.leaseMs, renew = true, delayMs = 0, label = '' } = options;
+  const { maxHoldMs = Number.POSITIVE_INFINITY } = options;
+  if (!(maxHoldMs > 0)) throw usage(`maxHoldMs must be above 0, got ${maxHoldMs}; omit it for no limit`);
   if (!Number.isInteger(delayMs) || delayMs < 0 || delayMs > LOCK_DELAY_MS_MAX)
     throw usage(`delayMs must be an integer from 0 to ${LOCK_DELAY_MS_MAX}, got ${delayMs}`);
   if (typeof label !== 'string' || Buffer.byteLength(label) > LABEL_BYTES_MAX)
@@ -202,6 +211,7 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
     minLeaseMs: options.leaseMs ?? 0,
     renew,
     delayMs,
+    maxHoldMs,
     label,
     flags: 0,
     permits: null,

@@ -60,6 +60,12 @@ export class HeldLock<O extends LockOwner = LockOwner> {
    * lock.
    */
   untilMs: number = Number.POSITIVE_INFINITY;
+  /** The `maxHoldMs` of the calls that hold the lock, and when each is reached. A re-entry is keyed by its handle. */
+  limits: Map<object, { readonly ms: number; readonly atMs: number }> | null = null;
+  /** A lower bound for the time at which a limit is reached. After that, the time at which the lock is given up. */
+  limitAtMs: number = Number.POSITIVE_INFINITY;
+  /** The `maxHoldMs` that the holder has exceeded, or 0. */
+  exceededMs = 0;
   /** The lease that was requested, in milliseconds. The lease of the session may be longer (L18). */
   leaseMs = 0;
   /** The ID of the lock's entry in `LockExpiries`, or -1 if it has none. */
@@ -119,6 +125,11 @@ export class HeldLock<O extends LockOwner = LockOwner> {
       if (this.state === 'lost') this.#abort.abort(this.loss?.error);
     }
     return this.#abort.signal;
+  }
+
+  /** The next time at which the lock needs attention although its session is renewed. */
+  get dueMs(): number {
+    return Math.min(this.untilMs, this.limitAtMs);
   }
 
   get keyText(): string {
@@ -274,7 +285,7 @@ export class HeldLocks {
 const IDS = 2 ** 31;
 
 /**
- * The deadlines of locks taken with `renew: false`, ordered so that the next one is found without visiting every lock.
+ * The deadlines of locks with `renew: false` or `maxHoldMs`, ordered so that the next one is found without a search.
  */
 export class LockExpiries {
   /**
@@ -291,13 +302,13 @@ export class LockExpiries {
     return this.#heap.peekDeadline();
   }
 
-  /** Schedules the lock to expire at `held.untilMs`. Call it again if that deadline moves to an earlier time. */
+  /** Schedules the lock to expire at `held.dueMs`. Call it again if that deadline moves to an earlier time. */
   add(held: HeldLock): void {
     this.delete(held);
     this.#lastId = (this.#lastId + 1) % IDS;
     held.expiryId = this.#lastId;
     this.#locks.set(held.expiryId, held);
-    this.#heap.push(held.untilMs, held.expiryId);
+    this.#heap.push(held.dueMs, held.expiryId);
   }
 
   delete(held: HeldLock): void {
@@ -312,11 +323,11 @@ export class LockExpiries {
     while (this.nextMs <= nowMs) {
       const held = this.#locks.get(this.#heap.pop());
       if (held === undefined) continue;
-      if (held.untilMs <= nowMs) {
+      if (held.dueMs <= nowMs) {
         this.delete(held);
         return held;
       }
-      this.#heap.push(held.untilMs, held.expiryId);
+      this.#heap.push(held.dueMs, held.expiryId);
     }
     return null;
   }
@@ -328,6 +339,7 @@ export class LockExpiries {
  * - `lease`: the lease expired in the client before a renewal was acknowledged.
  * - `session`: the node ended the session because it received no renewal for a full lease.
  * - `hang`: the main thread was blocked for longer than `hangBudgetMs`.
+ * - `max-hold`: the lock was still held one lease after `maxHoldMs`.
  * - `broken`: an operator broke the lock.
  * - `closed`: the client was closed.
  * - `release`: the node rejected the release of the lock.
@@ -335,7 +347,7 @@ export class LockExpiries {
  * A failed unconfirmed release is also reported as a loss. In that case, `session`, `broken` and `closed` name the
  * event that occurred before the release was acknowledged.
  */
-export type LossCause = 'lease' | 'session' | 'hang' | 'broken' | 'closed' | 'release';
+export type LossCause = 'lease' | 'session' | 'hang' | 'max-hold' | 'broken' | 'closed' | 'release';
 
 /** The payload of a lock's `lost` event and of the messages on {@link LOCK_LOST_CHANNEL}. */
 export interface LockLoss {

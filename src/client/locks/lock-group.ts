@@ -88,9 +88,9 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
 
   /** True until any lock of the group is released or lost. */
   get held(): boolean {
-    if (this.#isPartlyReleased || this.signal.reason?.code === 'KV_CLOSED') return this.locks.every(({ held }) => held);
+    if (this.#isPartlyReleased || this.signal.aborted) return this.locks.every(({ held }) => held);
     // Process exit releases all locks without aborting their signals, so one lock is also checked directly.
-    return !this.#loss.signal.aborted && this.locks[0]?.held === true;
+    return this.locks[0]?.held === true;
   }
 
   /**
@@ -170,7 +170,7 @@ export async function lockAll<V>(
     for (const key of sortForLocking(keys)) {
       throwIfAborted(stop.signal);
       const waitMs = Math.max(0, untilMs - clock.monotonicMs());
-      const lock = await take(key, { ...settings, waitMs, signal: stop.signal });
+      const lock = await take(key, { ...settings, waitMs, maxHoldMs: Number.POSITIVE_INFINITY, signal: stop.signal });
       taken.set(key, lock);
       lock.assertHeld();
       const lost = lock.grant.signal;
@@ -182,6 +182,8 @@ export async function lockAll<V>(
     }
     const group = new LockGroup(keys.map((key) => taken.get(key) as Lock<V>));
     group.assertHeld();
+    // The wait for the later locks does not count against the limit.
+    for (const lock of group.locks) lock.host.limitHold(lock, settings.maxHoldMs);
     return group;
   } catch (error) {
     for (const lock of taken.values()) await lock[Symbol.asyncDispose]();

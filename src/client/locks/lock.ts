@@ -37,6 +37,8 @@ export interface LockHost<V, Input = V> {
   leaseHolds(held: HeldLock): boolean;
   /** Checks the leases of all locks in the session, and marks the expired locks as lost. */
   checkLeases(): void;
+  /** @internal Starts a handle's `maxHoldMs`. The limit of a re-entry ends with its handle, and the first with the lock. */
+  limitHold(lock: Pick<Lock, 'grant'>, ms: number): void;
   /**
    * Releases the lock. Returns undefined if the release is already queued for sending and there is nothing to wait for.
    */
@@ -221,8 +223,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts with KV_LOCK_LOST when the lock is lost, and with KV_CLOSED when `close` starts to wait for the
-   * lock's callback. Pass it to any work that must stop then.
+   * A signal that aborts with KV_LOCK_LOST when the lock is lost or reaches `maxHoldMs`, and with KV_CLOSED when `close`
+   * starts to wait for the lock's callback. Pass it to any work that must stop then.
    *
    * Reading this property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */
@@ -500,6 +502,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     this.#turn?.end(true);
     this.#released = true;
     held.handles -= 1;
+    held.limits?.delete(this);
     if (held.handles > 0) return undefined;
     this.#isLast = true;
     if (held.unsentWrites !== null) return this.#releaseAfterWrites(options);

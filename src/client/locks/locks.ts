@@ -132,6 +132,7 @@ export class Locks<V> implements LockHost<V> {
     this.#register(held);
     if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     const lock = new Lock(this, held, grant.content);
+    if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
     return settings.fetch && grant.content === null ? this.#fetchValue(lock, settings, grant.awaitsStore) : lock;
   }
 
@@ -149,6 +150,7 @@ export class Locks<V> implements LockHost<V> {
       await lock[Symbol.asyncDispose]();
       throw error;
     });
+    this.limitHold(lock, settings.maxHoldMs);
     return settings.fetch ? this.#fetchValue(lock, settings, false) : lock;
   }
 
@@ -235,7 +237,7 @@ export class Locks<V> implements LockHost<V> {
     const now = this.#now();
     if (now >= this.leaseUntilMs(held.partition)) this.#onLeaseExpired(held.partition);
     else if (now >= held.untilMs) this.#expireLock(held);
-    else return true;
+    else return now < held.limitAtMs || this.#enforceLimits(held, now);
     return false;
   }
 
@@ -266,7 +268,41 @@ export class Locks<V> implements LockHost<V> {
     for (const partition of this.#held.partitions())
       if (nowMs >= this.leaseUntilMs(partition)) this.#onLeaseExpired(partition);
     for (let held = this.#expiries.takeExpired(nowMs); held !== null; held = this.#expiries.takeExpired(nowMs))
-      this.#expireLock(held);
+      if (nowMs >= held.untilMs) this.#expireLock(held);
+      else this.#enforceLimits(held, nowMs);
+  }
+
+  /** @internal */
+  limitHold(lock: Pick<Lock, 'grant'>, ms: number): void {
+    const held = lock.grant;
+    if (ms === Number.POSITIVE_INFINITY || held.exceededMs > 0 || held.state !== 'held') return;
+    const atMs = this.#now() + ms;
+    held.limits ??= new Map();
+    held.limits.set(held.handles > 1 || held.limits.has(held) ? lock : held, { ms, atMs });
+    if (atMs < held.limitAtMs) this.#checkLimitsAt(held, atMs);
+  }
+
+  #checkLimitsAt(held: HeldLock, atMs: number): void {
+    held.limitAtMs = atMs;
+    if (held.dueMs === Number.POSITIVE_INFINITY) return;
+    this.#expiries.add(held);
+    this.#wakeBy(held.dueMs);
+  }
+
+  /** Signals a holder that has reached `maxHoldMs`, and gives its lock up one lease later. Returns whether it is held. */
+  #enforceLimits(held: HeldLock, nowMs: number): boolean {
+    if (held.state === 'released' || held.state === 'lost') return false;
+    if (held.exceededMs === 0) {
+      let first = { ms: 0, atMs: Number.POSITIVE_INFINITY };
+      for (const limit of held.limits?.values() ?? []) if (limit.atMs < first.atMs) first = limit;
+      if (first.atMs <= nowMs) held.exceededMs = first.ms;
+      this.#checkLimitsAt(held, first.atMs + (held.exceededMs > 0 ? held.leaseMs : 0));
+    }
+    if (nowMs >= held.limitAtMs) {
+      held.lose('max-hold', `it was still held one lease after it exceeded maxHoldMs (${held.exceededMs})`);
+      this.#releaseLost(held);
+    } else if (held.exceededMs > 0) held.stop(holdLimitError(held));
+    return held.state === 'held';
   }
 
   /**
@@ -542,6 +578,11 @@ export class Locks<V> implements LockHost<V> {
 
 function lateGrantError({ name }: HeldLock, leaseMs: number): KeyvalError {
   const text = `the lock on ${name} was granted after its lease of ${leaseMs} ms had expired; if the round trip to its node is slow, increase leaseMs`;
+  return new KeyvalError('KV_LOCK_LOST', text);
+}
+
+function holdLimitError({ name, exceededMs, leaseMs }: HeldLock): KeyvalError {
+  const text = `the lock on ${name} has exceeded maxHoldMs (${exceededMs}) and passes on within ${leaseMs} ms; stop the work, or raise maxHoldMs if it needs longer`;
   return new KeyvalError('KV_LOCK_LOST', text);
 }
 

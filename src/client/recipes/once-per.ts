@@ -13,7 +13,10 @@ import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix 
 
 /** The options of `oncePer`. Apart from `periodMs` and `atMostOnce`, they have the same meaning as for a lock. */
 export interface OncePerOptions
-  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'failFast' | 'leaseMs' | 'delayMs' | 'label'> {
+  extends Pick<
+    LockOptions,
+    'waitMs' | 'signal' | 'timeoutMs' | 'failFast' | 'leaseMs' | 'delayMs' | 'maxHoldMs' | 'label'
+  > {
   /** The length of a period in milliseconds. Periods are counted from the Unix epoch, so days start at midnight UTC. */
   readonly periodMs: number;
   /** Whether a run that fails or crashes also uses up its period. By default, another caller may then run again. */
@@ -42,6 +45,7 @@ const table = new OptionTable<OncePerOptions>('oncePer', {
   waitMs: number,
   leaseMs: number,
   delayMs: number,
+  maxHoldMs: number,
   label: text,
 });
 

@@ -12,7 +12,10 @@ import { Permit } from '../locks/permit.ts';
 
 /** The options of `Semaphore.acquire`. Apart from `permits`, they have the same meaning as for a lock. */
 export interface AcquireOptions
-  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'failFast' | 'leaseMs' | 'delayMs' | 'label'> {
+  extends Pick<
+    LockOptions,
+    'waitMs' | 'signal' | 'timeoutMs' | 'failFast' | 'leaseMs' | 'delayMs' | 'maxHoldMs' | 'label'
+  > {
   /** The number of permits to acquire together, from 1 to the semaphore's limit. The default is 1. */
   readonly permits?: number;
 }
@@ -24,6 +27,7 @@ const tryKinds: Kinds<Omit<AcquireOptions, 'waitMs'>> = {
   permits: number,
   leaseMs: number,
   delayMs: number,
+  maxHoldMs: number,
   label: text,
 };
 const acquireTable = new OptionTable<AcquireOptions>('acquire', { ...tryKinds, waitMs: number });

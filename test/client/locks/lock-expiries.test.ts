@@ -5,12 +5,12 @@ import { LockExpiries } from '../../../src/client/locks/held-lock.ts';
 
 test('locks expire in the order of their current deadlines', (t) => {
   const expiries = new LockExpiries();
-  const locks = [10, 20, 30, 40].map((untilMs) => ({ untilMs, expiryId: -1 }) as HeldLock);
+  const locks = [10, 20, 30, 40].map((dueMs) => ({ dueMs, expiryId: -1 }) as HeldLock);
   const [extended, released, unchanged, shortened] = locks as [HeldLock, HeldLock, HeldLock, HeldLock];
   for (const held of locks) expiries.add(held);
-  extended.untilMs = 50;
+  Object.assign(extended, { dueMs: 50 });
   expiries.delete(released);
-  shortened.untilMs = 5;
+  Object.assign(shortened, { dueMs: 5 });
   expiries.add(shortened);
   t.is(expiries.takeExpired(4), null);
   t.is(expiries.takeExpired(49), shortened);
