@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { probe } from '../../tools/cluster/addresses.ts';
-import { reservePort } from '../../tools/reserve-port.ts';
+import { FIRST_PORT, reservePort } from '../../tools/reserve-port.ts';
 
 const COUNT = 100;
 
@@ -16,4 +16,9 @@ test('reservePort returns free ports below the ephemeral range that are unique a
   t.is(new Set(all).size, 2 * COUNT);
   t.true(all.every((port) => port < 32_768));
   for (const port of own) t.is(await probe({ host: '127.0.0.1', port }), 'free');
+});
+
+test('reserved ports start above 10080, the highest port that fetch rejects', async (t) => {
+  t.true(FIRST_PORT > 10_080);
+  t.true((await reservePort()) >= FIRST_PORT);
 });

@@ -65,7 +65,10 @@ async function deployAndVisit(t: ExecutionContext, output: string, script: strin
     child.stdout.on('data', (chunk) => /Listening|Ready/.test(`${chunk}`) && resolve());
     void closed.then(([code]) => reject(new Error(`${script} exited with code ${code} before it listened`)));
   });
-  return (await fetch(`http://127.0.0.1:${port}/visit`)).json();
+  const response = await fetch(`http://127.0.0.1:${port}/visit`).catch((error) => {
+    throw new Error(`the request to ${script} on port ${port} failed: ${error.cause}`);
+  });
+  return response.json();
 }
 
 test.serial('a Nitro production build loads keyval and mounts the unstorage driver', async (t) => {
