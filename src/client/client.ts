@@ -69,6 +69,7 @@ import type { Schema } from './namespaces/schema.ts';
 import { type NamespaceOptions, Scope } from './namespaces/scope.ts';
 import { Barrier } from './recipes/barrier.ts';
 import { CallScope } from './recipes/call-scope.ts';
+import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from './recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './recipes/election.ts';
 import { clientValues, type EphemeralValues } from './recipes/ephemeral-values.ts';
 import { Latch, type LatchOptions } from './recipes/latch.ts';
@@ -1086,6 +1087,35 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    */
   lead<T>(name: string, options: LeadOptions<V>, body: (leadership: Leadership<V>) => Promise<T> | T): Promise<T> {
     return lead(this.#core, this.text, name, options, body);
+  }
+
+  /**
+   * Divides `items` evenly among the callers with this name, and runs `body` for each item that this caller owns. An item
+   * moves only after its body has ended or its lease has expired. A body that throws is reported and restarted.
+   * @throws KeyvalError KV_ABORTED or KV_CLOSED, once all bodies have ended; KV_USAGE if an item is invalid or listed
+   *   twice; KV_FORBIDDEN; any error of the source of the items.
+   * @example
+   * ```ts
+   * const shop = kv.namespace('{shop}/');
+   * await shop.distribute('sync', ['acme', 'globex'], async (tenant, ownership) => {
+   *   while (!ownership.signal.aborted) await shop.put(`state/${tenant}`, await compute(), { fence: ownership });
+   * });
+   * ```
+   */
+  distribute<I extends string | number>(
+    name: string,
+    items: DistributedItems<I>,
+    body: ItemCallback<I>,
+  ): Promise<never>;
+  /** Like the form above, with options. */
+  distribute<I extends string | number>(
+    name: string,
+    items: DistributedItems<I>,
+    options: DistributeOptions<I>,
+    body: ItemCallback<I>,
+  ): Promise<never>;
+  async distribute(name: string, items: DistributedItems<string | number>, ...rest: unknown[]): Promise<never> {
+    return await distribute({ core: this.#core, client: this }, name, items, rest);
   }
 
   /**

@@ -29,6 +29,7 @@ import { LockGroup } from '../locks/lock-group.ts';
 import type { RegisterOptions, Registration } from '../locks/registration.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { Barrier } from '../recipes/barrier.ts';
+import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from '../recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from '../recipes/election.ts';
 import type { EphemeralValues } from '../recipes/ephemeral-values.ts';
 import { Latch, type LatchOptions } from '../recipes/latch.ts';
@@ -373,6 +374,23 @@ export class Namespace<V = string, Input = V> {
     const { core, client } = this.#host;
     const fullName = this.#scope.nameOf('lead', name);
     return lead<unknown, T>(core, client.text, fullName, options, body, this.#valuesOf(name));
+  }
+
+  /** Runs `body` for this caller's share of the items. See `Client.distribute`. */
+  distribute<I extends string | number>(
+    name: string,
+    items: DistributedItems<I>,
+    body: ItemCallback<I>,
+  ): Promise<never>;
+  /** Like the form above, with options. */
+  distribute<I extends string | number>(
+    name: string,
+    items: DistributedItems<I>,
+    options: DistributeOptions<I>,
+    body: ItemCallback<I>,
+  ): Promise<never>;
+  async distribute(name: string, items: DistributedItems<string | number>, ...rest: unknown[]): Promise<never> {
+    return await distribute(this.#host, this.#scope.nameOf('distribute', name), items, rest, name);
   }
 
   /** Iterates over the leaders of an election, with null while there is none. See `Client.leaders`. */

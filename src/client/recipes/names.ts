@@ -64,8 +64,14 @@ export function escapeId(id: string): string {
 }
 
 /** Returns the prefix of a recipe's keys. They are in the same partition as the key `name`. */
-export function statePrefix(name: string, kind: 'barrier' | 'latch' | 'once' | 'schedule'): string {
+export function statePrefix(name: string, kind: 'barrier' | 'distribute' | 'latch' | 'once' | 'schedule'): string {
   return hasTag(name) ? `${name}/${kind}/` : `${name}/${kind}{${name}}/`;
+}
+
+/** Returns what follows `name` in the key of an item's lock. Its tag is the name's, or else the item's, or else the item. */
+export function itemSuffix(name: string, item: string): string {
+  const tag = /^[^{]*\{([^}]+)\}/.exec(item)?.[1] ?? item;
+  return `/item/${escapeId(item)}${hasTag(name) ? '' : `{${tag.toWellFormed()}}`}`;
 }
 
 /** Returns the key of a rate limiter's counter. It has a hash tag only if `name` has one. */
