@@ -22,9 +22,20 @@ export interface TimerHandle {
    * environments that have no process to keep alive.
    */
   keepProcess?(keep: boolean): void;
+  /** Declares the timer a repeating check of `owner`, which the clock of `testCluster` may run late. */
+  markPeriodic?(owner?: object): void;
+  /** Declares that the timer only unblocks other work, so `testCluster` also runs it when real time has passed. */
+  markWatchdog?(): void;
 }
 
+/** The optional members exist only in `testCluster`, whose clock stands still until the test advances it. */
 export interface Timers {
+  /** The timers for pauses that only spread or batch work. They end without time passing. */
+  readonly pauses?: Pick<Timers, 'after'>;
+  /** Stops the clock during an application's callback, which may wait for real I/O. */
+  holdDuring?(work: Promise<unknown>): void;
+  /** Reports that a client is closing, so that its timeout can pass if its callbacks do not end. */
+  onClosing?(closed: Promise<unknown>): void;
   /** Calls `run` once after at least `afterMs`. */
   after(afterMs: number, run: () => void): TimerHandle;
   /** Calls `run` after the current event has been handled and before the next I/O event. */

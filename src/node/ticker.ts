@@ -33,6 +33,7 @@ export class Ticker {
   start(): void {
     this.#tickedMs = this.#clock.monotonicMs();
     this.#timer = this.#timers.after(HEARTBEAT_MS + (this.#hasLeader ? LEADER_WAIT_MS : 0), this.#tick);
+    this.#timer.markPeriodic?.(this);
     this.#hasLeader = false;
   }
 

@@ -40,7 +40,7 @@ export interface SimulateOptions {
   readonly withinSeconds?: number;
   /**
    * Either the fault kinds from which to generate random faults, or an explicit list of faults. An empty list disables
-   * faults.
+   * faults, including clock drift. Otherwise each machine's clock runs up to 8.3 % fast or slow.
    *
    * The default is every kind in `faultKinds` except those that stop a process or destroy data: `crashNode`,
    * `crashClient`, `stopNode`, `killAll`, `wipeDisk` and `damageDisk`. Note that after `crashClient`, pending calls on
@@ -242,7 +242,7 @@ function settingsOf(options: SimulateOptions, world: World): ClusterSettings {
     if (!(Number.isInteger(value) && value >= 1)) throw usage(`${name} must be a positive integer, got ${value}`);
   }
   const fixed = { memoryBytesMax: 0, cluster: 'keyval', secret: null, clusterMap: defaultSettings };
-  return { ...chosen, nodes, partitions, replicas, ...fixed };
+  return { ...chosen, nodes, partitions, replicas, ...fixed, hasExactClocks: options.faults?.length === 0 };
 }
 
 function faultsOf(options: SimulateOptions, { nodes, replicas }: ClusterSettings, world: World): readonly Fault[] {

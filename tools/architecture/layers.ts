@@ -245,6 +245,11 @@ export const layers: readonly Layer[] = [
   },
   { files: 'testing/checkers/', may: ['testing/checkers/', 'base/', 'errors.ts'], builtins: 'all' },
   {
+    files: 'testing/unit/',
+    may: ['testing/', 'node/', 'client/', 'protocol/', 'bulk/', 'base/', 'errors.ts', 'io/net/memory-channel.ts'],
+    builtins: 'all',
+  },
+  {
     files: 'testing/',
     may: [
       'testing/',

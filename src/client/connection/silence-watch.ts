@@ -132,6 +132,7 @@ export class SilenceChecks {
   #schedule(): void {
     if (this.#timer === null) this.#scheduledAtMs = this.#ports.clock.monotonicMs();
     this.#timer ??= this.#ports.timers.after(CHECK_MS, () => this.#check());
+    this.#timer.markPeriodic?.();
     this.#timer.keepProcess?.([...this.#listeners.values()].includes(true));
   }
 

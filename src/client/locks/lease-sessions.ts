@@ -94,6 +94,7 @@ export class LeaseSessions<S extends LeaseSession> {
 
   #startPeriod(): void {
     this.#timer = this.#timers.after(IDLE_PERIOD_MS, () => this.#closeIdle());
+    this.#timer.markPeriodic?.();
     this.#timer.keepProcess?.(false);
   }
 

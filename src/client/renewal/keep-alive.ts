@@ -91,6 +91,7 @@ export class KeepAlive {
       this.#scheduleCheck();
       this.#checkLeases();
     });
+    this.#timer.markPeriodic?.(this.#dispatcher);
     this.#timer.keepProcess?.(this.#keepsProcess);
   }
 

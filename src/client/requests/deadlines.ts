@@ -57,7 +57,10 @@ export class Deadlines {
 
   /** Starts the periodic deadline check unless it is running. The check repeats as long as any request is active. */
   watch(): void {
-    if (this.#timer === null && !this.#stopped) this.#timer = this.#parts.timers.after(SWEEP_MS, this.#onTimer);
+    if (this.#timer === null && !this.#stopped) {
+      this.#timer = this.#parts.timers.after(SWEEP_MS, this.#onTimer);
+      this.#timer.markPeriodic?.();
+    }
     if (!this.#keepsProcess) this.#keepProcess(true);
   }
 

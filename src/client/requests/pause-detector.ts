@@ -59,6 +59,11 @@ export class PauseDetector {
     return nowMs;
   }
 
+  /** Keeps the time since the last observation from counting as a pause, because a test has skipped it. */
+  ignoreGap(): void {
+    this.#observedAtMs = Number.NEGATIVE_INFINITY;
+  }
+
   #measureGap(nowMs: number, unixMs: number): void {
     const fromMs = this.#observedAtMs;
     const gapMs = nowMs - fromMs;

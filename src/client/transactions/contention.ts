@@ -92,6 +92,7 @@ export class LocalTurn {
     this.#timer?.cancel();
     // A longer delay would overflow the timer.
     this.#timer = afterMs < 2 ** 31 ? this.#parts.ports.timers.after(afterMs, () => this.#onTimeout()) : null;
+    if (this.isHeld) this.#timer?.markWatchdog?.();
   }
 
   #onTimeout(): void {

@@ -189,6 +189,7 @@ export async function repeat<T>(
   const { clock, timers, random } = parts.ports;
   let contention = contendedKeys === undefined ? null : new Contention(parts, contendedKeys);
   let delayMs = 0;
+  let retryAtMs = Number.NEGATIVE_INFINITY;
   try {
     for (let attempts = 1; ; attempts += 1) {
       throwIfAborted(parts.signal);
@@ -205,8 +206,10 @@ export async function repeat<T>(
       contention ??= new Contention(parts);
       contention.record(attempt.failure);
       if (attempts >= BACKOFF_FROM_ATTEMPT) delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, random);
-      const hasTime = clock.monotonicMs() + delayMs < contention.deadlineMs;
-      if (hasTime && delayMs > 0) await delay(timers, delayMs);
+      // The pauses also add up to the timeout if they take no time.
+      retryAtMs = Math.max(retryAtMs, clock.monotonicMs()) + delayMs;
+      const hasTime = retryAtMs < contention.deadlineMs;
+      if (hasTime && delayMs > 0) await delay(timers.pauses ?? timers, delayMs);
       if (hasTime && (await contention.wait())) continue;
       throwIfAborted(parts.signal);
       const cause = attempt.conflict;

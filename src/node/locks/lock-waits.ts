@@ -149,6 +149,11 @@ export class LockWaits {
     });
   }
 
+  /** The log time before which no wait times out. */
+  get earliestDeadlineMs(): number {
+    return this.#heap.peekDeadline();
+  }
+
   /** Removes and returns the next waiter that has timed out at log time `nowMs`, or −1 if there is none. */
   takeDue(nowMs: number): number {
     while (this.#heap.size > 0 && this.#heap.peekDeadline() <= nowMs) {

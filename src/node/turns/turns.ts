@@ -146,6 +146,7 @@ export class Turns {
     turn.waiting = null;
     turn.grantedAtMs = this.#context.nowMs;
     this.#endAfter(turn, turn.lastsMs);
+    turn.timer?.markWatchdog?.();
     if (read === null) return;
     if (hasFlag(read.body, TurnFlag.guards)) this.#guard(turn, read);
     this.#serveAfterPendingWrites(turn.primary, read);

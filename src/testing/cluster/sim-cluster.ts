@@ -161,6 +161,7 @@ export class SimCluster {
   }
 
   #createClock(): MachineClock {
+    if (this.settings.hasExactClocks) return new MachineClock(this.world, 1, 0);
     // Clamping puts half of the clocks at the fastest or slowest possible rate, so worst-case drift between two
     // machines is common.
     const draw = this.#random.float() * 4 - 2;

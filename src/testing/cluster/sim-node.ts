@@ -75,7 +75,7 @@ export function startIncarnation(
   return { process, node };
 }
 
-async function bulkWriter(ports: NodePorts, { address, cluster, secret }: NodeSettings): Promise<BulkWriter> {
+export async function bulkWriter(ports: NodePorts, { address, cluster, secret }: NodeSettings): Promise<BulkWriter> {
   const options = { codec: 'buffer', cluster, ...(secret === null ? {} : { secret }) } as const;
   const client = new Client<Uint8Array>(clientSettings<Uint8Array>([address], options, address), ports);
   return bulkWriterOf(client);

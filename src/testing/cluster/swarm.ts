@@ -25,6 +25,8 @@ export interface ClusterSettings {
   readonly connectionsMax: number;
   readonly busyTurn: number;
   readonly timersLateMs: number;
+  /** If true, all clocks show the true time, without drift or offset. */
+  readonly hasExactClocks?: boolean;
   /** The average latency of one disk operation. */
   readonly diskStepMs: number;
   /**

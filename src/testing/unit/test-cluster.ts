@@ -1,0 +1,241 @@
+/** Implements `testCluster`: a real node and real clients, which are connected in memory and share a manual clock. */
+import { onAbort } from '../../base/abort-listeners.ts';
+import { anything, describeValue, OptionTable } from '../../base/option-table.ts';
+import type { Channel, ChannelHandler } from '../../base/ports.ts';
+import { Prng } from '../../base/prng.ts';
+import { Turn } from '../../base/turn.ts';
+import { InlineWorkers } from '../../bulk/worker-pool.ts';
+import { Client } from '../../client/client.ts';
+import type { ClientPorts } from '../../client/connection/node-link.ts';
+import { waitForFirstConnection } from '../../client/first-connection.ts';
+import { type ConnectOptions, clientSettings } from '../../client/input/options.ts';
+import { validateOptions } from '../../client/input/request-options.ts';
+import { Dispatcher } from '../../client/requests/dispatcher.ts';
+import { KeyvalError, usage } from '../../errors.ts';
+import { connectInMemory } from '../../io/net/memory-channel.ts';
+import { Node } from '../../node/node.ts';
+import { HEARTBEAT_MS } from '../../node/peers/peer.ts';
+import type { NodePorts } from '../../node/ports.ts';
+import * as defaults from '../../node/settings.ts';
+import { Ticker } from '../../node/ticker.ts';
+import { POLL } from '../../protocol/opcode.ts';
+import { bulkWriter } from '../cluster/sim-node.ts';
+import { simCrypto, simRandom } from '../world/sim-random.ts';
+import { TestClock } from './test-clock.ts';
+
+/** The options for `testCluster`. */
+export interface TestClusterOptions {
+  /** The time at which the clock starts, from 1971 to 2099. Defaults to `Date.now()`. */
+  readonly now?: Date | number;
+  /**
+   * For how many real milliseconds the clock stands still for a run of a schedule, or for the callbacks of a closing
+   * client. Set it to 0 to test runs that hang. Defaults to 2000.
+   */
+  readonly callbackWaitMs?: number;
+}
+
+const OPTIONS = new OptionTable<TestClusterOptions>('testCluster', { now: anything, callbackWaitMs: anything });
+/** Epochs are positive 32-bit numbers of seconds. */
+const UNIX_MS = { min: Date.UTC(1971), max: Date.UTC(2100) };
+/** The node starts this long before `now`. */
+const START_MS = 3000;
+const ADDRESS = 'test-cluster:6234';
+const SETTINGS: defaults.NodeSettings = {
+  ...defaults.defaultSettings,
+  cluster: defaults.DEFAULT_CLUSTER,
+  address: ADDRESS,
+  members: [ADDRESS],
+  partitions: defaults.defaultPartitionCount(1),
+  replicas: 1,
+  secret: null,
+  memoryBytesMax: 0,
+  connectionsMax: defaults.DEFAULT_CONNECTIONS_MAX,
+  hotReads: 0,
+  version: 'simulated',
+};
+
+/**
+ * Starts a one-node cluster for unit tests, whose clock moves when the test advances it. It uses no sockets, threads or
+ * files.
+ * @throws KeyvalError KV_USAGE if an option is invalid.
+ * @example
+ * ```ts
+ * import { testCluster } from 'keyval/testing';
+ *
+ * await using cluster = await testCluster();
+ * const client = await cluster.client();
+ * await client.put('session', 'ada', { ttlMs: 600_000 });
+ * await cluster.advance(600_000); // The key has expired.
+ * ```
+ */
+export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
+  validateOptions(OPTIONS, options);
+  const { now = Date.now(), callbackWaitMs = 2000 } = options;
+  const unixMs = now?.valueOf();
+  checkMs('testCluster: now (a Date or Unix time in the years 1971 to 2099)', unixMs, UNIX_MS.min, UNIX_MS.max - 1);
+  checkMs('testCluster: callbackWaitMs', callbackWaitMs, 0, 2 ** 31 - 1);
+  const cluster = new TestCluster(unixMs - START_MS, callbackWaitMs);
+  await cluster.advance(START_MS);
+  return cluster;
+}
+
+function checkMs(name: string, ms: number, min: number, max: number): void {
+  if (!(Number.isInteger(ms) && ms >= min && ms <= max))
+    throw usage(`${name} must be an integer from ${min} to ${max} milliseconds, got ${describeValue(ms)}`);
+}
+
+/** The cluster that `testCluster` returns. */
+export class TestCluster implements AsyncDisposable {
+  readonly #clock: TestClock;
+  readonly #startUnixMs: number;
+  readonly #node: Node;
+  readonly #random = simRandom(new Prng(1));
+  /** For each client, the controller that crashes it. */
+  readonly #clients: Map<Pick<Client, 'close' | 'dispatcher'>, AbortController> = new Map();
+  /** No ticks are skipped before this time. */
+  #busyUntilMs: number = START_MS;
+  #lockPositions = 0;
+  #isClosed = false;
+
+  /** @internal */
+  constructor(startUnixMs: number, callbackWaitMs: number) {
+    this.#startUnixMs = startUnixMs;
+    this.#clock = new TestClock(callbackWaitMs, (limitMs, targetMs) => this.#jump(limitMs, targetMs));
+    const ports: NodePorts = {
+      ...this.#createPorts(),
+      log: { write: () => undefined },
+      workers: new InlineWorkers(),
+      lookUps: { hosts: async () => [], services: async () => [] },
+      disk: null,
+      openBulkWriter: () => bulkWriter(ports, SETTINGS),
+      processFacts: () => ({ pid: 1, cpuMicros: 0, residentBytes: 0 }),
+    };
+    this.#node = new Node(SETTINGS, ports);
+    this.#node.start();
+  }
+
+  /** The cluster's Unix time in milliseconds. */
+  get now(): number {
+    return this.#startUnixMs + this.#clock.nowMs;
+  }
+
+  /**
+   * Connects a client, which stands for one process of the application. It takes the options of `connect`.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_CLOSED if the cluster is closed.
+   */
+  client(options?: ConnectOptions<string> & { readonly codec?: 'string' }): Promise<Client<string>>;
+  /** Connects a client whose values are bytes. */
+  client(options: ConnectOptions<Uint8Array> & { readonly codec: 'buffer' }): Promise<Client<Uint8Array>>;
+  /** Connects a client whose values have the type `V`. */
+  client<V = unknown>(options: ConnectOptions<V>): Promise<Client<V>>;
+  async client<V>(options: ConnectOptions<V> = {}): Promise<Client<V>> {
+    if (this.#isClosed) throw new KeyvalError('KV_CLOSED', 'the test cluster is closed; start another one');
+    const crash = new AbortController();
+    const settings = clientSettings([ADDRESS], options, `client-${this.#clients.size + 1}`);
+    const client = new Client<V>(settings, this.#createPorts(crash.signal));
+    this.#clients.set(client, crash);
+    await waitForFirstConnection(client, settings, options.signal);
+    return client;
+  }
+
+  /**
+   * Moves the clock forward by `ms` milliseconds. Everything that becomes due happens at its time and in order.
+   * `advance(0)` only completes the work that is in flight.
+   * @throws KeyvalError KV_USAGE if `ms` is not a non-negative integer, or leads beyond the year 2099.
+   */
+  async advance(ms: number): Promise<void> {
+    checkMs('advance: the duration', ms, 0, UNIX_MS.max - this.now);
+    await this.#clock.advance(ms);
+  }
+
+  /**
+   * Stops a client as if its process was killed. Its calls never settle, and its locks remain until their leases expire.
+   * @throws KeyvalError KV_USAGE if the client does not belong to this cluster.
+   */
+  async crash<V>(client: Client<V>): Promise<void> {
+    const crash = this.#clients.get(client);
+    if (crash === undefined) throw usage("crash: the argument must be a result of this cluster's client()");
+    crash.abort();
+    client.close = (): Promise<void> => Promise.resolve();
+    for (const [timer, owner] of this.#clock.periodic)
+      if (owner instanceof Dispatcher && owner.ports.clock === client.dispatcher.ports.clock)
+        this.#clock.periodic.delete(timer);
+  }
+
+  /** Closes all clients. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all([...this.#clients.keys()].map((client) => client.close()));
+  }
+
+  /** Calls `close` at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #createPorts(crash?: AbortSignal): ClientPorts {
+    const timers = this.#clock.createTimers(crash);
+    const connect = async (handlerOf: (channel: Channel) => ChannelHandler): Promise<Channel> => {
+      await new Promise<void>(timers.soon);
+      const channel = connectInMemory(ADDRESS, (far) => this.#node.accept(far), handlerOf);
+      if (crash) onAbort(crash, () => channel.destroy());
+      return channel;
+    };
+    return {
+      timers,
+      clock: { monotonicMs: () => this.#clock.nowMs, unixMs: () => this.now },
+      random: this.#random,
+      crypto: simCrypto,
+      turn: new Turn(timers.soon),
+      transport: { connect: (_address, handlerOf) => connect(handlerOf) },
+    };
+  }
+
+  /** Moves the clock, and leaves the node and the sessions as the skipped renewals and polls would have. */
+  #jump(limitMs: number, targetMs: number): void {
+    const clock = this.#clock;
+    const { context } = this.#node;
+    const dispatchers = [...clock.periodic.values()].filter((owner) => owner instanceof Dispatcher);
+    const gapMs = Math.max(1, Math.min(limitMs - clock.nowMs, this.#idleMs(dispatchers)));
+    clock.nowMs += gapMs;
+    context.touch();
+    for (const { session, links } of dispatchers) {
+      session.pauses.ignoreGap();
+      for (const link of links) for (const sent of link.pending) if (sent.opcode === POLL) sent.deadlineMs += gapMs;
+      for (const partition of session.attached()) {
+        if (!context.primaries[partition]?.sessions.renew(session.id)) continue;
+        session.at(partition).renewed(targetMs + session.leaseMs);
+        session.confirm(partition, clock.nowMs, clock.nowMs);
+      }
+    }
+    for (const feeds of context.primaries.flatMap((primary) => primary?.state.feeds ?? []))
+      for (let index = 0; index < feeds.capacity; index += 1) {
+        const feed = feeds.at(index);
+        if (feed !== null) feed.usedAtSeconds += Math.floor(gapMs / 1000);
+      }
+    // The node ticks after every jump, so that its deadlines are exact.
+    for (const [timer, owner] of clock.periodic) if (owner instanceof Ticker) timer.atMs = clock.nowMs;
+  }
+
+  /** Returns for how long the node needs no tick. */
+  #idleMs(dispatchers: readonly Dispatcher[]): number {
+    const { nowMs } = this.#clock;
+    let deadSessions = -dispatchers.flatMap(({ session }) => session.attached()).length;
+    let lockPositions = 0;
+    let dueMs = Number.POSITIVE_INFINITY;
+    for (const { state, locks, applied } of this.#node.context.primaries.filter((primary) => primary !== null)) {
+      const { requests, waiting } = state.locks;
+      deadSessions += state.attachments.size;
+      dueMs = Math.min(dueMs, state.keys.earliestDeadlineMs());
+      for (const request of requests.abandoned) dueMs = Math.min(dueMs, requests.untilMs(request));
+      if (waiting === 0) continue;
+      lockPositions += applied;
+      dueMs = Math.min(dueMs, locks.waits.earliestDeadlineMs);
+    }
+    // A change near a waiting request may have completed a deadlock.
+    if (lockPositions > 0 && lockPositions !== this.#lockPositions)
+      this.#busyUntilMs = nowMs + SETTINGS.deadlockAfterMs + 2 * SETTINGS.deadlockPeriodMs;
+    this.#lockPositions = lockPositions;
+    return deadSessions > 0 || nowMs < this.#busyUntilMs ? Math.min(HEARTBEAT_MS, dueMs - this.now) : dueMs - this.now;
+  }
+}
