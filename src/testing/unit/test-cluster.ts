@@ -234,7 +234,7 @@ export class TestCluster implements AsyncDisposable {
     }
     // A change near a waiting request may have completed a deadlock.
     if (lockPositions > 0 && lockPositions !== this.#lockPositions)
-      this.#busyUntilMs = nowMs + SETTINGS.deadlockAfterMs + 2 * SETTINGS.deadlockPeriodMs;
+      this.#busyUntilMs = nowMs + SETTINGS.deadlockAfterMs + SETTINGS.deadlockPeriodMs;
     this.#lockPositions = lockPositions;
     return deadSessions > 0 || nowMs < this.#busyUntilMs ? Math.min(HEARTBEAT_MS, dueMs - this.now) : dueMs - this.now;
   }

@@ -90,7 +90,8 @@ test('waitMs, renew: false and deadlock detection take effect at their time', as
   const crossed = [outcomeOf(cluster, cross(a, 'x', 'y')), outcomeOf(cluster, cross(b, 'y', 'x'))];
   await cluster.advance(DAY_MS);
   t.deepEqual(await Promise.all(waits), ['KV_LOCK_BUSY at 7', 'KV_LOCK_BUSY at 40001', 'ok at 50003']);
-  t.regex((await Promise.all(crossed)).sort().join(), /^KV_DEADLOCK at (1?\d{3}),ok at \1$/);
+  // The victim of the first search retries for 3 s.
+  t.regex((await Promise.all(crossed)).sort().join(), /^KV_DEADLOCK at (4\d{3}),ok at \1$/);
 });
 
 test('contended transactions and locks with real I/O complete without time passing', async (t) => {
