@@ -68,6 +68,7 @@ import { Namespace } from './namespaces/namespace.ts';
 import type { Schema } from './namespaces/schema.ts';
 import { type NamespaceOptions, Scope } from './namespaces/scope.ts';
 import { Barrier } from './recipes/barrier.ts';
+import { CachedCalls, type CachedOptions } from './recipes/cached.ts';
 import { CallScope } from './recipes/call-scope.ts';
 import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from './recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './recipes/election.ts';
@@ -940,6 +941,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
       client: this as NamespaceHost['client'],
       core,
       bytes: this.#createView({ codec: bufferCodec }),
+      cached: new CachedCalls(core),
       unsent: new Map(),
     };
     return this.#namespaceHost;
@@ -1157,6 +1159,21 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    */
   latch(name: string, count: number, options: LatchOptions = {}): Latch {
     return new Latch(this.#core, this.text, name, count, options);
+  }
+
+  /**
+   * Returns the value of a key. If it is missing, one caller in the cluster runs `compute` and stores the result, which
+   * may be null, unless the key was written or deleted meanwhile. During an outage, each process computes the value.
+   * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_USAGE if the result is undefined or cannot be encoded. An
+   *   error thrown by `compute` is rethrown to all callers of this client that waited for it.
+   * @example
+   * ```ts
+   * const page = await kv.cached('pages/home', { ttlMs: 60_000, staleMs: 10_000 }, () => compute());
+   * ```
+   */
+  cached<T extends V | null>(key: Key, options: CachedOptions, compute: () => PromiseLike<T> | T): Promise<T> {
+    const host = this.namespaceHost;
+    return host.cached.get(host, new Scope('', this.#codec, null, host.core.warn), key, options, compute) as Promise<T>;
   }
 
   /**

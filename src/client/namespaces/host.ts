@@ -7,6 +7,7 @@ import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { RequestOptions, WriteOptions } from '../input/request-options.ts';
+import type { CachedCalls } from '../recipes/cached.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import type { Scope } from './scope.ts';
 
@@ -16,6 +17,7 @@ export interface NamespaceHost {
   readonly core: ClientCore<unknown>;
   /** Reads and writes values as bytes, which the namespace encodes, decodes and validates. */
   readonly bytes: ClientView<Uint8Array>;
+  readonly cached: CachedCalls;
   /** By `keyText`, a promise that resolves when the last write that awaits its validation has been sent or has failed. */
   readonly unsent: Map<string, Promise<void>>;
 }

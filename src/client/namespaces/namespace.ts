@@ -29,6 +29,7 @@ import { LockGroup } from '../locks/lock-group.ts';
 import type { RegisterOptions, Registration } from '../locks/registration.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { Barrier } from '../recipes/barrier.ts';
+import type { CachedOptions } from '../recipes/cached.ts';
 import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from '../recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from '../recipes/election.ts';
 import type { EphemeralValues } from '../recipes/ephemeral-values.ts';
@@ -391,6 +392,14 @@ export class Namespace<V = string, Input = V> {
   ): Promise<never>;
   async distribute(name: string, items: DistributedItems<string | number>, ...rest: unknown[]): Promise<never> {
     return await distribute(this.#host, this.#scope.nameOf('distribute', name), items, rest, name);
+  }
+
+  /** Returns the value of a key, which one caller computes if it is missing or invalid. See `Client.cached`. */
+  cached(key: Key, options: CachedOptions, compute: () => PromiseLike<Input> | Input): Promise<V>;
+  /** Like the other form, for a computation that can return null, which the schema need not accept. */
+  cached(key: Key, options: CachedOptions, compute: () => PromiseLike<Input | null> | Input | null): Promise<V | null>;
+  cached(key: Key, options: CachedOptions, compute: () => unknown): Promise<unknown> {
+    return this.#host.cached.get(this.#host, this.#scope, key, options, compute);
   }
 
   /** Iterates over the leaders of an election, with null while there is none. See `Client.leaders`. */

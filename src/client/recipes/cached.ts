@@ -1,0 +1,260 @@
+/** Implements `cached`. Every call reads the key, and the calls of one client that miss share a flight. */
+import { describeValue, number, OptionTable } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { delay, withTimeout } from '../../waiting.ts';
+import type { ClientCore } from '../client-core.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { contexts } from '../locks/flows.ts';
+import type { Lock } from '../locks/lock.ts';
+import type { NamespaceHost } from '../namespaces/host.ts';
+import type { Scope } from '../namespaces/scope.ts';
+import { throwIfAborted } from '../requests/aborts.ts';
+import { CachedEntry, isBypassed, type Result } from './cached-entry.ts';
+import { CallScope } from './call-scope.ts';
+import { DURATION_MS_MAX, requireBody, requireInteger } from './names.ts';
+
+/** The options of `cached`. `timeoutMs` applies to each request, and `signal` ends only this caller's wait. */
+export interface CachedOptions extends Pick<RequestOptions, 'timeoutMs' | 'signal'> {
+  /** How long a computed value is fresh, in milliseconds. */
+  readonly ttlMs: number;
+  /** How much longer the value is served while one caller refreshes it, in milliseconds. The default is 0. */
+  readonly staleMs?: number;
+  /** How long a miss waits for the value, in milliseconds. The default is 30,000, and the maximum one hour. */
+  readonly waitMs?: number;
+}
+
+/** This outlasts the default lease of a process that has crashed. Every computation gets at least this long. */
+const WAIT_MS = 30_000;
+const WAIT_MS_MAX = 3_600_000;
+const REFRESH_PAUSE_MS = 1000;
+const WARNING_INTERVAL_MS = 60_000;
+const { failFast: _, ...kinds } = requestKinds;
+const table = new OptionTable<CachedOptions>('cached', { ...kinds, ttlMs: number, staleMs: number, waitMs: number });
+
+interface Job {
+  readonly entry: CachedEntry;
+  readonly compute: () => unknown;
+  readonly storedMs: number;
+  readonly limitMs: number;
+}
+
+/** One attempt to obtain a missing value. Its times are values of `CachedCalls.#sequence`. */
+interface Flight {
+  /** The revision to replace. It is 0n if the key could not be claimed, and `unknown` if it could not be read. */
+  revision: bigint | 'claiming' | 'unknown';
+  readonly startedAt: number;
+  endedAt: number;
+  readonly result: Promise<Result>;
+}
+
+/** The latest flight of a key. It is retained for the calls whose read is pending when it ends. */
+interface Slot extends Disposable {
+  users: number;
+  flight?: Flight;
+}
+
+/** @internal The `cached` calls of one client and all its namespaces. */
+export class CachedCalls {
+  readonly #core: ClientCore<unknown>;
+  readonly #slots: Map<string, Slot> = new Map();
+  readonly #refreshes: Set<string> = new Set();
+  readonly #warnedAtMs: Map<string, number> = new Map();
+  #sequence = 0;
+
+  constructor(core: ClientCore<unknown>) {
+    this.#core = core;
+  }
+
+  async get(
+    host: NamespaceHost,
+    scope: Scope<unknown>,
+    key: Key,
+    options: CachedOptions,
+    compute: () => unknown,
+  ): Promise<unknown> {
+    requireBody('cached(key, { ttlMs }, compute)', compute);
+    validateOptions(table, options);
+    requireInteger('cached', 'ttlMs', options?.ttlMs, DURATION_MS_MAX);
+    const { ttlMs, staleMs = 0, waitMs = WAIT_MS, timeoutMs, signal } = options;
+    if (staleMs !== 0) requireInteger('cached', 'a non-zero staleMs', staleMs, DURATION_MS_MAX);
+    requireInteger('cached', 'waitMs', waitMs, WAIT_MS_MAX);
+    const entry = new CachedEntry(host, scope, key, timeoutMs);
+    const job = { entry, compute, storedMs: ttlMs + staleMs, limitMs: Math.max(waitMs, WAIT_MS) };
+    const { clock, timers } = this.#core.dispatcher.ports;
+    using slot = this.#useSlot(entry.key);
+    for (let calledAt = ++this.#sequence, untilMs: number | undefined; ; ) {
+      const reading = await entry.read(signal).catch((error) => this.#bypass(entry, error));
+      throwIfAborted(signal);
+      if (reading?.hit) {
+        // A refresh runs beside its caller, so it must not re-enter that caller's locks.
+        if (reading.hit.leftMs < staleMs)
+          void contexts.run({ body: undefined, call: undefined }, () => this.#refresh(job, reading.revision));
+        return reading.hit.value;
+      }
+      const revision = reading?.revision ?? 'unknown';
+      const latest = slot.flight;
+      const isJoined =
+        latest !== undefined &&
+        calledAt < latest.endedAt &&
+        (calledAt < latest.startedAt || latest.revision === 'claiming' || latest.revision === revision);
+      const flight = isJoined ? latest : this.#startFlight(job, revision);
+      // Without a claim, a delete since the start of the flight would go unnoticed, so this call needs the next one.
+      const isOutdated = flight.revision === 0n && flight.startedAt < calledAt;
+      untilMs ??= clock.monotonicMs() + waitMs;
+      const ms = Math.max(0, untilMs - clock.monotonicMs());
+      const result = await withTimeout(flight.result, {
+        timers,
+        ms,
+        signal,
+        timeoutError: () => lateError(entry, waitMs),
+      });
+      try {
+        if (!isOutdated) return await entry.decode(result, signal);
+      } catch (error) {
+        // The flight may belong to a namespace with another schema.
+        if (!isJoined) throw error;
+      }
+      calledAt = flight.endedAt;
+    }
+  }
+
+  #useSlot(key: Key): Slot {
+    const name = keyText(key);
+    const slot: Slot = this.#slots.get(name) ?? {
+      users: 0,
+      [Symbol.dispose]: () => void (--slot.users === 0 && this.#slots.delete(name)),
+    };
+    this.#slots.set(name, slot);
+    slot.users += 1;
+    return slot;
+  }
+
+  #startFlight(job: Job, revision: Flight['revision']): Flight {
+    const slot = this.#useSlot(job.entry.key);
+    const { promise, resolve } = Promise.withResolvers<Result>();
+    const flight: Flight = { revision, startedAt: ++this.#sequence, endedAt: Infinity, result: promise };
+    slot.flight = flight;
+    const onEnd = (): void => {
+      flight.endedAt = ++this.#sequence;
+      slot[Symbol.dispose]();
+    };
+    resolve(this.#fill(job, flight).finally(onEnd));
+    return flight;
+  }
+
+  /** Returns the result of another process, or else computes it. */
+  async #fill(job: Job, flight: Flight): Promise<Result> {
+    const { entry } = job;
+    let revision = typeof flight.revision === 'bigint' ? flight.revision : 0n;
+    let lock: Lock<unknown> | null = null;
+    let awaited = 0n;
+    const preparing = this.#core.drain.enter([]);
+    try {
+      while (flight.revision !== 'unknown') {
+        if (revision === 0n) {
+          flight.revision = 'claiming';
+          revision = await entry.claim();
+        }
+        flight.revision = revision;
+        // Read locks wake all waiters together. If there is still no value, they queue, or they would block each other.
+        lock = await entry.lock(revision, awaited === revision ? {} : { waitMs: 0 });
+        if (lock === null) {
+          awaited = revision;
+          release(await entry.lock(revision, { mode: 'read' }));
+        }
+        const reading = await entry.read();
+        if (reading.hit) {
+          release(lock);
+          return reading.hit.result;
+        }
+        if (lock !== null && reading.revision === revision) break;
+        revision = reading.revision;
+        lock = release(lock);
+      }
+    } catch (error) {
+      lock = release(lock);
+      if (revision !== awaited && !isBypassed(error)) await entry.unclaim(revision);
+      flight.revision = revision;
+      this.#bypass(entry, error);
+    } finally {
+      preparing[Symbol.dispose]();
+    }
+    return (await this.#compute(job, revision, lock).finally(() => release(lock))).result;
+  }
+
+  /** Computes and stores the value. If that takes too long, this fails, but a late result is still stored. */
+  async #compute(
+    { entry, compute, storedMs, limitMs }: Job,
+    revision: bigint,
+    lock: Lock<unknown> | null,
+  ): Promise<{ result: Result; isStored: boolean }> {
+    const { drain, dispatcher, settings, onClose } = this.#core;
+    const { timers } = dispatcher.ports;
+    const work = drain.track(async () => {
+      let isStored = false;
+      try {
+        const result = await entry.encode(await compute());
+        if (revision !== 0n)
+          isStored =
+            (await entry.store(revision, result, storedMs).catch((error) => this.#bypass(entry, error))) ?? false;
+        return { result, isStored };
+      } finally {
+        if (!isStored && (lock?.held ?? revision !== 0n)) await entry.unclaim(revision);
+      }
+    });
+    const closing = Promise.withResolvers<Awaited<typeof work>>();
+    const timeoutError = (): KeyvalError =>
+      new KeyvalError('KV_CLOSED', `the client was closed during the computation of ${formatKey(entry.key)}`);
+    const unlisten = onClose(() =>
+      closing.resolve(withTimeout(work, { timers, ms: Math.min(settings.timeoutMs, limitMs), timeoutError })),
+    );
+    const limit = { timers, ms: limitMs, timeoutError: () => lateError(entry, limitMs) };
+    return withTimeout(Promise.race([work, closing.promise]), limit).finally(unlisten);
+  }
+
+  /** Replaces a stale value. After a failure it retains the lock for a while, so that all processes pause. */
+  async #refresh(job: Job, revision: bigint): Promise<void> {
+    const { entry } = job;
+    const name = `${revision}/${keyText(entry.key)}`;
+    if (this.#refreshes.has(name)) return;
+    this.#refreshes.add(name);
+    using call = new CallScope(this.#core, 'a refresh', undefined);
+    let lock: Lock<unknown> | null = null;
+    let isDone = false;
+    try {
+      lock = await entry.lock(revision, { waitMs: 0 });
+      if (lock !== null)
+        isDone = (await entry.read()).revision !== revision || (await this.#compute(job, revision, lock)).isStored;
+    } catch (cause) {
+      const text = `cached could not refresh ${formatKey(entry.key)}, and serves the stale value until it expires: ${cause instanceof Error ? cause.message : describeValue(cause)}`;
+      const code = cause instanceof KeyvalError ? cause.code : 'KV_USAGE';
+      if (!call.signal.aborted) this.#core.warn(new KeyvalError(code, text, { cause }));
+    }
+    if (!isDone) await delay(this.#core.dispatcher.ports.timers, REFRESH_PAUSE_MS, call.signal);
+    release(lock);
+    this.#refreshes.delete(name);
+  }
+
+  /** Rethrows `cause`, unless the call can continue without the cluster. */
+  #bypass(entry: CachedEntry, cause: unknown): undefined {
+    if (!isBypassed(cause)) throw cause;
+    const nowMs = this.#core.dispatcher.ports.clock.monotonicMs();
+    if (nowMs - (this.#warnedAtMs.get(cause.code) ?? -Infinity) < WARNING_INTERVAL_MS) return;
+    this.#warnedAtMs.set(cause.code, nowMs);
+    const text = `cached cannot share the value of ${formatKey(entry.key)}, so each process computes it: ${cause.message}`;
+    this.#core.warn(new KeyvalError(cause.code, text, { cause }));
+  }
+}
+
+/** Starts to release a lock. Its loss is harmless, and no caller has to wait for the reply. */
+function release(lock: Lock<unknown> | null): null {
+  lock?.release().catch(() => undefined);
+  return null;
+}
+
+function lateError({ key }: CachedEntry, waitMs: number): KeyvalError {
+  const text = `the value of ${formatKey(key)} was not computed within ${waitMs} ms; check its source, or raise waitMs`;
+  return new KeyvalError('KV_LOCK_BUSY', text);
+}
