@@ -9,9 +9,11 @@ import { promisify } from 'node:util';
 import test from 'ava';
 import { codes, type RunningNode, startNode } from '../src/index.ts';
 import { addAdapterLibraries, commandEnvironment, install, publishedFiles, root } from './helpers/installed-package.ts';
-import { brokenLinks } from './helpers/manual.ts';
+import { brokenLinks, type CodeBlock, codeBlocks } from './helpers/manual.ts';
 
 const PORT = 26_400;
+/** The programs of these pages need credentials or a signal, so they have their own tests in test/examples/. */
+const SEPARATELY_RUN_PAGES = ['docs/operations/production.md', 'docs/guide/service.md'];
 const run = promisify(execFile);
 const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT}`);
 /** Returns the paths of the files in `folder` that end with `ending`, relative to the repository root. */
@@ -36,13 +38,19 @@ function blocks(text: string, language: string): string[] {
     .map(([, , code]) => code as string);
 }
 
+/** Returns the programs of a page. The TypeScript in docs/internals consists of excerpts from the source. */
+function programsIn(path: string): CodeBlock[] {
+  const languages = path.startsWith('docs/internals/') ? ['js'] : ['js', 'ts'];
+  return codeBlocks(path).filter(({ language }) => languages.includes(language));
+}
+
 function linesIn(text: string, language: string, start: string): string[] {
   return blocks(text, language).flatMap((block) => block.split('\n').filter((line) => line.startsWith(start)));
 }
 
 /**
  * The `keyval` commands of a page, except those that need a password, a cluster with TLS, or a lock held by the caller.
- * examples/security-pages.slow.test.ts runs the commands of users.md and tls.md.
+ * examples/security-pages.slow.test.ts runs the commands of users.md and production.md.
  */
 function commandsIn(text: string): string[] {
   const lines = ['keyval ', 'npx --offline keyval '].flatMap((start) => linesIn(text, 'sh', start));
@@ -64,14 +72,15 @@ test.after.always('stop the nodes and remove the package', async () => {
 });
 
 for (const [path, text] of pages) {
-  for (const [index, code] of blocks(text, 'js').entries()) {
+  const programs = SEPARATELY_RUN_PAGES.includes(path) ? [] : programsIn(path);
+  for (const [index, { language, code }] of programs.entries()) {
     test.serial(`example program ${index + 1} in ${path} runs without errors`, async (t) => {
       const app = mkdtempSync(join(installation, 'app-'));
       writeFileSync(
-        join(app, 'program.js'),
+        join(app, `program.${language}`),
         code.replaceAll(/127\.0\.0\.\d/g, (host) => `${host}:${PORT}`),
       );
-      const { stderr } = await run(process.execPath, ['program.js'], { cwd: app, timeout: 20_000 });
+      const { stderr } = await run(process.execPath, [`program.${language}`], { cwd: app, timeout: 20_000 });
       t.is(stderr, '');
     });
   }
@@ -101,6 +110,31 @@ for (const [path, text] of pages) {
     t.deepEqual(brokenLinks(root, path), []);
   });
 }
+
+test.serial('the TypeScript programs of the manual compile in strict mode against the published types', async (t) => {
+  const app = mkdtempSync(join(installation, 'app-'));
+  for (const path of pages.keys()) {
+    for (const [index, { language, code }] of programsIn(path).entries()) {
+      if (language === 'ts') writeFileSync(join(app, `${path.replaceAll('/', '-')}-${index + 1}.ts`), code);
+    }
+  }
+  t.true(readdirSync(app).length >= 8);
+  const compilerOptions = {
+    strict: true,
+    noUncheckedIndexedAccess: true,
+    noEmit: true,
+    skipLibCheck: true,
+    module: 'nodenext',
+    target: 'esnext',
+    types: ['node'],
+  };
+  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions }));
+  const errors = await run(process.execPath, [join(root, 'node_modules/typescript/bin/tsc'), '-p', app]).then(
+    () => '',
+    ({ message, stdout }) => `${message}${stdout}`,
+  );
+  t.is(errors, '');
+});
 
 test('the docs tests find at least 15 example programs and 8 commands in the manual', (t) => {
   const all = [...pages.values()];

@@ -4,7 +4,7 @@ import { codeBlocks, readText } from '../helpers/manual.ts';
 import { composeServices, imageEnvironment, podSettings, statefulSet } from './support/container-files.ts';
 
 test('every deployment example configures a durable store', (t) => {
-  const commands = ['README.md', 'docs/operations/deployment.md', 'docs/operations/tls.md']
+  const commands = ['README.md', 'docs/operations/production.md', 'docs/operations/cluster.md']
     .flatMap((page) => codeBlocks(page))
     .filter(({ code }) => /^keyval-node --peers|"peers":/m.test(code));
   t.is(commands.length, 3);

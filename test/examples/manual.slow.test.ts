@@ -39,7 +39,7 @@ test('manual pages and example files state the Node.js version that their progra
   const programs = [
     ...manualPages().flatMap((path) =>
       codeBlocks(path)
-        .filter(({ language }) => language === 'js')
+        .filter(({ language }) => language === 'js' || language === 'ts')
         .map(({ code }) => ({ path, code })),
     ),
     ...exampleFiles()

@@ -1,15 +1,14 @@
 /**
- * Runs the shell commands of users.md and tls.md with the installed package. docs.slow.test.ts skips these commands,
- * because they need a password or their own cluster. Only the addresses are adapted: the example hosts become loopback
- * addresses, and the default port becomes a port that no other test uses.
+ * Runs the shell commands of users.md and production.md with the installed package. docs.slow.test.ts skips them,
+ * because they need a password or their own cluster. Only the addresses and directories are adapted: the example hosts
+ * become loopback addresses, and the default port becomes a port that no other test uses.
  */
 import { execFile, spawn } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { copyFileSync, existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { promisify } from 'node:util';
+import { promisify, stripVTControlCharacters } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/index.ts';
 import { commandEnvironment, install, publishedFiles } from '../helpers/installed-package.ts';
@@ -93,27 +92,41 @@ needs('openssl').serial(
   },
 );
 
-needs('curl').serial(
-  'the commands in tls.md start a cluster that the keyval CLI and curl can reach over TLS',
+needs('curl', 'openssl').serial(
+  'production.md starts a cluster that its operator, its metrics user and its client reach over TLS',
   async (t) => {
-    const [init = '', start = '', check = '', ...others] = shellBlocks('docs/operations/tls.md').map((script) =>
-      script.replaceAll('10.0.0.', '127.0.0.').replaceAll(/(:\/\/[\d.]+)(:6234)?/g, `$1:${TLS_PORT}`),
-    );
+    const [credentials = '', config = '', start = '', check = '', client = '', ...others] = codeBlocks(
+      'docs/operations/production.md',
+    ).map(({ code }) => code.replaceAll('10.0.0.', '127.0.0.'));
     t.deepEqual(others, []);
-    const cwd = mkdtempSync(join(installation, 'tls-'));
-    writeFileSync(join(cwd, 'secret'), randomBytes(32).toString('base64'));
-    await runScript(init, cwd);
+    const cwd = mkdtempSync(join(installation, 'production-'));
+    await runScript(credentials, cwd);
 
-    // All three addresses belong to this machine, so each node must be given its own.
+    const hosts = ['127.0.0.1', '127.0.0.2', '127.0.0.3'];
     await Promise.all(
-      ['127.0.0.1', '127.0.0.2', '127.0.0.3'].map((host) => {
-        const options = shellOptions(cwd, { KEYVAL_LISTEN: host, KEYVAL_PORT_NUMBER: `${TLS_PORT}` });
-        return startScript(t, start.replaceAll('node-127.0.0.1', `node-${host}`), options);
+      hosts.map(async (host) => {
+        const etc = mkdtempSync(join(cwd, 'etc-'));
+        const data = mkdtempSync(join(cwd, 'data-'));
+        for (const file of ['secret', 'users.json', 'certs/ca.pem', `certs/node-${host}.pem`, `certs/node-${host}.key`])
+          copyFileSync(join(cwd, file), join(etc, basename(file)));
+        writeFileSync(
+          join(etc, 'node.json'),
+          config.replaceAll('node-127.0.0.1', `node-${host}`).replaceAll('/var/lib/keyval', data),
+        );
+        // All three addresses belong to this machine, so each node must be given its own.
+        const options = shellOptions(data, { KEYVAL_LISTEN: host, KEYVAL_PORT_NUMBER: `${TLS_PORT}` });
+        await startScript(t, start.replace('/etc/keyval', etc), options);
+        for (const name of ['state', 'keys.sqlite']) t.true(existsSync(join(data, name)), name);
       }),
     );
 
-    const output = await runScript(check, cwd);
-    for (const host of [1, 2, 3]) t.true(output.includes(`127.0.0.${host}:${TLS_PORT}`), output);
-    t.regex(output, /\{"status":"ok"\}\s*$/);
+    const withPort = (code: string): string => code.replaceAll(/(127\.0\.0\.\d)(:6234)?/g, `$1:${TLS_PORT}`);
+    const output = await runScript(withPort(check), cwd);
+    for (const host of hosts) t.true(output.includes(`${host}:${TLS_PORT}`), output);
+    t.regex(output, /\{"status":"ok"\}/);
+    t.regex(output, /^keyval_memory_limit_bytes 4294967296$/m);
+
+    writeFileSync(join(cwd, 'client.ts'), withPort(client));
+    t.is(stripVTControlCharacters(await runScript('node client.ts', cwd)), '1n\n');
   },
 );

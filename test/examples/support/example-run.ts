@@ -29,7 +29,9 @@ export class ExampleRun {
       throw new Error(`the example does not use the addresses of npm start:\n${code}`);
     }
     if (example.language === 'crontab') code = installCronJob(example.page, code, installation, cwd);
-    const [program, file] = example.language === 'js' ? [process.execPath, 'example.js'] : ['sh', 'example.sh'];
+    const [program, file] = ['js', 'ts'].includes(example.language)
+      ? [process.execPath, `example.${example.language}`]
+      : ['sh', 'example.sh'];
     writeFileSync(join(cwd, file), code);
     this.#child = spawn(program, [file], { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] });
     for (const stream of [this.#child.stdout, this.#child.stderr]) {

@@ -153,7 +153,6 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     writes: 3,
     result: { '{shop}/digest/latest': /^news of day \d+$/, '{shop}/digest/once/86400000-PERIOD/.keep': /^done$/ },
   },
-  { page: 'docs/guide/recipes.md', marker: 'cached(', locks: ['page'], writes: 1, result: { page: /^made at / } },
 ];
 
 /** Matches code that takes a keyval lock through the client, the command line or HTTP. */
