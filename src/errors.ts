@@ -457,6 +457,7 @@ export class KeyvalError extends Error {
     this.revision = options.revision;
     this.cycle = options.cycle;
     if (options.index !== undefined) this.index = options.index;
+    if (info.exitCode === invalid) captureStack(this, new.target as never); // Arguments are checked many frames deep.
   }
 
   /**
@@ -529,4 +530,45 @@ export function hasReason(error: unknown, kind: ErrorReason['kind']): boolean {
 /** Creates the KV_USAGE error for an invalid argument, option or input. */
 export function usage(message: string): KeyvalError {
   return new KeyvalError('KV_USAGE', message);
+}
+
+/** @internal Returns the result of `create`, during which `Error.stackTraceLimit` is multiplied by `factor`. */
+export function withStackLimit<T>(factor: number, create: () => T): T {
+  const { stackTraceLimit } = Error;
+  // An assignment would throw under --frozen-intrinsics.
+  Reflect.set(Error, 'stackTraceLimit', factor && factor * stackTraceLimit);
+  try {
+    return create();
+  } finally {
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
+  }
+}
+
+/**
+ * @internal Gives `target` the stack of the caller of `callee`, with the functions that await it. The limit is raised,
+ * because keyval's own frames can use up the default.
+ */
+export function captureStack<T extends object>(target: T, callee: (...args: never[]) => unknown = captureStack): T {
+  withStackLimit(3, () => Error.captureStackTrace(target, callee));
+  return target;
+}
+
+/**
+ * @internal Returns a copy of a KeyvalError with the current stack, because many calls can fail with one error. Other
+ * values are returned unchanged. V8 finds the awaiting functions only through promises that have a single handler, so
+ * rethrow with this function after you await a shared promise.
+ */
+export function withCaller<E>(error: E): E {
+  if (!(error instanceof KeyvalError)) return error;
+  const copy = withStackLimit(0, () => new KeyvalError(error.code, error.message, { cause: error.cause }));
+  return withReason(captureStack(Object.assign(copy, error), withCaller), reasonOf(error));
+}
+
+/** @internal Rejects the promise of `resolve` two microtasks later, with an error that names the functions that await it. */
+export function rejectWithCaller(resolve: (result: never) => void, error: unknown): void {
+  const then = (link: () => void, reject: (error: unknown) => void): unknown =>
+    Promise.resolve()
+      .then(() => reject(withCaller(error)))
+      .then(link); // This call has no effect, but V8 follows it to the pending promise.
+  resolve({ then } as never);
 }

@@ -6,7 +6,7 @@
 import { onAbort } from './base/abort-listeners.ts';
 import { assert } from './base/assert.ts';
 import type { Random, Timers } from './base/ports.ts';
-import { KeyvalError } from './errors.ts';
+import { KeyvalError, rejectWithCaller } from './errors.ts';
 
 type Scheduler = Pick<Timers, 'after'>;
 type RandomSource = Pick<Random, 'u32'>;
@@ -65,9 +65,9 @@ export function withTimeout<T>(
   return new Promise((resolve, reject) => {
     const cancel = afterOrOnAbort(timers, ms, signal, (isAborted) => {
       const message = 'the request was aborted before the reply arrived';
-      if (isAborted) reject(new KeyvalError('KV_ABORTED', message, { cause: signal?.reason }));
+      if (isAborted) rejectWithCaller(resolve, new KeyvalError('KV_ABORTED', message, { cause: signal?.reason }));
       else if (timeoutError === undefined) resolve(undefined);
-      else reject(timeoutError());
+      else rejectWithCaller(resolve, timeoutError());
     });
     work.then(resolve, reject).then(cancel);
   });

@@ -6,7 +6,7 @@
 import { largestOf } from '../base/arrays.ts';
 import { bytes as keyKind } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
-import { KeyvalError } from '../errors.ts';
+import { captureStack, KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { turnEnd, withTimeout } from '../waiting.ts';
 import { CachedReads } from './cache/cached-reads.ts';
@@ -73,6 +73,8 @@ export class ClientCore<V> {
   readonly #cache: CachedReads;
   /** False for an extra session, which shares the cache, the call order and the drain of its client. */
   readonly #isMainSession: boolean;
+  /** True for the in-process client of a gateway, whose errors become replies and need no stack. */
+  readonly #belongsToNode: boolean;
   readonly #locks: Locks<V>;
   readonly #keepAlive: KeepAlive;
   readonly flows: Flows;
@@ -109,6 +111,7 @@ export class ClientCore<V> {
     this.#ports = ports;
     this.#cache = cache;
     this.#isMainSession = shared.drain === undefined;
+    this.#belongsToNode = this.#isMainSession && shared.flows !== undefined;
     this.drain = shared.drain ?? new Drain();
     this.dispatcher = new Dispatcher(
       settings.endpoints,
@@ -246,7 +249,9 @@ export class ClientCore<V> {
 
   /** Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
   submit(operation: Operation, signal: AbortSignal | undefined): void {
-    if (this.drain.state === 'ended') return operation.reject(withKeyInMessage(closedError(), operation.key));
+    if (this.drain.state === 'ended')
+      return operation.reject(captureStack(withKeyInMessage(closedError(), operation.key)));
+    if (this.#belongsToNode) operation.caller = null;
     if (operation.fence !== null) for (const lock of locksOf(operation.fence)) this.#checkFence(lock);
     const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
     if (mayUseCache && this.#cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;

@@ -24,8 +24,7 @@ import { BulkLoader, type LoadResult } from './bulk/bulk.ts';
 import { checkReplicas, type PartitionCheck } from './bulk/check.ts';
 import { digestOfContent, digestOfValue, type ValueDigest } from './bulk/digest.ts';
 import { type ExportedPage, type ExportOptions, exportAll, exportPartition } from './bulk/export.ts';
-import { publishCalls } from './call-channel.ts';
-import { traceCalls } from './call-traces.ts';
+import { traceClient } from './call-traces.ts';
 import { ClientCore, NO_OPTIONS, type SharedParts } from './client-core.ts';
 import type { ClientPorts } from './connection/node-link.ts';
 import { type Content, type Entry, Shape, type SwapResult } from './connection/reply-decoders.ts';
@@ -150,9 +149,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     this.#transactions = new Transactions(this.#requester);
     this.#codec = settings.codec;
     this.#bulk = new BulkLoader(this.#core.dispatcher);
-    if (isView) return;
-    publishCalls(this, settings.cluster);
-    if (settings.traceCalls) traceCalls(this);
+    // Views, extra sessions and a node's own clients are given their flows, and the application never calls them.
+    // biome-ignore lint/correctness/noConstructorReturn: a traced client is a proxy, however it is created.
+    if (shared.flows === undefined) return traceClient(this, settings);
   }
 
   /**
@@ -237,8 +236,6 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   async getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]> {
     validateOptions(tables.getMany, options);
     validateKeys('getMany', keys);
-    // When tracing is on, `get` is wrapped on the instance. Call it for each key, so that each read is traced.
-    if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get<T>(key, options)));
     return this.#requester.readMany<T>(keys, options);
   }
 
@@ -495,6 +492,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
       const operation = new Operation(op.RATE, key, payload, this.#requester.deadline(options), resolve, reject);
       operation.shape = Shape.body;
       operation.span = span;
+      operation.caller = resolve;
       operation.failsFast = options.failFast;
       this.#requester.target.submit(operation, options.signal);
     }) as Promise<Uint8Array>;

@@ -1,5 +1,5 @@
 /** Waits for the first connection of a new client. */
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, withCaller } from '../errors.ts';
 import type { Client } from './client.ts';
 import type { StatusEvent } from './events.ts';
 import { CONNECT_TIMEOUT_MS, type ConnectOptions } from './input/options.ts';
@@ -61,6 +61,6 @@ export async function waitForFirstConnection<V>(
     if (signal?.aborted) onAbort();
   });
   if (error === null) return;
-  await client.close();
-  throw toPublicError(error);
+  await client.destroy();
+  throw withCaller(toPublicError(error));
 }

@@ -7,7 +7,7 @@ import { systemClock, systemTimers, threadOriginMs } from '../io/process/clock.t
 import { programEnd } from '../io/process/program-end.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
 import { loadTls } from '../io/tls/tls-client.ts';
-import { traceRejection } from './call-traces.ts';
+import { traceCall } from './call-traces.ts';
 import { Client } from './client.ts';
 import { detachPorts } from './connection/async-context.ts';
 import type { ClientPorts } from './connection/node-link.ts';
@@ -103,8 +103,8 @@ export async function connect<V>(target?: ConnectTarget<V>, given: ConnectOption
   if (options.signal?.aborted)
     throw new KeyvalError('KV_ABORTED', 'aborted before connecting', { cause: options.signal.reason });
   const client = systemClient(settings);
-  const connected = waitForFirstConnection(client, settings, options.signal);
-  await (settings.traceCalls ? traceRejection(connect as () => unknown, connected) : connected);
+  const wait = (): Promise<void> => waitForFirstConnection(client, settings, options.signal);
+  await traceCall({ settings, name: 'connect', key: null }, connect as () => unknown, wait);
   return client;
 }
 

@@ -15,6 +15,7 @@ test.serial('the diagnostics tracing channel publishes each client call with its
   const revision = await kv.withLock('lock', () => kv.put('key', 'text'));
   await t.throwsAsync(kv.incr('key'));
   const attributes = { 'db.system.name': 'keyval', 'db.namespace': 'keyval', 'db.operation.name': 'put' };
+  t.like(ended.shift(), { name: 'connect' });
   t.is(ended.length, 3);
   t.like(ended, [
     { name: 'put', key: 'key', result: revision, parent: 'withLock', attributes },
@@ -31,6 +32,7 @@ test.serial('the tracing channel publishes each semaphore call once, with the se
   const gpus = kv.semaphore('gpu', 1);
   await gpus.withPermit(() => gpus.tryAcquire());
   await t.throwsAsync(gpus.acquire({ permits: 2 }));
+  t.like(ended.shift(), { name: 'connect' });
   t.is(ended.length, 3);
   t.like(ended, [
     { name: 'tryAcquire', key: 'gpu', result: null },
@@ -48,6 +50,7 @@ test.serial(
     await using kv = await connect(address, { timeoutMs: 60_000 });
     const view = kv.namespace('p/');
     await view.withLock('lock', () => view.put('key', 'text'));
+    t.like(ended.shift(), { name: 'connect' });
     t.is(ended.length, 2);
     t.like(ended, [
       { name: 'put', key: 'p/key' },

@@ -3,7 +3,7 @@ import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { VERSION_6 } from '../../base/versions.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, rejectWithCaller, usage, withCaller } from '../../errors.ts';
 import type {
   ClusterRequest,
   EpochsAnswer,
@@ -428,7 +428,7 @@ export class ClusterAdmin {
   async #obstacleToRecovery(link: NodeLink): Promise<string | null> {
     const links = [...new Set([link, ...this.#dispatcher.links])];
     const [node, ...others] = await Promise.all(links.map((one) => this.#describeNode(one)));
-    if (node instanceof KeyvalError) throw node;
+    if (node instanceof KeyvalError) throw withCaller(node);
     return findRecoveryBlocker(node as SeenNode, others.filter((one) => !(one instanceof KeyvalError)) as SeenNode[]);
   }
 
@@ -526,10 +526,10 @@ export class ClusterAdmin {
   ): Promise<NodeReply<T>> {
     const over = new AbortController();
     const bounds = { ...limits, signal: combineSignals(signal, over.signal) };
-    const { promise, resolve, reject } = Promise.withResolvers<NodeReply<T>>();
+    const { promise, resolve } = Promise.withResolvers<NodeReply<T>>();
     const query = async (by: NodeLink): Promise<void> =>
       resolve({ by, answer: await this.#request<T>(by, request, bounds) });
-    query(first).catch(reject);
+    query(first).catch((error) => rejectWithCaller(resolve, error));
     const timer = this.#dispatcher.ports.timers.after(QUERY_OTHERS_MS, () => {
       const others = nodesOf(this.#dispatcher).filter((link) => link !== first);
       if (this.#chosen === undefined) void Promise.allSettled(others.map(query));

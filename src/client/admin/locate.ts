@@ -2,7 +2,7 @@
  * Finds the nodes that store a key. It uses the `partitions` admin request, which all node versions support and any
  * user may send.
  */
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, withCaller } from '../../errors.ts';
 import type { ClusterRequest, PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
@@ -81,7 +81,7 @@ async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: 
     const [newest] = outdated.sort((one, other) => other.bookVersion - one.bookVersion);
     if (bounds.signal?.aborted)
       throw new KeyvalError('KV_ABORTED', 'locate was aborted', { cause: bounds.signal.reason });
-    if (newest === undefined) throw (error as AggregateError).errors[0];
+    if (newest === undefined) throw withCaller((error as AggregateError).errors[0]);
     return newest;
   } finally {
     timer.cancel();

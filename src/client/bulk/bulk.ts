@@ -2,7 +2,7 @@
  * Implements `Client.load`. It sends chunks of NDJSON rows to the connected nodes in round-robin order, and the
  * receiving node parses and writes the rows.
  */
-import { KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, rejectWithCaller, usage } from '../../errors.ts';
 import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { decodeLoaded, encodeLoad, type LoadResult } from '../../protocol/load-codec.ts';
 import { LOAD } from '../../protocol/opcode.ts';
@@ -54,8 +54,8 @@ export class BulkLoader {
   }
 
   #send(body: Uint8Array, deadlineMs: number, listen: (operation: Operation) => boolean): Promise<Uint8Array> {
-    return new Promise((resolve, reject) => {
-      const failed = (error: KeyvalError): void => reject(classifyFailure(operation, error));
+    return new Promise((resolve) => {
+      const failed = (error: KeyvalError): void => rejectWithCaller(resolve, classifyFailure(operation, error));
       const operation = new Operation(LOAD, '', null, deadlineMs, resolve as (reply: unknown) => void, failed);
       operation.body = body;
       operation.link = this.#nextLink();

@@ -1,6 +1,6 @@
 /** Validates reply frames, and decodes them into the results that client methods return. */
 import { readBigU64, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, withStackLimit } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { copyValueStart, isCopy } from '../../protocol/copy-codec.ts';
 import { EXPORTED_TEXT } from '../../protocol/export-codec.ts';
@@ -190,7 +190,7 @@ export function readDone(frame: FrameDecoder, shape: number): unknown {
 
 function conflict(revision: bigint): KeyvalError {
   const what = revision === 0n ? 'the key is absent' : `the key has revision ${revision}`;
-  return new KeyvalError('KV_CONFLICT', `the condition does not hold: ${what}`, { revision });
+  return withStackLimit(0, () => new KeyvalError('KV_CONFLICT', `the condition does not hold: ${what}`, { revision }));
 }
 
 /** A decoded lock grant (LKDK): the fencing token, and the key's value at the time of the grant (L8). */

@@ -1,7 +1,7 @@
 /** Ends a long-running recipe call when its signal aborts or its client closes, and retries its steps during outages. */
 
 import { onAbort } from '../../base/abort-listeners.ts';
-import { KeyvalError } from '../../errors.ts';
+import { captureStack, KeyvalError } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
@@ -16,12 +16,15 @@ export class CallScope implements Disposable {
   readonly #controller: AbortController = new AbortController();
   readonly #cleanups: (() => void)[] = [];
   readonly #backoff: Backoff;
+  /** The reason of `signal`, if an event ended the call. */
+  #interruption: unknown;
 
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
   constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
     this.#ports = core.dispatcher.ports;
     this.#backoff = new Backoff(OUTAGE_BACKOFF, this.#ports.random);
-    const onClose = (): void => this.end(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
+    const onClose = (): void =>
+      this.#interrupt(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
     this.#cleanups.push(core.onClose(onClose));
     if (signal !== undefined)
       this.endOn(signal, () => new KeyvalError('KV_ABORTED', `${subject} was aborted`, { cause: signal.reason }));
@@ -40,13 +43,13 @@ export class CallScope implements Disposable {
   /** Ends the call when `signal` aborts, by default with that signal's reason. */
   endOn(signal: AbortSignal, createError: () => unknown = () => signal.reason): void {
     if (signal.aborted) this.end(createError());
-    else this.#cleanups.push(onAbort(signal, () => this.end(createError())));
+    else this.#cleanups.push(onAbort(signal, () => this.#interrupt(createError())));
   }
 
   /** Ends the call after `waitMs`, with the error that `createError` returns at that time. */
   endAfter(waitMs: number, createError: () => KeyvalError): void {
     if (waitMs === Number.POSITIVE_INFINITY) return;
-    const timer = this.#ports.timers.after(waitMs, () => this.end(createError()));
+    const timer = this.#ports.timers.after(waitMs, () => this.#interrupt(createError()));
     this.#cleanups.push(() => timer.cancel());
   }
 
@@ -79,6 +82,13 @@ export class CallScope implements Disposable {
 
   [Symbol.dispose](): void {
     for (const cleanup of this.#cleanups) cleanup();
+    // This runs in the function that throws the reason, so V8 finds its callers. A copy would not be `signal.reason`.
+    if (this.#interruption instanceof KeyvalError) captureStack(this.#interruption);
+  }
+
+  #interrupt(error: unknown): void {
+    if (!this.signal.aborted) this.#interruption = error;
+    this.end(error);
   }
 }
 

@@ -1,7 +1,7 @@
 /** Helpers that let a caller's AbortSignal cancel a request. */
 
 import { onAbort } from '../../base/abort-listeners.ts';
-import { KeyvalError } from '../../errors.ts';
+import { captureStack, KeyvalError } from '../../errors.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { Operation } from './operation.ts';
 
@@ -11,9 +11,7 @@ import type { Operation } from './operation.ts';
  */
 export function listen(dispatcher: Dispatcher, operation: Operation, signal: AbortSignal): boolean {
   if (signal.aborted) {
-    operation.reject(
-      new KeyvalError('KV_ABORTED', 'the request was aborted before it was sent', { cause: signal.reason }),
-    );
+    operation.reject(abortedError(signal));
     return false;
   }
   operation.unlisten = onAbort(signal, () => dispatcher.abort(operation, signal.reason));
@@ -25,8 +23,11 @@ export function listen(dispatcher: Dispatcher, operation: Operation, signal: Abo
  * @throws KeyvalError KV_ABORTED if `signal` has already fired.
  */
 export function throwIfAborted(signal: AbortSignal | undefined): void {
-  if (signal?.aborted)
-    throw new KeyvalError('KV_ABORTED', 'the request was aborted before it was sent', { cause: signal.reason });
+  if (signal?.aborted) throw abortedError(signal);
+}
+
+function abortedError({ reason: cause }: AbortSignal): KeyvalError {
+  return captureStack(new KeyvalError('KV_ABORTED', 'the request was aborted before it was sent', { cause }));
 }
 
 /** Returns a signal that aborts as soon as either of the two signals does, or undefined if both are undefined. */

@@ -2,7 +2,7 @@
  * Sends requests that have no key and whose body is already encoded, either to a partition's primary or to a specific
  * node.
  */
-import { hasTrait, KeyvalError } from '../../errors.ts';
+import { hasTrait, KeyvalError, rejectWithCaller } from '../../errors.ts';
 import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
@@ -44,10 +44,10 @@ export interface BodyRequest extends Bounds {
 }
 
 export function requestBody<T = Uint8Array>(dispatcher: Dispatcher, request: BodyRequest): Promise<T> {
-  return new Promise<unknown>((resolve, reject) => {
+  return new Promise<unknown>((resolve) => {
     const fail = (error: KeyvalError): void => {
       const isUnknown = request.changes === true && operation.attempts > 0 && hasTrait(error.code, 'unanswered');
-      reject(isUnknown ? ambiguous(operation, `${error.message}, after it had been sent`) : error);
+      rejectWithCaller(resolve, isUnknown ? ambiguous(operation, `${error.message}, after it had been sent`) : error);
     };
     const operation = new Operation(request.opcode, request.key ?? '', null, request.deadlineMs, resolve, fail);
     operation.partition = request.partition;

@@ -1,5 +1,5 @@
 /** Completes requests. Each request is resolved or rejected exactly once, and all client state for it is released. */
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, rejectWithCaller, withStackLimit } from '../../errors.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
@@ -54,8 +54,13 @@ export class Endings {
     if (operation.done) return;
     operation.done = true;
     const { key, fence } = operation;
-    const named = namesFirstKey(operation, error) ? withKeyInMessage(error, key) : error;
-    operation.reject(error.code === 'KV_FENCED' && fence !== null ? withLocksInMessage(named, locksOf(fence)) : named);
+    // Once a request has been sent, its caller is no longer on the stack.
+    const failure = withStackLimit(operation.attempts > 0 ? 0 : 1, () => {
+      const named = namesFirstKey(operation, error) ? withKeyInMessage(error, key) : error;
+      return error.code === 'KV_FENCED' && fence !== null ? withLocksInMessage(named, locksOf(fence)) : named;
+    });
+    if (operation.caller !== null) rejectWithCaller(operation.caller, failure);
+    operation.reject(failure); // The drain may be observing this function.
   }
 
   rejectUnknown(operation: Operation, why: string): void {

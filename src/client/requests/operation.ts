@@ -64,6 +64,8 @@ export class Operation {
   declare payload: Uint8Array | null;
   declare resolve: Settle;
   declare reject: Fail;
+  /** The `resolve` function of a promise that the application may await, which then fails with the caller's stack. */
+  caller: ((result: never) => void) | null = null;
   /** The deadline on the monotonic clock, in milliseconds. Infinity if there is no deadline. */
   declare deadlineMs: number;
   flags = 0;

@@ -1,6 +1,6 @@
 /** Handles the replies from nodes. Depending on the reply, a request is resolved, rejected, retried or left waiting. */
 
-import { hasReason, type KeyvalError } from '../../errors.ts';
+import { hasReason, type KeyvalError, withStackLimit } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { LOGGED_REPLY_BYTES_MAX } from '../../protocol/limits.ts';
@@ -54,7 +54,7 @@ export class Replies {
       case op.FRAG:
         return this.#onFragment(link, operation, frame);
       case op.FAIL:
-        return this.#onFail(link, operation, decodeFail(decoders.bodyOf(frame)));
+        return this.#onFail(link, operation, readFailure(frame));
       case op.MOVD:
         return this.#onMoved(link, operation, frame);
       case op.MGOT:
@@ -207,4 +207,9 @@ export class Replies {
     if (error.code === 'KV_NO_SESSION') return this.#retries.sessionLost(operation, error);
     this.#retries.failed(operation, error);
   }
+}
+
+/** Decodes an error reply. It gets no stack, which would only show the socket's handlers. */
+function readFailure(frame: FrameDecoder): KeyvalError {
+  return withStackLimit(0, () => decodeFail(decoders.bodyOf(frame)));
 }

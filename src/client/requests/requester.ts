@@ -100,6 +100,7 @@ export class Requester<V> {
       const payload = encode === null ? null : encode();
       const nowMs = this.#clock.monotonicMs();
       const operation = new Operation(opcode, key, payload, this.deadline(options, nowMs), resolve, reject);
+      operation.caller = resolve;
       operation.sentAtMs = nowMs;
       operation.shape = shape;
       fill(operation);
@@ -114,6 +115,7 @@ export class Requester<V> {
       const nowMs = this.#clock.monotonicMs();
       const operation = new Operation(op.GETK, key, null, this.deadline(options, nowMs), resolve, reject);
       validateOptions(table, options);
+      operation.caller = resolve;
       operation.sentAtMs = nowMs;
       operation.shape = shape;
       operation.flags = options === undefined ? this.#defaultReadFlags : this.readFlags(options);
@@ -135,6 +137,7 @@ export class Requester<V> {
         if (left === 0) resolve(values);
       };
       const operation = new Operation(op.GETK, key, null, deadlineMs, onValue, reject);
+      operation.caller = resolve;
       operation.shape = Shape.value;
       operation.flags = flags;
       operation.failsFast = options?.failFast;

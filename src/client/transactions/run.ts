@@ -1,7 +1,7 @@
 /** Runs `atomic` and `transaction`, and repeats them in turns when a key that they have read changes (C4, C39). */
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, rejectWithCaller, usage } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { delay, nextDelayMs } from '../../waiting.ts';
 import { type Codec, decodeValue } from '../input/codecs.ts';
@@ -166,7 +166,8 @@ function unlessAborted<T>(body: () => Promise<T> | T, signal: AbortSignal | unde
   if (signal === undefined) return body();
   return new Promise((resolve, reject) => {
     const unlisten = onAbort(signal, () =>
-      reject(
+      rejectWithCaller(
+        resolve,
         new KeyvalError('KV_ABORTED', 'the transaction was aborted; nothing was written', { cause: signal.reason }),
       ),
     );

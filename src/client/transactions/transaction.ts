@@ -1,6 +1,6 @@
 /** The handle through which the callback of `Client.transaction` reads and writes keys. */
 import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import { ATOMIC_LIMITS, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { bufferCodec, type Codec, decodeValue, type Stated } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -121,7 +121,7 @@ export class Transaction<V = string, Input = V> {
    */
   get<T extends V = V>(key: Key): Promise<Stated<T> | null>;
   get(key: Key, extra?: unknown): Promise<V | null> {
-    return this.#track(this.#read([key], 'tx.get(key)', extra).then(([value]) => value as V | null));
+    return this.#track(this.#read([key], 'tx.get(key)', extra), ([value]) => value as V | null);
   }
 
   /**
@@ -159,13 +159,21 @@ export class Transaction<V = string, Input = V> {
    * Counts a read until it settles. This also handles its rejection: a conflict rejects all reads in flight, and those
    * that the callback never awaits must not end the process.
    */
-  #track<T>(read: Promise<T>): Promise<T> {
-    const onSettled = (): void => {
-      this.#state.pendingReads -= 1;
-    };
+  #track<T, R = T>(read: Promise<T>, select = (result: T): R => result as unknown as R): Promise<R> {
     this.#state.pendingReads += 1;
-    read.then(onSettled, onSettled);
-    return read;
+    const tracked: Promise<R> = read.then(
+      (result) => {
+        this.#state.pendingReads -= 1;
+        return select(result);
+      },
+      (error) => {
+        this.#state.pendingReads -= 1;
+        const reported = error === this.#state.attempt.conflict ? error : withCaller(error);
+        tracked.catch(ignore);
+        throw reported;
+      },
+    );
+    return tracked;
   }
 
   async #read(keys: readonly Key[], call: string, extra: unknown): Promise<(V | null)[]> {

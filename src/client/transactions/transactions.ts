@@ -96,6 +96,7 @@ export class Transactions<V> {
       // A key as text gives better error messages, and is the same as its bytes if it is ASCII.
       const key = /^[ -~]*$/.test(first.key) ? first.key : keyBytesOf(first);
       const operation = new Operation(opcode, key, payload, this.#requester.deadline(options), resolve, reject);
+      operation.caller = resolve;
       operation.shape = opcode === ATOM ? Shape.body : Shape.raw;
       operation.failsFast = options?.failFast;
       const waitsUntilMs = (): number => this.#reserved.succeededAtMs + this.#patienceOf(options);

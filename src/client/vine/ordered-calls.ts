@@ -3,7 +3,7 @@
  * unacknowledged call and all later ones are resent to another node.
  */
 
-import { hasTrait, KeyvalError } from '../../errors.ts';
+import { hasTrait, KeyvalError, rejectWithCaller } from '../../errors.ts';
 import { type VineArguments, VineCommand } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
@@ -19,7 +19,6 @@ interface Call {
   readonly args: VineArguments;
   readonly calledAtMs: number;
   readonly resolve: (reply: unknown) => void;
-  readonly reject: (error: KeyvalError) => void;
   /** True if the call is a write that was sent without a definite outcome, so a node may have applied it. */
   isInDoubt: boolean;
 }
@@ -50,8 +49,8 @@ export class OrderedCalls {
     if (this.#isFailingFast())
       return Promise.reject(new KeyvalError('KV_UNREACHABLE', 'no node is available to serve kv.vine'));
     const calledAtMs = this.#ports.clock.monotonicMs();
-    return new Promise<unknown>((resolve, reject) =>
-      this.#add({ command, key, args, calledAtMs, resolve, reject, isInDoubt: false }),
+    return new Promise<unknown>((resolve) =>
+      this.#add({ command, key, args, calledAtMs, resolve, isInDoubt: false }),
     ) as Promise<T>;
   }
 
@@ -142,7 +141,7 @@ async function send(node: VineNode, call: Call): Promise<unknown> {
   });
 }
 
-function fail({ key, isInDoubt, reject }: Call, cause: KeyvalError): void {
+function fail({ key, isInDoubt, resolve }: Call, cause: KeyvalError): void {
   const text = `the write of '${key}' may or may not have taken effect: ${cause.message}`;
-  reject(isInDoubt ? new KeyvalError('KV_AMBIGUOUS', text, { cause }) : cause);
+  rejectWithCaller(resolve, isInDoubt ? new KeyvalError('KV_AMBIGUOUS', text, { cause }) : cause);
 }

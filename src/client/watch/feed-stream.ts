@@ -1,7 +1,7 @@
 /** The parts that watches and subscriptions share: iteration, closing, polling and reporting an outage (C12, C13). */
 import { onAbort } from '../../base/abort-listeners.ts';
 import { type Kinds, number, signal, text } from '../../base/option-table.ts';
-import { type Code, KeyvalError, usage } from '../../errors.ts';
+import { type Code, KeyvalError, usage, withCaller } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { rejectCloseOptions } from '../input/request-options.ts';
@@ -234,7 +234,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
       }
       yield* this.produce();
     } catch (error) {
-      if (this.#error !== CLOSED) throw this.#error ?? error;
+      if (this.#error !== CLOSED) throw withCaller(this.#error ?? error);
     } finally {
       this.#hasEnded = true;
       this.fail(CLOSED);

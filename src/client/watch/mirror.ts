@@ -4,7 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -82,7 +82,11 @@ export class Mirror<V = string>
     mirror.#syncing = Promise.withResolvers();
     const { promise } = mirror.#syncing;
     void mirror.#follow();
-    await promise;
+    try {
+      await promise;
+    } catch (error) {
+      throw withCaller(error);
+    }
     return mirror;
   }
 
@@ -173,13 +177,17 @@ export class Mirror<V = string>
     const { timeoutMs: ms = this.#host.timeoutMs, signal } = options ?? {};
     if (!(ms > 0)) throw usage(`timeoutMs must be greater than 0, got ${ms}`);
     throwIfAborted(signal);
-    if (this.#error !== null) throw this.#error;
+    if (this.#error !== null) throw withCaller(this.#error);
     this.#waiting ??= Promise.withResolvers();
     const { promise } = this.#waiting;
     if (this.#syncing === null) this.#startSync();
     const timeoutError = (): KeyvalError =>
       new KeyvalError('KV_DEADLINE', `the mirror did not catch up within ${ms} ms; check 'keyval cluster status'`);
-    return withTimeout(promise, { timers: this.#host.timers, ms: Math.min(ms, 2 ** 31 - 1), timeoutError, signal });
+    try {
+      await withTimeout(promise, { timers: this.#host.timers, ms: Math.min(ms, 2 ** 31 - 1), timeoutError, signal });
+    } catch (error) {
+      throw withCaller(error);
+    }
   }
 
   #startSync(): void {

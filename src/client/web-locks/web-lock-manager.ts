@@ -1,5 +1,6 @@
 /** Implements the `LockManager` interface of the W3C Web Locks API on the cluster's locks (C29). */
 
+import { withCaller } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { prefixOfScope } from './names.ts';
 import { ScopeQuery } from './scope-query.ts';
@@ -75,10 +76,14 @@ export class WebLockManager {
    */
   async query(): Promise<WebLockSnapshot> {
     const { core, order } = this.#host;
-    return order.run(this.prefix, null, async (outage) => {
-      if (outage !== null) throw outage;
-      return new ScopeQuery(core.dispatcher, this.prefix, core.settings.timeoutMs).run();
-    });
+    try {
+      return await order.run(this.prefix, null, async (outage) => {
+        if (outage !== null) throw outage;
+        return new ScopeQuery(core.dispatcher, this.prefix, core.settings.timeoutMs).run();
+      });
+    } catch (error) {
+      throw withCaller(error);
+    }
   }
 }
 

@@ -2,7 +2,7 @@
 
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
-import { hasReason, KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError, rejectWithCaller } from '../../errors.ts';
 import { LOCK_STEALS } from '../../protocol/write.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -196,7 +196,8 @@ export class WebLockRequest {
 
   #fail(reason: unknown): void {
     this.#hasFailed = true;
-    this.#result.reject(reason);
+    if (reason === this.#arguments.signal?.reason) this.#result.reject(reason);
+    else rejectWithCaller(this.#result.resolve, reason);
     this.#grant.resolve(null);
   }
 }

@@ -1,5 +1,5 @@
 /** The public API shared by `Vine()`, `node.vine` and `kv.vine`, implemented on top of a local or remote backend. */
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, withCaller } from '../../errors.ts';
 import type { VineBackend } from './backend.ts';
 import { quorumOf, readyTimeoutOf } from './call-options.ts';
 import { Iterators } from './key-values.ts';
@@ -363,6 +363,8 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
     try {
       await Promise.race([ready, failed]);
       return this;
+    } catch (error) {
+      throw error === this.#failure ? error : withCaller(error);
     } finally {
       timer?.cancel();
       this.#waiting.delete(reject);

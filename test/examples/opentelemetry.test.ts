@@ -1,0 +1,73 @@
+import { SpanStatusCode } from '@opentelemetry/api';
+import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
+import test from 'ava';
+import { traceKeyval } from '../../examples/opentelemetry.ts';
+import { connect } from '../../src/client.ts';
+import { FileNode } from '../helpers/node.ts';
+
+const server = new FileNode();
+const exporter = new InMemorySpanExporter();
+const provider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
+const tracer = provider.getTracer('test');
+provider.register({ contextManager: traceKeyval(tracer) });
+test.after.always(() => provider.shutdown());
+
+async function client() {
+  const kv = await connect((await server.node()).address, { timeoutMs: 60_000, leaseMs: 60_000 });
+  await provider.forceFlush();
+  exporter.reset();
+  return kv;
+}
+
+/** Returns the path from the root of each finished span, sorted. */
+async function paths(): Promise<string[]> {
+  await provider.forceFlush();
+  const spans = new Map(exporter.getFinishedSpans().map((span) => [span.spanContext().spanId, span]));
+  const pathOf = (id?: string): string =>
+    id === undefined ? '' : `${pathOf(spans.get(id)?.parentSpanContext?.spanId)}/${spans.get(id)?.name}`;
+  return [...spans.keys()].map(pathOf).sort();
+}
+
+test.serial(
+  "callers that contend for a lock each get their own trace, with the callback's work as children",
+  async (t) => {
+    await using kv = await client();
+    const handle = (name: string): Promise<void> =>
+      tracer.startActiveSpan(name, async (span) => {
+        await kv.lock('cart', async (lock) => {
+          await lock.put(name);
+          await kv.lock('cart', { within: lock }, () => tracer.startSpan('sql').end());
+        });
+        await kv.get('cart');
+        span.end();
+      });
+    await Promise.all(['a', 'b', 'c'].map(handle));
+    const expected = ['', '/get', '/lock', '/lock/lock', '/lock/lock.put', '/lock/lock/sql'];
+    t.deepEqual(
+      await paths(),
+      ['/a', '/b', '/c'].flatMap((root) => expected.map((path) => root + path)),
+    );
+  },
+);
+
+test.serial('a rejected call has the status ERROR, but a busy tryLock and a failed cas do not', async (t) => {
+  await using kv = await client();
+  await kv.lock('busy');
+  t.is(await kv.tryLock('busy'), null);
+  await kv.cas('busy', 7n, 'v');
+  await t.throwsAsync(kv.put('busy', 'v', { ifRevision: 7n }));
+  t.deepEqual(await paths(), ['/cas', '/lock', '/put', '/tryLock']);
+  const failed = exporter.getFinishedSpans().filter(({ status }) => status.code === SpanStatusCode.ERROR);
+  t.deepEqual(
+    failed.map(({ name, attributes }) => [name, attributes['error.type']]),
+    [['put', 'KV_CONFLICT']],
+  );
+});
+
+test.serial("a leader's term is a trace of its own, with a link to the call", async (t) => {
+  await using kv = await client();
+  await kv.lead('indexer', { value: 'a' }, (leadership) => leadership.update('b'));
+  t.deepEqual(await paths(), ['/lead', '/lead.run', '/lead.run/leadership.update']);
+  const [, run, lead] = exporter.getFinishedSpans();
+  t.deepEqual(run?.links[0]?.context, lead?.spanContext());
+});
