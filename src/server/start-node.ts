@@ -9,6 +9,7 @@ import type { Address, Log } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
 import { isWeakSecret, WEAK_SECRET, WEAK_SECRET_ADVICE } from '../base/weak-secret.ts';
 import { bulkWriterOf } from '../client/bulk/put-rows.ts';
+import { waitForFirstConnection } from '../client/first-connection.ts';
 import type { KeyvalError } from '../errors.ts';
 import { HeldElsewhere } from '../io/fs/directory-lock.ts';
 import { DiskMonitor } from '../io/fs/disk-monitor.ts';
@@ -237,7 +238,8 @@ function logStartup({ settings }: CheckedNodeOptions, directory: StateDirectory 
 
 /** Creates the in-process client that writes the rows of bulk imports. */
 async function bulkWriter(node: RunningNode): Promise<BulkWriter> {
-  const client = await node.client<Uint8Array>({ codec: 'buffer', name: `${node.address} (bulk loads)` });
+  const client = node.connecting<Uint8Array>({ codec: 'buffer', name: `${node.address} (bulk loads)` }, null);
+  await waitForFirstConnection(client, {}, undefined);
   return bulkWriterOf(client);
 }
 

@@ -13,7 +13,11 @@ provider.register({ contextManager: traceKeyval(tracer) });
 test.after.always(() => provider.shutdown());
 
 async function client() {
-  const kv = await connect((await server.node()).address, { timeoutMs: 60_000, leaseMs: 60_000 });
+  const kv = await connect((await server.node()).address, {
+    connectTimeoutMs: 60_000,
+    timeoutMs: 60_000,
+    leaseMs: 60_000,
+  });
   await provider.forceFlush();
   exporter.reset();
   return kv;
