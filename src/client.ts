@@ -136,5 +136,6 @@ export type {
   GossipFacts,
   HotKeyFacts,
   SpreadMs,
+  StuckLockFacts,
   WorkerFacts,
 } from './protocol/node-facts.ts';

@@ -25,6 +25,7 @@ export const WARNING_SEVERITIES = {
   'store-unused': 'warning',
   'option-mismatch': 'warning',
   'certificate-expiring': 'warning',
+  'lock-stuck': 'info',
   'critical-zone': 'info',
   'file-limit-low': 'info',
   'memory-rejections': 'info',

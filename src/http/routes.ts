@@ -320,8 +320,8 @@ export function isStreamTarget(path: string, search: string): boolean {
   return WATCH.test(search) || path === '/channel' || path.startsWith('/channel/');
 }
 
-function metrics({ exchange, node }: Call): void {
-  sendBytes(exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(metricsText(node)));
+function metrics({ exchange, node, caller }: Call): void {
+  sendBytes(exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(metricsText(node, caller)));
 }
 
 function describe({ exchange, node }: Call): void {

@@ -57,6 +57,11 @@ export class Requests {
     return this.#end - this.#freed.length;
   }
 
+  /** All request numbers are below this one. */
+  get end(): number {
+    return this.#end;
+  }
+
   /** Allocates a request to pass to `LockTable.acquire`, and returns its number. */
   take(attachment: number, sequence: number, mode: number, flow: number): number {
     const request = this.#freed.pop() ?? this.#allocateNumber();

@@ -7,6 +7,7 @@
 import { type ClusterMap, NO_MEMBER } from '../cluster/cluster-map.ts';
 import { CNFD, LRLS } from '../protocol/opcode.ts';
 import { BeatFlag, beginNamed } from '../protocol/peer-codec.ts';
+import { LockAges } from './admin/lock-ages.ts';
 import type { Connection } from './connection/connection.ts';
 import type { Connections } from './connection/connections.ts';
 import type { NodeContext } from './context.ts';
@@ -76,6 +77,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly clearance: Clearance;
   readonly evictor: Evictor;
   readonly losses: LockLosses;
+  readonly lockAges: LockAges;
   readonly deadlocks: Deadlocks;
   readonly leaseBounds: LeaseBoundKeeper;
   /** Persists the keys to the durable store. */
@@ -116,6 +118,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.polls = new Polls(context, this);
     this.clearance = new Clearance(context);
     this.losses = new LockLosses(context);
+    this.lockAges = new LockAges(context);
     this.deadlocks = new Deadlocks(context);
     this.leaseBounds = new LeaseBoundKeeper(context, this.parked);
   }
@@ -309,6 +312,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#context.feedBudget.ticks += 1;
     this.hotKeys.tick();
     this.deadlocks.tick();
+    if (this.#context.nowMs >= this.lockAges.dueAtMs) this.lockAges.step();
     if (isMaintenanceDue && idle.sweepFrom === 0) this.leaseBounds.tick();
     this.durability.tick();
     if (this.parked.size + this.renewals.size > 0 || this.replicator.pending || this.evictor.isOn) ports.turn.wake();

@@ -240,3 +240,17 @@ export interface CertificateFacts {
   /** True if less than 5 % of the certificate's lifetime remains, or if it has expired. */
   readonly expiresSoon: boolean;
 }
+
+/** A lock that blocks a request and has had the same holder for a minute. Its names need the permission to list it. */
+export interface StuckLockFacts {
+  /** How long the holder has had the lock, in milliseconds. */
+  readonly heldMs: number;
+  /** How long the next request has waited, in milliseconds. */
+  readonly waitedMs: number;
+  /** The key, formatted for display. */
+  readonly key?: string;
+  /** The first 1,024 bytes of the key, in base64. */
+  readonly key64?: string;
+  /** The name of the holder's client. */
+  readonly holder?: string;
+}

@@ -26,6 +26,8 @@ import { note } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
 const EXIT_CODE_MAX = 255;
+/** The time that `Job.end` needs to kill a job. */
+const JOB_END_MS = 1000;
 /** The pairs of options that cannot be combined, each with the reason. */
 const CONFLICTS = [
   ['limit', 'mode', 'the permits of a semaphore have no mode'],
@@ -70,6 +72,10 @@ export const lock: Command = {
     'at-least': valueOption(
       'minimum time to hold the lock, even if the command exits earlier, so that a short job which cron starts on several hosts runs only once',
       '0',
+    ),
+    'max-hold': valueOption(
+      'maximum time to hold the lock. The job then gets SIGTERM, and SIGKILL before one more lease has passed, and the lock counts as lost',
+      'no limit',
     ),
     delay: valueOption(
       'extra time for which the lock stays unavailable after its holder is lost (lock-delay): up to 1h',
@@ -123,6 +129,8 @@ async function holdAndRun(
   const periodMs = parsePeriodMs(values);
   const delayMs = values.durationMs('delay', 0, LOCK_DELAY_MS_MAX);
   const atLeastMs = values.durationMs('at-least', 0) ?? 0;
+  const maxHoldMs = values.durationMs('max-hold', 1) ?? Number.POSITIVE_INFINITY;
+  if (atLeastMs > maxHoldMs) throw usage(`--at-least (${atLeastMs} ms) must not exceed --max-hold (${maxHoldMs} ms)`);
   const killAfterMs = values.durationMs('kill-after', 0);
   const label = parseLabel(values) ?? defaultLabel(command);
   const key = keyOf(operand, values);
@@ -137,7 +145,7 @@ async function holdAndRun(
   });
   client.on('warning', ({ message }) => note(message));
   const request = { signal: signals.stopWaiting };
-  const options = { ...request, label, ...(delayMs === undefined ? {} : { delayMs }) };
+  const options = { ...request, label, maxHoldMs, ...(delayMs === undefined ? {} : { delayMs }) };
   const marker = periodMs === undefined ? null : new PeriodMarker(client.text, operand, { periodMs }, startedUnixMs);
   if (await marker?.isDone(request)) return skip(operand);
   const acquire = (ms: number): Promise<Lock<Uint8Array> | Permit> =>
@@ -177,7 +185,7 @@ async function holdAndRun(
  */
 async function supervise(
   job: Job,
-  held: Pick<Permit, 'held' | 'signal' | 'assertHeld'>,
+  held: Pick<Permit, 'held' | 'signal' | 'assertHeld' | 'grant'>,
   signals: Catcher,
 ): Promise<{ exitCode: number; wasInterrupted: boolean }> {
   let wasInterrupted = false;
@@ -192,11 +200,23 @@ async function supervise(
       job.resume();
     },
   });
-  const lost = (): void => job.end();
-  held.signal.addEventListener('abort', lost, { once: true });
-  if (held.signal.aborted) lost();
+  const { grant } = held;
+  const exited = new AbortController();
+  const stop = async (): Promise<void> => {
+    // After --max-hold, the job may clean up for as long as it can still be killed before the lock passes on.
+    const cleanupMs = held.held ? grant.limitAtMs - systemClock.monotonicMs() - JOB_END_MS : 0;
+    if (cleanupMs > 0) {
+      job.forward('SIGTERM');
+      await delay(systemTimers, cleanupMs, AbortSignal.any([grant.signal, exited.signal]));
+    }
+    if (!exited.signal.aborted) job.end();
+  };
+  if (held.signal.aborted) void stop();
+  else grant.stopSignal.addEventListener('abort', stop, { once: true, signal: exited.signal });
   const exitCode = await job.ended;
-  held.signal.removeEventListener('abort', lost);
+  exited.abort();
+  if (grant.exceededMs > 0)
+    throw new KeyvalError('KV_LOCK_LOST', `the job was ended because it exceeded --max-hold (${grant.exceededMs} ms)`);
   held.assertHeld();
   return { exitCode, wasInterrupted };
 }

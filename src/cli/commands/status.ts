@@ -14,6 +14,8 @@ import {
   obstacleText,
   optionProblems,
   redisProblems,
+  STUCK_LOCK_FIX,
+  stuckLockText,
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
@@ -99,6 +101,7 @@ export function statusText(
   const headline = `${first}${faultToleranceText(best)}`;
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
+  const stuck = up.flatMap(({ stuckLocks = [] }) => stuckLocks.map(stuckLockText));
   const paragraphs = [
     headline,
     nodes,
@@ -106,6 +109,7 @@ export function statusText(
     up.map(workersOf).join('\n'),
     up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),
+    stuck.length === 0 ? '' : `${stuck.join('\n')}; ${STUCK_LOCK_FIX}`,
     optionProblems(up)
       .map(({ text, fix }) => `${text}; ${fix}`)
       .join('\n'),

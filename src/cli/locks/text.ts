@@ -86,7 +86,7 @@ function reasonOf({ cause, by, delayMs }: PastLoss): string {
     case 'closed':
       return 'its session was closed while it held the lock';
     case 'given-back':
-      return 'the client gave the lock up, because the lease expired on the client, or its program hung or exited';
+      return 'the client gave the lock up, because the lease expired on the client, or its program hung, exited or exceeded maxHoldMs';
     case 'broken':
       return `broken by ${actor}`;
     case 'delay-ended':

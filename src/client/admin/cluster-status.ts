@@ -13,6 +13,7 @@ import type {
   MemoryFacts,
   OptionMismatch,
   StoreFacts,
+  StuckLockFacts,
   WorkerFacts,
 } from '../../protocol/node-facts.ts';
 import { PING, STAT } from '../../protocol/opcode.ts';
@@ -60,6 +61,8 @@ export interface NodeFacts {
   readonly store?: StoreFacts;
   /** Up to 100 of the node's hot (frequently read) keys. Absent if there are none. */
   readonly hot?: readonly HotKeyFacts[];
+  /** The node's five oldest stuck locks. Absent if there are none, and on nodes before protocol version 7. */
+  readonly stuckLocks?: readonly StuckLockFacts[];
   /** The options in which this node differs from other nodes, although they must agree. Absent if there are none. */
   readonly mismatches?: readonly OptionMismatch[];
   /** The status of the gossip protocol. Absent if gossip is off or the node has not joined a cluster yet. */

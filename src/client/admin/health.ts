@@ -5,10 +5,11 @@
 
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
+import { printable } from '../../base/printable.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
 import { isCatchingUp } from '../../protocol/error-texts.ts';
-import type { OptionMismatch } from '../../protocol/node-facts.ts';
+import type { OptionMismatch, StuckLockFacts } from '../../protocol/node-facts.ts';
 import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
 export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
@@ -102,6 +103,15 @@ export function sickProblems({ sick = [], settings }: ClusterSummary): (SickMemb
     if (reason === 'latency') fixes.push(`If it is far away on purpose, run ${command}ignore\``);
     return { ...member, text, fix: fixes.join('. ') };
   });
+}
+
+export const STUCK_LOCK_FIX =
+  "check its holder with `keyval locks show KEY`, and if it hangs, restart it or run `keyval locks break KEY`. Limit the work with maxHoldMs, or give the lock the label 'indefinite' if this is intended";
+
+export function stuckLockText({ key, holder, heldMs, waitedMs }: StuckLockFacts): string {
+  const lock = key === undefined ? 'a lock that this user may not list' : `the lock '${key}'`;
+  const held = `held${holder ? ` by ${holder}` : ''} for ${Math.floor(heldMs / 1000)} s`;
+  return printable(`${lock} has been ${held}, and the next request has waited ${Math.floor(waitedMs / 1000)} s`);
 }
 
 export function criticalZoneText(zone: string): string {

@@ -110,7 +110,7 @@ export async function lead<V, T>(
     core.warn,
     ({ message }) => `${subject} continues, but the cluster has no memory for it at present: ${message}`,
   );
-  const campaignOptions = { ...lockOptions, waitMs, signal: call.signal };
+  const campaignOptions = { ...lockOptions, label: lockOptions.label ?? 'election', waitMs, signal: call.signal };
   for (let hasFailed = false; ; ) {
     if (hasFailed) await call.backOff();
     hasFailed = false;

@@ -25,8 +25,8 @@ const REASONS_MAX = 10;
  */
 const FAILED = 'the node has failed and must be restarted; its log has the reason';
 
-export async function getStatus({ exchange, node, clients }: Call): Promise<void> {
-  sendJson(exchange, 200, statusDocument(await recentSurvey(node, clients)));
+export async function getStatus({ exchange, caller, node, clients }: Call): Promise<void> {
+  sendJson(exchange, 200, statusDocument(await recentSurvey(node, clients), caller));
 }
 
 export function getPartitions({ exchange, node, query }: Call): void {

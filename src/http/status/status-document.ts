@@ -15,13 +15,14 @@ import type {
   StatusDocument,
   WarningDocument,
 } from '../../documents/status-json.ts';
+import type { User } from '../../node/access/user.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
 import { toSentence, warningsOf } from './warnings.ts';
 
-export function statusDocument(survey: Survey): StatusDocument {
+export function statusDocument(survey: Survey, caller?: User): StatusDocument {
   const { clusterName, address, control, summary, members } = survey;
-  const warnings = warningsOf(survey);
+  const warnings = warningsOf(survey, caller);
   return {
     cluster: clusterName,
     servedBy: address,

@@ -12,7 +12,9 @@ import {
   obstacleText,
   optionProblems,
   redisProblems,
+  STUCK_LOCK_FIX,
   sickProblems,
+  stuckLockText,
   type UpNode,
   upgradeLines,
 } from '../../client/admin/health.ts';
@@ -22,6 +24,7 @@ import {
   type WarningCode,
   type WarningDocument,
 } from '../../documents/status-json.ts';
+import type { User } from '../../node/access/user.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
 import { parseObstacle } from '../../protocol/error-texts.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
@@ -41,10 +44,11 @@ const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
 };
 
 /** Returns the warnings, the most severe first. */
-export function warningsOf(survey: Survey): WarningDocument[] {
+export function warningsOf(survey: Survey, caller?: User): WarningDocument[] {
   const { summary, members } = survey;
   const found = [
     ...membershipWarnings(survey),
+    ...members.flatMap((member) => lockWarnings(member, caller)),
     ...members.flatMap((member) => nodeWarnings(member, survey)),
     ...(summary === null ? [] : sickProblems(summary)).map(({ address, isAside, text, fix }) =>
       warning(isAside ? 'node-set-aside' : 'node-late', address, `${text}.`, toSentence(fix)),
@@ -225,6 +229,15 @@ function fileLimitWarnings(facts: UpNode): WarningDocument[] {
   const text = fileLimitText(facts);
   const action = 'Raise `ulimit -n` above twice `--max-connections`, or lower that option, and restart the node.';
   return text === null ? [] : [warning('file-limit-low', facts.endpoint, toSentence(text), action)];
+}
+
+/** All callers share a survey, so the names that `caller` may not see are removed here. */
+function lockWarnings({ address, facts }: SurveyedMember, caller?: User): WarningDocument[] {
+  return (facts?.stuckLocks ?? []).map((lock) => {
+    const { heldMs, waitedMs, key64 = '' } = lock;
+    const visible = caller?.maySeeLocks(Buffer.from(key64, 'base64')) ? lock : { heldMs, waitedMs };
+    return warning('lock-stuck', address, toSentence(stuckLockText(visible)), toSentence(STUCK_LOCK_FIX));
+  });
 }
 
 function redisWarnings(facts: UpNode): WarningDocument[] {

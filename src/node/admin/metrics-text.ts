@@ -1,7 +1,8 @@
-/** Builds the response to `/metrics`. The set of series depends on the members, but not on keys or clients. */
+/** Builds the response to `/metrics`. The set of series depends on the members and a few stuck locks, but not on clients. */
 
 import { type Code, codes } from '../../errors.ts';
 import { METRIC_KINDS } from '../../protocol/operation-row.ts';
+import type { User } from '../access/user.ts';
 import { BUCKETS_MS } from '../connection/request-stats.ts';
 import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
@@ -26,12 +27,13 @@ const CODES: readonly Code[] = [
   'KV_FORBIDDEN',
 ];
 
-export function metricsText(node: Node): string {
+export function metricsText(node: Node, user: User | null = null): string {
   const out = new Exposition();
   node.context.touch();
   writeProcessMetrics(out, node);
   writeRequestMetrics(out, node);
   writeKeyAndLockMetrics(out, node);
+  writeLockAgeMetrics(out, node, user);
   writeCoordinationMetrics(out, node);
   writeReplicationMetrics(out, node);
   writeClusterMetrics(out, node);
@@ -182,6 +184,20 @@ function writeKeyAndLockMetrics(out: Exposition, node: Node): void {
     'keyval_deadlock_searches_incomplete_total',
     'Deadlock searches that may have missed a deadlock.',
     deadlocks.gaps.total,
+  );
+}
+
+function writeLockAgeMetrics(out: Exposition, node: Node, user: User | null): void {
+  const { holdMs, waitMs, stuck } = node.dataPlane.lockAges.read(user);
+  const scope = 'on this primary, without leaders, registrations and distributed items.';
+  out.gauge('keyval_lock_longest_hold_seconds', `The longest current hold of a lock ${scope}`, holdMs / 1000);
+  out.gauge('keyval_lock_longest_wait_seconds', `The longest current wait for a lock ${scope}`, waitMs / 1000);
+  // Hidden and shortened keys can be equal, but a series must be unique.
+  const oldest = new Map(stuck.toReversed().map(({ key = '(hidden)', heldMs }) => [key, heldMs]));
+  out.gauges(
+    'keyval_lock_stuck_seconds',
+    'The hold times of the five oldest locks that block a request and have had the same holder for a minute.',
+    [...oldest].map(([key, heldMs]) => [{ key }, heldMs / 1000]),
   );
 }
 

@@ -23,6 +23,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const disks = ports.diskFacts?.() ?? [];
   const gossip = node.gossip?.facts();
   const hot = hotFacts(node.dataPlane.hotKeys, user);
+  const stuckLocks = node.dataPlane.lockAges.read(user).stuck;
   const mismatches = context.agreement.mismatches();
   const { connectionsMax, connectionsFit = Number.POSITIVE_INFINITY } = settings;
   return {
@@ -41,6 +42,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       ? {}
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
     ...(hot.length === 0 ? {} : { hot }),
+    ...(stuckLocks.length === 0 ? {} : { stuckLocks }),
     ...(mismatches.length === 0 ? {} : { mismatches }),
     ...(disks.length === 0 ? {} : { disks }),
     ...(gossip && { gossip }),

@@ -183,7 +183,7 @@ function Cause({ loss: { cause, by, delayMs } }: { readonly loss: LossDocument }
     case 'closed':
       return <>The session was closed</>;
     case 'given-back':
-      return <>The client could not renew its lease in time</>;
+      return <>The client could not renew its lease in time, or exceeded maxHoldMs</>;
     case 'broken':
       return <>Broken by {actor}</>;
     case 'delay-ended':

@@ -143,6 +143,15 @@ linux('`keyval lock --kill-after` kills a descendant process that ignores SIGTER
   );
 });
 
+linux('`keyval lock --max-hold` ends the job, even if it ignores SIGTERM, and frees the lock', async (t) => {
+  const script = `
+    ${LOCK} k --max-hold 300ms -- sleep 600; echo $?
+    ${LOCK} k --max-hold 500ms --lease 4s --limit 1 -- sh job.sh; echo $?
+    ${LOCK} k --max-hold 1s --at-least 2s -- true 2>/dev/null; echo $?`;
+  const output = await bash(t, script, { 'job.sh': `trap '' TERM; exec sleep 600` });
+  t.regex(output, /^(keyval: .*exceeded --max-hold \(\d00 ms\)\n6\n){2}2\n$/);
+});
+
 linux('if the command under `keyval lock` is killed, its children get SIGTERM and time to clean up', async (t) => {
   const job = `(trap 'sleep 0.5; echo cleaned; exit' TERM; ${READY_CHILD} & wait) & until [ -e ready ]; do :; done; kill -9 $$`;
   t.is(await bash(t, `${LOCK} k -- sh job.sh; echo $?`, { 'job.sh': job }), 'cleaned\n137\n');

@@ -352,3 +352,15 @@ test('the measured duration of a main-thread stall is accurate to within one hea
       t.true(thread.pulse.stalledMs >= hangBudgetMs - Math.max(20, hangBudgetMs / 20) - 1);
     }
 });
+
+test('maxHoldMs takes effect without timers while the renewal thread serves a blocked main thread', async (t) => {
+  const { world, thread, lock, losses } = await holder();
+  await world.client.lock('key', { within: lock, maxHoldMs: 500, fetch: false });
+  const startMs = world.time.monotonicMs();
+  thread.board.renew(0, thread.board.stamp(0), startMs + 3 * LEASE_MS);
+  world.time.monotonicMs = () => startMs + 500;
+  t.true(lock.signal.aborted && lock.held);
+  world.time.monotonicMs = () => startMs + 500 + LEASE_MS;
+  t.false(lock.held);
+  t.is(losses[0]?.cause, 'max-hold');
+});

@@ -1,13 +1,15 @@
 /** Checks `/metrics` of a real node, and validates it and the alert rules with promtool. */
 import { spawnSync } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
 import { connect, type RunningNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
+import { folderFor } from '../../helpers/notes.ts';
 
 const ALERTS = 'examples/keyval-alerts.yml';
 
@@ -100,4 +102,26 @@ needs('promtool')('promtool accepts the metrics and the alert rules', async (t) 
     const { status, stderr, error } = spawnSync('promtool', ['check', ...args], { encoding: 'utf8', input });
     t.is(status, 0, stderr || error?.message);
   }
+});
+
+needs('promtool')('the alert for a stuck lock names it across a failover, and ignores a brief blockage', (t) => {
+  const series = (instance: string, key: string, values: string) => ({
+    series: `keyval_lock_stuck_seconds{job="keyval",instance="${instance}",key="${key}"}`,
+    values,
+  });
+  const summary = 'The lock report has been held for 7m 0s and blocks other requests. keyval status names its holder.';
+  const alert = { exp_labels: { job: 'keyval', key: 'report', severity: 'warning' }, exp_annotations: { summary } };
+  const run = {
+    interval: '1m',
+    input_series: [
+      series('a', 'report', '60+60x2'),
+      series('b', 'report', '_x4 300+60x2'),
+      series('a', 'brief', '_x5 900'),
+    ],
+    alert_rule_test: [{ eval_time: '6m', alertname: 'KeyvalLockStuck', exp_alerts: [alert] }],
+  };
+  const file = join(folderFor(t), 'test.yml');
+  writeFileSync(file, JSON.stringify({ rule_files: [resolve(ALERTS)], tests: [run] }));
+  const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
+  t.is(status, 0, stdout + stderr);
 });
