@@ -130,8 +130,8 @@ export class Connection implements ChannelHandler, Sharer {
    */
   units = 0;
   /**
-   * True if the client was redirected or told that a partition is unavailable, so it should get the next routing table
-   * first.
+   * True if the client was redirected or notified that a partition is unavailable, so it should get the next routing
+   * table first.
    */
   turnedAway = false;
   /** True if a routing table was pushed to the client and the client has not read any data since. */

@@ -31,7 +31,7 @@ export interface ReplyTarget {
    */
   units: number;
   /**
-   * True if the client was redirected or told that a partition is unavailable, so it is waiting for a new routing
+   * True if the client was redirected or notified that a partition is unavailable, so it is waiting for a new routing
    * table.
    */
   turnedAway: boolean;
