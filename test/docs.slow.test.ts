@@ -23,7 +23,7 @@ function below(folder: string, ending: string): string[] {
 }
 
 const pages = new Map(
-  ['README.md', 'CONTRIBUTING.md', ...below('docs', '.md')].map((path) => [
+  ['README.md', 'CONTRIBUTING.md', 'examples/service/README.md', ...below('docs', '.md')].map((path) => [
     path,
     readFileSync(join(root, path), 'utf8'),
   ]),
