@@ -13,7 +13,7 @@ import express, { type NextFunction, type Request, type Response } from 'express
 import { rateLimit } from 'express-rate-limit';
 import session from 'express-session';
 import Keyv from 'keyv';
-import { connect, KeyvalError, type Leadership } from 'keyval';
+import { connect, KeyvalError, type Leadership, type Ownership } from 'keyval';
 import { KeyvalRateLimitStore } from 'keyval/express-rate-limit';
 import { KeyvalSessionStore } from 'keyval/express-session';
 import { KeyvalStore } from 'keyval/keyv';
@@ -31,6 +31,7 @@ if (!SESSION_SECRET) throw new Error('set SESSION_SECRET to the same random stri
 /** Unique to this process, so that it never waits for the registration of a crashed predecessor. */
 const instance = `${hostname()}-${process.pid}-${Date.now()}`;
 const DAY_MS = 86_400_000;
+const WAREHOUSES = ['north', 'east', 'south', 'west'];
 
 const kv = await connect(KEYVAL_ENDPOINTS, { startOffline: true });
 kv.on('connected', () => console.log('connected to keyval'));
@@ -43,12 +44,15 @@ const shop = kv.namespace(PREFIX);
 const storedSettings = shop.namespace('settings/', { schema: z.string().max(200) });
 const sold = shop.namespace('sold/', { codec: 'json', schema: z.int().nonnegative() });
 const orders = shop.namespace('orders/', { codec: 'json', schema: z.object({ product: z.string() }) });
+const prices = shop.namespace('prices/', { codec: 'json', schema: z.object({ cents: z.int(), quotedAt: z.int() }) });
+const stock = shop.namespace('stock/');
 const instances = shop.namespace('instances/');
 const reportSlots = shop.semaphore('reports', Number(CONCURRENT_REPORTS));
 
 let settings: ReadonlyMap<string, string | null> = new Map();
 let leadership: Leadership | undefined;
 let lastOrder: string | undefined;
+const ownerships = new Map<string, Ownership>();
 
 const cache = new Keyv(new KeyvalStore(kv, { prefix: `${PREFIX}cache/` }));
 cache.on('error', (error) => console.error(`cache: ${error.message}`));
@@ -77,7 +81,8 @@ app.get('/', (_request, response) => {
 
 app.get('/status', (_request, response) => {
   const term = leadership?.held ? String(leadership.token) : undefined;
-  response.json({ instance, connected: kv.connected, term, lastOrder });
+  const warehouses = [...ownerships].flatMap(([name, { held, token }]) => (held ? { name, token: `${token}` } : []));
+  response.json({ instance, connected: kv.connected, term, warehouses, lastOrder });
 });
 
 app.get('/products/:id', limiter, async (request: Request<{ id: string }>, response) => {
@@ -87,6 +92,13 @@ app.get('/products/:id', limiter, async (request: Request<{ id: string }>, respo
     await cache.set(request.params.id, product, 60_000);
   }
   response.json({ product, banner: settings.get('banner') ?? 'Welcome' });
+});
+
+app.get('/prices/:id', async (request, response) => {
+  const price = await prices.cached(request.params.id, { ttlMs: 60_000, staleMs: 10_000 }, async () => {
+    return { cents: 400, quotedAt: Date.now() }; // Query your supplier here. Only one copy does so at a time.
+  });
+  response.json(price);
 });
 
 app.post('/views/:id', (request, response) => {
@@ -126,7 +138,8 @@ app.post('/reports', async (_request, response) => {
 
 app.get('/cluster', async (_request, response) => {
   const names = await Array.fromAsync(instances.scan(), ({ key }) => key);
-  response.json({ instances: names, sweptAt: await shop.get('sweeper/swept-at') });
+  const [sweptAt, ratesAt] = await shop.getMany(['sweeper/swept-at', 'rates/updated-at']);
+  response.json({ instances: names, sweptAt, ratesAt, countedAt: await stock.getMany(WAREHOUSES) });
 });
 
 app.use((error: Error, _request: Request, response: Response, next: NextFunction) => {
@@ -180,15 +193,36 @@ async function sweepWhileLeading(): Promise<void> {
   });
 }
 
+async function updateRates(): Promise<void> {
+  // For a nightly job, pass { cron: '30 2 * * *', timeZone: 'Europe/Berlin' }.
+  await shop.schedule('rates', { everyMs: 1000 }, async (run) => {
+    const time = run.scheduledAt.toISOString(); // Fetch the exchange rates here.
+    await shop.put('rates/updated-at', time, { fence: run });
+    console.log(`updated the rates for ${time}`);
+  });
+}
+
+async function countStock(): Promise<void> {
+  await shop.distribute('warehouses', WAREHOUSES, async (warehouse, ownership) => {
+    ownerships.set(warehouse, ownership);
+    for (;;) {
+      const countedAt = new Date().toISOString(); // Poll the warehouse here.
+      await stock.put(warehouse, countedAt, { fence: ownership });
+      await sleep(1000, undefined, { signal: ownership.signal });
+    }
+  });
+}
+
 const stopSignal = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
 const server = app.listen(Number(PORT), HOST);
 await once(server, 'listening');
 console.log(`listening on http://${HOST}:${PORT}`);
 try {
-  await Promise.race([stopSignal, followSettings(), followOrders(), stayRegistered(), sweepWhileLeading()]);
+  const tasks = [followSettings(), followOrders(), stayRegistered(), sweepWhileLeading(), updateRates(), countStock()];
+  await Promise.race([stopSignal, ...tasks]);
 } finally {
   // Requests in flight get half a second. Closing the client then signals the tasks, waits for the current
-  // sweep and the pending writes, and releases the locks.
+  // runs and the pending writes, and releases the locks.
   await Promise.race([once(server.close(), 'close'), sleep(500)]);
   await kv.close();
   server.closeAllConnections();

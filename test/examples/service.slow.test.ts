@@ -99,6 +99,40 @@ test.serial(
   },
 );
 
+test.serial('the example service computes, runs and owns nothing that another process is working on', async (t) => {
+  const { kv, service } = await setUp(t);
+  const shop = kv.namespace('{shop}/');
+  const [owned, computing, finished] = [Promise.withResolvers(), Promise.withResolvers(), Promise.withResolvers()];
+  t.teardown(() => finished.resolve(null));
+  const occupy = (started: PromiseWithResolvers<unknown>) => async (): Promise<string> => {
+    started.resolve(null);
+    await finished.promise;
+    return '{"cents":7,"quotedAt":0}';
+  };
+  const leaving = new AbortController();
+  kv.on('warning', () => undefined);
+  const rates = await shop.lock('rates');
+  const left = t.throwsAsync(shop.distribute('warehouses', ['north'], { signal: leaving.signal }, occupy(owned)));
+  const quote = shop.cached('prices/tea', { ttlMs: 600_000, waitMs: 600_000 }, occupy(computing));
+  await Promise.all([owned.promise, computing.promise]);
+  leaving.abort();
+  await service.start();
+  await until(async () => !(await shop.getMany(['stock/east', 'sweeper/swept-at'])).includes(null));
+  const countedAt = await shop.get('stock/east');
+  await until(async () => (await shop.get('stock/east')) !== countedAt);
+  const price = fetch(`${service.url}/prices/tea`);
+  await untilQueued(kv, `{shop}/prices/tea/cached/${(await shop.getEntry('prices/tea'))?.revision}`);
+  const readBlocked = (): Promise<unknown[]> => shop.getMany(['stock/north', 'rates/updated-at']);
+  t.deepEqual(await readBlocked(), [null, null]);
+
+  finished.resolve(null);
+  await Promise.all([left, rates.release()]);
+  t.is(await (await price).text(), await quote);
+  await until(async () => !(await readBlocked()).includes(null));
+  await service.stop();
+  t.like(service.exits, [{ status: 0 }]);
+});
+
 test.serial('the example service ignores an invalid configuration value and a malformed order message', async (t) => {
   const { kv, service } = await setUp(t);
   const read = async (path: string): Promise<string> => (await fetch(service.url + path)).text();

@@ -60,6 +60,7 @@ function problemsOf(observations: Partial<Observations>): string {
   const { failures, delays } = judgeService({
     rounds: [],
     claims: [claim('a', 1n, 0)],
+    ownerships: [claim('a', 1n, 0)],
     exits: [],
     deployments: [],
     ...observations,
@@ -87,21 +88,31 @@ test("the chaos checker reports two leaders if an instance of the example servic
   t.regex(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 1n, 100)] }), /^failure: two leaders/);
 });
 
+test('the chaos checker fails a run in which an item has two owners, or no item has any', (t) => {
+  const ownerships = [claim('b', 2n, 100), claim('a', 1n, 200)];
+  t.is(problemsOf({ ownerships }), 'failure: two owners: a worked with token 1 after b with 2');
+  t.regex(problemsOf({ ownerships: [] }), /^failure: no copy ever said that it was the owner/);
+});
+
 test('the checker does not mistake successive leaders, or the leaders of separate elections, for a split brain', (t) => {
   t.is(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 3n, 200)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0), claim('a', 1n, 5)] }), '');
   t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
 });
 
-test('the chaos checker fails a deployment that overlaps two runs, drops a write or interrupts no run', (t) => {
+test('the chaos checker fails a deployment that overlaps or repeats runs, drops a write or interrupts no run', (t) => {
   const run = { copy: 'a', election: 'shop', key: 'k', startedAt: 0, endedAt: 800 };
   const next = { ...run, copy: 'b', startedAt: 800, endedAt: null };
   const problemsWith = (changes: Partial<Deployment>): string =>
-    problemsOf({ deployments: [{ runs: [run, next], interruptions: 1, writes: [], ...changes }] });
+    problemsOf({
+      deployments: [{ runs: [run, next], occurrences: ['1', '2'], interruptions: 1, writes: [], ...changes }],
+    });
   t.is(problemsWith({ runs: [run, next, { ...run, election: 'other' }] }), '');
   for (const endedAt of [801, null])
     t.regex(problemsWith({ runs: [{ ...run, endedAt }, next] }), /^failure: overlapping runs: b /);
   t.is(problemsWith({ writes: [{ copy: 'a', key: 'k', isStored: false }] }), 'failure: a dropped its write of k');
+  t.is(problemsWith({ occurrences: ['1', '2', '1'] }), 'failure: the schedule repeated 1');
+  t.regex(problemsWith({ occurrences: [] }), /^failure: the schedule did not run/);
   t.regex(problemsWith({ interruptions: 0 }), /^failure: no deployment stopped/);
 });
 
@@ -163,8 +174,8 @@ test("the chaos checker reports that a feature of the example service did not re
 test('after an outage, the chaos checker allows extra recovery time only for features that must wait for a lease to expire, such as leader election', (t) => {
   const allowed = (fault: Fault, tookMs: number): Feature[] =>
     FEATURES.filter((feature) => problemsOf({ rounds: [resumingAfter(fault, feature, tookMs)] }) === '');
-  t.deepEqual(allowed('kill-all', 17_000), ['leader', 'semaphore']);
-  t.deepEqual(allowed('black-hole-all', 17_000), ['registration', 'leader', 'semaphore']);
+  t.deepEqual(allowed('kill-all', 17_000), ['leader', 'semaphore', 'schedule', 'distribute']);
+  t.deepEqual(allowed('black-hole-all', 17_000), ['registration', 'leader', 'semaphore', 'schedule', 'distribute']);
   t.deepEqual(allowed('black-hole-all', 17_001), []);
   t.deepEqual(allowed('rolling-restart', 5001), []);
 });

@@ -67,6 +67,7 @@ export async function playRounds(
   const problems = isWorking || stop.aborted ? [] : ['the service did not work before the first fault'];
   const rounds: RoundRecord[] = [];
   const claims: Claim[] = [...first.claims];
+  const ownerships: Claim[] = [...first.ownerships];
   for (const round of plan) {
     if (!isWorking || stop.aborted) break;
     say(`round ${rounds.length + 1} of ${plan.length}: ${describeRound(round)}`);
@@ -82,6 +83,7 @@ export async function playRounds(
       await users.finish();
     }
     claims.push(...users.claims);
+    ownerships.push(...users.ownerships);
     if (!isWorking) problems.push(`the service did not work steadily after round ${rounds.length}`);
   }
   await Promise.all(site.copies.map((copy) => copy.stop()));
@@ -89,6 +91,7 @@ export async function playRounds(
   const observations = {
     rounds,
     claims,
+    ownerships,
     deployments: site.deployments,
     exits: site.copies.flatMap(({ exits }) => exits),
   };
@@ -187,6 +190,7 @@ async function deploy(site: Site): Promise<Deployment> {
   const runsOf = (copy: Copy): JobRun[] => copy.readRuns().filter((run) => run.startedAt >= startedAt);
   const runs: JobRun[] = [];
   const writes: Deployment['writes'][number][] = [];
+  const occurrences: string[] = [];
   let interruptions = 0;
   const oldLimit = (copies[0] as Copy).concurrentReports;
   await using kv = await cluster.connect();
@@ -205,6 +209,7 @@ async function deploy(site: Site): Promise<Deployment> {
     const { keys, signalledAt } = await stopWithPendingWrites(site, copy);
     const own = runsOf(copy);
     runs.push(...own);
+    occurrences.push(...copy.readOccurrences(startedAt));
     if (own.some((run) => run.startedAt < signalledAt && signalledAt < (run.endedAt ?? Infinity))) interruptions += 1;
     for (const key of [...keys, ...own.map((run) => run.key)])
       writes.push({ copy: copy.options.name, key, isStored: (await kv.get(key)) !== null });
@@ -213,7 +218,8 @@ async function deploy(site: Site): Promise<Deployment> {
   }
   await delay(DRAIN_MS); // The last instance must also serve requests while the old permit is held.
   for (const permit of permits) permit.assertHeld();
-  return { runs: [...runs, ...copies.flatMap(runsOf)], interruptions, writes };
+  occurrences.push(...copies.flatMap((copy) => copy.readOccurrences(startedAt)));
+  return { runs: [...runs, ...copies.flatMap(runsOf)], occurrences, interruptions, writes };
 }
 
 /** Stops an instance while the network delays the writes that it has accepted. Returns their keys and the time of SIGTERM. */

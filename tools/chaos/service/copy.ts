@@ -92,6 +92,12 @@ export class Copy implements AsyncDisposable {
     return [...runs.values()];
   }
 
+  /** Returns the shop and the time of the scheduled runs that the latest process has logged, from a Unix time on. */
+  readOccurrences(since: number): string[] {
+    const times = readFileSync(this.#logFile, 'utf8').match(/(?<=updated the rates for )\S+Z/g) ?? [];
+    return times.filter((time) => Date.parse(time) >= since).map((time) => `${this.options.shop} ${time}`);
+  }
+
   /** Sends SIGTERM, and resolves when the process has ended. */
   async stop(): Promise<void> {
     this.isListening = false;

@@ -32,14 +32,16 @@ const RESUME_MS_MAX = 5000;
 const OLD_LEASE_MS = 12_000;
 const STOP_MS_MAX = 6000;
 
-const INDEPENDENT_PAGES: readonly string[] = ['/', '/status', '/products'];
+const INDEPENDENT_PAGES: readonly string[] = ['/', '/status', '/products', '/prices'];
 const INVISIBLE_FAULTS: readonly Fault[] = ['kill-node', 'rolling-restart', 'deployment'];
 
 export function judgeService(observations: Observations): Verdict {
   const { rounds, claims, exits } = observations;
   const verdicts = [
     judgeCrashes(exits),
-    judgeLeaders(claims),
+    judgeClaims(claims, 'leader', 'led'),
+    judgeClaims(observations.ownerships, 'owner', 'worked'),
+    judgeSchedule(observations.deployments),
     judgeDeployments(observations.deployments),
     judgeRequests(rounds),
     judgeIndependentPages(observations),
@@ -60,8 +62,8 @@ function judgeCrashes(exits: readonly Exit[]): Verdict {
   return { text: `Crashes: ${failures.length} of ${exits.length} service processes.`, failures, delays: [] };
 }
 
-/** Checks that no service instance claims to be the leader after a leader with a higher fencing token was seen. */
-function judgeLeaders(claims: readonly Claim[]): Verdict {
+/** Checks that no service instance claims a role after another with a higher fencing token was seen. */
+function judgeClaims(claims: readonly Claim[], role: string, verb: string): Verdict {
   const terms = [...Map.groupBy(claims, ({ election, token, copy }) => `${election} ${token} ${copy}`).values()].map(
     (group) => ({
       ...(group[0] as Claim),
@@ -73,13 +75,23 @@ function judgeLeaders(claims: readonly Claim[]): Verdict {
     terms
       .filter((next) => next !== old && next.election === old.election)
       .filter((next) => next.token >= old.token && next.firstMs < old.lastMs)
-      .map((next) => `two leaders: ${old.copy} led with token ${old.token} after ${next.copy} with ${next.token}`),
+      .map((next) => `two ${role}s: ${old.copy} ${verb} with token ${old.token} after ${next.copy} with ${next.token}`),
   );
   return {
-    text: `Two leaders: ${count(overlaps.length, 'time')} in ${count(terms.length, 'term')}.`,
-    failures: terms.length === 0 ? ['no copy ever said that it was the leader'] : overlaps,
+    text: `Two ${role}s: ${count(overlaps.length, 'time')} in ${count(terms.length, 'term')}.`,
+    failures: terms.length === 0 ? [`no copy ever said that it was the ${role}`] : overlaps,
     delays: [],
   };
+}
+
+/** Checks that the schedule runs during each deployment, and repeats no occurrence. */
+function judgeSchedule(deployments: readonly Deployment[]): Verdict {
+  const all = deployments.flatMap(({ occurrences }) => occurrences);
+  const failures = all.filter((one, at) => all.indexOf(one) < at).map((one) => `the schedule repeated ${one}`);
+  const text = `Repeated occurrences during deployments: ${failures.length} of ${all.length}.`;
+  if (deployments.some(({ occurrences }) => occurrences.length === 0))
+    failures.push('the schedule did not run during a deployment');
+  return { text, failures, delays: [] };
 }
 
 /** Checks that no deployment overlaps two runs of the leader's job or drops a write. */
@@ -234,7 +246,7 @@ function isFullOutage(fault: Fault): boolean {
  */
 function waitsForOldLeases(feature: Feature, fault: Fault): boolean {
   if (feature === 'registration') return fault.startsWith('black-hole');
-  return (feature === 'leader' || feature === 'semaphore') && isFullOutage(fault);
+  return ['leader', 'semaphore', 'schedule', 'distribute'].includes(feature) && isFullOutage(fault);
 }
 
 function describeFailed(failed: readonly Visit[]): string {

@@ -12,6 +12,9 @@ export const FEATURES = [
   'transaction',
   'subscription',
   'EventSource',
+  'cached',
+  'schedule',
+  'distribute',
 ] as const;
 export type Feature = (typeof FEATURES)[number];
 
@@ -36,7 +39,7 @@ export interface Probe extends Timed {
   readonly works: boolean;
 }
 
-/** A response in which a service instance claimed to be the leader. */
+/** A response in which a service instance claimed to be the leader, or the owner of an item. */
 export interface Claim extends Timed {
   readonly election: string;
   readonly token: bigint;
@@ -79,6 +82,8 @@ export interface JobRun {
 export interface Deployment {
   /** The runs that started during the deployment. */
   readonly runs: readonly JobRun[];
+  /** The shop and the time of each scheduled run for an occurrence during the deployment. */
+  readonly occurrences: readonly string[];
   /** How many instances received SIGTERM during a run. */
   readonly interruptions: number;
   /** The writes that the stopped instances had to make, and whether the cluster has them. */
@@ -89,6 +94,8 @@ export interface Observations {
   readonly deployments: readonly Deployment[];
   readonly rounds: readonly RoundRecord[];
   readonly claims: readonly Claim[];
+  /** The claims to own a warehouse, each of which counts as an election. */
+  readonly ownerships: readonly Claim[];
   readonly exits: readonly Exit[];
 }
 

@@ -20,6 +20,7 @@ export class Users {
   readonly visits: Visit[] = [];
   readonly probes: Probe[] = [];
   readonly claims: Claim[] = [];
+  readonly ownerships: Claim[] = [];
   readonly #site: Site;
   readonly #pending: Set<Promise<unknown>> = new Set();
   readonly #timer: NodeJS.Timeout;
@@ -73,6 +74,7 @@ export class Users {
       this.#request(copy, 'POST', `/orders/${id}`).then((reply) => ({ transaction: reply?.text === '{"sold":1}' })),
       this.#fillCart(copy, id),
       this.#viewProduct(copy, id),
+      this.#viewPrice(copy, id),
       this.#viewStatus(copy, sentMs),
     ];
     await Promise.all(attempts.map(async (attempt) => this.#record(copy, sentMs, await attempt)));
@@ -102,17 +104,37 @@ export class Users {
     };
   }
 
+  /** Requests a new price twice. The second response must have the timestamp of the first. */
+  async #viewPrice(copy: Copy, id: string): Promise<Results> {
+    const first = await this.#request(copy, 'GET', `/prices/${id}`);
+    await delay(2);
+    const second = await this.#request(copy, 'GET', `/prices/${id}`);
+    return { cached: first !== null && first.text === second?.text };
+  }
+
   async #viewStatus(copy: Copy, sentMs: number): Promise<Results> {
-    const { instance, term, lastOrder } = JSON.parse((await this.#request(copy, 'GET', '/status'))?.text ?? '{}');
+    const {
+      instance,
+      term,
+      warehouses = [],
+      lastOrder,
+    } = JSON.parse((await this.#request(copy, 'GET', '/status'))?.text ?? '{}');
     const { name, shop } = copy.options;
     if (term !== undefined) {
       this.claims.push({ copy: name, election: shop, token: BigInt(term), sentMs, doneMs: performance.now() });
     }
+    for (const { name: warehouse, token } of warehouses) {
+      const election = `${shop}/${warehouse}`;
+      this.ownerships.push({ copy: name, election, token: BigInt(token), sentMs, doneMs: performance.now() });
+    }
     this.#record(copy, sentMs, this.#freshness(copy, 'subscription', Number.parseInt(lastOrder, 10)));
-    const { instances = [], sweptAt } = JSON.parse((await this.#request(copy, 'GET', '/cluster'))?.text ?? '{}');
+    const reply = await this.#request(copy, 'GET', '/cluster');
+    const { instances = [], sweptAt, ratesAt, countedAt = [null] } = JSON.parse(reply?.text ?? '{}');
     return {
       registration: instances.includes(instance),
       ...this.#freshness(copy, 'leader', Date.parse(sweptAt)),
+      ...this.#freshness(copy, 'schedule', Date.parse(ratesAt)),
+      ...this.#freshness(copy, 'distribute', Math.min(...countedAt.map(Date.parse))),
     };
   }
 
