@@ -37,17 +37,19 @@ export class CachedEntry {
   readonly #scope: Scope<unknown>;
   readonly #options: RequestOptions;
 
-  constructor(host: NamespaceHost, scope: Scope<unknown>, key: Key, timeoutMs: number | undefined) {
+  constructor(host: NamespaceHost, scope: Scope<unknown>, key: Key, options: RequestOptions) {
     this.key = scope.keyOf(key);
     this.#host = host;
     this.#scope = scope;
-    this.#options = { timeoutMs, failFast: true };
+    const { settings } = host.core;
+    const { timeoutMs = settings.timeoutMs, failFast = settings.adaptersFailFast } = options;
+    this.#options = { timeoutMs, failFast };
   }
 
   async read(signal?: AbortSignal): Promise<Reading> {
     const { readFlags } = this.#host.core.settings;
-    const reads = freshReadFlagsOf(readFlags) === readFlags ? undefined : 'strict';
-    const entry = await this.#host.bytes.getEntry(this.key, { ...this.#options, reads, signal });
+    const fresh = freshReadFlagsOf(readFlags) !== readFlags && ({ reads: 'strict' } as const);
+    const entry = await this.#host.bytes.getEntry(this.key, { ...this.#options, ...fresh, ...(signal && { signal }) });
     if (entry === null || PLACEHOLDER.equals(entry.value)) return { revision: entry?.revision ?? 0n };
     const result = NULL.equals(entry.value) ? null : entry.value;
     return this.decode(result, signal).then(
@@ -57,7 +59,7 @@ export class CachedEntry {
   }
 
   decode(result: Result, signal: AbortSignal | undefined): Promise<unknown> {
-    return readValue(this.#host, this.#scope, this.key, result, { ...this.#options, signal });
+    return readValue(this.#host, this.#scope, this.key, result, { ...this.#options, ...(signal && { signal }) });
   }
 
   async encode(value: unknown): Promise<Result> {

@@ -15,8 +15,8 @@ import { CachedEntry, isBypassed, type Result } from './cached-entry.ts';
 import { CallScope } from './call-scope.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger } from './names.ts';
 
-/** The options of `cached`. `timeoutMs` applies to each request, and `signal` ends only this caller's wait. */
-export interface CachedOptions extends Pick<RequestOptions, 'timeoutMs' | 'signal'> {
+/** The options of `cached`. `failFast` is on unless the client disables it, and `signal` ends only this caller's wait. */
+export interface CachedOptions extends RequestOptions {
   /** How long a computed value is fresh, in milliseconds. */
   readonly ttlMs: number;
   /** How much longer the value is served while one caller refreshes it, in milliseconds. The default is 0. */
@@ -30,8 +30,12 @@ const WAIT_MS = 30_000;
 const WAIT_MS_MAX = 3_600_000;
 const REFRESH_PAUSE_MS = 1000;
 const WARNING_INTERVAL_MS = 60_000;
-const { failFast: _, ...kinds } = requestKinds;
-const table = new OptionTable<CachedOptions>('cached', { ...kinds, ttlMs: number, staleMs: number, waitMs: number });
+const table = new OptionTable<CachedOptions>('cached', {
+  ...requestKinds,
+  ttlMs: number,
+  staleMs: number,
+  waitMs: number,
+});
 
 interface Job {
   readonly entry: CachedEntry;
@@ -77,10 +81,10 @@ export class CachedCalls {
     requireBody('cached(key, { ttlMs }, compute)', compute);
     validateOptions(table, options);
     requireInteger('cached', 'ttlMs', options?.ttlMs, DURATION_MS_MAX);
-    const { ttlMs, staleMs = 0, waitMs = WAIT_MS, timeoutMs, signal } = options;
+    const { ttlMs, staleMs = 0, waitMs = WAIT_MS, signal } = options;
     if (staleMs !== 0) requireInteger('cached', 'a non-zero staleMs', staleMs, DURATION_MS_MAX);
     requireInteger('cached', 'waitMs', waitMs, WAIT_MS_MAX);
-    const entry = new CachedEntry(host, scope, key, timeoutMs);
+    const entry = new CachedEntry(host, scope, key, options);
     const job = { entry, compute, storedMs: ttlMs + staleMs, limitMs: Math.max(waitMs, WAIT_MS) };
     const { clock, timers } = this.#core.dispatcher.ports;
     using slot = this.#useSlot(entry.key);

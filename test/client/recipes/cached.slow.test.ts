@@ -249,9 +249,11 @@ scenario(
       await c.sleep(5000);
     }
     t.true([1, 2].includes(warnings.length));
+    const patient = kv.cached('k', { ...HOUR, failFast: false }, () => 'local');
+    t.deepEqual([await c.waits(patient), await patient], [true, 'local']);
     await c.start();
     await c.sleep(2500);
-    t.is(await kv.cached('k', HOUR, fail), 'stored');
+    t.is(await kv.cached<string>('k', HOUR, fail), 'stored');
     const resumed = Promise.all([kv, other].map((client) => client.cached('slow', HOUR, db.compute)));
     t.false(await c.waits(resumed));
     t.deepEqual(await resumed, ['v6', 'v6']);

@@ -4,7 +4,7 @@ import { answerQuestions } from '../../../../tools/child.ts';
 import { until } from '../../../../tools/until.ts';
 
 answerQuestions(async ({ address, key, calls }: { address: string; key: string; calls: number }) => {
-  await using kv = await connect(address, { timeoutMs: 60_000, renewal: 'main' });
+  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 30_000, failFast: false, renewal: 'main' });
   let attempts = 0;
   const compute = async (): Promise<string> => {
     attempts += 1;
