@@ -28,6 +28,7 @@ const loaders: Readonly<Record<string, () => Promise<Command>>> = {
   check: async () => (await import('./commands/check.ts')).check,
   lock: async () => (await import('./commands/lock.ts')).lock,
   locks: async () => (await import('./commands/locks.ts')).locks,
+  schedules: async () => (await import('./commands/schedules.ts')).schedules,
   status: async () => (await import('./commands/status.ts')).status,
   locate: async () => (await import('./commands/locate.ts')).locate,
   connections: async () => (await import('./commands/connections.ts')).connections,

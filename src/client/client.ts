@@ -1334,7 +1334,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * ```
    */
   check(options?: RequestOptions): AsyncIterable<PartitionCheck> {
-    return checkReplicas(this.#core.dispatcher, () => this.#requester.bounds(options, tables.check));
+    return checkReplicas(this.text, () => this.#requester.bounds(options, tables.check));
   }
 
   /**
@@ -1378,7 +1378,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    */
   admin(options?: RequestOptions): ClusterAdmin {
     validateOptions(tables.admin, options);
-    return new ClusterAdmin(this.#core.dispatcher, () => this.#requester.bounds(options, tables.admin));
+    return new ClusterAdmin(this.text, () => this.#requester.bounds(options, tables.admin), options);
   }
 
   /**

@@ -5,6 +5,7 @@ import { ATOMIC_SHAPES, OPERATION_FIELDS } from '../documents/atomic-json.ts';
 import { ERROR_SHAPES } from '../documents/error-json.ts';
 import { KEY_DETAIL_SHAPES, KEY_SHAPES } from '../documents/key-json.ts';
 import { LOCK_SHAPES } from '../documents/lock-json.ts';
+import { SCHEDULE_SHAPES } from '../documents/schedule-json.ts';
 import { componentsOf, PRIMITIVES, schemaOf } from '../documents/schema.ts';
 import { STATUS_SHAPES, WARNING_SEVERITIES } from '../documents/status-json.ts';
 import { WATCH_SHAPES } from '../documents/watch-json.ts';
@@ -195,6 +196,7 @@ function schemas(): object {
     ...componentsOf(WATCH_SHAPES),
     ...componentsOf(KEY_SHAPES),
     ...componentsOf(LOCK_SHAPES),
+    ...componentsOf(SCHEDULE_SHAPES),
     ...componentsOf({
       ...STATUS_SHAPES,
       warningCode: Object.keys(WARNING_SEVERITIES),

@@ -14,6 +14,7 @@ import { openApi, type RouteDescription } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { sendBytes, sendJson } from './responses.ts';
+import { getSchedules } from './schedules.ts';
 import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
@@ -276,6 +277,15 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
         serve: getPartitions,
         query: ['offset', 'limit', 'unhealthy'],
         responses: { 200: 'Partitions' },
+      },
+    },
+    '/schedules': {
+      GET: {
+        summary: 'The last result and next run of each schedule',
+        right: null,
+        serve: getSchedules,
+        query: ['prefix', 'limit'],
+        responses: { 200: 'Schedules' },
       },
     },
     '/hot-keys': {

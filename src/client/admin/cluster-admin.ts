@@ -1,4 +1,5 @@
 /** The cluster administration API. Any node can answer its queries from its own copy of the cluster map. */
+
 import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
@@ -19,9 +20,13 @@ import type {
 } from '../../protocol/cluster-facts.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { delay } from '../../waiting.ts';
+import type { TextView } from '../client.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
+import type { RequestOptions } from '../input/request-options.ts';
 import { validateOptions } from '../input/request-options.ts';
+import { requireName } from '../recipes/names.ts';
+import { scheduleKeys } from '../recipes/schedule-state.ts';
 import { combineSignals } from '../requests/aborts.ts';
 import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -35,6 +40,7 @@ import {
   type LocksOptions,
 } from './lock-admin.ts';
 import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
+import { listSchedules, type ScheduleList, type SchedulesOptions } from './schedules.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
@@ -138,10 +144,15 @@ export class ClusterAdmin {
   readonly #dispatcher: Dispatcher;
   readonly #bounds: () => Bounds;
   readonly #lockAdmin: LockAdmin;
+  readonly #view: TextView;
+  readonly #options: RequestOptions | undefined;
   #chosen: NodeLink | undefined;
 
   /** @internal Applications get an instance from `Client.admin`. */
-  constructor(dispatcher: Dispatcher, bounds: () => Bounds) {
+  constructor(view: TextView, bounds: () => Bounds, options?: RequestOptions) {
+    const { dispatcher } = view;
+    this.#view = view;
+    this.#options = options;
     this.#dispatcher = dispatcher;
     this.#bounds = bounds;
     this.#lockAdmin = new LockAdmin(dispatcher, bounds);
@@ -149,7 +160,7 @@ export class ClusterAdmin {
 
   /** @internal Returns a `ClusterAdmin` that queries the node at `endpoint` wherever any node could answer. */
   at(endpoint: string): ClusterAdmin {
-    const admin = new ClusterAdmin(this.#dispatcher, this.#bounds);
+    const admin = new ClusterAdmin(this.#view, this.#bounds, this.#options);
     admin.#chosen = nodesOf(this.#dispatcher).find((link) => link.endpoint === endpoint);
     return admin;
   }
@@ -457,6 +468,33 @@ export class ClusterAdmin {
    */
   locks(options: LocksOptions = {}): Promise<LockList> {
     return this.#lockAdmin.list(options);
+  }
+
+  /**
+   * Lists the schedules with their last result and next run, including those that no process runs any more.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_FORBIDDEN without the `read` permission for the prefix.
+   * @example
+   * ```ts
+   * const { schedules } = await kv.admin().schedules({ prefix: '{shop}/' });
+   * ```
+   */
+  schedules(options: SchedulesOptions = {}): Promise<ScheduleList> {
+    return listSchedules(this.#view, options, this.#options);
+  }
+
+  /**
+   * Deletes the state of a retired schedule, and returns whether it existed. A process that runs it creates it again.
+   * @throws KeyvalError KV_BAD_KEY if the name is invalid; the errors of `delete`.
+   * @example
+   * ```ts
+   * await kv.admin().removeSchedule('{shop}/report');
+   * ```
+   */
+  async removeSchedule(name: string): Promise<boolean> {
+    requireName('removeSchedule', name);
+    const { index, state } = scheduleKeys(name);
+    const wasListed = await this.#view.delete(index, this.#options);
+    return (await this.#view.delete(state, this.#options)) || wasListed;
   }
 
   /**

@@ -6,9 +6,11 @@
  * concurrent writes have already moved a replica past that revision, the client retries with a future revision, and
  * each replica computes its digest when it gets there.
  */
+
 import { KeyvalError } from '../../errors.ts';
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { ClusterAdmin } from '../admin/cluster-admin.ts';
+import type { TextView } from '../client.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -206,8 +208,9 @@ function describeLag(replies: readonly Reply[]): string | null {
 }
 
 /** Checks all partitions, several concurrently, and yields the results in partition order. */
-export async function* checkReplicas(dispatcher: Dispatcher, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
-  const scope = await CheckScope.load(new ClusterAdmin(dispatcher, boundsOf));
+export async function* checkReplicas(view: TextView, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
+  const { dispatcher } = view;
+  const scope = await CheckScope.load(new ClusterAdmin(view, boundsOf));
   const { partitions } = dispatcher.router;
   const silent: Silent = new Map();
   const running: Promise<PartitionCheck>[] = [];

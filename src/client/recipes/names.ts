@@ -17,7 +17,8 @@ function hasTag(name: string): boolean {
   return /^[^{]*\{[^}]+\}/.test(name);
 }
 
-function nameProblem(name: string): string | null {
+/** Returns why `name` cannot be the name of a recipe, or null if it can. */
+export function nameProblem(name: string): string | null {
   if (name === '' || Buffer.byteLength(name) > NAME_BYTES_MAX) return `must have 1 to ${NAME_BYTES_MAX} bytes`;
   if (!name.isWellFormed()) return 'contains a lone surrogate, which UTF-8 cannot encode';
   if (/[{}]/.test(name) && !hasTag(name))

@@ -31,6 +31,7 @@ export interface ScheduleState {
   readonly disputedAtMs: number | null;
 }
 
+export const CRASH_TEXT = 'its process crashed or lost the lock';
 export const ERROR_LENGTH_MAX = 500;
 const STATE_LENGTH_MAX = 8192;
 /** The start of the year 9000. */
@@ -50,7 +51,7 @@ export function parseState(value: string | null | undefined): ScheduleState | nu
   try {
     const state = JSON.parse(value) as ScheduleState;
     const { spec, sinceMs, nextAtMs, last, retries, retryAtMs, disputedAtMs } = state;
-    const times = [nextAtMs, retryAtMs, disputedAtMs, last && last.durationMs].filter((one) => one !== null);
+    const times = [nextAtMs, retryAtMs, disputedAtMs, last ? last.durationMs : null].filter((one) => one !== null);
     if (typeof spec !== 'string' || ![sinceMs, retries, ...times].every(isInRange)) return null;
     if (last === null) return retryAtMs === null ? state : null;
     const hasResult =

@@ -8,6 +8,7 @@ import { Backoff, delay } from '../../waiting.ts';
 import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
+import type { RunningCall } from '../drain.ts';
 import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
@@ -18,6 +19,7 @@ import { CallScope, unwrapAbort } from './call-scope.ts';
 import { requireBody, requireName } from './names.ts';
 import type { PeriodRun } from './once-per.ts';
 import {
+  CRASH_TEXT,
   ERROR_LENGTH_MAX,
   parseState,
   type ScheduleAttempt,
@@ -172,10 +174,8 @@ class Scheduler {
     await view.put(this.#keys.state, JSON.stringify(plan), { fence: lock, ifRevision: entry?.revision ?? 0n });
     if (entry !== null && state === null)
       this.#warn(usage(`replaced the invalid value of ${formatKey(this.#keys.state)}; use that key for nothing else`));
-    if (state?.last?.result === 'running')
-      this.#report(new KeyvalError('KV_LOCK_LOST', `${plan.last?.error}`), state.last);
-    if (plan.last?.result === 'running')
-      await this.#attempt(lock, plan as Started, (run) => running.run(() => this.#job.body(run)));
+    if (state?.last?.result === 'running') this.#report(new KeyvalError('KV_LOCK_LOST', CRASH_TEXT), state.last);
+    if (plan.last?.result === 'running') await this.#attempt(lock, plan as Started, running);
     return false;
   }
 
@@ -205,8 +205,7 @@ class Scheduler {
     const { last, retryAtMs, disputedAtMs } = state;
     const watermarkMs = last?.scheduledAtMs ?? 0;
     if (watermarkMs > this.#sinceMs && !isFuture(watermarkMs)) [this.#sinceMs, this.#isStandby] = [watermarkMs, true];
-    if (last?.result === 'running')
-      return failed({ ...state, last }, 'its process crashed or lost the lock', null, nowMs);
+    if (last?.result === 'running') return failed({ ...state, last }, CRASH_TEXT, null, nowMs);
     const isOwnSpec = state.spec === times.spec;
     this.#isPublished ||= isOwnSpec;
     // A new spec catches up only if the previous one has missed an occurrence.
@@ -223,6 +222,7 @@ class Scheduler {
       );
       if (disputedAtMs === null || isFuture(disputedAtMs)) return { ...state, disputedAtMs: nowMs };
       afterMs = Math.max(times.next(disputedAtMs), disputedAtMs + MINUTE_MS);
+      if (afterMs === Infinity) return afterMs;
     }
     const start = (scheduledAtMs: number, attempt: number, retries: number): ScheduleState => ({
       ...NO_RUN,
@@ -230,9 +230,11 @@ class Scheduler {
       retries,
       last: { scheduledAtMs, attempt, result: 'running', durationMs: null, error: null },
     });
-    const nextMs = afterMs === Infinity ? afterMs : times.next(afterMs);
+    const nextMs = times.next(afterMs);
     if (nextMs <= nowMs)
       return start(latestOccurrence(times, nextMs, nowMs), 1, options.atMostOnce ? 0 : RETRY_DELAYS_MS.length);
+    // The processes with the stored spec have gone, so listings must not report it as overdue.
+    if (!isOwnSpec && (state.nextAtMs ?? Infinity) + MINUTE_MS < nowMs) return { ...state, ...specFrom(afterMs) };
     if (last === null || retryAtMs === null || state.retries === 0) return nextMs;
     return retryAtMs <= nowMs ? start(watermarkMs, last.attempt + 1, state.retries - 1) : Math.min(nextMs, retryAtMs);
   }
@@ -252,9 +254,9 @@ class Scheduler {
   }
 
   /** Runs the callback and records its result. */
-  async #attempt(lock: Lock<unknown>, state: Started, body: Body): Promise<void> {
-    const { core, subject, relativeName, options, call } = this.#job;
-    const { clock } = this.#ports;
+  async #attempt(lock: Lock<unknown>, state: Started, running: RunningCall): Promise<void> {
+    const { core, subject, relativeName, options, call, body } = this.#job;
+    const { clock, timers } = this.#ports;
     const { last } = state;
     [this.#sinceMs, this.#isStandby] = [state.sinceMs, false];
     using scope = new CallScope(core, subject, undefined);
@@ -268,7 +270,7 @@ class Scheduler {
       lock.throwIfLost();
       scope.signal.throwIfAborted();
       hasStarted = true;
-      await body({
+      const run: ScheduledRun = {
         ...fenceNamed(relativeName, lock),
         scheduledAt: new Date(last.scheduledAtMs),
         attempt: last.attempt,
@@ -280,7 +282,10 @@ class Scheduler {
           hasReadSignal ||= !lock.held;
           return lock.held;
         },
-      });
+      };
+      const work = running.run(() => body(run));
+      timers.holdDuring?.(work);
+      await work;
       // A callback may return early when its signal aborts, so that run does not count as a success.
       if (hasReadSignal) scope.signal.throwIfAborted();
       result = { ...state, last: { ...last, result: 'succeeded', durationMs: elapsedMs() } };

@@ -6,6 +6,7 @@ import { StatusProvider } from '../cluster/cluster-status.tsx';
 import { ClusterView } from '../cluster/cluster-view.tsx';
 import { KeysView } from '../keys/keys-view.tsx';
 import { LocksView } from '../locks/locks-view.tsx';
+import { SchedulesView } from '../schedules/schedules-view.tsx';
 import { Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { linkTo, type Route, useRoute } from '../shared/route.ts';
 import { SessionContext } from '../shared/session.ts';
@@ -17,6 +18,7 @@ const VIEWS = [
   { path: 'cluster', label: 'Cluster', View: ClusterView },
   { path: 'locks', label: 'Locks', View: LocksView },
   { path: 'keys', label: 'Keys', View: KeysView },
+  { path: 'schedules', label: 'Schedules', View: SchedulesView },
 ] as const;
 
 export function Shell(): VNode {

@@ -1,24 +1,214 @@
-/** Schedules on a simulated cluster. */
-import { scenario } from '../../node/support/stored-cluster.ts';
+/** Schedules on a cluster whose clock the test advances. */
+import { once } from 'node:events';
+import test, { type ExecutionContext } from 'ava';
+import type { ScheduleOptions } from '../../../src/client/recipes/schedule.ts';
+import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
+import { type TestCluster, testCluster } from '../../../src/testing/index.ts';
+import { Recorder, shiftClock } from './support/schedules.ts';
 
-scenario('a schedule runs each occurrence once', {}, async (t, c) => {
-  const runs: number[] = [];
-  const signal = new AbortController();
-  const calls = [1, 2].map(() =>
-    t.throwsAsync(
-      c.sim
-        .addClient()
-        .client.namespace('{a}/')
-        .schedule('j', { cron: '* * * * * *', signal: signal.signal }, (run) => runs.push(+run.scheduledAt)),
-      { code: 'KV_ABORTED' },
-    ),
-  );
-  await c.sleep(5000);
-  signal.abort();
-  await Promise.all(calls);
-  t.true(runs.length >= 4);
-  t.deepEqual(
-    runs,
-    runs.map((_, at) => (runs[0] as number) + 1000 * at),
-  );
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const START = Date.UTC(2026);
+const HOURLY = { cron: '0 * * * *' };
+const hoursOf = ({ times }: Recorder): number[] => times.map((ms) => (ms - START) / HOUR);
+const hang = (): Promise<never> => new Promise(() => undefined);
+
+/** The clock starts at 00:10. */
+function timed(title: string, body: (t: ExecutionContext, c: TestCluster, job: Recorder) => Promise<void>): void {
+  test.serial(title, async (t) => {
+    await using cluster = await testCluster({ now: START + 10 * MINUTE, callbackWaitMs: 0 });
+    await body(t, cluster, new Recorder());
+  });
+}
+
+timed('invalid options fail at the call and name the cause', async (t, c) => {
+  const kv = await c.client();
+  const cases: [unknown, RegExp][] = [
+    [undefined, /either cron/],
+    [{ ...HOURLY, everyMs: 1 }, /either cron/],
+    [{ everyMs: 1, timeZone: 'UTC' }, /either cron/],
+    [{ cron: '61 * * * *' }, /minute: 61/],
+    [{ cron: '' }, /five/],
+    [{ cron: 5 }, /cron/],
+    [{ cron: '0 0 30 2 *' }, /no future date/],
+    [{ cron: '2030-01-01T00:00:00' }, /is a date/],
+    [{ ...HOURLY, timeZone: 'Berlin' }, /IANA/],
+    [{ ...HOURLY, timeZone: '' }, /IANA/],
+    [{ ...HOURLY, timezone: 'UTC' }, /timeZone/],
+    [{ everyMs: 0 }, /everyMs/],
+    [{ everyMs: Number.NaN }, /everyMs/],
+    [{ ...HOURLY, leaseMs: 1 }, /leaseMs/],
+    [{ ...HOURLY, maxHoldMs: -1 }, /maxHoldMs/],
+    [{ ...HOURLY, onError: 1 }, /onError/],
+  ];
+  for (const [options, message] of cases)
+    await t.throwsAsync(
+      kv.schedule('a', options as ScheduleOptions, () => t.fail()),
+      { code: 'KV_USAGE', message },
+    );
+  t.deepEqual(await Array.fromAsync(kv.scan()), []);
+});
+
+timed(
+  'a schedule without a process is overdue, and a restart runs only the latest missed occurrence',
+  async (t, c, job) => {
+    const [first, second] = [await c.client(), await c.client()];
+    const ended = job.start(first, HOURLY);
+    await c.advance(MINUTE);
+    await first.close();
+    t.is(await ended, 'KV_CLOSED');
+    await c.advance(7 * HOUR);
+    t.like((await second.admin().schedules()).schedules, [
+      { name: '{app}/job', last: null, nextAtMs: START + HOUR, overdue: true },
+    ]);
+    void job.start(second, HOURLY);
+    await c.advance(HOUR);
+    t.deepEqual(hoursOf(job), [7, 8]);
+    t.like((await second.admin().schedules()).schedules, [{ last: { result: 'succeeded' }, overdue: false }]);
+    await second.close();
+    const kv = await c.client();
+    t.true(await kv.admin().removeSchedule('{app}/job'));
+    t.deepEqual(await Array.fromAsync(kv.scan()), []);
+  },
+);
+
+for (const atMostOnce of [false, true]) {
+  const attempts = atMostOnce ? [1] : [1, 2, 3];
+  for (const fault of ['throws', 'crashes'])
+    timed(
+      `a run that always ${fault} has ${attempts.length} reported attempts among five processes`,
+      async (t, c, job) => {
+        for (let count = 0; count < 5; count += 1) {
+          const kv = await c.client();
+          void job.start(kv, { ...HOURLY, atMostOnce }, () =>
+            fault === 'throws' ? Promise.reject(Object.create(null)) : c.crash(kv).then(hang),
+          );
+        }
+        await c.advance(HOUR);
+        t.deepEqual(
+          job.runs.map(({ attempt }) => attempt),
+          attempts,
+        );
+        t.is(job.warnings.length, attempts.length);
+        await c.advance(HOUR);
+        t.is(hoursOf(job).at(-1), 2);
+      },
+    );
+
+  for (const code of ['KV_CLOSED', 'KV_ABORTED'])
+    timed(`a run that ${code} interrupts is ${atMostOnce ? 'reported' : 'handed over'}`, async (t, c, job) => {
+      const [kv, stop] = [await c.client(), new AbortController()];
+      const ended = job.start(kv, { ...HOURLY, atMostOnce, signal: stop.signal }, (run) => once(run.signal, 'abort'));
+      await c.advance(HOUR);
+      void job.start(await c.client(), { ...HOURLY, atMostOnce });
+      await (code === 'KV_CLOSED' ? kv.close() : stop.abort());
+      t.is(await ended, code);
+      await c.advance(MINUTE);
+      t.deepEqual([hoursOf(job), job.warnings.length], atMostOnce ? [[1], 1] : [[1, 1], 0]);
+    });
+}
+
+timed('a run with a fenced write that finishes during close is not repeated', async (t, c, job) => {
+  const kv = await c.client();
+  void job.start(kv, HOURLY, (fence) => {
+    void kv.close();
+    return kv.namespace('{app}/').put('a', '', { fence });
+  });
+  await c.advance(HOUR);
+  void job.start(await c.client(), HOURLY);
+  await c.advance(HOUR);
+  t.deepEqual(hoursOf(job), [1, 2]);
+});
+
+timed('a slow run has no waiters, and is followed by the latest occurrence', async (t, c, job) => {
+  const [kv, slow] = [await c.client(), Promise.withResolvers<void>()];
+  for (const client of [kv, await c.client()]) void job.start(client, { everyMs: MINUTE }, () => slow.promise);
+  await c.advance(5.5 * MINUTE);
+  t.is((await kv.admin().lock('{app}/job')).lock?.waiterCount, 0);
+  slow.resolve();
+  await c.advance(1000);
+  t.deepEqual(job.times, [START + 11 * MINUTE, START + 15 * MINUTE]);
+});
+
+timed('maxHoldMs passes a hanging run on, and an error of onError becomes a warning', async (t, c, job) => {
+  const options = { ...HOURLY, maxHoldMs: 5000, onError: () => Promise.reject(new Error('broken logger')) };
+  for (const kv of [await c.client(), await c.client()])
+    void job.start(kv, options, ({ attempt }) => attempt === 1 && hang());
+  await c.advance(HOUR);
+  t.deepEqual(hoursOf(job), [1, 1]);
+  t.regex(job.warnings.join(), /lost the lock.*broken logger/);
+});
+
+timed('the listing reports the crash of the only process', async (t, c, job) => {
+  const [kv, admin] = [await c.client(), (await c.client()).admin()];
+  void job.start(kv, HOURLY, hang);
+  await c.advance(HOUR);
+  t.like((await admin.schedules()).schedules, [{ last: { result: 'running' } }]);
+  await c.crash(kv);
+  await c.advance(MINUTE);
+  t.like((await admin.schedules()).schedules, [{ last: { result: 'failed' } }]);
+});
+
+timed('a run by a clock that is a year ahead costs at most two occurrences', async (t, c, job) => {
+  void job.start(await c.client(), HOURLY);
+  await c.advance(HOUR);
+  const wrong = shiftClock(await c.client(), 8760 * HOUR);
+  void job.start(wrong, HOURLY);
+  await c.advance(MINUTE);
+  await wrong.close();
+  await c.advance(4 * HOUR);
+  t.deepEqual(hoursOf(job), [1, 8761, 4, 5]);
+  t.regex(job.warnings.join(), /check the clocks/);
+});
+
+timed('a clock that is a year behind repeats nothing', async (t, c, job) => {
+  void job.start(await c.client(), HOURLY);
+  await c.advance(HOUR);
+  void job.start(shiftClock(await c.client(), -8760 * HOUR), HOURLY);
+  await c.advance(4 * HOUR);
+  t.deepEqual(hoursOf(job), [1, 2, 3, 4, 5]);
+});
+
+timed('a wait above 2^31 ms notices a jump of the clock, and a jump back repeats nothing', async (t, c, job) => {
+  const kv = await c.client();
+  void job.start(kv, { cron: '0 0 1 * *' });
+  for (const hours of [0, 31 * 24, -5]) {
+    shiftClock(kv, hours * HOUR);
+    await c.advance(2 * HOUR);
+  }
+  t.deepEqual(hoursOf(job), [31 * 24]);
+});
+
+timed(
+  'two specs both run during a deployment, and the new one runs nothing from before its start',
+  async (t, c, job) => {
+    const [old, kv] = [await c.client(), await c.client()];
+    void job.start(old, HOURLY);
+    await c.advance(1.5 * HOUR);
+    void job.start(kv, { cron: '30 1,2,9 * * *' });
+    await c.advance(1.5 * HOUR);
+    await old.close();
+    await c.advance(3 * HOUR);
+    t.deepEqual(hoursOf(job), [1, 2, 2.5, 3]);
+    t.like((await kv.admin().schedules()).schedules, [{ spec: '30 1,2,9 * * * UTC', overdue: false }]);
+  },
+);
+
+timed('a damaged state is reported and replaced, and no occurrence is lost or repeated', async (t, c, job) => {
+  const [kv, { state }] = [await c.client(), scheduleKeys('{app}/job')];
+  void job.start(kv, HOURLY);
+  await c.advance(HOUR);
+  const valid = JSON.parse((await kv.get(state)) as string);
+  for (const value of [
+    '',
+    'null',
+    '{',
+    JSON.stringify({ ...valid, last: 0 }),
+    JSON.stringify({ ...valid, sinceMs: 1e300 }),
+  ]) {
+    await kv.put(state, value);
+    t.deepEqual((await kv.admin().schedules()).schedules, []);
+    await c.advance(HOUR);
+  }
+  t.deepEqual([hoursOf(job), job.warnings.length], [[1, 2, 3, 4, 5, 6], 5]);
 });

@@ -1,0 +1,100 @@
+/** Lists schedules. It reads their index and one key for each, so the cost does not depend on the other keys. */
+import { number, OptionTable, text } from '../../base/option-table.ts';
+import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
+import type { TextView } from '../client.ts';
+import { type RequestOptions, validateOptions } from '../input/request-options.ts';
+import { nameProblem, requireInteger } from '../recipes/names.ts';
+import {
+  CRASH_TEXT,
+  ERROR_LENGTH_MAX,
+  parseState,
+  type ScheduleAttempt,
+  scheduleKeys,
+} from '../recipes/schedule-state.ts';
+
+/** The options of `ClusterAdmin.schedules`. */
+export interface SchedulesOptions {
+  /** Lists only the schedules whose full name starts with this prefix. */
+  readonly prefix?: string;
+  /** The maximum number of schedules, from 1 to 10,000. The default is 1000. */
+  readonly limit?: number;
+}
+
+/** A schedule, whether or not a process still runs it. */
+export interface ScheduleInfo {
+  /** The full name. */
+  readonly name: string;
+  /** The cron expression with its time zone, or the interval. */
+  readonly spec: string;
+  /** The latest attempt, or null before the first. */
+  readonly last: ScheduleAttempt | null;
+  /** The Unix time of the next occurrence or retry in milliseconds, or null if there is none. */
+  readonly nextAtMs: number | null;
+  /** True if the next run should have started more than a minute ago. */
+  readonly overdue: boolean;
+}
+
+/** The result of `ClusterAdmin.schedules`. */
+export interface ScheduleList {
+  /** The schedules, ordered by name. */
+  readonly schedules: readonly ScheduleInfo[];
+  /** True if `limit` ended the listing. */
+  readonly truncated: boolean;
+}
+
+const table = new OptionTable<SchedulesOptions>('schedules', { prefix: text, limit: number });
+export const SCHEDULES_LISTED_MAX = 10_000;
+const CONCURRENT_READS = 64;
+const OVERDUE_MS = 60_000;
+
+/** @internal */
+export async function listSchedules(
+  view: TextView,
+  options: SchedulesOptions,
+  request: RequestOptions | undefined,
+  read: (key: string) => Promise<string | null> = (key) => view.get(key, request),
+): Promise<ScheduleList> {
+  validateOptions(table, options);
+  const { prefix = '', limit = 1000 } = options ?? {};
+  requireInteger('schedules', 'limit', limit, SCHEDULES_LISTED_MAX);
+  const describe = async (name: string): Promise<ScheduleInfo | []> => {
+    const value = await read(scheduleKeys(name).state);
+    const state = parseState(value);
+    if (state === null) return [];
+    let { last } = state;
+    if (last !== null) {
+      const { scheduledAtMs, attempt, result, durationMs, error } = last;
+      last = { scheduledAtMs, attempt, result, durationMs, error: error?.slice(0, ERROR_LENGTH_MAX) ?? null };
+      // No process may be left to record a crash. A user who may not see the lock gets the recorded result.
+      const found =
+        result === 'running'
+          ? await view
+              .admin(request)
+              .lock(name)
+              .catch(() => null)
+          : null;
+      if (found?.lock === null && value === (await read(scheduleKeys(name).state)))
+        last = { ...last, result: 'failed', error: CRASH_TEXT };
+    }
+    const nextMs = Math.min(state.nextAtMs ?? Infinity, state.retryAtMs ?? Infinity);
+    const overdue = nextMs + OVERDUE_MS < view.dispatcher.ports.clock.unixMs();
+    return { name, spec: state.spec, last, nextAtMs: nextMs === Infinity ? null : nextMs, overdue };
+  };
+  const names: string[] = [];
+  let entries = 0;
+  for await (const { key } of view.range({
+    ...request,
+    prefix: SCHEDULE_INDEX_PREFIX + prefix,
+    values: false,
+    limit: limit + 1,
+  })) {
+    const name = key.slice(SCHEDULE_INDEX_PREFIX.length, -KEEP_SUFFIX.length);
+    entries += 1;
+    if (entries <= limit && key.endsWith(KEEP_SUFFIX) && name.startsWith(prefix) && nameProblem(name) === null)
+      names.push(name);
+  }
+  const schedules: ScheduleInfo[] = [];
+  for (names.sort(); names.length > 0; )
+    schedules.push(...(await Promise.all(names.splice(0, CONCURRENT_READS).map(describe))).flat());
+  return { schedules, truncated: entries > limit };
+}

@@ -1,0 +1,23 @@
+import test from 'ava';
+import { FileNode } from '../../helpers/node.ts';
+import { keyval } from '../../helpers/processes.ts';
+
+const server = new FileNode();
+
+test('schedules lists results with bounded and escaped errors, and removes a schedule', async (t) => {
+  const [{ address }, kv] = [await server.node(), await server.client()];
+  const run = (...args: string[]) => keyval(t, address, ['schedules', ...args]);
+  for (const name of ['a', 'b']) {
+    const stop = new AbortController();
+    const options = { everyMs: 100, signal: stop.signal, onError: () => stop.abort() };
+    await t.throwsAsync(
+      kv.schedule(name, options, () => Promise.reject(new Error(`\x1b[2J${'x'.repeat(9000)}`))),
+      { code: 'KV_ABORTED' },
+    );
+  }
+  t.regex((await run()).stdout, /^a +every 100 ms +\S+Z +failed .*Error: \\x1b\[2Jx+…$/m);
+  const list = JSON.parse((await run('--limit', '1', '--output', 'json')).stdout);
+  t.deepEqual([list.truncated, list.schedules.length, list.schedules[0].last.error.length], [true, 1, 500]);
+  t.deepEqual([(await run('--remove', 'a')).code, (await run('--remove', 'a')).code], [0, 3]);
+  t.like(await (await fetch(`http://${address}/schedules`)).json(), { schedules: [{ name: 'b' }], truncated: false });
+});

@@ -1,0 +1,143 @@
+/** Schedules over a year, in large numbers, and on a simulated cluster with faults. */
+import test from 'ava';
+import { parseState, scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
+import { testCluster } from '../../../src/testing/index.ts';
+import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
+import { Recorder, shiftClock } from './support/schedules.ts';
+
+const DAY_MS = 86_400_000;
+const SLOW_NETWORK = {
+  quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
+  roomBytes: 2 ** 20,
+  giveUpMs: 2000,
+};
+
+test.serial('a daily schedule at 02:30 in Europe/Berlin runs once on every day of a year', async (t) => {
+  await using c = await testCluster({ now: Date.UTC(2026) });
+  const [timeZone, local] = ['Europe/Berlin', [] as string[]];
+  void new Recorder().start(await c.client(), { cron: '30 2 * * *', timeZone }, () =>
+    local.push(new Date(c.now).toLocaleString('sv', { timeZone })),
+  );
+  await c.advance(365 * DAY_MS);
+  const days = new Set(local.map((time) => time.slice(0, 10))).size;
+  t.log(`${local.length} runs on ${days} days`);
+  t.deepEqual([local.length, days], [365, 365]);
+  t.deepEqual(
+    local.filter((time) => !time.endsWith('02:30:00')),
+    ['2026-03-29 03:00:00'],
+  );
+});
+
+test.serial('with 50 processes, an occurrence costs each about one request', async (t) => {
+  await using c = await testCluster({ now: Date.UTC(2026) });
+  let [runs, requests] = [0, 0];
+  for (let count = 0; count < 50; count += 1) {
+    const kv = await c.client();
+    const submit = kv.dispatcher.submit.bind(kv.dispatcher);
+    kv.dispatcher.submit = (operation) => {
+      if (operation.key.length > 0) requests += 1;
+      return submit(operation);
+    };
+    for (let name = 0; name < 4; name += 1)
+      kv.schedule(`job-${name}`, { everyMs: 60_000 }, () => (runs += 1)).catch(() => undefined);
+  }
+  await c.advance(90_000);
+  [runs, requests] = [0, 0];
+  await c.advance(60_000);
+  t.log(`${requests / runs} requests for each occurrence`);
+  t.is(runs, 4);
+  t.true(requests / runs >= 50 && requests / runs < 75);
+});
+
+scenario(
+  'three processes with clocks 30 s apart never overlap or repeat a completed occurrence under faults',
+  { store: LOCAL_THROUGH, network: SLOW_NETWORK },
+  async (t, c) => {
+    const job = new Recorder();
+    const completed = new Set<number>();
+    let runner = 0;
+    const start = (index: number) => {
+      const added = c.sim.addClient({ leaseMs: 2000 });
+      const { client, process } = added;
+      const put = client.text.put.bind(client.text);
+      client.text.put = async (key, value, options) => {
+        const revision = await put(key, value, options);
+        const last = parseState(value)?.last;
+        if (last?.result === 'succeeded') completed.add(last.scheduledAtMs);
+        return revision;
+      };
+      void job
+        .start(shiftClock(client, 30_000 * index), { everyMs: 20_000 }, async (run) => {
+          runner = index;
+          t.false(completed.has(run.scheduledAt.getTime()));
+          t.is(job.runs.filter(({ held }) => held).length, 1);
+          await new Promise<void>((resolve) => process.timers.after(300, resolve));
+          await client.namespace('{app}/').put('result', '', { fence: run });
+        })
+        .then((code) => t.fail(code));
+      return added;
+    };
+    const processes = [0, 1, 2].map(start);
+    const faults: (() => () => unknown)[] = [
+      () => c.cutOff(c.primary),
+      ...[() => c.kill([c.primary]), () => c.kill()].map((kill) => () => {
+        kill();
+        return () => c.start();
+      }),
+      () => {
+        const paused = processes[runner]?.process;
+        paused?.pause();
+        return () => paused?.resume();
+      },
+      () => {
+        const index = runner;
+        processes[index]?.process.crash(true);
+        return () => processes.splice(index, 1, start(index));
+      },
+    ];
+    for (const afterMs of [100, 335, 600])
+      for (const inject of faults) {
+        const count = job.runs.length;
+        await c.until(() => job.runs.length > count);
+        await c.sleep(afterMs);
+        const heal = inject();
+        await c.sleep(4000);
+        await heal();
+      }
+    await c.sleep(20_000);
+    t.log(`15 faults, ${job.runs.length} runs of ${new Set(job.times).size} occurrences, ${completed.size} completed`);
+    t.deepEqual(job.times, job.times.toSorted());
+    t.true(completed.size >= 8);
+  },
+);
+
+scenario(
+  'a run that finishes during a long outage is recorded afterwards and not repeated',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const job = new Recorder();
+    for (const _ of [1, 2]) void job.start(c.sim.addClient().client, { cron: '20 0 0 * * *' }, () => c.kill());
+    await c.until(() => job.runs.length > 0);
+    await c.sleep(120_000);
+    await c.start();
+    await c.sleep(40_000);
+    t.is(job.runs.length, 1);
+    t.is(parseState(await c.client.get(scheduleKeys('{app}/job').state))?.last?.result, 'succeeded');
+  },
+);
+
+scenario(
+  'on a full node, a schedule warns and continues when memory is free',
+  { memoryBytesMax: 2 ** 22 },
+  async (t, c) => {
+    const [job, filled] = [new Recorder(), [] as string[]];
+    for (const size of [60_000, 2000, 50, 0])
+      while (await c.client.put(`fill/${filled.length}`, 'x'.repeat(size)).catch(() => false))
+        filled.push(`fill/${filled.length}`);
+    void job.start(c.client, { everyMs: 1000 });
+    await c.until(() => job.warnings.length > 0);
+    t.regex(job.warnings.join(), /memory/);
+    await c.client.deleteMany(filled);
+    await c.until(() => job.runs.length > 0);
+  },
+);
