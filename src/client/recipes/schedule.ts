@@ -77,6 +77,7 @@ const RETRY_DELAYS_MS = [MINUTE_MS, 10_000];
 const SKEW_MS_MAX = HOUR_MS;
 /** Processes that did not have the last run wake up to this much later, so that most of them need only one read. */
 const STANDBY_MS_MAX = 500;
+const SILENT_TRIES_MAX = 12;
 const NO_RUN = { last: null, retries: 0, retryAtMs: null, disputedAtMs: null };
 
 /** @internal Runs the occurrences that this process wins, until the call ends. */
@@ -123,6 +124,8 @@ class Scheduler {
   #isPublished = false;
   #isIndexed = false;
   #isStandby = false;
+  /** How often this call has tried to replace the same value of the state key. */
+  #tries: { value: string | null; count: number } = { value: null, count: 0 };
 
   constructor(job: Job) {
     this.#job = job;
@@ -146,6 +149,7 @@ class Scheduler {
 
   readonly #isTemporary = (error: unknown): boolean => {
     if (!(error instanceof KeyvalError)) return false;
+    if (error.retryable) this.#tries.count = 0;
     if (error.code === 'KV_OUT_OF_MEMORY') this.#warn(error);
     return isOutage(error) || error.retryable || error.code === 'KV_CONFLICT';
   };
@@ -154,12 +158,16 @@ class Scheduler {
   async #step(wasBusy: boolean): Promise<boolean> {
     const { core, view, name, options, call } = this.#job;
     const { signal } = call;
-    const seen = parseState(await view.get(this.#keys.state, { signal }));
+    const value = await view.get(this.#keys.state, { signal });
+    const seen = parseState(value);
     if (seen === null) this.#isIndexed = false;
     else if (!this.#isIndexed) void this.#index();
     const due = this.#plan(seen);
     if (typeof due === 'number') return this.#sleepUntil(due).then(() => false);
     if (seen?.last?.result === 'running' && !wasBusy) return true;
+    this.#tries = { value, count: value === this.#tries.value ? this.#tries.count + 1 : 1 };
+    if (this.#tries.count > SILENT_TRIES_MAX && seen?.last?.result !== 'running')
+      this.#warn(new KeyvalError('KV_LOCK_BUSY', 'it cannot start; check that nothing else uses its lock or its keys'));
     const { leaseMs, maxHoldMs, delayMs, label = 'schedule' } = options;
     await using lock = await core
       .lock(name, { leaseMs, maxHoldMs, delayMs, label, waitMs: 0, fetch: false, signal })
@@ -243,6 +251,8 @@ class Scheduler {
   async #sleepUntil(dueMs: number): Promise<void> {
     const { clock, timers, random } = this.#ports;
     const { signal } = this.#job.call;
+    // The clock of `testCluster` needs neither checks nor jitter.
+    if (timers.pauses !== undefined) return delay(timers, dueMs - clock.unixMs(), signal);
     const wakeMs = dueMs + (this.#isStandby ? random.u32() % STANDBY_MS_MAX : 0);
     for (let budgetMs = HOUR_MS; budgetMs > 0 && !signal.aborted; ) {
       const leftMs = wakeMs - clock.unixMs();

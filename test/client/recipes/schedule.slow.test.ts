@@ -3,7 +3,7 @@ import test from 'ava';
 import { parseState, scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
 import { testCluster } from '../../../src/testing/index.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
-import { Recorder, shiftClock } from './support/schedules.ts';
+import { Recorder, shiftClock, useRealSleeps } from './support/schedules.ts';
 
 const DAY_MS = 86_400_000;
 const SLOW_NETWORK = {
@@ -30,6 +30,7 @@ test.serial('a daily schedule at 02:30 in Europe/Berlin runs once on every day o
 
 test.serial('with 50 processes, an occurrence costs each about one request', async (t) => {
   await using c = await testCluster({ now: Date.UTC(2026) });
+  useRealSleeps(c);
   let [runs, requests] = [0, 0];
   for (let count = 0; count < 50; count += 1) {
     const kv = await c.client();

@@ -4,7 +4,7 @@ import test, { type ExecutionContext } from 'ava';
 import type { ScheduleOptions } from '../../../src/client/recipes/schedule.ts';
 import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
 import { type TestCluster, testCluster } from '../../../src/testing/index.ts';
-import { Recorder, shiftClock } from './support/schedules.ts';
+import { Recorder, shiftClock, useRealSleeps } from './support/schedules.ts';
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
@@ -17,6 +17,7 @@ const hang = (): Promise<never> => new Promise(() => undefined);
 function timed(title: string, body: (t: ExecutionContext, c: TestCluster, job: Recorder) => Promise<void>): void {
   test.serial(title, async (t) => {
     await using cluster = await testCluster({ now: START + 10 * MINUTE, callbackWaitMs: 0 });
+    useRealSleeps(cluster);
     await body(t, cluster, new Recorder());
   });
 }
@@ -211,4 +212,19 @@ timed('a damaged state is reported and replaced, and no occurrence is lost or re
     await c.advance(HOUR);
   }
   t.deepEqual([hoursOf(job), job.warnings.length], [[1, 2, 3, 4, 5, 6], 5]);
+});
+
+timed('a schedule warns while its lock or its state key has another use, and then starts', async (t, c, job) => {
+  const [kv, { state }] = [await c.client(), scheduleKeys('{app}/job')];
+  const bytes = await (await c.client()).namespace('{app}/', { codec: 'buffer' }).lock(state.slice('{app}/'.length));
+  await bytes.put(Uint8Array.of(0xff, 0), { ephemeral: true });
+  const name = await kv.lock('{app}/job');
+  void job.start(kv, HOURLY);
+  for (const lock of [name, bytes]) {
+    await c.advance(2 * MINUTE);
+    t.regex(job.warnings.splice(0).join(), /cannot start/);
+    await lock[Symbol.asyncDispose]();
+  }
+  await c.advance(HOUR);
+  t.deepEqual(hoursOf(job), [1]);
 });

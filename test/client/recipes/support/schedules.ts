@@ -1,5 +1,6 @@
 import type { Client } from '../../../../src/client/client.ts';
 import type { ScheduledRun, ScheduleOptions } from '../../../../src/client/recipes/schedule.ts';
+import type { TestCluster } from '../../../../src/testing/index.ts';
 
 /** Records what the processes of the schedule `{app}/job` do. */
 export class Recorder {
@@ -25,4 +26,14 @@ export function shiftClock(client: Client, byMs: number): Client {
   const { unixMs } = clock;
   clock.unixMs = () => unixMs() + byMs;
   return client;
+}
+
+/** Makes the schedules of new clients sleep as in production, with jitter and checks of the clock. */
+export function useRealSleeps(cluster: TestCluster): void {
+  const connect = cluster.client.bind(cluster);
+  Reflect.set(cluster, 'client', async () => {
+    const client = await connect();
+    Object.assign(client.dispatcher.ports.timers, { pauses: undefined });
+    return client;
+  });
 }
