@@ -11,6 +11,14 @@ import { KeyvalError, rejectWithCaller } from './errors.ts';
 type Scheduler = Pick<Timers, 'after'>;
 type RandomSource = Pick<Random, 'u32'>;
 
+/** A `Date`. */
+export type Instant = Date;
+
+/** Converts a Unix time for simulated code, which may not use the `Date` constructor because that can read the clock. */
+export function instantAt(unixMs: number): Instant {
+  return new Date(unixMs);
+}
+
 /**
  * Calls `run` once, after `ms` milliseconds or when `signal` aborts, and returns a function that cancels the call. A
  * signal that has already aborted is ignored.

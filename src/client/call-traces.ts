@@ -60,7 +60,7 @@ const KINDS = new Map<unknown, Kind>([
   [Subscription, ['subscription.', '', 'close']],
   [Mirror, ['mirror.', '', 'sync close']],
   [WebLockManager, ['locks.', 'request', 'query']],
-  [ClusterAdmin, ['admin.', 'lock breakLock', ADMIN]],
+  [ClusterAdmin, ['admin.', 'lock breakLock removeSchedule', ADMIN]],
   [SharedVine, ['vine.', 'get set gossip delete', 'keys members ready end']],
 ]);
 /** The methods that return an async iterable. Each loop over it is one span. */

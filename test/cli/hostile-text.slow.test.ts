@@ -75,6 +75,7 @@ test.serial('every command escapes control characters in keys, names and paths t
     ['locks', 'graph'],
     ['locks', 'graph', '--dot'],
     ['connections'],
+    ['schedules', '--remove', HOSTILE],
     ['locks', 'break', HOSTILE],
     ['locks', 'break', HOSTILE, '--yes'],
     ['locks', 'why', HOSTILE],

@@ -30,7 +30,6 @@ needs('chromium')('a user runs and sees only the schedules under its prefixes, w
   await page.getByLabel('Prefix').selectOption('shop/');
   await page.getByText('Error: <b>no</b> reply').waitFor();
   await page.getByText('30 2 * * * Europe/Berlin').waitFor();
-  await page.screenshot({ path: '/tmp/sched.png' });
   t.is(await page.getByText('billing').count(), 0);
   await page.setViewportSize({ width: 375, height: 800 });
   t.deepEqual(await accessibilityProblems(page), []);

@@ -57,10 +57,10 @@ export async function listSchedules(
   validateOptions(table, options);
   const { prefix = '', limit = 1000 } = options ?? {};
   requireInteger('schedules', 'limit', limit, SCHEDULES_LISTED_MAX);
-  const describe = async (name: string): Promise<ScheduleInfo | []> => {
+  const describe = async (name: string): Promise<ScheduleInfo | null> => {
     const value = await read(scheduleKeys(name).state);
     const state = parseState(value);
-    if (state === null) return [];
+    if (state === null) return null;
     let { last } = state;
     if (last !== null) {
       const { scheduledAtMs, attempt, result, durationMs, error } = last;
@@ -95,6 +95,7 @@ export async function listSchedules(
   }
   const schedules: ScheduleInfo[] = [];
   for (names.sort(); names.length > 0; )
-    schedules.push(...(await Promise.all(names.splice(0, CONCURRENT_READS).map(describe))).flat());
+    for (const found of await Promise.all(names.splice(0, CONCURRENT_READS).map(describe)))
+      if (found) schedules.push(found);
   return { schedules, truncated: entries > limit };
 }

@@ -1,6 +1,7 @@
 /** Computes the occurrences of a schedule, as Unix times in milliseconds. */
 import { describeValue } from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
+import { instantAt } from '../../waiting.ts';
 import { DURATION_MS_MAX, requireInteger } from './names.ts';
 import { evaluateCroner } from './schedule-croner.ts';
 
@@ -29,7 +30,7 @@ export function parseTimes(
   if (cron === undefined || everyMs !== undefined)
     throw usage(`${call} requires either cron, with an optional timeZone, or everyMs`);
   try {
-    if (timeZone !== 'UTC') new Date(0).toLocaleString('en', { timeZone });
+    if (timeZone !== 'UTC') instantAt(0).toLocaleString('en', { timeZone });
   } catch {
     throw usage(`${call}: timeZone must be an IANA name such as 'Europe/Berlin', got ${describeValue(timeZone)}`);
   }
@@ -40,7 +41,7 @@ export function parseTimes(
     if (cron.includes(':')) throw new Error('it is a date or a time');
     const fields = cron.trim().replace(/\s+/g, ' ');
     const pattern = new croner.Cron(fields, timeZone === 'UTC' ? { utcOffset: 0 } : { timezone: timeZone });
-    const next = (afterMs: number): number => pattern.nextRun(new Date(afterMs))?.getTime() ?? Infinity;
+    const next = (afterMs: number): number => pattern.nextRun(instantAt(afterMs))?.getTime() ?? Infinity;
     if (next(nowMs) === Infinity) throw new Error('it matches no future date');
     return { spec: `${fields} ${timeZone}`, next };
   } catch (error) {

@@ -4,7 +4,7 @@
  */
 import { anything, describeValue, flag, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { Backoff, delay } from '../../waiting.ts';
+import { Backoff, delay, type Instant, instantAt } from '../../waiting.ts';
 import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
@@ -46,8 +46,8 @@ export interface ScheduleOptions extends Pick<LockOptions, 'leaseMs' | 'maxHoldM
 
 /** One run of a schedule, as passed to its callback. Pass it as the `fence` of writes. */
 export interface ScheduledRun extends Omit<PeriodRun, 'period'> {
-  /** The time of the occurrence. It is the same for all attempts, so it can be an idempotency key. */
-  readonly scheduledAt: Date;
+  /** The `Date` of the occurrence. It is the same for all attempts, so it can be an idempotency key. */
+  readonly scheduledAt: Instant;
   /** The number of the attempt at this occurrence, from 1. */
   readonly attempt: number;
 }
@@ -189,15 +189,12 @@ class Scheduler {
 
   /** Adds the index entry. Only listings need it, so a failure does not delay the schedule. */
   async #index(): Promise<void> {
-    const {
-      view,
-      call: { signal },
-    } = this.#job;
+    const { view, call } = this.#job;
     this.#isIndexed = true;
     try {
-      if ((await view.get(this.#keys.index, { signal })) === null) await view.put(this.#keys.index, '', { signal });
+      await view.put(this.#keys.index, '');
     } catch (error) {
-      if (this.#isTemporary(error) || signal.aborted) this.#isIndexed = false;
+      if (this.#isTemporary(error) || call.signal.aborted) this.#isIndexed = false;
       else this.#warn(new KeyvalError((error as KeyvalError).code, `listings will omit it: ${errorText(error)}`));
     }
   }
@@ -225,7 +222,7 @@ class Scheduler {
       this.#warn(
         new KeyvalError(
           'KV_CONFLICT',
-          `its last run was for ${new Date(watermarkMs).toISOString()}, which is in the future; check the clocks of its hosts`,
+          `its last run was for ${instantAt(watermarkMs).toISOString()}, which is in the future; check the clocks of its hosts`,
         ),
       );
       if (disputedAtMs === null || isFuture(disputedAtMs)) return { ...state, disputedAtMs: nowMs };
@@ -282,7 +279,7 @@ class Scheduler {
       hasStarted = true;
       const run: ScheduledRun = {
         ...fenceNamed(relativeName, lock),
-        scheduledAt: new Date(last.scheduledAtMs),
+        scheduledAt: instantAt(last.scheduledAtMs),
         attempt: last.attempt,
         get signal() {
           hasReadSignal = true;
@@ -331,7 +328,7 @@ class Scheduler {
       relativeName: key,
       options: { onError },
     } = this.#job;
-    const scheduledAt = new Date(scheduledAtMs);
+    const scheduledAt = instantAt(scheduledAtMs);
     const warn = (cause: unknown, suffix = ''): void => {
       const message = `${subject} failed in attempt ${attempt} for ${scheduledAt.toISOString()}: ${errorText(error)}${suffix}`;
       core.warn(new KeyvalError(cause instanceof KeyvalError ? cause.code : 'KV_USAGE', message, { cause }));
