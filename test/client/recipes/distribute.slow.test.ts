@@ -1,0 +1,189 @@
+/** `distribute` under faults. The tests with 1,000 items omit the replication observer, which is slow with many locks. */
+import { formatHash } from '../../../src/node/access/hash-text.ts';
+import { hashPassword } from '../../../src/protocol/password-proofs.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
+import { nodeOf } from '../../node/support/coordination.ts';
+import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
+import { Fleet, LEASE_MS, range, type Worker } from './support/fleet.ts';
+
+const TENANTS = range(0, 1000).map((index) => `tenant-${index}`);
+/** A round trip takes 10 ms. */
+const network = {
+  quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
+  roomBytes: 2 ** 20,
+  giveUpMs: 2000,
+};
+
+scenario(
+  "1,000 items spread evenly over three to ten processes, and a join moves only the newcomer's share",
+  { network, isObserved: false },
+  async (t, c) => {
+    const fleet = new Fleet(t, c);
+    const oldest = range(0, 3).map(() => fleet.add(TENANTS));
+    t.is(await fleet.startsWithin(), 1000);
+    fleet.assertEven(1000);
+    for (const size of range(4, 11)) {
+      const { owned } = fleet.add(TENANTS);
+      const moves = await fleet.startsWithin();
+      t.log(`${size} processes: shares of ${fleet.shares[0]} to ${fleet.shares.at(-1)}, ${moves} moves`);
+      t.is(moves, owned.size);
+      fleet.assertEven(1000);
+    }
+    for (const { client } of oldest) {
+      void client.close();
+      fleet.add(TENANTS);
+      t.is(await fleet.startsWithin(), 100);
+      fleet.assertEven(1000);
+    }
+    c.kill([c.primary]);
+    t.is(await fleet.startsWithin(2 * LEASE_MS), 0);
+    fleet.assertEven(1000);
+    t.deepEqual(fleet.warnings, []);
+  },
+);
+
+for (const [count, faultCount] of [
+  [1000, 3],
+  [20, 5],
+] as const)
+  scenario(
+    `after each fault, all ${count} items have an owner again, and no previous owner's write succeeds`,
+    { network, store: LOCAL_THROUGH, isObserved: count < 1000 },
+    async (t, c) => {
+      const fleet = new Fleet(t, c);
+      const [crashed, paused] = range(0, 5).map(() => fleet.add(TENANTS.slice(0, count))) as [Worker, Worker];
+      await c.sleep(1500);
+      const faults: Record<string, () => unknown> = {
+        'a crashed process': () => {
+          crashed.process.crash(true);
+          fleet.workers.delete(crashed);
+        },
+        'a paused process': () => {
+          paused.process.pause();
+          return c.sleep(2 * LEASE_MS).then(() => paused.process.resume());
+        },
+        'a frozen node': () => {
+          const { process } = c.primary;
+          process?.pause();
+          return c.sleep(3000).then(() => process?.resume());
+        },
+        'a lost majority': () => {
+          const heals = c.backups.map((seat) => c.cutOff(seat));
+          return c.sleep(15_000).then(() => heals.map((heal) => heal()));
+        },
+        'a restart of all nodes': () => c.killAndStart(),
+      };
+      let unchecked = [...fleet.starts];
+      for (const [fault, inject] of Object.entries(faults).slice(0, faultCount)) {
+        const before = fleet.starts.length;
+        await inject();
+        await c.sleep(15_000);
+        fleet.assertEven(count);
+        const all = [...unchecked, ...fleet.starts.slice(before)];
+        const latest = new Map(all.map((start) => [start.item, start]));
+        const wrote = await Promise.all(
+          all.map(({ item, ownership: fence }) =>
+            c.client.put(`{app}/${item}`, '', { fence }).then(
+              () => 'done',
+              ({ code }) => code,
+            ),
+          ),
+        );
+        t.deepEqual(
+          wrote,
+          all.map((start) => (latest.get(start.item) === start ? 'done' : 'KV_FENCED')),
+        );
+        t.log(`${fault}: ${all.length - count} starts, and as many writes of previous owners rejected`);
+        unchecked = [...latest.values()];
+      }
+    },
+  );
+
+scenario(
+  'processes that start and end at any moment leave no key or lock behind, and the others take over',
+  { network },
+  async (t, c) => {
+    const fleet = new Fleet(t, c);
+    for (const _ of range(0, 2)) fleet.add(range(0, 12));
+    for (const step of range(0, 50)) {
+      const { client, stop, ended } = fleet.add(range(0, 14));
+      await c.sleep(step * 12);
+      void (step % 2 ? client.close() : stop.abort());
+      t.is((await ended).code, step % 2 ? 'KV_CLOSED' : 'KV_ABORTED');
+    }
+    await c.sleep(1500);
+    fleet.assertEven(12);
+    t.is(Object.keys(await c.content()).length, 4);
+    t.is((await c.client.admin().locks()).matching, 12 + 4);
+    t.deepEqual(fleet.warnings, []);
+  },
+);
+
+scenario('a call can start and end during a long outage', { store: LOCAL_THROUGH }, async (t, c) => {
+  const fleet = new Fleet(t, c);
+  const [leaving] = range(0, 2).map(() => fleet.add(range(0, 6))) as [Worker];
+  await c.sleep(1000);
+  c.kill();
+  fleet.add(range(0, 6));
+  leaving.stop.abort();
+  t.is((await leaving.ended).code, 'KV_ABORTED');
+  await c.sleep(90_000);
+  await c.start();
+  await c.sleep(20_000);
+  t.deepEqual(fleet.shares, [3, 3]);
+});
+
+scenario('items are distributed on a node at its memory limit', { memoryBytesMax: 2 ** 22 }, async (t, c) => {
+  let count = 0;
+  for (const size of [60_000, 2000, 50, 0])
+    while (
+      await c.client.put(`fill/${count++}`, 'x'.repeat(size)).then(
+        () => true,
+        () => false,
+      )
+    );
+  const fleet = new Fleet(t, c);
+  for (const _ of range(0, 2)) fleet.add(range(0, 20));
+  await c.sleep(1500);
+  t.deepEqual(fleet.shares, [10, 10]);
+});
+
+const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
+
+scenario(
+  "distribute needs permissions only for its name's prefix, and leaves if it may not lock its items",
+  { secret: Buffer.from('secret'), partitions: 4 },
+  async (t, c) => {
+    const prefixes = ['own/', 'half/distribute'];
+    const users = [{ name: 'anna', passwordHash, read: prefixes, write: prefixes, lock: prefixes }];
+    for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
+    const { client } = c.sim.addClient({ user: 'anna', password: 'password' });
+    for (const name of ['other', 'half'])
+      await t.throwsAsync(
+        client.distribute(name, ['a'], () => t.fail()),
+        { code: 'KV_FORBIDDEN' },
+      );
+    t.deepEqual(await c.content(), {});
+    t.is(await new Promise((resolve) => void client.distribute('own', ['a'], resolve)), 'a');
+  },
+);
+
+scenario(
+  "callbacks that contend for a lock do not share their caller's flow, so no deadlock is reported",
+  {},
+  async (t, c) => {
+    const { client } = c;
+    const [done, errors]: [number[], unknown[]] = [[], []];
+    client.on('warning', (warning) => errors.push(warning));
+    void client.flow(() =>
+      client.distribute('work', range(0, 3), async (item) => {
+        await c.sleep(100 * item);
+        await using _ = await client.lock('shared');
+        await c.sleep(5000);
+        done.push(item);
+      }),
+    );
+    await c.sleep(16_000);
+    t.deepEqual([done, errors], [[0, 1, 2], []]);
+  },
+);
