@@ -41,6 +41,8 @@ export class RunningCall implements Disposable {
   awaitsClose: 'no' | 'perhaps' | 'yes' = 'no';
   /** True for `withLock`, whose callback relies on the client being closed after it has awaited `close`. */
   trustsContext = false;
+  /** True if the owner of the call signals the callback when the client closes. */
+  stopsItself = false;
   /** What the callback returned. If that is the promise of `close`, the callback has certainly finished. */
   result: unknown;
   onEnd: (() => void) | null = null;
@@ -60,6 +62,7 @@ export class RunningCall implements Disposable {
   }
 
   stop(): void {
+    if (this.stopsItself) return;
     for (const { grant } of this.locks)
       grant.stop(
         new KeyvalError('KV_CLOSED', `the client is closing; finish the work under the lock on ${grant.name}`),

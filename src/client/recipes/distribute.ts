@@ -79,6 +79,10 @@ function hashItems<I>(subject: string, items: readonly I[]): Map<I, number> {
   return new Map(items.map((item) => [item, hashOf(String(item))]));
 }
 
+function haveDifferentKeys<K>(a: Set<K> | Map<K, unknown>, b: typeof a): boolean {
+  return a.size !== b.size || [...a.keys()].some((key) => !b.has(key));
+}
+
 function untilAborted(signal: AbortSignal): Promise<void> {
   return new Promise((resolve) => (signal.aborted ? resolve() : onAbort(signal, resolve)));
 }
@@ -118,7 +122,7 @@ class Member<V, I extends string | number> {
   readonly #setup: Setup<V, I>;
   readonly #call: CallScope;
   readonly #ports: ClientCore<V>['dispatcher']['ports'];
-  readonly #keys: Namespace<Buffer, Uint8Array>;
+  readonly #keys: Namespace<Uint8Array>;
   readonly #id: string;
   readonly #warn: (cause: KeyvalError) => void;
   readonly #tasks: Set<Promise<void>> = new Set();
@@ -179,7 +183,7 @@ class Member<V, I extends string | number> {
       } catch (error) {
         this.#warn(error as KeyvalError);
       }
-      if (before.size !== this.#items.size || before.keys().some((item) => !this.#items.has(item))) this.#announce();
+      if (haveDifferentKeys(before, this.#items)) this.#announce();
     }
   }
 
@@ -192,7 +196,7 @@ class Member<V, I extends string | number> {
       if (update.type === 'synced' && isListing) this.#announce();
       isListing = update.type === 'reset' || (isListing && update.type !== 'synced');
       for (const { type, key, value } of update.type === 'changes' ? update.events : []) {
-        if (type === 'put') state.set(key, value);
+        if (type === 'put') state.set(key, value && Buffer.from(value));
         else state.delete(key);
         if (isListing || !key.startsWith(ITEMS_PREFIX)) continue;
         this.#snapshot = new Map(state);
@@ -226,12 +230,12 @@ class Member<V, I extends string | number> {
   readonly #rebalance: () => void = this.#coalesce(async () => {
     for (let round = 0, seen: unknown; seen !== this.#snapshot && round < SETTLE_ROUNDS_MAX; round += 1) {
       seen = this.#snapshot;
-      await delay(this.#ports.timers, SETTLE_MS, this.#call.signal);
+      await delay(this.#ports.timers.pauses ?? this.#ports.timers, SETTLE_MS, this.#call.signal);
       this.#call.signal.throwIfAborted();
     }
     const before = this.#share;
     this.#share = new Set(planShares(this.#snapshot).get(this.#id));
-    if (this.#share.symmetricDifference(before).size > 0) this.#publishShare();
+    if (haveDifferentKeys(before, this.#share)) this.#publishShare();
     const moved = new KeyvalError('KV_ABORTED', `${this.#setup.subject} no longer assigns the item to this caller`);
     const surplus = [...this.#workers].filter(([item]) => !this.#isAssigned(item));
     await this.#inSlices(surplus, ([, worker]) => worker.end(moved));
@@ -250,8 +254,10 @@ class Member<V, I extends string | number> {
     const key = name + itemSuffix(name, String(item));
     const backoff = new Backoff(RESTART_BACKOFF, random);
     const warn = limitWarnings(clock, core.warn, ({ message }) => `${subject}: ${message}`);
+    // When the client closes, `run` stops the workers in slices.
+    const host = { dispatcher: core.dispatcher, drain: core.drain, onClose: () => () => undefined };
     while (this.#isAssigned(item)) {
-      using worker = new CallScope(core, subject, undefined);
+      using worker = new CallScope(host, subject, undefined);
       this.#workers.set(item, worker);
       const request = { ...options, signal: worker.signal, fetch: false, label: 'distribute' };
       const lock = await this.#retry(worker, () => core.lock(key, request)).catch((error) => {
@@ -288,7 +294,7 @@ class Member<V, I extends string | number> {
     const { core, name, relativeName, options, body } = this.#setup;
     const term = new AbortController();
     const { signal } = term;
-    for (const source of [stop, lock.signal]) onAbort(source, () => term.abort(source.reason));
+    for (const source of [stop, lock.grant.signal]) onAbort(source, () => term.abort(source.reason));
     const ownership: Ownership = {
       ...fenceNamed(relativeName + itemSuffix(name, String(item)), lock.grant),
       signal,
@@ -296,11 +302,14 @@ class Member<V, I extends string | number> {
         return lock.held;
       },
     };
-    const running = core.drain
-      .track(() => body(item, ownership), [lock])
-      .catch((error) => {
-        if (lock.held && !(signal.aborted && unwrapAbort(error, signal) === signal.reason)) throw error;
-      });
+    const run = async (): Promise<void> => {
+      using tracked = core.drain.enter([lock]);
+      tracked.stopsItself = true;
+      await tracked.run(() => body(item, ownership));
+    };
+    const running = run().catch((error) => {
+      if (lock.held && !(signal.aborted && unwrapAbort(error, signal) === signal.reason)) throw error;
+    });
     const ended = running.catch((error) => term.abort(error)).then(() => true);
     await untilAborted(signal);
     const ms = options.leaseMs ?? core.settings.leaseMs;
@@ -341,7 +350,7 @@ class Member<V, I extends string | number> {
 
   async #inSlices<T>(values: readonly T[], visit: (value: T) => void): Promise<void> {
     for (const [index, value] of values.entries()) {
-      if (index > 0 && index % SLICE === 0) await delay(this.#ports.timers, 1);
+      if (index > 0 && index % SLICE === 0) await delay(this.#ports.timers.pauses ?? this.#ports.timers, 1);
       visit(value);
     }
   }

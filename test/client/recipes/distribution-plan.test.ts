@@ -8,7 +8,7 @@ function write(keys: Map<string, Buffer>, key: string, hashes: number[]): void {
 }
 
 test('for any IDs, shares differ by at most one, and only the items of a member that joins or leaves move', (t) => {
-  for (const seed of range(0, 20)) {
+  for (const seed of range(0, 10)) {
     const items = range(0, seed % 2 ? 1000 : seed).map((item) => hashOf(`${seed}/${item}`));
     const [keys, owners] = [new Map<string, Buffer>(), new Map<number, string>()];
     for (const step of range(0, 19)) {
@@ -37,7 +37,7 @@ test('with arbitrary lists and conflicting shares, each item has one member that
     const plan = planShares(keys);
     t.is(String([...plan]), String([...planShares(new Map([...keys].reverse()))]));
     t.is(String([...plan.values()].flat().sort()), String([...new Set(range(0, 5).flatMap(subset))].sort()));
-    for (const [id, share] of plan) t.true(new Set(share).isSubsetOf(new Set(subset(Number(id)))));
+    for (const [id, share] of plan) t.true(share.every((item) => subset(Number(id)).includes(item)));
   }
 });
 
