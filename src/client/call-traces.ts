@@ -116,8 +116,9 @@ function wrap<T>(target: T, origin: Call, kind: Kind | undefined = KINDS.get(tar
       if (property === 'locks' && Array.isArray(value)) return value.map((lock) => wrap(lock, owner));
       if (typeof value !== 'function') return property === 'locks' || property === 'vine' ? wrap(value, owner) : value;
       if (property === 'constructor') return value;
-      // An own method of a class instance is the application's replacement, such as a mock.
-      if (Object.hasOwn(target, property) && target.constructor !== Object) return value;
+      // An own method of a class instance is the application's replacement, such as a spy that calls the original.
+      if (Object.hasOwn(target, property) && target.constructor !== Object)
+        return new Proxy(value, { apply: (mock, _self, args) => Reflect.apply(mock, target, args) });
       if (!methods.has(value)) methods.set(value, wrapMethod(target, property, value as Method, owner, kind));
       return methods.get(value);
     },

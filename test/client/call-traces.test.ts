@@ -1,4 +1,6 @@
-/** With `traceCalls`, an error's stack includes the caller. Without it, the client captures no stack. */
+/** An error's stack includes the function that awaits the call, and with `traceCalls` the one that made it. */
+import { mock } from 'node:test';
+import { types } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import type { Client } from '../../src/client.ts';
@@ -9,7 +11,7 @@ const server = new FileNode();
 const here = import.meta.url.replace('file://', '');
 
 async function client(t: ExecutionContext, traceCalls: boolean): Promise<Client> {
-  const kv = await connect((await server.node()).address, { traceCalls });
+  const kv = await connect((await server.node()).address, { traceCalls, connectTimeoutMs: 60_000, timeoutMs: 60_000 });
   t.teardown(() => kv.close());
   return kv;
 }
@@ -59,17 +61,19 @@ const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
 };
 
 for (const [name, call] of Object.entries(calls)) {
-  test(`with the traceCalls option, the stack trace of a failed client call includes the application function that made the call (${name})`, async (t) => {
+  test(`with and without traceCalls, the stack trace of a failed client call includes the application function that made the call (${name})`, async (t) => {
     const holder = await client(t, false);
     await holder.put('text', 'no number');
-    await using _ = await holder.lock('taken', { waitMs: 10_000 });
-    const kv = await client(t, true);
-    t.true((await callers(() => call(kv))).includes(name));
+    await using _ = await holder.lock('taken', { waitMs: 60_000 });
+    for (const traceCalls of [true, false]) {
+      await using kv = await client(t, traceCalls);
+      t.true((await callers(() => call(kv))).includes(name));
+    }
   });
 }
 
-test('with traceCalls, the error stack of connect includes the calling function', async (t) => {
-  const options = { connectTimeoutMs: 50, traceCalls: true };
+test('the error stack of connect includes the calling function', async (t) => {
+  const options = { connectTimeoutMs: 50 };
   const unreachable = async (): Promise<unknown> => await connect('127.0.0.1:1', options);
   t.true((await callers(unreachable)).includes('unreachable'));
 });
@@ -88,7 +92,7 @@ test('with traceCalls, each failed call gets its own error object with the origi
   t.is(new Set(errors).size, errors.length);
 });
 
-test.serial('without traceCalls, the client captures no stack trace', async (t) => {
+test.serial('without traceCalls, a call that succeeds captures no stack trace', async (t) => {
   const kv = await client(t, false);
   const { captureStackTrace } = Error;
   let taken = 0;
@@ -102,5 +106,36 @@ test.serial('without traceCalls, the client captures no stack trace', async (t) 
   await kv.put('a', '1');
   await kv.withLock('b', () => kv.get('a'));
   t.is(taken, 0);
-  t.false(Object.hasOwn(kv, 'get'));
+  t.false(types.isProxy(kv));
+});
+
+test('with traceCalls, the stack includes a caller that does not await the call', async (t) => {
+  const kv = await client(t, true);
+  const detached = (): Promise<unknown> => kv.put('detached', '1', { ifRevision: 7n });
+  t.true((await callers(detached)).includes('detached'));
+});
+
+test('a spy on a method of a traced client can call the original', async (t) => {
+  const kv = await client(t, true);
+  const spy = mock.method(kv, 'get');
+  t.is(await kv.get('spied'), null);
+  t.is(spy.mock.callCount(), 1);
+});
+
+test('failed writes of one key are rejected in the order of their calls', async (t) => {
+  const kv = await client(t, false);
+  const order: number[] = [];
+  await Promise.all([0, 1, 2].map((n) => kv.put('ordered', '1', { ifRevision: 7n }).catch(() => order.push(n))));
+  t.deepEqual(order, [0, 1, 2]);
+});
+
+test.serial('a failed call respects Error.stackTraceLimit and leaves it unchanged', async (t) => {
+  const kv = await client(t, false);
+  const { stackTraceLimit } = Error;
+  t.teardown(() => void Object.assign(Error, { stackTraceLimit }));
+  for (const limit of [0, 5, Number.POSITIVE_INFINITY]) {
+    Error.stackTraceLimit = limit;
+    t.is((await callers(() => kv.put('limited', '1', { ifRevision: 7n }))).length > 0, limit > 0);
+    t.is(Error.stackTraceLimit, limit);
+  }
 });
