@@ -6,7 +6,7 @@
 import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { captureStack, KeyvalError, usage } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { ClientView } from '../client.ts';
 import type { Content } from '../connection/reply-decoders.ts';
@@ -288,7 +288,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
 
   /** @internal Throws KV_LOCK_LOST if the lock was lost. A released lock does not count as lost. */
   throwIfLost(): void {
-    if (!this.held && !this.#released) this.#held.signal.throwIfAborted();
+    if (!this.held && !this.#released && this.#held.signal.aborted) throw captureStack(this.#held.signal.reason);
   }
 
   /**

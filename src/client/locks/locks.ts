@@ -5,7 +5,7 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { captureStack, KeyvalError, usage, withCaller } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
@@ -30,7 +30,7 @@ import { HeldLock, HeldLocks, LockExpiries, type LossCause } from './held-lock.t
 import { notifyAll } from './listeners.ts';
 import { isHeldAfter, Lock, type LockHost } from './lock.ts';
 import type { LockCall } from './lock-call.ts';
-import { LockRequests } from './lock-requests.ts';
+import { type Granted, LockRequests } from './lock-requests.ts';
 import { Releases } from './releases.ts';
 
 const CLOSED_TEXT = 'the client was closed';
@@ -120,7 +120,13 @@ export class Locks<V> implements LockHost<V> {
     const flow = call?.claim?.flow ?? null;
     const suspicions = this.#breakSuspicions;
     this.#releases.onLockRequested();
-    const { grant, operation } = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
+    let granted: Granted;
+    try {
+      granted = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
+    } catch (error) {
+      throw withCaller(error);
+    }
+    const { grant, operation } = granted;
     if (this.#isClosing) throw closedError(); // Closing the session releases the lock.
     this.#assertAttached(operation);
     const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
@@ -456,7 +462,7 @@ export class Locks<V> implements LockHost<V> {
       return content === UNREAD ? undefined : content;
     } catch (error) {
       if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#breakSuspicions += 1;
-      throw error;
+      throw withCaller(error);
     } finally {
       if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     }
@@ -485,7 +491,11 @@ export class Locks<V> implements LockHost<V> {
 
   async #releaseConfirmed(held: HeldLock): Promise<void> {
     const { done } = await this.#releases.send(held);
-    return this.#waitForCommit(Math.min(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), done);
+    try {
+      await this.#waitForCommit(Math.min(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), done);
+    } catch (error) {
+      throw withCaller(error);
+    }
   }
 
   /**
@@ -518,7 +528,7 @@ export class Locks<V> implements LockHost<V> {
         held.state = 'held';
         if (held.mayBeBroken) this.#verifyHeld(held);
       }
-      throw error;
+      throw withCaller(error);
     }
   }
 
@@ -592,5 +602,5 @@ function renewMismatchError({ name }: HeldLock): KeyvalError {
 }
 
 export function closedError(): KeyvalError {
-  return new KeyvalError('KV_CLOSED', CLOSED_TEXT);
+  return captureStack(new KeyvalError('KV_CLOSED', CLOSED_TEXT));
 }

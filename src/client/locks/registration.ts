@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import { number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -216,7 +216,11 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   async #enqueue(write: () => Promise<unknown>): Promise<void> {
     const writing = this.#writing.then(write);
     this.#writing = writing.catch(ignore);
-    await writing;
+    try {
+      await writing;
+    } catch (error) {
+      throw withCaller(error);
+    }
   }
 
   /** Acquires the lock and writes the latest value. */
