@@ -1,7 +1,7 @@
 /**
  * Implements `distribute`. One lock per item excludes other owners, and the plan only decides which member requests it.
  * The members' keys are in one partition, so all members see their changes in the same order. Each plans from the state
- * right after the latest change of an `items/` key, and so they agree without a coordinator.
+ * right after the latest change of an `items/` key, and so they agree without a coordinator (C48).
  */
 
 import { onAbort } from '../../base/abort-listeners.ts';
