@@ -40,7 +40,7 @@ export const schedules: Command = {
     const rows = document.schedules.map(rowOf);
     const text =
       rows.length === 0 ? 'no schedules' : fittedTable([HEADINGS, ...rows], ['SCHEDULE', 'LAST RUN', 'ERROR']);
-    await printResults(format, { document, lines: document.schedules, text });
+    await printResults(format, { document: { ...document }, lines: document.schedules, text });
     if (document.truncated) note('there are more schedules; use --limit or --prefix');
     return ExitCode.ok;
   },

@@ -15,9 +15,9 @@ import {
 /** The options of `ClusterAdmin.schedules`. */
 export interface SchedulesOptions {
   /** Lists only the schedules whose full name starts with this prefix. */
-  readonly prefix?: string;
+  readonly prefix?: string | undefined;
   /** The maximum number of schedules, from 1 to 10,000. The default is 1000. */
-  readonly limit?: number;
+  readonly limit?: number | undefined;
 }
 
 /** A schedule, whether or not a process still runs it. */

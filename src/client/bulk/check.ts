@@ -207,7 +207,7 @@ function describeLag(replies: readonly Reply[]): string | null {
   return `${late.map(({ link }) => link.endpoint).join(', ')} did not reach the requested revision in time`;
 }
 
-/** Checks all partitions, several concurrently, and yields the results in partition order. */
+/** @internal Checks all partitions, several concurrently, and yields the results in partition order. */
 export async function* checkReplicas(view: TextView, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
   const { dispatcher } = view;
   const scope = await CheckScope.load(new ClusterAdmin(view, boundsOf));

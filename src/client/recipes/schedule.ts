@@ -168,9 +168,9 @@ class Scheduler {
     this.#tries = { value, count: value === this.#tries.value ? this.#tries.count + 1 : 1 };
     if (this.#tries.count > SILENT_TRIES_MAX && seen?.last?.result !== 'running')
       this.#warn(new KeyvalError('KV_LOCK_BUSY', 'it cannot start; check that nothing else uses its lock or its keys'));
-    const { leaseMs, maxHoldMs, delayMs, label = 'schedule' } = options;
+    const { cron: _cron, timeZone: _zone, everyMs: _every, atMostOnce: _once, onError: _on, ...lockOptions } = options;
     await using lock = await core
-      .lock(name, { leaseMs, maxHoldMs, delayMs, label, waitMs: 0, fetch: false, signal })
+      .lock(name, { label: 'schedule', ...lockOptions, waitMs: 0, fetch: false, signal })
       .catch((error: KeyvalError) => (error.code === 'KV_LOCK_BUSY' ? null : Promise.reject(error)));
     if (lock === null) return true;
     const entry = await view.getEntry(this.#keys.state, { signal });
@@ -316,7 +316,7 @@ class Scheduler {
     const state = parseState(entry?.value);
     if (state?.last?.scheduledAtMs !== last.scheduledAtMs || state.last.attempt !== last.attempt) return;
     await view.put(this.#keys.state, JSON.stringify({ ...state, last, retries, retryAtMs }), {
-      ifRevision: entry?.revision,
+      ifRevision: entry?.revision ?? 0n,
     });
   }
 
