@@ -62,6 +62,7 @@ import type { Lock } from './locks/lock.ts';
 import { LockCall, type LockForm } from './locks/lock-call.ts';
 import type { LockGroup } from './locks/lock-group.ts';
 import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from './locks/registration.ts';
+import { CachedEntry } from './namespaces/cached-entry.ts';
 import type { NamespaceHost } from './namespaces/host.ts';
 import { Namespace } from './namespaces/namespace.ts';
 import type { Schema } from './namespaces/schema.ts';
@@ -939,7 +940,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
       client: this as NamespaceHost['client'],
       core,
       bytes: this.#createView({ codec: bufferCodec }),
-      cached: new CachedCalls(core),
+      cached: new CachedCalls(core, (...args) => new CachedEntry(this.namespaceHost, ...args)),
       unsent: new Map(),
     };
     return this.#namespaceHost;
@@ -1171,7 +1172,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    */
   cached<T extends V | null>(key: Key, options: CachedOptions, compute: () => PromiseLike<T> | T): Promise<T> {
     const host = this.namespaceHost;
-    return host.cached.get(host, new Scope('', this.#codec, null, host.core.warn), key, options, compute) as Promise<T>;
+    return host.cached.get(new Scope('', this.#codec, null, host.core.warn), key, options, compute) as Promise<T>;
   }
 
   /**

@@ -399,7 +399,7 @@ export class Namespace<V = string, Input = V> {
   /** Like the other form, for a computation that can return null, which the schema need not accept. */
   cached(key: Key, options: CachedOptions, compute: () => PromiseLike<Input | null> | Input | null): Promise<V | null>;
   cached(key: Key, options: CachedOptions, compute: () => unknown): Promise<unknown> {
-    return this.#host.cached.get(this.#host, this.#scope, key, options, compute);
+    return this.#host.cached.get(this.#scope, key, options, compute);
   }
 
   /** Iterates over the leaders of an election, with null while there is none. See `Client.leaders`. */

@@ -1,6 +1,6 @@
 /** Implements `cached`. Every call reads the key, and the calls of one client that miss share a flight. */
 import { describeValue, number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasTrait, KeyvalError, withCaller } from '../../errors.ts';
 import { delay, withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -8,14 +8,13 @@ import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { contexts } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
-import type { NamespaceHost } from '../namespaces/host.ts';
+import type { CachedEntry, Result } from '../namespaces/cached-entry.ts';
 import type { Scope } from '../namespaces/scope.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
-import { CachedEntry, isBypassed, type Result } from './cached-entry.ts';
 import { CallScope } from './call-scope.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger } from './names.ts';
 
-/** The options of `cached`. `failFast` is on unless the client disables it, and `signal` ends only this caller's wait. */
+/** The options of `cached`. `failFast` is on by default, and `signal` ends only this caller's wait. */
 export interface CachedOptions extends RequestOptions {
   /** How long a computed value is fresh, in milliseconds. */
   readonly ttlMs: number;
@@ -36,6 +35,11 @@ const table = new OptionTable<CachedOptions>('cached', {
   staleMs: number,
   waitMs: number,
 });
+
+/** The errors that computations have thrown. They reach every caller unchanged. */
+const sourceErrors = new WeakSet<KeyvalError>();
+
+type OpenEntry = (scope: Scope<unknown>, key: Key, options: RequestOptions) => CachedEntry;
 
 interface Job {
   readonly entry: CachedEntry;
@@ -62,29 +66,25 @@ interface Slot extends Disposable {
 /** @internal The `cached` calls of one client and all its namespaces. */
 export class CachedCalls {
   readonly #core: ClientCore<unknown>;
+  readonly #open: OpenEntry;
   readonly #slots: Map<string, Slot> = new Map();
   readonly #refreshes: Set<string> = new Set();
   readonly #warnedAtMs: Map<string, number> = new Map();
   #sequence = 0;
 
-  constructor(core: ClientCore<unknown>) {
+  constructor(core: ClientCore<unknown>, open: OpenEntry) {
     this.#core = core;
+    this.#open = open;
   }
 
-  async get(
-    host: NamespaceHost,
-    scope: Scope<unknown>,
-    key: Key,
-    options: CachedOptions,
-    compute: () => unknown,
-  ): Promise<unknown> {
+  async get(scope: Scope<unknown>, key: Key, options: CachedOptions, compute: () => unknown): Promise<unknown> {
     requireBody('cached(key, { ttlMs }, compute)', compute);
     validateOptions(table, options);
     requireInteger('cached', 'ttlMs', options?.ttlMs, DURATION_MS_MAX);
     const { ttlMs, staleMs = 0, waitMs = WAIT_MS, signal } = options;
     if (staleMs !== 0) requireInteger('cached', 'a non-zero staleMs', staleMs, DURATION_MS_MAX);
     requireInteger('cached', 'waitMs', waitMs, WAIT_MS_MAX);
-    const entry = new CachedEntry(host, scope, key, options);
+    const entry = this.#open(scope, key, options);
     const job = { entry, compute, storedMs: ttlMs + staleMs, limitMs: Math.max(waitMs, WAIT_MS) };
     const { clock, timers } = this.#core.dispatcher.ports;
     using slot = this.#useSlot(entry.key);
@@ -93,7 +93,7 @@ export class CachedCalls {
       throwIfAborted(signal);
       if (reading?.hit) {
         // A refresh runs beside its caller, so it must not re-enter that caller's locks.
-        if (reading.hit.leftMs < staleMs)
+        if (staleMs > 0 && reading.hit.leftMs <= staleMs)
           void contexts.run({ body: undefined, call: undefined }, () => this.#refresh(job, reading.revision));
         return reading.hit.value;
       }
@@ -113,7 +113,7 @@ export class CachedCalls {
         ms,
         signal,
         timeoutError: () => lateError(entry, waitMs),
-      });
+      }).catch((error) => Promise.reject(sourceErrors.has(error) ? error : withCaller(error)));
       try {
         if (!isOutdated) return await entry.decode(result, signal);
       } catch (error) {
@@ -199,7 +199,7 @@ export class CachedCalls {
     const work = drain.track(async () => {
       let isStored = false;
       try {
-        const result = await entry.encode(await compute());
+        const result = await entry.encode(await runSource(compute));
         if (revision !== 0n)
           isStored =
             (await entry.store(revision, result, storedMs).catch((error) => this.#bypass(entry, error))) ?? false;
@@ -252,6 +252,15 @@ export class CachedCalls {
   }
 }
 
+async function runSource(compute: () => unknown): Promise<unknown> {
+  try {
+    return await compute();
+  } catch (error) {
+    if (error instanceof KeyvalError) sourceErrors.add(error);
+    throw error;
+  }
+}
+
 /** Starts to release a lock. Its loss is harmless, and no caller has to wait for the reply. */
 function release(lock: Lock<unknown> | null): null {
   lock?.release().catch(() => undefined);
@@ -261,4 +270,11 @@ function release(lock: Lock<unknown> | null): null {
 function lateError({ key }: CachedEntry, waitMs: number): KeyvalError {
   const text = `the value of ${formatKey(key)} was not computed within ${waitMs} ms; check its source, or raise waitMs`;
   return new KeyvalError('KV_LOCK_BUSY', text);
+}
+
+/** Returns true if the cluster cannot cache a value, although the call and its permissions are in order. */
+function isBypassed(error: unknown): error is KeyvalError {
+  if (!(error instanceof KeyvalError)) return false;
+  const { code } = error;
+  return hasTrait(code, 'outage') || hasTrait(code, 'transient') || code === 'KV_TOO_LARGE' || code === 'KV_RESTARTED';
 }

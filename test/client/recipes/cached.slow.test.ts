@@ -1,7 +1,7 @@
 /** Tests `cached` on a simulated cluster with a 10 ms round trip. All times are virtual. */
 import { z } from 'zod';
 import type { Client } from '../../../src/client/client.ts';
-import type { KeyvalError } from '../../../src/errors.ts';
+import { KeyvalError } from '../../../src/errors.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import { GETK } from '../../../src/protocol/opcode.ts';
@@ -175,6 +175,20 @@ scenario('one client refreshes a stale value, and reports and paces its failures
   await c.client.delete('k');
   await c.sleep(500);
   t.is(await c.client.get('k'), null);
+});
+
+scenario('a shared error names each caller, unless the computation has thrown it', SETUP, async (t, { client: kv }) => {
+  async function joiningCaller(): Promise<void> {
+    await kv.cached('k', HOUR, fail);
+  }
+  const first = t.throwsAsync(kv.cached('k', HOUR, () => undefined as never));
+  t.regex(String((await t.throwsAsync(joiningCaller, { code: 'KV_USAGE' })).stack), /joiningCaller/);
+  await first;
+  const own = new KeyvalError('KV_DEADLINE', 'the source is slow');
+  await t.throwsAsync(
+    kv.cached('k', HOUR, () => Promise.reject(own)),
+    { is: own },
+  );
 });
 
 scenario('a signal or waitMs ends only its own call', SETUP, async (t, c) => {

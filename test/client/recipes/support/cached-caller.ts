@@ -4,7 +4,7 @@ import { answerQuestions } from '../../../../tools/child.ts';
 import { until } from '../../../../tools/until.ts';
 
 answerQuestions(async ({ address, key, calls }: { address: string; key: string; calls: number }) => {
-  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 30_000, failFast: false, renewal: 'main' });
+  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 30_000, renewal: 'main' });
   let attempts = 0;
   const compute = async (): Promise<string> => {
     attempts += 1;
@@ -13,7 +13,9 @@ answerQuestions(async ({ address, key, calls }: { address: string; key: string; 
     return `computed by ${process.pid}`;
   };
   const outcomes = Array.from({ length: calls }, () =>
-    kv.cached(key, { ttlMs: 600_000, waitMs: 600_000 }, compute).catch((error: Error) => error.message),
+    kv
+      .cached(key, { ttlMs: 600_000, waitMs: 600_000, failFast: false }, compute)
+      .catch((error: Error) => error.message),
   );
   await kv.get(key);
   await kv.incr(`${key}/missed`);

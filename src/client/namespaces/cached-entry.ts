@@ -2,7 +2,7 @@
  * Reads, claims and fills the key of a `cached` call. A computation replaces only the revision that it started from, so
  * any put or delete discards its result. Each revision has its own lock, which only avoids duplicate work.
  */
-import { hasTrait, KeyvalError, usage } from '../../errors.ts';
+import { type KeyvalError, usage } from '../../errors.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -10,8 +10,8 @@ import type { LockOptions } from '../input/lock-options.ts';
 import { freshReadFlagsOf } from '../input/options.ts';
 import type { RequestOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import { limitValidation, type NamespaceHost, readValue } from '../namespaces/host.ts';
-import type { Scope } from '../namespaces/scope.ts';
+import { limitValidation, type NamespaceHost, readValue } from './host.ts';
+import type { Scope } from './scope.ts';
 
 /** The stored form of a null result. Like the placeholder, it is null to a reader of JSON. */
 const NULL: Buffer = Buffer.from('null\t\r\t\n');
@@ -41,8 +41,7 @@ export class CachedEntry {
     this.key = scope.keyOf(key);
     this.#host = host;
     this.#scope = scope;
-    const { settings } = host.core;
-    const { timeoutMs = settings.timeoutMs, failFast = settings.adaptersFailFast } = options;
+    const { timeoutMs = host.core.settings.timeoutMs, failFast = true } = options;
     this.#options = { timeoutMs, failFast };
   }
 
@@ -105,11 +104,4 @@ export class CachedEntry {
     await this.#host.bytes.cas(this.key, revision, result ?? NULL, { ...this.#options, ttlMs });
     return true;
   }
-}
-
-/** @internal Returns true if the cluster cannot cache a value, although the call and its permissions are in order. */
-export function isBypassed(error: unknown): error is KeyvalError {
-  if (!(error instanceof KeyvalError)) return false;
-  const { code } = error;
-  return hasTrait(code, 'outage') || hasTrait(code, 'transient') || code === 'KV_TOO_LARGE' || code === 'KV_RESTARTED';
 }
