@@ -14,6 +14,9 @@ export interface Times {
 }
 
 const CRON_LENGTH_MAX = 512;
+const CACHED_MAX = 64;
+/** Parsed expressions are large, so schedules with the same spec share one. */
+const cache: Map<string, Times> = new Map();
 let croner: ReturnType<typeof evaluateCroner> | undefined;
 
 /** @internal Throws KV_USAGE unless the options describe at least one occurrence after `nowMs`. */
@@ -29,6 +32,10 @@ export function parseTimes(
   }
   if (cron === undefined || everyMs !== undefined)
     throw usage(`${call} requires either cron, with an optional timeZone, or everyMs`);
+  const fields = cron.trim().replace(/\s+/g, ' ');
+  const id = `${fields}\n${timeZone}`;
+  const cached = cache.get(id);
+  if (cached !== undefined && cached.next(nowMs) < Infinity) return cached;
   try {
     if (timeZone !== 'UTC') instantAt(0).toLocaleString('en', { timeZone });
   } catch {
@@ -39,11 +46,13 @@ export function parseTimes(
     if (cron.length > CRON_LENGTH_MAX) throw new Error(`it has more than ${CRON_LENGTH_MAX} characters`);
     // croner would take this for the date of a single run.
     if (cron.includes(':')) throw new Error('it is a date or a time');
-    const fields = cron.trim().replace(/\s+/g, ' ');
     const pattern = new croner.Cron(fields, timeZone === 'UTC' ? { utcOffset: 0 } : { timezone: timeZone });
     const next = (afterMs: number): number => pattern.nextRun(instantAt(afterMs))?.getTime() ?? Infinity;
     if (next(nowMs) === Infinity) throw new Error('it matches no future date');
-    return { spec: `${fields} ${timeZone}`, next };
+    const times = { spec: `${fields} ${timeZone}`, next };
+    if (cache.size === CACHED_MAX) cache.clear();
+    cache.set(id, times);
+    return times;
   } catch (error) {
     throw usage(
       `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message}`,

@@ -13,6 +13,7 @@ import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
+import { contexts } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage, limitWarnings } from '../requests/error-classification.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
@@ -98,7 +99,9 @@ export async function schedule(
     throw usage(`${subject}: onError must be a function, got ${describeValue(options.onError)}`);
   lockSettings(options, core.settings);
   using call = new CallScope(core, subject, options.signal);
-  return await new Scheduler({ core, view, name, relativeName, subject, options, times, body, call }).run();
+  const scheduler = new Scheduler({ core, view, name, relativeName, subject, options, times, body, call });
+  // Runs are not part of a lock callback in which the schedule was started.
+  return await contexts.run({ body: undefined, call: contexts.getStore()?.call }, () => scheduler.run());
 }
 
 interface Job {

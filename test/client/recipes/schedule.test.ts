@@ -228,3 +228,15 @@ timed('a schedule warns while its lock or its state key has another use, and the
   await c.advance(HOUR);
   t.deepEqual(hoursOf(job), [1]);
 });
+
+timed('a schedule that is started in a lock callback waits for that lock like any other caller', async (t, c, job) => {
+  const kv = await c.client();
+  const order: string[] = [];
+  await kv.lock('setup', async () => {
+    void job.start(kv, HOURLY, () => kv.lock('setup', () => order.push('run')));
+    await c.advance(51 * MINUTE);
+    order.push('setup');
+  });
+  await c.advance(1000);
+  t.deepEqual([order, job.warnings], [['setup', 'run'], []]);
+});
