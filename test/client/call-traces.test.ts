@@ -139,3 +139,11 @@ test.serial('a failed call respects Error.stackTraceLimit and leaves it unchange
     t.is(Error.stackTraceLimit, limit);
   }
 });
+
+test('a callback of a traced client can return the promise of close', async (t) => {
+  const kv = await client(t, true);
+  await kv.lock('closing', () => kv.close());
+  t.is(kv.close(), kv.close());
+  await kv.close();
+  await t.throwsAsync(kv.get('closing'), { code: 'KV_CLOSED' });
+});
