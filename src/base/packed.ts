@@ -45,16 +45,18 @@ export function hasMark(value: string): boolean {
   return value.length >= MARK.length && value.charCodeAt(0) === 0xff && value.startsWith(MARK);
 }
 
+function byteAt(value: string | Uint8Array, at: number): number {
+  return typeof value === 'string' ? value.charCodeAt(at) : (value[at] as number);
+}
+
 /**
  * Returns the type of a value from its first `HEADER_BYTES`, or null if it has no mark and is thus an ordinary string.
  * @throws PackedError if the format or the type is unknown.
  */
 export function packedTypeOf(value: string | Uint8Array): ValueType | null {
-  const isText = typeof value === 'string';
-  const byteAt = (at: number): number => (isText ? value.charCodeAt(at) : (value[at] as number));
-  for (let at = 0; at < MARK.length; at += 1) if (byteAt(at) !== MARK.charCodeAt(at)) return null;
-  const type = TYPES[byteAt(MARK.length + 1)];
-  if (byteAt(MARK.length) !== FORMAT || type === undefined) throw new PackedError('its format is unknown');
+  for (let at = 0; at < MARK.length; at += 1) if (byteAt(value, at) !== MARK.charCodeAt(at)) return null;
+  const type = TYPES[byteAt(value, MARK.length + 1)];
+  if (byteAt(value, MARK.length) !== FORMAT || type === undefined) throw new PackedError('its format is unknown');
   return type;
 }
 

@@ -85,6 +85,8 @@ export class Connection implements ChannelHandler {
   #isHeld = false;
   /** The time that starting commands has taken since the connection last yielded. */
   #busyMs = 0;
+  /** True if the current `resume` has set `activeAtMs`, so that the end of one command is the start of the next. */
+  #hasReadClock = false;
   #isPaused = false;
   readonly #backlog: Backlog;
   /** The scheduler's count of outages when reading last resumed. */
@@ -176,6 +178,7 @@ export class Connection implements ChannelHandler {
     this.#isProcessing = true;
     if (this.#output.pendingCount + this.#output.bytes === 0 && this.#parser.heldBytes < INLINE_VALUE_BYTES_MAX)
       this.gateway.buffers.endTurn(this);
+    this.#hasReadClock = false;
     while (this.#startNext()) this.#countMemory();
     this.#isProcessing = false;
     const isFull = this.#inputBytes > (this.lockWaitCount > 0 ? READ_AHEAD_BYTES : 0);
@@ -197,7 +200,7 @@ export class Connection implements ChannelHandler {
       this.scheduler.add(this.#unsubmitted.pop() as Unit);
       return true;
     }
-    const [bytes] = this.#input;
+    const bytes = this.#input[0];
     if (bytes === undefined || this.#isHeld || this.#busyMs >= SLICE_MS) return false;
     const queuedBytes = this.#heldBytes + this.#output.bytes;
     if (this.#output.pendingCount >= PENDING_MAX || queuedBytes >= QUEUED_BYTES_MAX) return false;
@@ -205,11 +208,13 @@ export class Connection implements ChannelHandler {
     if (sharedBytes + expectedBytes >= buffers.shareBytes || !buffers.mayContinue(this, this.#parser.heldBytes))
       return false;
     const { clock, timers } = this.gateway.node.context.ports;
-    const startMs = clock.monotonicMs();
+    const startMs = this.#hasReadClock ? this.activeAtMs : clock.monotonicMs();
     this.activeAtMs = startMs;
     const args = this.#parse(bytes);
     if (args !== null) this.#start(args);
-    this.#busyMs += clock.monotonicMs() - startMs;
+    this.activeAtMs = clock.monotonicMs();
+    this.#hasReadClock = true;
+    this.#busyMs += this.activeAtMs - startMs;
     if (this.#busyMs >= SLICE_MS) timers.atTurnEnd(() => this.#startSlice());
     return true;
   }

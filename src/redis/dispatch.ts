@@ -6,6 +6,7 @@ import {
   type Args,
   type Call,
   type Command,
+  type ConnectionCommand,
   type DataCommand,
   hasValidArity,
   type MultiKeyCommand,
@@ -33,6 +34,10 @@ export function dispatch(connection: Connection, args: Args): Promise<void> | vo
     return queueInBlock(connection, connection.block, command, args);
   if (command.form === 'data') return startCall(connection, command, args);
   if (command.form === 'multi-key') return runSlices(connection, startMultiKey(connection, command, args));
+  return startOwn(connection, command, args);
+}
+
+function startOwn(connection: Connection, command: ConnectionCommand, args: Args): Promise<void> | void {
   const serve = (): Promise<void> | void => {
     const reply = command.serve(connection, args);
     if (reply instanceof Promise)

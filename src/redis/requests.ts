@@ -312,7 +312,7 @@ function uniqueKeys({ gateway }: Connection, keys: readonly string[]): string[] 
 }
 
 function effectOf({ connection, command: { effect }, args }: Call): Effect {
-  return typeof effect === 'function' ? effect(args, connection.gateway.keys.unixMs) : effect;
+  return typeof effect === 'function' ? effect(args, connection.gateway.keys) : effect;
 }
 
 function combinedEffect(calls: readonly Call[]): Effect {
@@ -323,8 +323,12 @@ function combinedEffect(calls: readonly Call[]): Effect {
 /** Estimates the memory of arguments or replies. */
 export function sizeOf(items: readonly Reply[]): number {
   let bytes = 0;
-  for (const item of items) bytes += 32 + (typeof item === 'string' ? item.length : nestedSizeOf(item));
+  for (const item of items) bytes += sizeOfReply(item);
   return bytes;
+}
+
+export function sizeOfReply(reply: Reply): number {
+  return 32 + (typeof reply === 'string' ? reply.length : nestedSizeOf(reply));
 }
 
 function nestedSizeOf(reply: Reply): number {

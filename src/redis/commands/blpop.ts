@@ -2,9 +2,8 @@
 
 import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, type Reply, ReplyError } from '../reply.ts';
-import { collectionCommand } from './collections.ts';
-import { type Args, type DataCommand, READ_WRITE } from './command.ts';
-import { pop } from './elements.ts';
+import type { Args, DataCommand } from './command.ts';
+import { pop, popCommand } from './elements.ts';
 import { FLOAT_TEXT_BYTES_MAX } from './long-double.ts';
 
 /**
@@ -34,7 +33,7 @@ export function popFirst(
 }
 
 export const blpop: DataCommand = {
-  ...collectionCommand('blpop', -3, READ_WRITE, 'remove', (overlay, args, { keys, prefix }) => {
+  ...popCommand('blpop', -3, (overlay, args, { keys, prefix }) => {
     timeoutOf(args, overlay.unixMs);
     return popFirst(overlay, keys, prefix, () => 0);
   }),

@@ -25,11 +25,13 @@ export interface DataCommand extends Named {
   readonly form: 'data';
   /** The permissions that the command needs for each of its keys. */
   readonly rights: readonly Right[] | ((args: Args) => readonly Right[]);
-  readonly effect: Effect | ((args: Args, unixMs: number) => Effect);
+  readonly effect: Effect | ((args: Args, now: { readonly unixMs: number }) => Effect);
   /** True if `run` can take a millisecond, so that the command is paced like a script. */
   readonly isSlow?: boolean;
   /** True if `run` uses no value although it needs `read`. */
   readonly ignoresValues?: boolean;
+  /** True for a write whose reply can contain a value. */
+  readonly returnsValues?: boolean;
   /** True for the commands of collections. Only they use values without needing `read`. */
   readonly opensCollections?: boolean;
   /** Returns the permissions for the key at this index of the call's keys, if they are fewer than `rights`. */

@@ -53,6 +53,11 @@ export function pop(overlay: Overlay, key: string, type: CollectionType, isLast:
   return isLast ? popped.reverse() : popped;
 }
 
+/** Defines a command that removes elements and returns them. */
+export function popCommand(name: string, arity: number, run: DataCommand['run']): DataCommand {
+  return { ...collectionCommand(name, arity, READ_WRITE, 'remove', run), returnsValues: true };
+}
+
 /** Defines LMPOP or ZMPOP. */
 export function multiPopCommand(
   name: string,
@@ -60,7 +65,7 @@ export function multiPopCommand(
   ends: Ends,
   replyOf: (popped: Element[]) => Reply,
 ): DataCommand {
-  const command = collectionCommand(name, -4, READ_WRITE, 'remove', (overlay, args, { keys, prefix }) => {
+  const command = popCommand(name, -4, (overlay, args, { keys, prefix }) => {
     const [end, option, value, extra] = args.slice(2 + keyCountOf(args[1] as string));
     const isLast = isLastEnd(end, ends);
     if (option !== undefined && (optionOf(option) !== 'count' || value === undefined)) throw syntaxError();
@@ -75,7 +80,8 @@ export function multiPopCommand(
 /** Defines a command that moves an element from its first key to its second, so it both removes and pushes (X8). */
 export function moveCommand(name: string, arity: number, run: DataCommand['run']): DataCommand {
   return {
-    ...collectionCommand(name, arity, READ_WRITE, 'several', run),
+    ...popCommand(name, arity, run),
+    effect: 'several',
     keyIndexes: () => [1, 2],
     rightsOfKey: (at) => (at === 0 ? READ_WRITE : WRITE),
   };

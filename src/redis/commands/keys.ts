@@ -84,7 +84,7 @@ function expiry(name: string, form: TimeForm): DataCommand {
     name,
     arity: -3,
     rights: WRITE,
-    effect: (args, unixMs) => (Number(args[2]) * form.unitMs > (form.isAbsolute ? unixMs : 0) ? 'write' : 'delete'),
+    effect: (args, { unixMs }) => (Number(args[2]) * form.unitMs > (form.isAbsolute ? unixMs : 0) ? 'write' : 'delete'),
     run(overlay, args) {
       const [key, conditions] = [args[1] as string, conditionsOf(args)];
       const ttlMs = ttlOf(name, args[2] as string, form, overlay.unixMs, false);

@@ -5,7 +5,7 @@ import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, OK, type Reply, ReplyError } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
 import { collectionCommand, negatableOf } from './collections.ts';
-import { type Args, type Command, type DataCommand, READ, READ_WRITE, WRITE } from './command.ts';
+import { type Args, type Command, type DataCommand, READ, WRITE } from './command.ts';
 import {
   countOf,
   type Ends,
@@ -14,6 +14,7 @@ import {
   moveCommand,
   multiPopCommand,
   pop,
+  popCommand,
   readCommand,
 } from './elements.ts';
 import { rankRange } from './ranges.ts';
@@ -33,7 +34,7 @@ function pushing(name: string, isLast: boolean, creates: boolean): DataCommand {
 }
 
 function popping(name: string, isLast: boolean): DataCommand {
-  return collectionCommand(name, -2, READ_WRITE, 'remove', (overlay, [, key = '', count, extra]) => {
+  return popCommand(name, -2, (overlay, [, key = '', count, extra]) => {
     if (extra !== undefined) throw arityError(name);
     const popped = membersOf(pop(overlay, key, 'list', isLast, countOf(count ?? '1')));
     if (count === undefined) return popped[0] ?? null;

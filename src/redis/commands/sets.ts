@@ -4,8 +4,8 @@ import type { Overlay } from '../execution/overlay.ts';
 import { type Reply, ReplySet } from '../reply.ts';
 import { tryInteger } from './arguments.ts';
 import { collectionCommand, drawIndexes, randomCommand, scanCommand } from './collections.ts';
-import { type Args, type Call, type Command, READ_WRITE, WRITE } from './command.ts';
-import { countOf, moveCommand, readCommand, removeCommand } from './elements.ts';
+import { type Args, type Call, type Command, WRITE } from './command.ts';
+import { countOf, moveCommand, popCommand, readCommand, removeCommand } from './elements.ts';
 
 /** Applications rely on the numeric order in which Redis returns up to 512 integers (set-max-intset-entries). */
 function inRedisOrder(members: string[]): string[] {
@@ -51,6 +51,6 @@ export const setCommands: readonly Command[] = [
   scanCommand('sscan', 'set'),
   randomCommand('srandmember', 'set'),
   removeCommand('srem', 'set'),
-  collectionCommand('spop', -2, READ_WRITE, 'remove', popRandom),
+  popCommand('spop', -2, popRandom),
   moveCommand('smove', 4, move),
 ];

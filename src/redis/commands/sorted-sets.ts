@@ -6,7 +6,16 @@ import { NULL_ARRAY, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '../
 import { integerOf, optionOf } from './arguments.ts';
 import { collectionCommand, pairOf, randomCommand, scanCommand } from './collections.ts';
 import { type Args, type Command, type DataCommand, type Effect, READ, READ_WRITE, WRITE } from './command.ts';
-import { countOf, membersOf, multiPopCommand, pop, readCommand, removeCommand, storeCommand } from './elements.ts';
+import {
+  countOf,
+  membersOf,
+  multiPopCommand,
+  pop,
+  popCommand,
+  readCommand,
+  removeCommand,
+  storeCommand,
+} from './elements.ts';
 import { memberRange, type RangeParser, rankRange, scoreRange } from './ranges.ts';
 import { scoreOf } from './scores.ts';
 
@@ -165,7 +174,7 @@ function ranking(name: string, isReversed: boolean): DataCommand {
 }
 
 function popping(name: string, isLast: boolean): DataCommand {
-  return collectionCommand(name, -2, READ_WRITE, 'remove', (overlay, [, key = '', count, extra]) => {
+  return popCommand(name, -2, (overlay, [, key = '', count, extra]) => {
     if (extra !== undefined) throw syntaxError();
     const popped = pop(overlay, key, 'zset', isLast, countOf(count ?? '1'));
     return count === undefined ? popped.flatMap(pairOf) : elementsReplyOf(popped, true);

@@ -42,10 +42,10 @@ function ttlIn({ ttlOption, time }: Options, command: string, unixMs: number): n
 }
 
 /** Returns the effect of SET or GETEX, which delete the key if their expiry time has passed. */
-function effectOfOptions(args: Args, unixMs: number): Effect {
+function effectOfOptions(args: Args, now: { readonly unixMs: number }): Effect {
   for (let at = 2; at < args.length - 1; at += 1) {
     const form = TIME_FORMS.get(optionOf(args[at]));
-    if (form?.isAbsolute && Number(args[at + 1]) * form.unitMs <= unixMs) return 'delete';
+    if (form?.isAbsolute && Number(args[at + 1]) * form.unitMs <= now.unixMs) return 'delete';
   }
   return 'write';
 }
@@ -77,7 +77,8 @@ const set: DataCommand = {
   name: 'set',
   arity: -3,
   effect: effectOfOptions,
-  rights: (args) => (args.some((argument, at) => at > 2 && optionOf(argument) === 'get') ? READ_WRITE : WRITE),
+  rights: (args) =>
+    args.length > 3 && args.some((argument, at) => at > 2 && optionOf(argument) === 'get') ? READ_WRITE : WRITE,
   run(overlay, args) {
     const [, key = '', value = ''] = args;
     const options = optionsOf(args, true);
@@ -176,6 +177,7 @@ export const stringCommands: readonly Command[] = [
     arity: 3,
     rights: READ_WRITE,
     effect: 'write',
+    returnsValues: true,
     run: (overlay, args, call) => set.run(overlay, [...args, 'get'], call),
   },
   {
@@ -184,6 +186,7 @@ export const stringCommands: readonly Command[] = [
     arity: 2,
     rights: READ_WRITE,
     effect: 'delete',
+    returnsValues: true,
     run(overlay, [, key = '']) {
       const value = overlay.get(key);
       overlay.delete(key);
@@ -196,6 +199,7 @@ export const stringCommands: readonly Command[] = [
     arity: -2,
     rights: READ_WRITE,
     effect: effectOfOptions,
+    returnsValues: true,
     run(overlay, args) {
       const options = optionsOf(args, false);
       const value = overlay.get(args[1] as string);

@@ -12,8 +12,18 @@ import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
 import { WrongTypeError } from '../errors.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
-import { malformedError, markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
+import {
+  malformedError,
+  markedTypeOf,
+  packedOf,
+  requireTypes,
+  storedOf,
+  stringOf,
+  stringStartOf,
+} from './stored-values.ts';
 
+/** Decoding a shorter value again costs less than caching its text. */
+const CACHED_TEXT_BYTES_MIN = 256;
 export const NO_TTL = 0;
 export const KEEP_TTL = -1;
 
@@ -107,23 +117,30 @@ export class Overlay {
 
   /** @throws ReplyError unless the key is a string or absent, or KeyvalError KV_TOO_LARGE as `requireFit` does. */
   get(key: string): string | null {
-    if (!this.has(key)) return null;
-    const start = stringStartOf(this.#markedTypeOf(key));
-    return this.#storedText(key).slice(start);
+    const written = this.changes.get(key)?.value;
+    if (written instanceof Collection) throw new WrongTypeError();
+    if (written !== undefined) return written && stringOf(key, written);
+    const entry = this.#read(key);
+    if (entry.revision === 0n) return null;
+    const start = stringStartOf(markedTypeOf(key, entry.value));
+    return this.#snapshotText(key, entry).slice(start);
   }
 
   #storedText(key: string): string {
     const written = this.changes.get(key)?.value;
     if (written instanceof Collection) return written.toBytes().toString('latin1');
-    if (typeof written === 'string') return written;
-    const value = this.#snapshotValue(key);
+    return written ?? this.#snapshotText(key, this.#read(key));
+  }
+
+  #snapshotText(key: string, entry: ReadEntry): string {
+    const value = this.#snapshotValue(key, entry);
+    if (value.length < CACHED_TEXT_BYTES_MIN) return latin1Of(value, 0, value.length);
     const text = this.#decoded.get(key) ?? latin1Of(value, 0, value.length);
     this.#decoded.set(key, text);
     return text;
   }
 
-  #snapshotValue(key: string): Uint8Array {
-    const { size, value } = this.#read(key);
+  #snapshotValue(key: string, { size, value }: ReadEntry): Uint8Array {
     this.requireFit(key, size);
     if (value.length < size)
       throw new KeyvalError('KV_TOO_LARGE', `the value of ${nameOf({ key })} must be read separately`);
@@ -150,7 +167,7 @@ export class Overlay {
     const written = this.changes.get(key)?.value;
     if (written instanceof Collection) return written.fork();
     if (this.storedSizeOf(key) > COLLECTION_BYTES_MAX) throw malformedError(key, 'it is too large for one');
-    const bytes = written ? bytesOfValue(written) : this.#snapshotValue(key);
+    const bytes = written ? bytesOfValue(written) : this.#snapshotValue(key, this.#read(key));
     return new Collection(type, packedOf(key, type, bytes));
   }
 

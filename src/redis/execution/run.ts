@@ -7,13 +7,15 @@ import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
 import { STARVED, TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
-import { sizeOf } from '../requests.ts';
+import { sizeOfReply } from '../requests.ts';
 import { Overlay } from './overlay.ts';
-import type { Outcome, Unit } from './unit.ts';
+import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
 /** A batch takes no further unit after running for this long, or once its replies have this size. */
 const BATCH_MS_MAX = 5;
 export const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
+/** Reading the clock costs about as much as a command on a string, so this many of those share one reading. */
+const UNITS_PER_READING = 16;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
 /** A run stops after this many unread keys, because a script may loop until one of them exists. */
@@ -72,7 +74,10 @@ export class Run extends Overlay {
         this.outcomes.push(this.#executeUnit(unit));
         const isHalfFull =
           2 * this.messages.length >= ATOMIC_OPERATIONS_MAX || 2 * this.writtenBytes >= ATOMIC_BYTES_MAX;
-        if (isHalfFull || this.#replyBytes >= BATCH_REPLY_BYTES_MAX || this.#clock.monotonicMs() > untilMs) break;
+        if (isHalfFull || this.#replyBytes >= BATCH_REPLY_BYTES_MAX) break;
+        const isTimed =
+          this.outcomes.length % UNITS_PER_READING === 0 || maybeSlow(unit) || unit.calls[0]?.command.opensCollections;
+        if (isTimed && this.#clock.monotonicMs() > untilMs) break;
       }
     } catch (error) {
       if (!(this.isDiscarded && (error === STARVED || error instanceof KeyvalError))) throw error;
@@ -94,19 +99,27 @@ export class Run extends Overlay {
     if (unit.scripts !== null) unit.scripts.limit = unit.scripts.limit.forNextRun(unit.undeclared !== null);
     unit.undeclared = null;
     this.#recordChanges(unit, unit.keys);
-    if (calls.length > 1) unit.limit = unit.limit?.forNextRun(false) ?? new TimeLimit(UNIT_MS_MAX);
-    const { limit } = unit;
-    limit?.start(this.#clock.monotonicMs());
-    const replies = calls.map((call) => {
-      if (limit?.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
-      if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
-      const reply = executeCall(call, this);
-      this.#replyBytes += sizeOf([reply]);
-      return reply;
-    });
+    const replies = calls.length === 1 ? [this.#executeCall(calls[0] as Call)] : this.#executeBlock(unit);
     this.#recordChanges(unit, unit.keys);
     if (unit.undeclared !== null) this.#recordChanges(unit, unit.undeclared);
     return replies;
+  }
+
+  #executeBlock(unit: Unit): Reply[] {
+    const limit = unit.limit?.forNextRun(false) ?? new TimeLimit(UNIT_MS_MAX);
+    unit.limit = limit;
+    limit.start(this.#clock.monotonicMs());
+    return unit.calls.map((call) => {
+      if (limit.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
+      if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
+      return this.#executeCall(call);
+    });
+  }
+
+  #executeCall(call: Call): Reply {
+    const reply = executeCall(call, this);
+    this.#replyBytes += sizeOfReply(reply);
+    return reply;
   }
 
   /**

@@ -76,15 +76,15 @@ export class Snapshot implements Source {
     this.bytes = 0;
     let hasLargeValue = false;
     for (const key of this.#valueKeys) {
-      if (this.#largeBytesOf(key) > 0) hasLargeValue = true;
-      else this.bytes += attempt.entryOf(key).value.length;
+      const entry = attempt.entryOf(key);
+      if (this.#largeBytesOf(entry) > 0) hasLargeValue = true;
+      else this.bytes += entry.value.length;
     }
     return hasLargeValue ? this.#readLargeValues(attempt, units) : units;
   }
 
   /** Returns the size of a value that is large or was omitted, and 0 for other values and those above the limit. */
-  #largeBytesOf(key: string): number {
-    const { size, value } = this.entryOf(key);
+  #largeBytesOf({ size, value }: ReadEntry): number {
     return size > Math.min(value.length, ATOMIC_VALUE_BYTES_MAX) && size <= this.#limits.valueBytes ? size : 0;
   }
 
@@ -101,7 +101,7 @@ export class Snapshot implements Source {
     const lacking: string[] = [];
     for (const key of selected.keys) {
       const entry = attempt.entryOf(key);
-      if (entry.value.length >= this.#largeBytesOf(key)) continue;
+      if (entry.value.length >= this.#largeBytesOf(entry)) continue;
       const value = this.#large.find(key, entry.revision);
       if (value === null) lacking.push(key);
       else this.#completed.set(key, { ...entry, value });
@@ -118,7 +118,8 @@ export class Snapshot implements Source {
   /** Returns the leading units that fit into a batch, the keys of their values, and the size of the large ones. */
   #select(all: readonly Unit[]): { units: Unit[]; keys: Set<string>; bytes: number } {
     const selected = { units: [] as Unit[], keys: new Set<string>(), bytes: 0 };
-    const sizeOf = (keys: string[]): number => keys.reduce((sum, key) => sum + this.#largeBytesOf(key), 0);
+    const sizeOf = (keys: string[]): number =>
+      keys.reduce((sum, key) => sum + this.#largeBytesOf(this.entryOf(key)), 0);
     for (const unit of all) {
       const keys = [...valueKeysOf([unit])];
       const addedBytes = sizeOf(keys.filter((key) => !selected.keys.has(key)));

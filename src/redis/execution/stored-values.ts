@@ -16,9 +16,9 @@ import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts
 import { WrongTypeError } from '../errors.ts';
 import { bytesOfText, latin1Of, ReplyError } from '../reply.ts';
 
-function checked<T>(key: string, decode: () => T): T {
+function checked<V, T>(key: string, decode: (value: V) => T, value: V): T {
   try {
-    return decode();
+    return decode(value);
   } catch (error) {
     throw error instanceof PackedError ? malformedError(key, error.message) : error;
   }
@@ -34,12 +34,12 @@ export function malformedError(key: string, reason: string): ReplyError {
  * @throws ReplyError if the header is invalid.
  */
 export function markedTypeOf(key: string, head: string | Uint8Array): ValueType | null {
-  return checked(key, () => packedTypeOf(head));
+  return checked(key, packedTypeOf, head);
 }
 
 /** @throws ReplyError if the value is malformed (Y4). */
 export function packedOf(key: string, type: CollectionType, value: Uint8Array): Packed {
-  return checked(key, () => new Packed(type, value, latin1Of));
+  return checked(key, (bytes) => new Packed(type, bytes, latin1Of), value);
 }
 
 /**

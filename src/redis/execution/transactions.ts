@@ -22,16 +22,15 @@ import { Predictions } from './predictions.ts';
 import { Publisher } from './publisher.ts';
 import { executeCall, Run } from './run.ts';
 import { requireReadable, Snapshot } from './snapshot.ts';
-import type { Outcome, Unit } from './unit.ts';
+import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
 const ADVICE = 'try again';
 /** The number of runs in which a script must have named all its undeclared keys (Y11). */
 const RUNS_MAX = 16;
 /** A backup applies a commit after its reply, so the last run that can guess values first waits this long. */
 const REPLICA_LAG_MS = 120;
-/** Commands on values of this total size, or with this many arguments, are paced like scripts (Y6). */
+/** Commands on values of this total size are paced like scripts (Y6). */
 const PACED_BYTES_MIN: number = 16 * 1024;
-const PACED_ARGS_MIN = 1024;
 /** After a conflict, the transactions of its keys ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
 const CONTENDED_KEYS_MAX = 1024;
@@ -296,8 +295,4 @@ function isPlainSet({ command: { name }, args }: Call): boolean {
 
 function firstCallOf(units: readonly Unit[]): Call {
   return (units[0] as Unit).calls[0] as Call;
-}
-
-function maybeSlow({ calls: [call, second] }: Unit): boolean {
-  return second !== undefined || call?.script !== null || call.command.isSlow || call.args.length >= PACED_ARGS_MIN;
 }

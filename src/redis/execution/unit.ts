@@ -17,8 +17,8 @@ export interface ScriptRuns {
   wasLimitRenewed: boolean;
 }
 
-/** The names of the writes whose reply can contain a value. */
-const RETURNING_WRITES = /^get|pop|move$/;
+/** A command with this many arguments may be slow. */
+const SLOW_ARGS_MIN = 1024;
 
 export class Unit {
   readonly slot: string;
@@ -80,7 +80,7 @@ export class Unit {
     this.onEnded = onEnded;
     this.isRelayed = effect === 'publish' && keys.length === 0 && calls.every(({ prefix }) => prefix !== '');
     for (const { command, script } of calls)
-      if (script !== null || (command.effect === 'read' ? !command.ignoresValues : RETURNING_WRITES.test(command.name)))
+      if (script !== null || (command.effect === 'read' ? !command.ignoresValues : command.returnsValues))
         this.valueCount += 1;
   }
 }
@@ -88,6 +88,12 @@ export class Unit {
 /** Returns true if a unit with this effect can release a lock (X8). */
 export function isRelease(effect: Effect): boolean {
   return effect !== 'read' && effect !== 'write';
+}
+
+/** Returns true if a unit can take long even on small values. */
+export function maybeSlow({ calls }: Unit): boolean {
+  const call = calls[0] as Call;
+  return calls.length !== 1 || call.script !== null || call.command.isSlow || call.args.length >= SLOW_ARGS_MIN;
 }
 
 export function taskUnit(
