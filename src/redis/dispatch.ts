@@ -6,9 +6,8 @@ import {
   type Args,
   type Call,
   type Command,
-  type ConnectionCommand,
   type DataCommand,
-  hasValidArity,
+  findWrongArity,
   type MultiKeyCommand,
   mergeOrFail,
 } from './commands/command.ts';
@@ -28,16 +27,13 @@ export function dispatch(connection: Connection, args: Args): Promise<void> | vo
   if (command === undefined) throw unknownCommandError(args);
   connection.command = command.name;
   if (command.name === 'kv.fence' && connection.block === null) connection.hasStrayFence = true;
-  if (!hasValidArity(command, args)) throw arityError(command.name);
+  const wrongName = findWrongArity(command, args);
+  if (wrongName !== null) throw arityError(wrongName);
   checkState(connection, command);
   if (connection.block !== null && !(command.form === 'connection' && command.scope === 'control'))
     return queueInBlock(connection, connection.block, command, args);
   if (command.form === 'data') return startCall(connection, command, args);
   if (command.form === 'multi-key') return runSlices(connection, startMultiKey(connection, command, args));
-  return startOwn(connection, command, args);
-}
-
-function startOwn(connection: Connection, command: ConnectionCommand, args: Args): Promise<void> | void {
   const serve = (): Promise<void> | void => {
     const reply = command.serve(connection, args);
     if (reply instanceof Promise)

@@ -230,7 +230,7 @@ test("a script's error loses its final line breaks, and others become spaces", a
   t.is(await (await connected(t)).call('EVAL', 'return {err = ARGV[1]}', 0, 'MY a\nb\r\n'), '-MY a b');
 });
 
-test('a read-only script is told that it cannot write, even if the arguments are invalid too', async (t) => {
+test('a read-only script gets the error for a write, even if the arguments are invalid too', async (t) => {
   const reply = await (await connected(t)).call('EVAL_RO', "return redis.pcall('mset', KEYS[1], 1, 2)", 1, 'k');
   t.is(reply, '-ERR Write commands are not allowed from read-only scripts.');
 });
@@ -243,4 +243,15 @@ test('GETRANGE compares offsets exactly, also beyond 2^53', async (t) => {
 test('a script sees the error of a command on one line', async (t) => {
   const script = "return redis.pcall('expire', KEYS[1], 1, ARGV[1]).err";
   t.is(await (await connected(t)).call('EVAL', script, 1, 'k', 'a\r\nb'), 'ERR Unsupported option a  b');
+});
+
+test('the arity of a subcommand is checked on its own, in a block and in a script', async (t) => {
+  const client = await connected(t);
+  for (const line of ['memory usage', 'memory help x', 'client setname', 'script load', 'pubsub numpat x']) {
+    const words = line.split(' ');
+    const error = `-ERR wrong number of arguments for '${words[0]}|${words[1]}' command`;
+    t.deepEqual(await inTurn(client, line, 'MULTI', line, 'DISCARD'), [error, '+OK', error, '+OK']);
+    t.regex(`${await client.call('EVAL', 'return redis.pcall(unpack(ARGV))', 0, ...words)}`, /^-ERR Wrong number/);
+  }
+  t.regex(`${await client.call('CLIENT', 'constructor')}`, /^-ERR unknown subcommand/);
 });

@@ -1,7 +1,7 @@
 /** PUBLISH, PUBSUB, and the commands that subscribe and unsubscribe (X10). */
 import { nativeChannelOf } from '../../base/redis-databases.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, unknownSubcommandError } from '../errors.ts';
+import { unknownSubcommandError } from '../errors.ts';
 import { keyOf } from '../execution/native-keys.ts';
 import { Glob } from '../glob.ts';
 import { SUBSCRIPTIONS_PER_CONNECTION_MAX, tooManySubscriptionsError } from '../pubsub/broker.ts';
@@ -73,12 +73,10 @@ function commandsFor(kind: Kind, subscribe: string, unsubscribe: string): Comman
 
 function pubsub(connection: Connection, [, sent = '', ...names]: Args): Reply | Promise<Reply> | undefined {
   const { census } = connection.gateway;
-  const subcommand = optionOf(sent);
-  switch (subcommand) {
+  switch (optionOf(sent)) {
     case 'help':
+      return helpOf('PUBSUB', ['CHANNELS [<pattern>]', 'NUMPAT', 'NUMSUB [<channel> ...]']);
     case 'numpat':
-      if (names.length > 0) throw arityError(`pubsub|${subcommand}`);
-      if (subcommand === 'help') return helpOf('PUBSUB', ['CHANNELS [<pattern>]', 'NUMPAT', 'NUMSUB [<channel> ...]']);
       return census.list(connection, 'pattern', new Glob('*')).then(({ length }) => length);
     case 'channels':
       if (names.length > 1)
@@ -99,7 +97,7 @@ function pubsub(connection: Connection, [, sent = '', ...names]: Args): Reply | 
 
 export const channelCommands: readonly Command[] = [
   publish,
-  { form: 'connection', name: 'pubsub', arity: -2, serve: pubsub },
+  { form: 'connection', name: 'pubsub', arity: -2, subcommands: { numpat: 2, help: 2 }, serve: pubsub },
   ...commandsFor('channel', 'subscribe', 'unsubscribe'),
   ...commandsFor('pattern', 'psubscribe', 'punsubscribe'),
 ];

@@ -6,6 +6,7 @@ import type { Overlay } from '../execution/overlay.ts';
 import type { Script } from '../lua/engine.ts';
 import type { PendingReply } from '../output.ts';
 import { type Reply, ReplyError } from '../reply.ts';
+import { optionOf } from './arguments.ts';
 
 /** A command's name as the client sent it, followed by its arguments. */
 export type Args = readonly string[];
@@ -18,6 +19,8 @@ interface Named {
   readonly name: string;
   /** As in Redis, the number of arguments including the name. A negative number is a minimum. */
   readonly arity: number;
+  /** The arities of its subcommands, by their names in lower case. */
+  readonly subcommands?: Readonly<Record<string, number>>;
 }
 
 /** A command that works on the keys of one slot, or on a channel. */
@@ -106,8 +109,13 @@ export function rightsOf({ command: { rights }, args }: Call): readonly Right[] 
   return typeof rights === 'function' ? rights(args) : rights;
 }
 
-export function hasValidArity({ arity }: Named, { length }: Args): boolean {
-  return arity > 0 ? length === arity : length >= -arity;
+/** Returns the name of the command or subcommand, such as `memory|usage`, if it has the wrong number of arguments. */
+export function findWrongArity({ name, arity, subcommands }: Named, args: Args): string | null {
+  if (arity > 0 ? args.length !== arity : args.length < -arity) return name;
+  if (subcommands === undefined) return null;
+  const own = optionOf(args[1]);
+  if (!Object.hasOwn(subcommands, own)) return null;
+  return findWrongArity({ name: `${name}|${own}`, arity: subcommands[own] as number }, args);
 }
 
 /** Returns the reply of a multi-key command, which is the first error of its parts if there is one. */

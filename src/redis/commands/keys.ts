@@ -1,6 +1,6 @@
 /** The commands that delete, copy, rename and inspect keys, and those that read and change their TTLs. */
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
-import { arityError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
+import { shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { NO_TTL, type Overlay } from '../execution/overlay.ts';
 import { OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { EX, EXAT, integerOf, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
@@ -151,13 +151,13 @@ const memory: DataCommand = {
   form: 'data',
   name: 'memory',
   arity: -2,
+  subcommands: { usage: -3, help: 2 },
   rights: READ,
   effect: 'read',
   ignoresValues: true,
-  keyIndexes([, subcommand = '', key]) {
+  keyIndexes([, subcommand = '']) {
     if (optionOf(subcommand) === 'help') return [];
     if (optionOf(subcommand) !== 'usage') throw unknownSubcommandError('memory', subcommand);
-    if (key === undefined) throw arityError('memory|usage');
     return [2];
   },
   run(overlay, args, { keys: [key] }) {

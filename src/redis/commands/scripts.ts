@@ -4,7 +4,7 @@ import { nameOf, tagOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { delay } from '../../waiting.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, RestrictionError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
+import { RestrictionError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import { executeCall, type Run } from '../execution/run.ts';
 import type { Unit } from '../execution/unit.ts';
@@ -19,7 +19,7 @@ import {
   type Command,
   type ConnectionCommand,
   type DataCommand,
-  hasValidArity,
+  findWrongArity,
   mergeOrFail,
   READ,
   READ_WRITE,
@@ -141,8 +141,7 @@ function callFromScript({ run, script, table, time }: Caller, args: Args): Reply
     const missing = table.missingFeatureOf(optionOf(args[0]));
     return new ReplyError(missing === undefined ? start : `${start}: keyval ${missing}`);
   }
-  const lacksKey = command.name === 'memory' && args.length === 2 && optionOf(args[1]) === 'usage';
-  if (lacksKey || !hasValidArity(command, args))
+  if (findWrongArity(command, args) !== null)
     return new ReplyError('ERR Wrong number of args calling Redis command from script');
   if (command.form === 'connection' ? command.scope !== 'script' : command.form === 'data' && command.prepare)
     return new ReplyError('ERR This Redis command is not allowed from script');
@@ -187,12 +186,10 @@ async function serveScript(connection: Connection, args: Args): Promise<Reply> {
   const { gateway, user } = connection;
   const subcommand = optionOf(args[1]);
   if (subcommand === 'load') {
-    if (args.length !== 3) throw arityError('script|load');
     const script = scriptOf(args[2] as string);
     return (await load(connection, script)) ?? script.sha;
   }
   if (subcommand === 'exists') {
-    if (args.length < 3) throw arityError('script|exists');
     const replies: number[] = [];
     for (const sha of args.slice(2))
       replies.push((await gateway.scripts.find(user, sha.slice(0, 41).toLowerCase())) === null ? 0 : 1);
@@ -221,6 +218,12 @@ export function scriptCommands(table: Table): Command[] {
     evaluation('eval_ro', prepareSource, true),
     evaluation('evalsha', prepareSha, false),
     evaluation('evalsha_ro', prepareSha, true),
-    { form: 'connection', name: 'script', arity: -2, serve: serveScript },
+    {
+      form: 'connection',
+      name: 'script',
+      arity: -2,
+      subcommands: { load: 3, exists: -3, help: 2 },
+      serve: serveScript,
+    },
   ];
 }

@@ -72,16 +72,12 @@ async function hello(connection: Connection, args: Args): Promise<Reply> {
   );
 }
 
-const CLIENT_ARITIES: ReadonlyMap<string, number> = new Map(
-  Object.entries({ id: 2, info: 2, getname: 2, setname: 3, setinfo: 4, help: 2 }),
-);
+const CLIENT_ARITIES = { id: 2, info: 2, getname: 2, setname: 3, setinfo: 4, help: 2 } as const;
 
 function checkClient(args: Args): void {
   const subcommand = optionOf(args[1]);
   if (subcommand === 'list') throw new ReplyError('ERR Command not allowed inside a transaction');
-  const arity = CLIENT_ARITIES.get(subcommand);
-  if (arity === undefined) throw unknownSubcommandError('client', args[1] as string);
-  if (args.length !== arity) throw arityError(`client|${subcommand}`);
+  if (!Object.hasOwn(CLIENT_ARITIES, subcommand)) throw unknownSubcommandError('client', args[1] as string);
 }
 
 function client(connection: Connection, args: Args): Reply | Promise<Reply> {
@@ -151,7 +147,16 @@ export const sessionCommands: readonly Command[] = [
   },
   { form: 'connection', name: 'hello', arity: -1, isBarrier: true, isAllowedBeforeLogin: true, serve: hello },
   // It is a barrier because an earlier block, which may set or read the name, does so only when it has ended.
-  { form: 'connection', name: 'client', arity: -2, scope: 'block', isBarrier: true, check: checkClient, serve: client },
+  {
+    form: 'connection',
+    name: 'client',
+    arity: -2,
+    subcommands: CLIENT_ARITIES,
+    scope: 'block',
+    isBarrier: true,
+    check: checkClient,
+    serve: client,
+  },
   { form: 'connection', name: 'select', arity: 2, scope: 'control', serve: select },
   {
     form: 'connection',
