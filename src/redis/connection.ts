@@ -22,6 +22,9 @@ const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
  * after the input, so a paused socket would not report it.
  */
 const READ_AHEAD_BYTES: number = 1024 * 1024;
+/** A blocked BLPOP could pop for a client that has gone, so its connection never pauses, but ends at this much input. */
+const BLOCKED_INPUT_BYTES_MAX: number = 16 * 1024 * 1024;
+const BLOCKED_INPUT_TEXT = `ERR at most ${BLOCKED_INPUT_BYTES_MAX} bytes may follow a waiting BLPOP; give it its own connection`;
 /** The estimated memory that a received chunk takes in addition to its bytes. */
 const CHUNK_OVERHEAD_BYTES = 256;
 /** After its commands have taken this long to start, a connection lets the node serve other events. */
@@ -61,6 +64,8 @@ export class Connection implements ChannelHandler {
   subscriptionCount = 0;
   /** The number of unfinished KV.LOCK and BLPOP commands that may wait. */
   lockWaitCount = 0;
+  /** True while a BLPOP waits for a push. */
+  isBlocked = false;
   /** The memory that the gateway has counted for this connection. */
   countedBytes = 0;
   /** The most that its commands in flight can add to that memory. */
@@ -170,6 +175,7 @@ export class Connection implements ChannelHandler {
     this.#backlog.onWaiting();
     // The channel reuses its buffer.
     if (this.#input.at(-1) === bytes) this.#input[this.#input.length - 1] = Buffer.from(bytes);
+    if (this.isBlocked && this.#inputBytes > BLOCKED_INPUT_BYTES_MAX) this.fail(new ReplyError(BLOCKED_INPUT_TEXT));
   }
 
   /** Starts as many commands as the limits allow. Call it whenever one of those limits may have been lifted. */
@@ -181,7 +187,7 @@ export class Connection implements ChannelHandler {
     this.#hasReadClock = false;
     while (this.#startNext()) this.#countMemory();
     this.#isProcessing = false;
-    const isFull = this.#inputBytes > (this.lockWaitCount > 0 ? READ_AHEAD_BYTES : 0);
+    const isFull = !this.isBlocked && this.#inputBytes > (this.lockWaitCount > 0 ? READ_AHEAD_BYTES : 0);
     if (isFull !== this.#isPaused) this.#setPaused(isFull);
     if (this.scheduler.hasFailures) this.#forgetFailures();
     this.#onProgress?.resolve();

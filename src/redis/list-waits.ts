@@ -71,6 +71,7 @@ export class ListWaits {
     connection.lockWaitCount += 1;
     const reply = await this.#wait(call, timeoutMs);
     connection.lockWaitCount -= 1;
+    connection.isBlocked = false;
     // The commands behind an interrupted wait must not run, because they may rely on its element (X9).
     if (connection.signal.aborted && !Array.isArray(reply)) connection.endInput();
     else if (reply instanceof OutageError) {
@@ -95,6 +96,8 @@ export class ListWaits {
     } catch (error) {
       end(waiter, gateway.toReply(error));
     }
+    call.connection.isBlocked = waiter.reply === undefined;
+    call.connection.resume();
     await over;
     timer?.cancel();
     unlisten();

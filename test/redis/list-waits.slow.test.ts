@@ -213,3 +213,29 @@ scenario(
     t.deepEqual(counts, { batches: 1, units: 3 });
   },
 );
+
+scenario('a waiter that disconnects behind a long pipeline is removed and pops nothing', DISTANT, async (t, c) => {
+  const { near, client, pusher } = await setUp(c);
+  client.send(['BLPOP', 'a', 0], ['SET', 'text', 'x'.repeat(4 * 2 ** 20)]);
+  await c.sleep(1000);
+  client[Symbol.dispose]();
+  await c.sleep(1000);
+  t.is(near.gateway.connections.size, 0);
+  await pusher.call('RPUSH', 'a', '1');
+  await c.sleep(1000);
+  t.deepEqual(await pipelined(pusher, 'LLEN a', 'STRLEN text'), [1, 1]);
+});
+
+scenario('a long pipeline waits behind BLPOP, but more than 16 MiB end the connection', DISTANT, async (t, c) => {
+  const { near, client, pusher } = await setUp(c);
+  const send = (mebibytes: number) =>
+    client.pipeline(['BLPOP', 'a', 0], ['SET', 'text', 'x'.repeat(mebibytes * 2 ** 20)]);
+  const replies = send(2);
+  t.true(await c.waits(replies));
+  await pusher.call('RPUSH', 'a', '1');
+  t.deepEqual(await replies, [['a', '1'], '+OK']);
+  t.regex(`${await send(17)}`, /^-CLUSTERDOWN .*nothing was popped.*,-ERR at most 16777216 bytes may follow/);
+  await client.closed;
+  await c.sleep(1000);
+  t.is(near.gateway.connections.size, 0);
+});
