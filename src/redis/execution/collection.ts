@@ -136,6 +136,13 @@ export class Collection {
 
   /** Removes members from a hash, set or sorted set, and returns how many existed. */
   remove(members: readonly string[]): number {
+    if (this.type === 'set' && 4 * members.length > this.length) {
+      // One pass costs less than this many binary searches.
+      const named = new Set(members);
+      const indexes = indexesBelow(this.length).filter((index) => named.has(this.memberAt(index)));
+      this.removeAt(indexes);
+      return indexes.length;
+    }
     const rows = members.map((member) => this.#find(member)).filter((row) => row !== undefined);
     const removed = new Map(rows.map((row) => [row, null]));
     this.#replaceRows(removed);
@@ -148,9 +155,15 @@ export class Collection {
     if (type === 'set' && elements.length > WALKS_MAX) return this.#merge(elements) - length;
     const latest = new Map<string, Element>();
     for (const one of elements) latest.set(one.member, Object.is(one.score, -0) ? { ...one, score: 0 } : one);
+    return this.putUnique(latest.values());
+  }
+
+  /** Like `put`, for elements with different members and no score of -0. */
+  putUnique(elements: Iterable<Element>): number {
+    const { length, type } = this;
     const replaced = new Map<Row, Element | null>();
     const added: Element[] = [];
-    for (const element of latest.values()) {
+    for (const element of elements) {
       const row = this.#find(element.member);
       if (row === undefined || type === 'zset') added.push(element);
       if (row !== undefined && type !== 'set') replaced.set(row, type === 'hash' ? element : null);
