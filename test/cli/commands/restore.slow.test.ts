@@ -4,8 +4,10 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
 import { fileOf, HEAD, row, saved } from '../../helpers/backups.ts';
+import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
+import { inTurn, redisClient } from '../../redis/support/clients.ts';
 
 let node: RunningNode;
 let client: Client;
@@ -125,4 +127,23 @@ test.serial('S26: restore fails if the system clock is earlier than the time of 
   t.regex(stderr, /If the clock is wrong, correct it and restore again/);
   t.is((await restore(t, input, '--under', 'clock/', '--keep-expired')).code, 0);
   t.deepEqual(await hoursLeft('clock/'), [0, 1, 10]);
+});
+
+test.serial('Redis collections retain their elements and TTLs through a backup and a restore', async (t) => {
+  const [from, to] = [await readyNode(t), await readyNode(t)];
+  const [source, target] = [await redisClient(t, from.address), await redisClient(t, to.address)];
+  const items = Array.from({ length: 20_000 }, (_, at) => `item-${at}`);
+  await inTurn(source, 'SELECT 1', 'HSET h b 1 a \xff', 'EXPIRE h 3600', 'SADD s y x', 'ZADD z 1.5 a -inf b');
+  await inTurn(source, `RPUSH l first ${items.join(' ')}`, 'LPOP l');
+  const file = join(folderFor(t), 'all.kvb');
+  t.like(await keyval(t, from.address, ['backup', file]), { code: 0 });
+  t.like(await keyval(t, to.address, ['restore', file]), { code: 0 });
+  await target.call('SELECT', 1);
+  t.deepEqual(await inTurn(target, 'HGETALL h', 'SMEMBERS s', 'ZRANGE z 0 -1 WITHSCORES', 'LRANGE l 0 -1'), [
+    ['b', '1', 'a', '\xff'],
+    ['x', 'y'],
+    ['b', '-inf', 'a', '1.5'],
+    items,
+  ]);
+  t.deepEqual(await inTurn(target, 'PERSIST h', 'PERSIST s', 'SADD s x z'), [1, 0, 1]);
 });

@@ -1,5 +1,6 @@
 /** Y11: scripts that use keys outside their KEYS, on a simulated cluster. */
 import { mock } from 'node:test';
+import { LargeValues } from '../../../src/redis/execution/large-values.ts';
 import { outOfTime, STARVED } from '../../../src/redis/lua/limits.ts';
 import { runLoops } from '../../../tools/load.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
@@ -165,4 +166,20 @@ scenario('EXEC fails if scripts have created and deleted a watched key that they
   t.is(await execAfter('incr', 'del'), null);
   t.deepEqual(await execAfter('get'), ['+OK'], 'the key is absent');
   t.deepEqual(await execAfter('get'), ['+OK'], 'the key exists, but is unread in the first run');
+});
+
+scenario('a replica that never catches up can fail a script, but cannot change its result', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  await redis.call('MSET', ...Array.from({ length: 40 }, (_, at) => [at, at + 1]).flat());
+  // Every guess from the replica is outdated, however long the gateway waits.
+  const find = mock.method(LargeValues.prototype, 'find', () => Buffer.from('outdated'));
+  t.teardown(() => mock.reset());
+  const script = `local key = '0' for i = 1, ARGV[1] + 0 do key = redis.call('get', key) end
+    redis.call('rpush', KEYS[1], key) return key`;
+  t.is(await redis.call('EVAL', script, 1, 'results', 15), '15');
+  t.regex(`${await redis.call('EVAL', script, 1, 'results', 40)}`, /^-ERR .*after 16 runs, so it had no effect/);
+  t.true(find.mock.callCount() >= 30);
+  find.mock.restore();
+  t.is(await redis.call('EVAL', script, 1, 'results', 40), '40');
+  t.deepEqual(await redis.call('LRANGE', 'results', 0, -1), ['15', '40']);
 });
