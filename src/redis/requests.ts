@@ -323,16 +323,12 @@ function combinedEffect(calls: readonly Call[]): Effect {
 /** Estimates the memory of arguments or replies. */
 export function sizeOf(items: readonly Reply[]): number {
   let bytes = 0;
-  for (const item of items) bytes += sizeOfReply(item);
+  for (const item of items) bytes += typeof item === 'string' ? 32 + item.length : sizeOfReply(item);
   return bytes;
 }
 
 export function sizeOfReply(reply: Reply): number {
-  return 32 + (typeof reply === 'string' ? reply.length : nestedSizeOf(reply));
-}
-
-function nestedSizeOf(reply: Reply): number {
-  if (reply instanceof ReplySet) return sizeOf(reply.items);
-  if (reply instanceof ReplyPairs) return sizeOf(reply.entries);
-  return Array.isArray(reply) ? sizeOf(reply) : 0;
+  if (typeof reply === 'string') return 32 + reply.length;
+  const items = reply instanceof ReplySet ? reply.items : reply instanceof ReplyPairs ? reply.entries : reply;
+  return 32 + (Array.isArray(items) ? sizeOf(items) : 0);
 }

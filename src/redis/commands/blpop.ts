@@ -2,8 +2,9 @@
 
 import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, type Reply, ReplyError } from '../reply.ts';
+import { popCommand } from './collections.ts';
 import type { Args, DataCommand } from './command.ts';
-import { pop, popCommand } from './elements.ts';
+import { pop } from './elements.ts';
 import { FLOAT_TEXT_BYTES_MAX } from './long-double.ts';
 
 /**

@@ -7,7 +7,7 @@ import { type Collection, indexesBelow } from '../execution/collection.ts';
 import { Glob } from '../glob.ts';
 import { formatDouble, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
-import { type Args, type Call, type DataCommand, READ } from './command.ts';
+import { type Args, type Call, type DataCommand, READ, READ_WRITE } from './command.ts';
 
 const WARN_AGAIN_MS = 60_000;
 const SCAN_COUNT_MIN = 1000;
@@ -30,6 +30,11 @@ export function collectionCommand(
     return reply;
   };
   return { form: 'data', name, arity, rights, effect, opensCollections: true, run: runAndWarn };
+}
+
+/** Defines a command that removes elements and returns them. */
+export function popCommand(name: string, arity: number, run: DataCommand['run']): DataCommand {
+  return { ...collectionCommand(name, arity, READ_WRITE, 'remove', run), returnsValues: true };
 }
 
 /** Reports a collection that approaches its limit (Y9). The log names no key, because keys can be secret. */

@@ -5,7 +5,7 @@ import { Collection } from '../execution/collection.ts';
 import { NO_TTL, type Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, type Reply, ReplyError } from '../reply.ts';
 import { optionOf, tryInteger } from './arguments.ts';
-import { collectionCommand } from './collections.ts';
+import { collectionCommand, popCommand } from './collections.ts';
 import { type Args, type DataCommand, READ, READ_WRITE, WRITE } from './command.ts';
 
 /** The options that name the first and the last end of a collection. */
@@ -51,11 +51,6 @@ export function pop(overlay: Overlay, key: string, type: CollectionType, isLast:
   collection.splice(start, popped.length);
   overlay.save(key, collection);
   return isLast ? popped.reverse() : popped;
-}
-
-/** Defines a command that removes elements and returns them. */
-export function popCommand(name: string, arity: number, run: DataCommand['run']): DataCommand {
-  return { ...collectionCommand(name, arity, READ_WRITE, 'remove', run), returnsValues: true };
 }
 
 /** Defines LMPOP or ZMPOP. */

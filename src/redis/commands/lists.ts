@@ -4,7 +4,7 @@ import type { Collection } from '../execution/collection.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, OK, type Reply, ReplyError } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
-import { collectionCommand, negatableOf } from './collections.ts';
+import { collectionCommand, negatableOf, popCommand } from './collections.ts';
 import { type Args, type Command, type DataCommand, READ, WRITE } from './command.ts';
 import {
   countOf,
@@ -14,7 +14,6 @@ import {
   moveCommand,
   multiPopCommand,
   pop,
-  popCommand,
   readCommand,
 } from './elements.ts';
 import { rankRange } from './ranges.ts';

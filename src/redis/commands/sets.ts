@@ -3,9 +3,9 @@ import { syntaxError } from '../errors.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { type Reply, ReplySet } from '../reply.ts';
 import { tryInteger } from './arguments.ts';
-import { collectionCommand, drawIndexes, randomCommand, scanCommand } from './collections.ts';
+import { collectionCommand, drawIndexes, popCommand, randomCommand, scanCommand } from './collections.ts';
 import { type Args, type Call, type Command, WRITE } from './command.ts';
-import { countOf, moveCommand, popCommand, readCommand, removeCommand } from './elements.ts';
+import { countOf, moveCommand, readCommand, removeCommand } from './elements.ts';
 
 /** Applications rely on the numeric order in which Redis returns up to 512 integers (set-max-intset-entries). */
 function inRedisOrder(members: string[]): string[] {

@@ -4,18 +4,9 @@ import { arityError, syntaxError } from '../errors.ts';
 import type { Overlay } from '../execution/overlay.ts';
 import { NULL_ARRAY, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
-import { collectionCommand, pairOf, randomCommand, scanCommand } from './collections.ts';
+import { collectionCommand, pairOf, popCommand, randomCommand, scanCommand } from './collections.ts';
 import { type Args, type Command, type DataCommand, type Effect, READ, READ_WRITE, WRITE } from './command.ts';
-import {
-  countOf,
-  membersOf,
-  multiPopCommand,
-  pop,
-  popCommand,
-  readCommand,
-  removeCommand,
-  storeCommand,
-} from './elements.ts';
+import { countOf, membersOf, multiPopCommand, pop, readCommand, removeCommand, storeCommand } from './elements.ts';
 import { memberRange, type RangeParser, rankRange, scoreRange } from './ranges.ts';
 import { scoreOf } from './scores.ts';
 

@@ -12,15 +12,7 @@ import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
 import { WrongTypeError } from '../errors.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
-import {
-  malformedError,
-  markedTypeOf,
-  packedOf,
-  requireTypes,
-  storedOf,
-  stringOf,
-  stringStartOf,
-} from './stored-values.ts';
+import { malformedError, markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
 
 /** Decoding a shorter value again costs less than caching its text. */
 const CACHED_TEXT_BYTES_MIN = 256;
@@ -119,7 +111,7 @@ export class Overlay {
   get(key: string): string | null {
     const written = this.changes.get(key)?.value;
     if (written instanceof Collection) throw new WrongTypeError();
-    if (written !== undefined) return written && stringOf(key, written);
+    if (written !== undefined) return written?.slice(stringStartOf(markedTypeOf(key, written))) ?? null;
     const entry = this.#read(key);
     if (entry.revision === 0n) return null;
     const start = stringStartOf(markedTypeOf(key, entry.value));

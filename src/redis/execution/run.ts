@@ -99,27 +99,19 @@ export class Run extends Overlay {
     if (unit.scripts !== null) unit.scripts.limit = unit.scripts.limit.forNextRun(unit.undeclared !== null);
     unit.undeclared = null;
     this.#recordChanges(unit, unit.keys);
-    const replies = calls.length === 1 ? [this.#executeCall(calls[0] as Call)] : this.#executeBlock(unit);
+    if (calls.length > 1) unit.limit = unit.limit?.forNextRun(false) ?? new TimeLimit(UNIT_MS_MAX);
+    const { limit } = unit;
+    limit?.start(this.#clock.monotonicMs());
+    const replies = new Array<Reply>(calls.length);
+    for (let at = 0; at < calls.length; at += 1) {
+      if (limit?.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
+      if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
+      replies[at] = executeCall(calls[at] as Call, this);
+      this.#replyBytes += sizeOfReply(replies[at] as Reply);
+    }
     this.#recordChanges(unit, unit.keys);
     if (unit.undeclared !== null) this.#recordChanges(unit, unit.undeclared);
     return replies;
-  }
-
-  #executeBlock(unit: Unit): Reply[] {
-    const limit = unit.limit?.forNextRun(false) ?? new TimeLimit(UNIT_MS_MAX);
-    unit.limit = limit;
-    limit.start(this.#clock.monotonicMs());
-    return unit.calls.map((call) => {
-      if (limit.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
-      if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
-      return this.#executeCall(call);
-    });
-  }
-
-  #executeCall(call: Call): Reply {
-    const reply = executeCall(call, this);
-    this.#replyBytes += sizeOfReply(reply);
-    return reply;
   }
 
   /**

@@ -129,18 +129,9 @@ export class Scheduler {
   }
 
   end(unit: Unit, outcome: Outcome): void {
-    if (this.#blocked.size === 0 && !(outcome instanceof OutageError)) {
-      this.#remove(unit);
-      this.#start(unit.next);
-      return unit.onEnded(outcome);
-    }
     const ended = outcome instanceof OutageError ? this.#withFollowers(unit) : [unit];
     const startable: (Unit | null)[] = [];
-    for (const one of ended) {
-      this.#remove(one);
-      startable.push(one.next);
-      this.#unblock(one, startable);
-    }
+    for (const one of ended) this.#remove(one, startable);
     for (const one of startable) this.#start(one);
     for (const one of ended) one.onEnded(one === unit ? outcome : new OutageError(false, SKIPPED_TEXT));
   }
@@ -166,7 +157,8 @@ export class Scheduler {
     return lanes.has(this.#laneOf(unit)) || effects.values().some((effect) => mustFollow(unit.effect, effect));
   }
 
-  #remove(unit: Unit): void {
+  /** Removes a unit, and adds the units that no longer wait for it to `startable`. */
+  #remove(unit: Unit, startable: (Unit | null)[]): void {
     const { previous, next } = unit;
     unit.state = 'ended';
     this.#unfinished.delete(unit);
@@ -175,10 +167,8 @@ export class Scheduler {
     if (next !== null) next.previous = previous;
     else if (previous === null) this.#lastOfLane.delete(this.#laneOf(unit));
     else this.#lastOfLane.set(this.#laneOf(unit), previous);
-  }
-
-  /** Adds the releases that have waited only for this unit to `startable`. */
-  #unblock(unit: Unit, startable: (Unit | null)[]): void {
+    startable.push(next);
+    if (this.#blocked.size === 0) return;
     this.#blocked.delete(unit);
     for (const release of this.#blocked) {
       if (!this.#blocks(unit, release) || --release.blockers > 0) continue;
