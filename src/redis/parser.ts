@@ -65,6 +65,7 @@ export class CommandParser {
    */
   next(bytes: Buffer): string[] | null {
     while (this.offset < bytes.length) {
+      if (this.#expecting === Expecting.bulk && bytes[this.offset] === DOLLAR) this.#tryTakeBulk(bytes);
       if (this.#expecting === Expecting.body) this.#takeBody(bytes);
       else if (
         this.#expecting === Expecting.line ? this.#takeLine(bytes) : this.#takeByte(bytes[this.offset++] as number)
@@ -76,6 +77,22 @@ export class CommandParser {
       }
     }
     return null;
+  }
+
+  /** If a bulk string is valid and has arrived entirely, takes all but its final line feed in one step. */
+  #tryTakeBulk(bytes: Buffer): void {
+    let at = this.offset + 1;
+    let length = 0;
+    const limit = Math.min(bytes.length, at + DIGITS_MAX);
+    while (at < limit && ((bytes[at] as number) ^ ZERO) <= 9) length = 10 * length + (bytes[at++] as number) - ZERO;
+    const end = at + 2 + length;
+    if (length === 0 || end + 2 > bytes.length || this.#declaredBytes + length > this.bytesMax) return;
+    if (bytes[at] !== CR || bytes[at + 1] !== LF || bytes[end] !== CR) return;
+    this.#args.push(latin1Of(bytes, at + 2, end));
+    this.#declaredBytes += length;
+    this.heldBytes += length + STRING_OVERHEAD_BYTES;
+    this.offset = end + 1;
+    this.#expecting = Expecting.bodyLineFeed;
   }
 
   /** Returns true if the byte completes a command. */

@@ -23,6 +23,7 @@ import { bytesOfText, NULL_ARRAY, type Reply, ReplyError, ReplyPairs, ReplySet }
 export const CALLS_PER_SLICE = 2048;
 /** The slot of all keys in a cluster with one partition. */
 const ONLY_SLOT = '';
+const FIRST_ARGUMENT: readonly number[] = [1];
 
 /** A KV.UNLOCK in a MULTI block. It runs once the block's calls have taken effect, and not if they have failed (X8). */
 export interface Release {
@@ -74,7 +75,7 @@ export function checkCall(call: Call): void {
   checkKey(SUPERUSER, rights, nativeChannelOf(prefix, args[1] as string));
 }
 
-function withPrefix(prefix: string, args: Args, keyIndexes: readonly number[] = [1]): Args {
+function withPrefix(prefix: string, args: Args, keyIndexes: readonly number[] = FIRST_ARGUMENT): Args {
   const prefixed = [...args];
   for (const at of keyIndexes) prefixed[at] = prefix + args[at];
   return prefixed;

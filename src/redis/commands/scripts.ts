@@ -218,12 +218,6 @@ export function scriptCommands(table: Table): Command[] {
     evaluation('eval_ro', prepareSource, true),
     evaluation('evalsha', prepareSha, false),
     evaluation('evalsha_ro', prepareSha, true),
-    {
-      form: 'connection',
-      name: 'script',
-      arity: -2,
-      subcommands: { load: 3, exists: -3, help: 2 },
-      serve: serveScript,
-    },
+    { form: 'connection', name: 'script', arity: -2, subcommands: { load: 3, exists: -3 }, serve: serveScript },
   ];
 }

@@ -62,10 +62,10 @@ function add(overlay: Overlay, args: Args, isIncrement: boolean): Reply {
     const current = (changed.get(member) ?? set.get(member))?.score;
     score = nextScoreOf(flags, current, amount);
     if (score === null || score === current) continue;
-    changed.set(member, { member, score: score || 0 });
+    changed.set(member, { member, score });
     changes += 1;
   }
-  const added = set.putUnique(changed.values());
+  const added = set.put([...changed.values()]);
   if (changes > 0) overlay.save(args[1] as string, set);
   if (flags.has('incr')) return score === null ? null : new ReplyDouble(score);
   return flags.has('ch') ? changes : added;

@@ -155,15 +155,9 @@ export class Collection {
     if (type === 'set' && elements.length > WALKS_MAX) return this.#merge(elements) - length;
     const latest = new Map<string, Element>();
     for (const one of elements) latest.set(one.member, Object.is(one.score, -0) ? { ...one, score: 0 } : one);
-    return this.putUnique(latest.values());
-  }
-
-  /** Like `put`, for elements with different members and no score of -0. */
-  putUnique(elements: Iterable<Element>): number {
-    const { length, type } = this;
     const replaced = new Map<Row, Element | null>();
     const added: Element[] = [];
-    for (const element of elements) {
+    for (const element of latest.values()) {
       const row = this.#find(element.member);
       if (row === undefined || type === 'zset') added.push(element);
       if (row !== undefined && type !== 'set') replaced.set(row, type === 'hash' ? element : null);

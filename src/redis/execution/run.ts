@@ -14,8 +14,6 @@ import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 /** A batch takes no further unit after running for this long, or once its replies have this size. */
 const BATCH_MS_MAX = 5;
 export const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
-/** Reading the clock costs about as much as a command on a string, so this many of those share one reading. */
-const UNITS_PER_READING = 16;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
 /** A run stops after this many unread keys, because a script may loop until one of them exists. */
@@ -75,8 +73,8 @@ export class Run extends Overlay {
         const isHalfFull =
           2 * this.messages.length >= ATOMIC_OPERATIONS_MAX || 2 * this.writtenBytes >= ATOMIC_BYTES_MAX;
         if (isHalfFull || this.#replyBytes >= BATCH_REPLY_BYTES_MAX) break;
-        const isTimed =
-          this.outcomes.length % UNITS_PER_READING === 0 || maybeSlow(unit) || unit.calls[0]?.command.opensCollections;
+        // Commands on strings are too short to need a reading of the clock each.
+        const isTimed = maybeSlow(unit) || unit.calls[0]?.command.opensCollections || this.outcomes.length % 16 === 0;
         if (isTimed && this.#clock.monotonicMs() > untilMs) break;
       }
     } catch (error) {

@@ -70,8 +70,11 @@ export function writeMultiGot(
     }
     if (sent === 0) continue;
     frames.reserve(sent);
-    const offset = keys.valueOffset(slot);
-    copyBytes(keys.valueChunk(slot), offset, offset + sent, frames.buffer, frames.length);
+    if (sent === length) keys.copyValue(slot, frames.buffer, frames.length);
+    else {
+      const offset = keys.valueOffset(slot);
+      copyBytes(keys.valueChunk(slot), offset, offset + sent, frames.buffer, frames.length);
+    }
     frames.length += sent;
   }
   return null;
