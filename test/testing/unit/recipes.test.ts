@@ -69,7 +69,7 @@ test('cached values turn stale and expire on the clock of the cluster', async (t
   const kv = await cluster.client();
   let computed = 0;
   const seen: unknown[] = [];
-  for (const ms of [0, 59_999, 2, 0, 60_000 + DAY_MS]) {
+  for (const ms of [0, 59_999, 1, 0, 60_000 + DAY_MS]) {
     await cluster.advance(ms);
     seen.push(await kv.cached('k', { ttlMs: 60_000, staleMs: DAY_MS }, () => String(++computed)));
   }
