@@ -86,7 +86,8 @@ export type Code =
   | 'KV_FORBIDDEN'
   | 'KV_TLS'
   | 'KV_CROSS_PARTITION'
-  | 'KV_LAGGING';
+  | 'KV_LAGGING'
+  | 'KV_CALLBACK';
 
 /** The properties and the description of every error code. */
 export const codes: Readonly<Record<Code, CodeInfo>> = {
@@ -267,6 +268,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     error,
     'A watch cannot catch up, because its keys change faster than it reads them.',
   ),
+  KV_CALLBACK: row(40, false, 'unknown', error, "A background callback failed; see the warning's cause."),
 };
 
 /** @internal A fact about a class of errors, on which keyval bases a decision. */
@@ -344,6 +346,7 @@ const classOf: Readonly<Record<Code, readonly Trait[]>> = {
   KV_TLS: classes.permanent,
   KV_CROSS_PARTITION: classes.permanent,
   KV_LAGGING: classes.lagging,
+  KV_CALLBACK: classes.permanent,
 };
 
 /** @internal Returns true if the class of `code` has `trait`. A code from outside this release of keyval has none. */

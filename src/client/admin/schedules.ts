@@ -3,14 +3,9 @@ import { number, OptionTable, text } from '../../base/option-table.ts';
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import type { TextView } from '../client.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
+import { ERROR_LENGTH_MAX } from '../recipes/callback-failures.ts';
 import { nameProblem, requireInteger } from '../recipes/names.ts';
-import {
-  CRASH_TEXT,
-  ERROR_LENGTH_MAX,
-  parseState,
-  type ScheduleAttempt,
-  scheduleKeys,
-} from '../recipes/schedule-state.ts';
+import { CRASH_TEXT, parseState, type ScheduleAttempt, scheduleKeys } from '../recipes/schedule-state.ts';
 
 /** The options of `ClusterAdmin.schedules`. */
 export interface SchedulesOptions {

@@ -32,7 +32,6 @@ export interface ScheduleState {
 }
 
 export const CRASH_TEXT = 'its process crashed or lost the lock';
-export const ERROR_LENGTH_MAX = 500;
 const STATE_LENGTH_MAX = 8192;
 /** The start of the year 9000. */
 const TIME_MS_MAX = 221_845_392_000_000;

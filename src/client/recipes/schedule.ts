@@ -2,7 +2,7 @@
  * Implements `schedule`. Each process sleeps until the state key makes something due, and then tries the lock on the
  * name without queueing. Every write of the state is conditional on the revision that it was derived from.
  */
-import { anything, describeValue, flag, number, OptionTable, signal, text } from '../../base/option-table.ts';
+import { flag, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { Backoff, delay, type Instant, instantAt } from '../../waiting.ts';
 import type { TextView } from '../client.ts';
@@ -13,20 +13,14 @@ import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
-import { contexts } from '../locks/flows.ts';
+import { runDetached } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage, limitWarnings } from '../requests/error-classification.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
+import { errorHandler, errorText, reportFailure } from './callback-failures.ts';
 import { requireBody, requireName } from './names.ts';
 import type { PeriodRun } from './once-per.ts';
-import {
-  CRASH_TEXT,
-  ERROR_LENGTH_MAX,
-  parseState,
-  type ScheduleAttempt,
-  type ScheduleState,
-  scheduleKeys,
-} from './schedule-state.ts';
+import { CRASH_TEXT, parseState, type ScheduleAttempt, type ScheduleState, scheduleKeys } from './schedule-state.ts';
 import { latestOccurrence, parseTimes, type Times } from './schedule-times.ts';
 
 /** The options of `schedule`, which needs either `cron` or `everyMs`. The options of a lock apply to each run. */
@@ -64,7 +58,7 @@ const table = new OptionTable<ScheduleOptions>('schedule', {
   everyMs: number,
   atMostOnce: flag,
   signal,
-  onError: anything,
+  onError: errorHandler,
   leaseMs: number,
   maxHoldMs: number,
   delayMs: number,
@@ -95,13 +89,10 @@ export async function schedule(
   validateOptions(table, options);
   const subject = `the schedule ${formatKey(name)}`;
   const times = parseTimes(subject, options ?? {}, core.dispatcher.ports.clock.unixMs());
-  if (options.onError !== undefined && typeof options.onError !== 'function')
-    throw usage(`${subject}: onError must be a function, got ${describeValue(options.onError)}`);
   lockSettings(options, core.settings);
   using call = new CallScope(core, subject, options.signal);
   const scheduler = new Scheduler({ core, view, name, relativeName, subject, options, times, body, call });
-  // Runs are not part of a lock callback in which the schedule was started.
-  return await contexts.run({ body: undefined, call: contexts.getStore()?.call }, () => scheduler.run());
+  return await runDetached(() => scheduler.run());
 }
 
 interface Job {
@@ -325,22 +316,11 @@ class Scheduler {
 
   /** Reports a failed attempt, without waiting for `onError`. */
   #report(error: unknown, { scheduledAtMs, attempt }: ScheduleAttempt): void {
-    const {
-      core,
-      subject,
-      relativeName: key,
-      options: { onError },
-    } = this.#job;
+    const { core, subject, relativeName: key, options } = this.#job;
+    const { onError } = options;
     const scheduledAt = instantAt(scheduledAtMs);
-    const warn = (cause: unknown, suffix = ''): void => {
-      const message = `${subject} failed in attempt ${attempt} for ${scheduledAt.toISOString()}: ${errorText(error)}${suffix}`;
-      core.warn(new KeyvalError(cause instanceof KeyvalError ? cause.code : 'KV_USAGE', message, { cause }));
-    };
-    if (onError === undefined) warn(error);
-    else
-      (async () => onError(error, { key, scheduledAt, attempt }))().catch((cause) =>
-        warn(cause, `; onError threw ${errorText(cause)}`),
-      );
+    const failure = `${subject} failed in attempt ${attempt} for ${scheduledAt.toISOString()}`;
+    reportFailure(core.warn, failure, error, onError && (() => onError(error, { key, scheduledAt, attempt })));
   }
 }
 
@@ -348,12 +328,4 @@ function failed(state: Started, error: string, durationMs: number | null, nowMs:
   const delayMs = RETRY_DELAYS_MS[state.retries - 1];
   const retryAtMs = delayMs === undefined ? null : nowMs + delayMs;
   return { ...state, retryAtMs, last: { ...state.last, result: 'failed', durationMs, error } };
-}
-
-function errorText(error: unknown): string {
-  try {
-    return String(error).slice(0, ERROR_LENGTH_MAX).toWellFormed();
-  } catch {
-    return 'a value that cannot be converted to text';
-  }
 }

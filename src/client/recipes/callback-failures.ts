@@ -1,0 +1,32 @@
+/** Reports the failures of callbacks that run in the background, where no caller can receive an error. */
+import { KeyvalError } from '../../errors.ts';
+
+export const ERROR_LENGTH_MAX = 500;
+
+/** The kind of the `onError` option. */
+export const errorHandler = { words: 'a function', accepts: (value: unknown): boolean => typeof value === 'function' };
+
+/**
+ * Calls `onError`. If there is none, or if it fails too, passes KV_CALLBACK to `warn`, with `error` as its cause.
+ * @param failure Starts the message, as in "the schedule 'a' failed".
+ */
+export function reportFailure(
+  warn: (warning: KeyvalError) => void,
+  failure: string,
+  error: unknown,
+  onError?: () => unknown,
+): void {
+  const emit = (suffix: string): void =>
+    warn(new KeyvalError('KV_CALLBACK', `${failure}: ${errorText(error)}${suffix}`, { cause: error }));
+  if (onError === undefined) emit('');
+  else (async () => onError())().catch((thrown) => emit(`; onError threw ${errorText(thrown)}`));
+}
+
+/** Returns a short text for any thrown value. */
+export function errorText(error: unknown): string {
+  try {
+    return String(error).slice(0, ERROR_LENGTH_MAX).toWellFormed();
+  } catch {
+    return 'a value that cannot be converted to text';
+  }
+}
