@@ -155,9 +155,12 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
   },
 ];
 
-/** Matches code that takes a keyval lock through the client, the command line or HTTP. */
+/**
+ * Matches code that takes a keyval lock through the client, the command line or HTTP. `provider.register` belongs to
+ * OpenTelemetry.
+ */
 export const TAKES_LOCK: RegExp =
-  /\.(?:lock|tryLock|withLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
+  /(?<!\bprovider)\.(?:lock|tryLock|withLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
 
 /** Returns every lock example of the manual. In a list of independent commands, each line is an example. */
 export function printedLockExamples(): PrintedExample[] {
