@@ -17,7 +17,6 @@ import type { Scope } from './scope.ts';
 const NULL: Buffer = Buffer.from('null\t\r\t\n');
 /** Occupies a missing key during its computation, because the deletion of a missing key leaves no trace. */
 const PLACEHOLDER: Buffer = Buffer.from('null\t\r \n');
-const PLACEHOLDER_TTL_MS = 3_600_000;
 /** Leaves space in the longest key for the suffix of its lock. */
 const LOCK_PREFIX_BYTES_MAX = 65_000;
 
@@ -77,9 +76,8 @@ export class CachedEntry {
   }
 
   /** Writes the placeholder unless the key exists, and returns the key's revision. */
-  async claim(): Promise<bigint> {
-    const options = { ...this.#options, ttlMs: PLACEHOLDER_TTL_MS };
-    return (await this.#host.bytes.cas(this.key, 0n, PLACEHOLDER, options)).revision;
+  async claim(ttlMs: number): Promise<bigint> {
+    return (await this.#host.bytes.cas(this.key, 0n, PLACEHOLDER, { ...this.#options, ttlMs })).revision;
   }
 
   /** Deletes the placeholder with this revision. It never rejects, because the next computation can reuse one. */

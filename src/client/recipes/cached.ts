@@ -1,17 +1,18 @@
 /** Implements `cached`. Every call reads the key, and the calls of one client that miss share a flight. */
-import { describeValue, number, OptionTable } from '../../base/option-table.ts';
+import { number, OptionTable } from '../../base/option-table.ts';
 import { hasTrait, KeyvalError, withCaller } from '../../errors.ts';
 import { delay, withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { contexts } from '../locks/flows.ts';
+import { runDetached } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import type { CachedEntry, Result } from '../namespaces/cached-entry.ts';
 import type { Scope } from '../namespaces/scope.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { CallScope } from './call-scope.ts';
+import { reportFailure } from './callback-failures.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger } from './names.ts';
 
 /** The options of `cached`. `failFast` is on by default, and `signal` ends only this caller's wait. */
@@ -20,13 +21,15 @@ export interface CachedOptions extends RequestOptions {
   readonly ttlMs: number;
   /** How much longer the value is served while one caller refreshes it, in milliseconds. The default is 0. */
   readonly staleMs?: number;
-  /** How long a miss waits for the value, in milliseconds. The default is 30,000, and the maximum one hour. */
+  /** How long the entire call may take, in milliseconds. The default is 30,000, and the maximum one hour. */
   readonly waitMs?: number;
 }
 
 /** This outlasts the default lease of a process that has crashed. Every computation gets at least this long. */
 const WAIT_MS = 30_000;
 const WAIT_MS_MAX = 3_600_000;
+/** A placeholder lasts this many time limits, which allows for takeovers and late results. */
+const CLAIM_LIMITS = 10;
 const REFRESH_PAUSE_MS = 1000;
 const WARNING_INTERVAL_MS = 60_000;
 const table = new OptionTable<CachedOptions>('cached', {
@@ -44,6 +47,7 @@ type OpenEntry = (scope: Scope<unknown>, key: Key, options: RequestOptions) => C
 interface Job {
   readonly entry: CachedEntry;
   readonly compute: () => unknown;
+  readonly staleMs: number;
   readonly storedMs: number;
   readonly limitMs: number;
 }
@@ -85,16 +89,25 @@ export class CachedCalls {
     if (staleMs !== 0) requireInteger('cached', 'a non-zero staleMs', staleMs, DURATION_MS_MAX);
     requireInteger('cached', 'waitMs', waitMs, WAIT_MS_MAX);
     const entry = this.#open(scope, key, options);
-    const job = { entry, compute, storedMs: ttlMs + staleMs, limitMs: Math.max(waitMs, WAIT_MS) };
-    const { clock, timers } = this.#core.dispatcher.ports;
+    const job = { entry, compute, staleMs, storedMs: ttlMs + staleMs, limitMs: Math.max(waitMs, WAIT_MS) };
+    const { timers } = this.#core.dispatcher.ports;
+    const limit = { timers, ms: waitMs, signal, timeoutError: () => lateError(entry, waitMs) };
+    try {
+      return await withTimeout(this.#obtain(job, signal), limit);
+    } catch (error) {
+      throw sourceErrors.has(error as KeyvalError) ? error : withCaller(error);
+    }
+  }
+
+  async #obtain(job: Job, signal: AbortSignal | undefined): Promise<unknown> {
+    const { entry, staleMs } = job;
     using slot = this.#useSlot(entry.key);
-    for (let calledAt = ++this.#sequence, untilMs: number | undefined; ; ) {
+    for (let calledAt = ++this.#sequence; ; ) {
       const reading = await entry.read(signal).catch((error) => this.#bypass(entry, error));
       throwIfAborted(signal);
       if (reading?.hit) {
         // A refresh runs beside its caller, so it must not re-enter that caller's locks.
-        if (staleMs > 0 && reading.hit.leftMs <= staleMs)
-          void contexts.run({ body: undefined, call: undefined }, () => this.#refresh(job, reading.revision));
+        if (staleMs > 0 && reading.hit.leftMs <= staleMs) void runDetached(() => this.#refresh(job, reading.revision));
         return reading.hit.value;
       }
       const revision = reading?.revision ?? 'unknown';
@@ -106,14 +119,7 @@ export class CachedCalls {
       const flight = isJoined ? latest : this.#startFlight(job, revision);
       // Without a claim, a delete since the start of the flight would go unnoticed, so this call needs the next one.
       const isOutdated = flight.revision === 0n && flight.startedAt < calledAt;
-      untilMs ??= clock.monotonicMs() + waitMs;
-      const ms = Math.max(0, untilMs - clock.monotonicMs());
-      const result = await withTimeout(flight.result, {
-        timers,
-        ms,
-        signal,
-        timeoutError: () => lateError(entry, waitMs),
-      }).catch((error) => Promise.reject(sourceErrors.has(error) ? error : withCaller(error)));
+      const result = await flight.result;
       try {
         if (!isOutdated) return await entry.decode(result, signal);
       } catch (error) {
@@ -159,7 +165,7 @@ export class CachedCalls {
       while (flight.revision !== 'unknown') {
         if (revision === 0n) {
           flight.revision = 'claiming';
-          revision = await entry.claim();
+          revision = await entry.claim(CLAIM_LIMITS * job.limitMs);
         }
         flight.revision = revision;
         // Read locks wake all waiters together. If there is still no value, they queue, or they would block each other.
@@ -190,10 +196,11 @@ export class CachedCalls {
 
   /** Computes and stores the value. If that takes too long, this fails, but a late result is still stored. */
   async #compute(
-    { entry, compute, storedMs, limitMs }: Job,
+    job: Job,
     revision: bigint,
     lock: Lock<unknown> | null,
   ): Promise<{ result: Result; isStored: boolean }> {
+    const { entry, compute, storedMs, limitMs } = job;
     const { drain, dispatcher, settings, onClose } = this.#core;
     const { timers } = dispatcher.ports;
     const work = drain.track(async () => {
@@ -232,9 +239,8 @@ export class CachedCalls {
       if (lock !== null)
         isDone = (await entry.read()).revision !== revision || (await this.#compute(job, revision, lock)).isStored;
     } catch (cause) {
-      const text = `cached could not refresh ${formatKey(entry.key)}, and serves the stale value until it expires: ${cause instanceof Error ? cause.message : describeValue(cause)}`;
-      const code = cause instanceof KeyvalError ? cause.code : 'KV_USAGE';
-      if (!call.signal.aborted) this.#core.warn(new KeyvalError(code, text, { cause }));
+      const failure = `cached could not refresh ${formatKey(entry.key)}, and serves the stale value until it expires`;
+      if (!call.signal.aborted) reportFailure(this.#core.warn, failure, cause);
     }
     if (!isDone) await delay(this.#core.dispatcher.ports.timers, REFRESH_PAUSE_MS, call.signal);
     release(lock);
@@ -268,7 +274,7 @@ function release(lock: Lock<unknown> | null): null {
 }
 
 function lateError({ key }: CachedEntry, waitMs: number): KeyvalError {
-  const text = `the value of ${formatKey(key)} was not computed within ${waitMs} ms; check its source, or raise waitMs`;
+  const text = `the value of ${formatKey(key)} was not read or computed within ${waitMs} ms; check its source and the cluster, and that the computation does not wait for its own key, or raise waitMs`;
   return new KeyvalError('KV_LOCK_BUSY', text);
 }
 

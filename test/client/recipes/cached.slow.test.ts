@@ -167,7 +167,7 @@ scenario('one client refreshes a stale value, and reports and paces its failures
   for (let round = 0; round < 100; round += 1) t.is(await c.sleep(20).then(readAll), 'v2');
   await c.sleep(1500);
   t.true(warnings.length === db.calls - 2 && [2, 3].includes(warnings.length), `${db.calls} calls`);
-  t.like(warnings[0]?.cause, { message: 'the source is down' });
+  t.like(warnings[0], { code: 'KV_CALLBACK', cause: { message: 'the source is down' } });
   db.isDown = false;
   const { calls } = db;
   await readAll();
@@ -223,7 +223,7 @@ scenario('cached can be nested, and called under the lock of its key', SETUP, as
   t.is(await kv.lock('c', () => kv.cached('c', HOUR, inner)), 'value');
   await t.throwsAsync(
     kv.cached('d', HOUR, () => kv.cached('d', { ...HOUR, waitMs: 100 }, fail)),
-    BUSY,
+    { ...BUSY, message: /its own key/ },
   );
 });
 
@@ -329,4 +329,54 @@ scenario('close at any moment lets a computation finish, and ends waits and hung
   const calls = clients.map((kv) => t.throwsAsync(kv.cached('hung', HOUR, hang), { code: 'KV_CLOSED' }));
   await c.sleep(500);
   await Promise.all([...calls, ...clients.map((kv) => kv.close())]);
+});
+
+scenario('waitMs also limits the read and the schema', SETUP, async (t, c) => {
+  const options = { ...HOUR, waitMs: 200 };
+  await c.client.put('n/k', 'value');
+  const slow = c.client.namespace('n/', { schema: z.string().transform(hang) });
+  t.false(await c.waits(t.throwsAsync(slow.cached('k', options, fail), BUSY)));
+  const kv = addClient(c);
+  for (const { process } of c.seats) process?.pause();
+  t.false(await c.waits(t.throwsAsync(kv.cached('k', options, fail), BUSY)));
+  t.is(await kv.cached('other', { ...options, timeoutMs: 100 }, () => 'local'), 'local');
+});
+
+scenario(
+  'a placeholder outlasts waitMs, and its early removal only prevents storing the result',
+  SETUP,
+  async (t, c) => {
+    const kv = c.client;
+    for (const [waitMs, minutes] of [
+      [1000, 5],
+      [3_600_000, 600],
+    ] as const) {
+      const compute = async (): Promise<string> => {
+        t.is(Math.round(Number((await kv.getEntry('k'))?.ttlMs) / 60_000), minutes);
+        await kv.expire('k', 1);
+        await c.sleep(200);
+        return 'late';
+      };
+      t.deepEqual([await kv.cached('k', { ...HOUR, waitMs }, compute), await kv.get('k')], ['late', null]);
+    }
+  },
+);
+
+scenario('a client with a near cache computes again immediately after a delete', SETUP, async (t, c) => {
+  const [{ client: kv }, db] = [c.sim.addClient({ nearCache: true }), source(c, 0)];
+  for (const expected of ['v1', 'v2']) {
+    t.is(await kv.cached('k', HOUR, db.compute), expected);
+    for (let round = 0; round < 20; round += 1) await Promise.all(times(50, () => kv.get('k')));
+    await c.client.delete('k');
+  }
+});
+
+scenario('calls compute locally while the store is down', { ...SETUP, store: LOCAL_THROUGH }, async (t, c) => {
+  const [kv, db] = [addClient(c), source(c, 0)];
+  const heal = c.suffer('down');
+  t.is(await kv.cached('k', HOUR, db.compute), 'v1');
+  t.false(await c.waits(kv.cached('k', HOUR, db.compute)));
+  heal();
+  await c.stored();
+  t.deepEqual([await kv.cached('k', HOUR, db.compute), await kv.get('k')], ['v3', 'v3']);
 });
