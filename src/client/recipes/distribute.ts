@@ -14,12 +14,13 @@ import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
-import { contexts } from '../locks/flows.ts';
+import { runDetached } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import type { Registration } from '../locks/registration.ts';
 import type { Namespace } from '../namespaces/namespace.ts';
 import { isOutage, keyvalErrorsIn, limitWarnings } from '../requests/error-classification.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
+import { errorHandler, reportFailure } from './callback-failures.ts';
 import { encodeHashes, hashOf, ITEMS_MAX, ITEMS_PREFIX, planShares, SHARE_PREFIX } from './distribution-plan.ts';
 import { itemSuffix, requireBody, requireName, statePrefix } from './names.ts';
 
@@ -43,8 +44,9 @@ export interface Ownership {
   readonly held: boolean;
 }
 
+type ItemList<I> = readonly I[] | ReadonlySet<I>;
 /** Up to 10,000 different strings or integers, or a source of such lists, each of which replaces the previous one. */
-export type DistributedItems<I> = readonly I[] | AsyncIterable<readonly I[]>;
+export type DistributedItems<I> = ItemList<I> | AsyncIterable<ItemList<I>>;
 /** Works on one item until `ownership.signal` aborts. */
 export type ItemCallback<I> = (item: I, ownership: Ownership) => unknown;
 
@@ -52,7 +54,7 @@ const table = new OptionTable<DistributeOptions<never>>('distribute', {
   signal,
   leaseMs: number,
   delayMs: number,
-  onError: { words: 'a function', accepts: (value) => typeof value === 'function' },
+  onError: errorHandler,
 });
 const ITEM_BYTES_MAX = 1024;
 /** Items move once the members have not changed for this long, so that processes that start together cause one plan. */
@@ -64,9 +66,10 @@ const RESTART_BACKOFF: BackoffPolicy = { baseMs: 500, capMs: 30_000 };
 const CURABLE_CODES: readonly string[] = ['KV_OUT_OF_MEMORY', 'KV_LAGGING', 'KV_LOCK_BUSY'];
 
 /** Returns the hash of each item, and throws KV_USAGE if the list is invalid. */
-function hashItems<I>(subject: string, items: readonly I[]): Map<I, number> {
+function hashItems<I>(subject: string, list: unknown): Map<I, number> {
+  const items = list instanceof Set ? [...list] : list;
   const invalid = (problem: string): KeyvalError => usage(`${subject}: ${problem}`);
-  if (!Array.isArray(items)) throw invalid(`the items must be an array, got ${describeValue(items)}`);
+  if (!Array.isArray(items)) throw invalid(`the items must be an array or a Set, got ${describeValue(items)}`);
   if (items.length > ITEMS_MAX)
     throw invalid(`got ${items.length} items, but the limit is ${ITEMS_MAX}; group them into shards`);
   const seen = new Set<string>();
@@ -104,7 +107,7 @@ export async function distribute<V, I extends string | number>(
   using call = new CallScope(core, subject, options.signal);
   const member = new Member({ core, client, name, relativeName, subject, options, body }, call);
   // The callbacks are concurrent, so they must not inherit the caller's flow.
-  return await contexts.run({ body: undefined, call: contexts.getStore()?.call }, () => member.run(items));
+  return await runDetached(() => member.run(items));
 }
 
 interface Setup<V, I> {
@@ -150,8 +153,8 @@ class Member<V, I extends string | number> {
 
   async run(items: DistributedItems<I>): Promise<never> {
     if (Symbol.asyncIterator in Object(items))
-      this.#readLists(items as AsyncIterable<I[]>).catch((error) => this.#call.end(error));
-    else this.#join(items as I[]);
+      this.#readLists(items as AsyncIterable<unknown>).catch((error) => this.#call.end(error));
+    else this.#join(items);
     const { signal } = this.#call;
     await untilAborted(signal);
     // The member leaves first, so that one slow callback does not delay the other items.
@@ -161,12 +164,12 @@ class Member<V, I extends string | number> {
     throw signal.reason;
   }
 
-  #join(items: readonly I[]): void {
+  #join(items: unknown): void {
     this.#items = hashItems(this.#setup.subject, items);
     this.#spawn(() => this.#retry(this.#call, () => this.#watchMembers()));
   }
 
-  async #readLists(source: AsyncIterable<I[]>): Promise<void> {
+  async #readLists(source: AsyncIterable<unknown>): Promise<void> {
     const { signal } = this.#call;
     const lists = source[Symbol.asyncIterator]();
     // The call does not wait for the source, because a generator only returns at its next `yield`.
@@ -183,7 +186,9 @@ class Member<V, I extends string | number> {
       } catch (error) {
         this.#warn(error as KeyvalError);
       }
-      if (haveDifferentKeys(before, this.#items)) this.#announce();
+      if (!haveDifferentKeys(before, this.#items)) continue;
+      this.#announce();
+      this.#rebalance(); // Removed items must stop even if the announcement fails.
     }
   }
 
@@ -253,7 +258,7 @@ class Member<V, I extends string | number> {
     const { clock, timers, random } = this.#ports;
     const key = name + itemSuffix(name, String(item));
     const backoff = new Backoff(RESTART_BACKOFF, random);
-    const warn = limitWarnings(clock, core.warn, ({ message }) => `${subject}: ${message}`);
+    const warnOfItem = limitWarnings(clock, core.warn, ({ message }) => `${subject}: ${message}`);
     // When the client closes, `run` stops the workers in slices.
     const host = { dispatcher: core.dispatcher, drain: core.drain, onClose: () => () => undefined };
     while (this.#isAssigned(item)) {
@@ -269,24 +274,15 @@ class Member<V, I extends string | number> {
         await using held = lock;
         if (held.held && this.#isAssigned(item) && !worker.signal.aborted) await this.#own(item, held, worker.signal);
       } catch (cause) {
-        void this.#report(item, cause, warn);
+        // An outage causes one warning for all items.
+        const warn = keyvalErrorsIn(cause).some(isOutage) ? this.#warn : warnOfItem;
+        const onError = options.onError?.bind(undefined, cause, item);
+        reportFailure(warn, `the callback for ${formatKey(String(item))} failed`, cause, onError);
         if (clock.monotonicMs() - startMs > RESTART_BACKOFF.capMs) backoff.reset();
         await backoff.wait(timers, worker.signal);
       }
     }
     this.#workers.delete(item);
-  }
-
-  /** Passes a failure to `onError`, or else to the item's `warn`. An outage causes one warning for all items. */
-  async #report(item: I, error: unknown, warn: (error: KeyvalError) => void): Promise<void> {
-    const { onError } = this.#setup.options;
-    try {
-      await (onError ? onError(error, item) : Promise.reject(error));
-    } catch (cause) {
-      const [known] = keyvalErrorsIn(cause);
-      const text = `${onError ? 'onError' : 'the callback'} for ${formatKey(String(item))} failed: ${cause instanceof Error ? cause.message : describeValue(cause)}`;
-      (isOutage(known) ? this.#warn : warn)(new KeyvalError(known?.code ?? 'KV_USAGE', text, { cause }));
-    }
   }
 
   /** Runs the callback once, and resolves when it has ended and its signal has aborted. Rejects if it fails. */
@@ -314,11 +310,8 @@ class Member<V, I extends string | number> {
     await untilAborted(signal);
     const ms = options.leaseMs ?? core.settings.leaseMs;
     if (await withTimeout(ended, { timers: this.#ports.timers, ms })) return running;
-    this.#warn(
-      usage(
-        `the callback for ${formatKey(String(item))} has ignored ownership.signal for ${ms} ms; pass that signal to all of its work`,
-      ),
-    );
+    const text = `the callback for ${formatKey(String(item))} has ignored ownership.signal for ${ms} ms; pass that signal to all of its work`;
+    this.#warn(usage(text));
     this.#overdue.add(item);
     this.#announce();
     await ended;

@@ -106,6 +106,6 @@ export function limitWarnings(
   return (cause) => {
     if (clock.monotonicMs() < quietUntilMs) return;
     quietUntilMs = clock.monotonicMs() + WARNING_INTERVAL_MS;
-    warn(new KeyvalError(cause.code, describe(cause), { cause }));
+    warn(new KeyvalError(cause.code, describe(cause), { cause: cause.code === 'KV_CALLBACK' ? cause.cause : cause }));
   };
 }

@@ -4,19 +4,13 @@ import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
-import { Fleet, LEASE_MS, range, type Worker } from './support/fleet.ts';
+import { Fleet, LEASE_MS, NETWORK, range, type Worker } from './support/fleet.ts';
 
 const TENANTS = range(0, 1000).map((index) => `tenant-${index}`);
-/** A round trip takes 10 ms. */
-const network = {
-  quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
-  roomBytes: 2 ** 20,
-  giveUpMs: 2000,
-};
 
 scenario(
   "1,000 items spread evenly over three to ten processes, and a join moves only the newcomer's share",
-  { network, isObserved: false },
+  { network: NETWORK, isObserved: false },
   async (t, c) => {
     const fleet = new Fleet(t, c);
     const oldest = range(0, 3).map(() => fleet.add(TENANTS));
@@ -48,7 +42,7 @@ for (const [count, faultCount] of [
 ] as const)
   scenario(
     `after each fault, all ${count} items have an owner again, and no previous owner's write succeeds`,
-    { network, store: LOCAL_THROUGH, isObserved: count < 1000 },
+    { network: NETWORK, store: LOCAL_THROUGH, isObserved: count < 1000 },
     async (t, c) => {
       const fleet = new Fleet(t, c);
       const [crashed, paused] = range(0, 5).map(() => fleet.add(TENANTS.slice(0, count))) as [Worker, Worker];
@@ -101,7 +95,7 @@ for (const [count, faultCount] of [
 
 scenario(
   'processes that start and end at any moment leave no key or lock behind, and the others take over',
-  { network },
+  { network: NETWORK },
   async (t, c) => {
     const fleet = new Fleet(t, c);
     for (const _ of range(0, 2)) fleet.add(range(0, 12));
@@ -187,3 +181,31 @@ scenario(
     t.deepEqual([done, errors], [[0, 1, 2], []]);
   },
 );
+
+scenario('an item that is removed from the list stops although the new list cannot be announced', {}, async (t, c) => {
+  async function* lists(): AsyncGenerator<string[]> {
+    yield ['a', 'b'];
+    await c.sleep(1000);
+    c.kill();
+    yield ['a'];
+  }
+  const { owned } = new Fleet(t, c).add(lists());
+  await c.sleep(1500);
+  t.deepEqual([...owned.keys()], ['a']);
+});
+
+scenario('a member whose watch is reset after it has missed a join agrees with the others again', {}, async (t, c) => {
+  for (const seat of c.seats) nodeOf(seat).context.feedBudget.bytesMax = 200_000;
+  const fleet = new Fleet(t, c);
+  const [{ process }] = range(0, 2).map(() => fleet.add(range(0, 30))) as [Worker];
+  await c.sleep(1000);
+  process.pause();
+  for (const index of range(0, 30)) {
+    if (index === 10) fleet.add(range(0, 30));
+    await c.client.put('{app}/work/distribute/filler', 'x'.repeat(60_000));
+    await c.sleep(20);
+  }
+  process.resume();
+  await c.sleep(3000);
+  fleet.assertEven(30);
+});

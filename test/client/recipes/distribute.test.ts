@@ -15,7 +15,7 @@ for (const [count, size] of [
     {},
     async (t, c) => {
       const fleet = new Fleet(t, c);
-      for (const index of range(0, size)) fleet.add(index % 2 ? range(0, count) : range(0, count).reverse());
+      for (const index of range(0, size)) fleet.add(index % 2 ? range(0, count) : new Set(range(0, count).reverse()));
       t.is(await fleet.startsWithin(), count);
       fleet.assertEven(count);
     },
@@ -59,10 +59,11 @@ scenario(
     t.is(fleet.starts.filter(({ item }) => item === 'good').length, 1);
     t.true(owned.get('good')?.held);
     t.is(fleet.warnings.length, 1);
-    t.regex(String(fleet.warnings), /\{app\}\/work.*bad.* failed: broken/);
+    t.regex(String(fleet.warnings), /\{app\}\/work.*bad.* failed: Error: broken/);
+    t.like(fleet.warnings[0], { code: 'KV_CALLBACK', cause: { message: 'broken' } });
     const onError = (error: unknown, item: number) => Promise.reject(new Error(`${item}: ${error}`));
     void c.client.distribute('other', [7], { onError }, () => Promise.reject(null));
-    t.regex(String(await once(c.client, 'warning')), /onError for '7' failed: 7: null/);
+    t.regex(String(await once(c.client, 'warning')), /'7' failed: null; onError threw Error: 7: null/);
   },
 );
 
@@ -124,17 +125,23 @@ scenario(
   },
 );
 
-scenario('foreign values and copies among the keys of the members receive no items', {}, async (t, c) => {
-  const fleet = new Fleet(t, c);
-  fleet.add(range(0, 9));
-  await c.sleep(1000);
-  const keys = c.client.namespace('{app}/work/distribute/items/', { codec: 'buffer' });
-  const [member] = await Array.fromAsync(keys.scan());
-  await keys.put('copy', member?.value as Buffer);
-  for (const size of [0, 5, 12, 70_000]) await keys.put(`junk-${size}`, Buffer.alloc(size, 1));
-  t.is(await fleet.startsWithin(), 0);
-  fleet.assertEven(9);
-});
+scenario(
+  'foreign values and copies among the keys of the members receive no items, and clear() moves none',
+  {},
+  async (t, c) => {
+    const fleet = new Fleet(t, c);
+    fleet.add(range(0, 9));
+    await c.sleep(1000);
+    const keys = c.client.namespace('{app}/work/distribute/items/', { codec: 'buffer' });
+    const [member] = await Array.fromAsync(keys.scan());
+    await keys.put('copy', member?.value as Buffer);
+    for (const size of [0, 5, 12, 70_000]) await keys.put(`junk-${size}`, Buffer.alloc(size, 1));
+    t.is(await fleet.startsWithin(), 0);
+    t.is(await c.client.namespace('{app}/').clear(), 5);
+    t.is(await fleet.startsWithin(), 0);
+    fleet.assertEven(9);
+  },
+);
 
 scenario('distribute rejects invalid arguments and names the cause', {}, async (t, c) => {
   const body = (): void => t.fail();

@@ -4,6 +4,7 @@ import type { ExecutionContext } from 'ava';
 import type { DistributedItems, ItemCallback, Ownership } from '../../../../src/client.ts';
 import type { KeyvalError } from '../../../../src/errors.ts';
 import type { SimClient } from '../../../../src/testing/cluster/sim-cluster.ts';
+import type { ClusterSettings } from '../../../../src/testing/cluster/swarm.ts';
 import type { StoredCluster } from '../../../node/support/stored-cluster.ts';
 
 type Item = string | number;
@@ -15,6 +16,12 @@ export interface Worker extends SimClient {
 }
 
 export const LEASE_MS = 4000;
+/** A round trip takes 10 ms. */
+export const NETWORK: ClusterSettings['network'] = {
+  quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
+  roomBytes: 2 ** 20,
+  giveUpMs: 2000,
+};
 
 export function range(from: number, to: number): number[] {
   return Array.from({ length: to - from }, (_, index) => from + index);
