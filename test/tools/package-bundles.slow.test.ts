@@ -29,6 +29,8 @@ async function main() {
   const kv = await connect(process.argv[2], { name: process.argv[3], tls: process.argv[4] && { caFile: process.argv[4] } });
   kv.on('warning', (error) => console.log(error.message));
   await kv.put('greeting', 'hello');
+  // Only the embedded cron library produces this message.
+  await kv.schedule('job', { cron: '61 * * * *' }, () => {}).catch((error) => /minute: 61/.test(error) || console.log(error));
   const lock = await kv.lock('greeting', { fetch: true });
   const own = (nodes) => nodes.flatMap((node) => node.connections).filter(({ name }) => name === process.argv[3]);
   while (own(await kv.connections()).length < 2);
@@ -71,6 +73,7 @@ for (const [title, bundle, format, source] of [
     t.deepEqual(others, []);
     t.notRegex(readFileSync(join(folder, file as string), 'utf8'), /pino|piscina|package\.json/);
     t.regex(readFileSync(join(folder, file as string), 'utf8'), /keyval needs Node\.js/, 'the version check is kept');
+    t.regex(readFileSync(join(folder, file as string), 'utf8'), /! croner\s.*MIT/, 'the licence notice is kept');
     const { address } = await server.node();
     const { stdout, stderr } = await run(process.execPath, [join(folder, file as string), address, title]);
     t.deepEqual([stdout, stderr], ['hello true\n', '']);

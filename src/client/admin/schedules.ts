@@ -5,7 +5,7 @@ import type { TextView } from '../client.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
 import { ERROR_LENGTH_MAX } from '../recipes/callback-failures.ts';
 import { nameProblem, requireInteger } from '../recipes/names.ts';
-import { CRASH_TEXT, parseState, type ScheduleAttempt, scheduleKeys } from '../recipes/schedule-state.ts';
+import { CRASH_TEXT, OVERDUE_MS, parseState, type ScheduleAttempt, scheduleKeys } from '../recipes/schedule-state.ts';
 
 /** The options of `ClusterAdmin.schedules`. */
 export interface SchedulesOptions {
@@ -40,7 +40,6 @@ export interface ScheduleList {
 const table = new OptionTable<SchedulesOptions>('schedules', { prefix: text, limit: number });
 export const SCHEDULES_LISTED_MAX = 10_000;
 const CONCURRENT_READS = 64;
-const OVERDUE_MS = 60_000;
 
 /** @internal */
 export async function listSchedules(
@@ -61,13 +60,8 @@ export async function listSchedules(
       const { scheduledAtMs, attempt, result, durationMs, error } = last;
       last = { scheduledAtMs, attempt, result, durationMs, error: error?.slice(0, ERROR_LENGTH_MAX) ?? null };
       // No process may be left to record a crash. A user who may not see the lock gets the recorded result.
-      const found =
-        result === 'running'
-          ? await view
-              .admin(request)
-              .lock(name)
-              .catch(() => null)
-          : null;
+      const admin = view.admin(request);
+      const found = result === 'running' ? await admin.lock(name).catch(() => null) : null;
       if (found?.lock === null && value === (await read(scheduleKeys(name).state)))
         last = { ...last, result: 'failed', error: CRASH_TEXT };
     }
@@ -75,22 +69,19 @@ export async function listSchedules(
     const overdue = nextMs + OVERDUE_MS < view.dispatcher.ports.clock.unixMs();
     return { name, spec: state.spec, last, nextAtMs: nextMs === Infinity ? null : nextMs, overdue };
   };
-  const names: string[] = [];
+  const [names, schedules]: [string[], ScheduleInfo[]] = [[], []];
+  const readStates = async (): Promise<void> => {
+    for (const found of await Promise.all(names.splice(0).map(describe))) if (found) schedules.push(found);
+  };
+  // An entry remains when its namespace is cleared, so only those with a state count towards `limit`.
   let entries = 0;
-  for await (const { key } of view.range({
-    ...request,
-    prefix: SCHEDULE_INDEX_PREFIX + prefix,
-    values: false,
-    limit: limit + 1,
-  })) {
+  for await (const { key } of view.range({ ...request, prefix: SCHEDULE_INDEX_PREFIX + prefix, values: false })) {
     const name = key.slice(SCHEDULE_INDEX_PREFIX.length, -KEEP_SUFFIX.length);
-    entries += 1;
-    if (entries <= limit && key.endsWith(KEEP_SUFFIX) && name.startsWith(prefix) && nameProblem(name) === null)
-      names.push(name);
+    if (key.endsWith(KEEP_SUFFIX) && name.startsWith(prefix) && nameProblem(name) === null) names.push(name);
+    if (names.length === CONCURRENT_READS) await readStates();
+    if (++entries > SCHEDULES_LISTED_MAX || schedules.length > limit) break;
   }
-  const schedules: ScheduleInfo[] = [];
-  for (names.sort(); names.length > 0; )
-    for (const found of await Promise.all(names.splice(0, CONCURRENT_READS).map(describe)))
-      if (found) schedules.push(found);
-  return { schedules, truncated: entries > limit };
+  await readStates();
+  const truncated = entries > SCHEDULES_LISTED_MAX || schedules.length > limit;
+  return { schedules: schedules.slice(0, limit).sort((a, b) => (a.name < b.name ? -1 : 1)), truncated };
 }

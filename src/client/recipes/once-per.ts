@@ -8,6 +8,7 @@ import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import type { Lock } from '../locks/lock.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix } from './names.ts';
 
@@ -110,27 +111,41 @@ export async function oncePer(
     signal.throwIfAborted();
     lock.throwIfLost();
     using running = core.drain.enter([lock]);
-    let hasReadSignal = false;
-    const run: PeriodRun = {
-      ...fenceNamed(relativeName, lock),
-      get signal() {
-        hasReadSignal = true;
-        return signal;
-      },
-      period: marker.period,
-      get held() {
-        return lock.held;
-      },
-    };
-    await running.run(() => body(run));
-    // A body may return early when its signal aborts, so that run does not count as a success.
-    if (hasReadSignal || options.signal?.aborted) signal.throwIfAborted();
+    await runJob(relativeName, lock, signal, (run) =>
+      running.run(() => body(Object.assign(run, { period: marker.period }))),
+    );
+    if (options.signal?.aborted) signal.throwIfAborted();
     lock.throwIfLost();
     await marker.finish(lock, { timeoutMs, failFast }).catch(throwAsLoss);
     return true;
   } catch (error) {
     throw unwrapAbort(error, signal);
   }
+}
+
+/**
+ * @internal Calls `body` with a run that `lock` fences.
+ * @throws the reason of `signal` if `body` could see it abort, because it may then have returned early.
+ */
+export async function runJob(
+  name: string,
+  lock: Lock<unknown>,
+  signal: AbortSignal,
+  body: (run: Omit<PeriodRun, 'period'>) => Promise<unknown>,
+): Promise<void> {
+  let mayStopEarly = false;
+  await body({
+    ...fenceNamed(name, lock),
+    get signal() {
+      mayStopEarly = true;
+      return signal;
+    },
+    get held() {
+      mayStopEarly ||= !lock.held;
+      return lock.held;
+    },
+  });
+  if (mayStopEarly) signal.throwIfAborted();
 }
 
 function throwAsLoss(error: KeyvalError): never {

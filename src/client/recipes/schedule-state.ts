@@ -24,6 +24,8 @@ export interface ScheduleState {
   /** The next occurrence of `spec`. */
   readonly nextAtMs: number | null;
   readonly last: ScheduleAttempt | null;
+  /** Whether `last` started with `atMostOnce`. It then has a retry only if no callback was called. */
+  readonly atMostOnce: boolean;
   /** How many more attempts the occurrence of `last` may have. */
   readonly retries: number;
   readonly retryAtMs: number | null;
@@ -32,6 +34,8 @@ export interface ScheduleState {
 }
 
 export const CRASH_TEXT = 'its process crashed or lost the lock';
+/** A run that is later than this is overdue. */
+export const OVERDUE_MS = 60_000;
 const STATE_LENGTH_MAX = 8192;
 /** The start of the year 9000. */
 const TIME_MS_MAX = 221_845_392_000_000;

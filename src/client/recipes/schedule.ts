@@ -9,7 +9,6 @@ import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import type { RunningCall } from '../drain.ts';
-import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
@@ -19,9 +18,10 @@ import { isOutage, limitWarnings } from '../requests/error-classification.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
 import { errorHandler, errorText, reportFailure } from './callback-failures.ts';
 import { requireBody, requireName } from './names.ts';
-import type { PeriodRun } from './once-per.ts';
+import { type PeriodRun, runJob } from './once-per.ts';
+import { type Caller, failed, observe, type Plan, plan, SKEW_MS_MAX, type Started } from './schedule-plan.ts';
 import { CRASH_TEXT, parseState, type ScheduleAttempt, type ScheduleState, scheduleKeys } from './schedule-state.ts';
-import { latestOccurrence, parseTimes, type Times } from './schedule-times.ts';
+import { parseTimes, type Times } from './schedule-times.ts';
 
 /** The options of `schedule`, which needs either `cron` or `everyMs`. The options of a lock apply to each run. */
 export interface ScheduleOptions extends Pick<LockOptions, 'leaseMs' | 'maxHoldMs' | 'delayMs' | 'label'> {
@@ -48,9 +48,6 @@ export interface ScheduledRun extends Omit<PeriodRun, 'period'> {
 }
 
 type Body = (run: ScheduledRun) => unknown;
-type Started = ScheduleState & { readonly last: ScheduleAttempt };
-/** The next step: to sleep until a time, or to write a state, which starts a run if its result is `running`. */
-type Plan = number | ScheduleState;
 
 const table = new OptionTable<ScheduleOptions>('schedule', {
   cron: text,
@@ -66,14 +63,9 @@ const table = new OptionTable<ScheduleOptions>('schedule', {
 });
 const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
-/** The delay before a retry, by the number of retries that remain after it. */
-const RETRY_DELAYS_MS = [MINUTE_MS, 10_000];
-/** A time that is further in the future comes from a wrong clock. */
-const SKEW_MS_MAX = HOUR_MS;
 /** Processes that did not have the last run wake up to this much later, so that most of them need only one read. */
 const STANDBY_MS_MAX = 500;
 const SILENT_TRIES_MAX = 12;
-const NO_RUN = { last: null, retries: 0, retryAtMs: null, disputedAtMs: null };
 
 /** @internal Runs the occurrences that this process wins, until the call ends. */
 export async function schedule(
@@ -112,11 +104,10 @@ class Scheduler {
   readonly #ports: ClientPorts;
   readonly #keys: ReturnType<typeof scheduleKeys>;
   readonly #warn: (error: KeyvalError) => void;
-  /** The start of the call, or the latest watermark that it has seen. It stands in for a state that is lost. */
-  #sinceMs: number;
-  /** A call publishes its spec only once, so that processes which disagree do not overwrite each other forever. */
-  #isPublished = false;
-  #isIndexed = false;
+  #caller: Caller;
+  /** The monotonic time from which to write the index entry. */
+  #indexAtMs = 0;
+  #hasIndexFailed = false;
   #isStandby = false;
   /** How often this call has tried to replace the same value of the state key. */
   #tries: { value: string | null; count: number } = { value: null, count: 0 };
@@ -125,8 +116,13 @@ class Scheduler {
     this.#job = job;
     this.#ports = job.core.dispatcher.ports;
     this.#keys = scheduleKeys(job.name);
-    this.#sinceMs = Math.floor(this.#ports.clock.unixMs());
+    const { atMostOnce = false } = job.options;
+    this.#caller = { times: job.times, atMostOnce, startMs: this.#nowMs, seenMs: 0, isPublished: false };
     this.#warn = limitWarnings(this.#ports.clock, job.core.warn, ({ message }) => `${job.subject}: ${message}`);
+  }
+
+  get #nowMs(): number {
+    return Math.floor(this.#ports.clock.unixMs());
   }
 
   async run(): Promise<never> {
@@ -154,8 +150,8 @@ class Scheduler {
     const { signal } = call;
     const value = await view.get(this.#keys.state, { signal });
     const seen = parseState(value);
-    if (seen === null) this.#isIndexed = false;
-    else if (!this.#isIndexed) void this.#index();
+    if (seen === null) this.#indexAtMs = 0;
+    else if (this.#ports.clock.monotonicMs() >= this.#indexAtMs) void this.#index();
     const due = this.#plan(seen);
     if (typeof due === 'number') return this.#sleepUntil(due).then(() => false);
     if (seen?.last?.result === 'running' && !wasBusy) return true;
@@ -169,73 +165,44 @@ class Scheduler {
     if (lock === null) return true;
     const entry = await view.getEntry(this.#keys.state, { signal });
     const state = parseState(entry?.value);
-    const plan = this.#plan(state);
-    if (typeof plan === 'number') return false;
+    const next = this.#plan(state);
+    if (typeof next === 'number') return false;
     signal.throwIfAborted();
     using running = core.drain.enter([lock]);
-    await view.put(this.#keys.state, JSON.stringify(plan), { fence: lock, ifRevision: entry?.revision ?? 0n });
+    await view.put(this.#keys.state, JSON.stringify(next), { fence: lock, ifRevision: entry?.revision ?? 0n });
+    this.#caller = observe(this.#caller, next, this.#nowMs);
     if (entry !== null && state === null)
       this.#warn(usage(`replaced the invalid value of ${formatKey(this.#keys.state)}; use that key for nothing else`));
     if (state?.last?.result === 'running') this.#report(new KeyvalError('KV_LOCK_LOST', CRASH_TEXT), state.last);
-    if (plan.last?.result === 'running') await this.#attempt(lock, plan as Started, running);
+    if (next.last?.result === 'running') await this.#attempt(lock, next as Started, running);
     return false;
   }
 
   /** Adds the index entry. Only listings need it, so a failure does not delay the schedule. */
   async #index(): Promise<void> {
     const { view, call } = this.#job;
-    this.#isIndexed = true;
+    this.#indexAtMs = Infinity;
     try {
       await view.put(this.#keys.index, '');
     } catch (error) {
-      if (this.#isTemporary(error) || call.signal.aborted) this.#isIndexed = false;
-      else this.#warn(new KeyvalError((error as KeyvalError).code, `listings will omit it: ${errorText(error)}`));
+      // Nodes before version 7 reject the entry of a restricted user, until they are upgraded.
+      const isRejected = !this.#isTemporary(error) && !call.signal.aborted;
+      this.#indexAtMs = isRejected ? this.#ports.clock.monotonicMs() + 10 * MINUTE_MS : 0;
+      const text = `it runs, but listings omit it until upgraded nodes accept its index entry: ${errorText(error)}`;
+      if (isRejected && !this.#hasIndexFailed) this.#warn(new KeyvalError((error as KeyvalError).code, text));
+      this.#hasIndexFailed ||= isRejected;
     }
   }
 
-  /** Decides what to do with `state`, on the assumption that no other process holds the lock. */
   #plan(state: ScheduleState | null): Plan {
-    const { times, options } = this.#job;
-    const nowMs = Math.floor(this.#ports.clock.unixMs());
-    const isFuture = (timeMs: number): boolean => timeMs > nowMs + SKEW_MS_MAX;
-    const specFrom = (sinceMs: number) => ({ spec: times.spec, sinceMs, nextAtMs: times.next(sinceMs) });
-    if (isFuture(this.#sinceMs)) this.#sinceMs = nowMs;
-    if (state === null) return { ...NO_RUN, ...specFrom(this.#sinceMs) };
-    const { last, retryAtMs, disputedAtMs } = state;
-    const watermarkMs = last?.scheduledAtMs ?? 0;
-    if (watermarkMs > this.#sinceMs && !isFuture(watermarkMs)) [this.#sinceMs, this.#isStandby] = [watermarkMs, true];
-    if (last?.result === 'running') return failed({ ...state, last }, CRASH_TEXT, null, nowMs);
-    const isOwnSpec = state.spec === times.spec;
-    this.#isPublished ||= isOwnSpec;
-    // A new spec catches up only if the previous one has missed an occurrence.
-    if (!this.#isPublished)
-      return { ...state, ...specFrom((state.nextAtMs ?? Infinity) <= nowMs ? state.sinceMs : this.#sinceMs) };
-    let afterMs = Math.max(watermarkMs, Math.min(this.#sinceMs, isOwnSpec ? state.sinceMs : Infinity));
-    if (isFuture(watermarkMs)) {
-      // Either clock may be wrong, so the watermark moves back only after an entire period without any run.
-      this.#warn(
-        new KeyvalError(
-          'KV_CONFLICT',
-          `its last run was for ${instantAt(watermarkMs).toISOString()}, which is in the future; check the clocks of its hosts`,
-        ),
-      );
-      if (disputedAtMs === null || isFuture(disputedAtMs)) return { ...state, disputedAtMs: nowMs };
-      afterMs = Math.max(times.next(disputedAtMs), disputedAtMs + MINUTE_MS);
-      if (afterMs === Infinity) return afterMs;
+    const [nowMs, watermarkMs] = [this.#nowMs, state?.last?.scheduledAtMs ?? 0];
+    if (watermarkMs > nowMs + SKEW_MS_MAX) {
+      const text = `its last run was for ${instantAt(watermarkMs).toISOString()}, which is in the future; check the clocks of its hosts`;
+      this.#warn(new KeyvalError('KV_CONFLICT', text));
     }
-    const start = (scheduledAtMs: number, attempt: number, retries: number): ScheduleState => ({
-      ...NO_RUN,
-      ...specFrom(Math.max(scheduledAtMs, afterMs)),
-      retries,
-      last: { scheduledAtMs, attempt, result: 'running', durationMs: null, error: null },
-    });
-    const nextMs = times.next(afterMs);
-    if (nextMs <= nowMs)
-      return start(latestOccurrence(times, nextMs, nowMs), 1, options.atMostOnce ? 0 : RETRY_DELAYS_MS.length);
-    // The processes with the stored spec have gone, so listings must not report it as overdue.
-    if (!isOwnSpec && (state.nextAtMs ?? Infinity) + MINUTE_MS < nowMs) return { ...state, ...specFrom(afterMs) };
-    if (last === null || retryAtMs === null || state.retries === 0) return nextMs;
-    return retryAtMs <= nowMs ? start(watermarkMs, last.attempt + 1, state.retries - 1) : Math.min(nextMs, retryAtMs);
+    this.#isStandby ||= watermarkMs > this.#caller.seenMs;
+    this.#caller = observe(this.#caller, state, nowMs);
+    return plan(this.#caller, state, nowMs);
   }
 
   /** Sleeps for at most an hour. Timers miss clock changes and suspends, so it checks more often as `dueMs` nears. */
@@ -256,45 +223,33 @@ class Scheduler {
 
   /** Runs the callback and records its result. */
   async #attempt(lock: Lock<unknown>, state: Started, running: RunningCall): Promise<void> {
-    const { core, subject, relativeName, options, call, body } = this.#job;
+    const { core, subject, relativeName, call, body } = this.#job;
     const { clock, timers } = this.#ports;
     const { last } = state;
-    [this.#sinceMs, this.#isStandby] = [state.sinceMs, false];
+    this.#isStandby = false;
     using scope = new CallScope(core, subject, undefined);
     scope.endOn(call.signal);
     scope.endOn(lock.signal);
     const startMs = clock.monotonicMs();
     const elapsedMs = (): number => Math.round(clock.monotonicMs() - startMs);
-    let [hasStarted, hasReadSignal] = [false, false];
+    let hasStarted = false;
     let result: Started;
     try {
       lock.throwIfLost();
       scope.signal.throwIfAborted();
       hasStarted = true;
-      const run: ScheduledRun = {
-        ...fenceNamed(relativeName, lock),
-        scheduledAt: instantAt(last.scheduledAtMs),
-        attempt: last.attempt,
-        get signal() {
-          hasReadSignal = true;
-          return scope.signal;
-        },
-        get held() {
-          hasReadSignal ||= !lock.held;
-          return lock.held;
-        },
-      };
-      const work = running.run(() => body(run));
-      timers.holdDuring?.(work);
-      await work;
-      // A callback may return early when its signal aborts, so that run does not count as a success.
-      if (hasReadSignal) scope.signal.throwIfAborted();
+      const occurrence = { scheduledAt: instantAt(last.scheduledAtMs), attempt: last.attempt };
+      await runJob(relativeName, lock, scope.signal, (run) => {
+        const work = running.run(() => body(Object.assign(run, occurrence)));
+        timers.holdDuring?.(work);
+        return work;
+      });
       result = { ...state, last: { ...last, result: 'succeeded', durationMs: elapsedMs() } };
     } catch (thrown) {
-      const [error, nowMs] = [unwrapAbort(thrown, scope.signal), Math.floor(clock.unixMs())];
+      const [error, nowMs] = [unwrapAbort(thrown, scope.signal), this.#nowMs];
       result = failed(state, errorText(error), elapsedMs(), nowMs);
       // A shutdown uses up no attempt, because a rolling deployment may interrupt one process after another.
-      const isHandedOver = !hasStarted || (call.signal.aborted && !options.atMostOnce);
+      const isHandedOver = !hasStarted || (call.signal.aborted && !state.atMostOnce);
       if (isHandedOver) result = { ...result, retries: state.retries + 1, retryAtMs: nowMs };
       if (!(isHandedOver && call.signal.aborted && error === scope.signal.reason)) this.#report(error, last);
     }
@@ -322,10 +277,4 @@ class Scheduler {
     const failure = `${subject} failed in attempt ${attempt} for ${scheduledAt.toISOString()}`;
     reportFailure(core.warn, failure, error, onError && (() => onError(error, { key, scheduledAt, attempt })));
   }
-}
-
-function failed(state: Started, error: string, durationMs: number | null, nowMs: number): Started {
-  const delayMs = RETRY_DELAYS_MS[state.retries - 1];
-  const retryAtMs = delayMs === undefined ? null : nowMs + delayMs;
-  return { ...state, retryAtMs, last: { ...state.last, result: 'failed', durationMs, error } };
 }

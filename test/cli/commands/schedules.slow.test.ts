@@ -9,7 +9,7 @@ test('schedules lists results with bounded and escaped errors, and removes a sch
   const run = (...args: string[]) => keyval(t, address, ['schedules', ...args]);
   for (const name of ['a', 'b']) {
     const stop = new AbortController();
-    const options = { everyMs: 100, signal: stop.signal, onError: () => stop.abort() };
+    const options = { everyMs: 100, leaseMs: 60_000, signal: stop.signal, onError: () => stop.abort() };
     await t.throwsAsync(
       kv.schedule(name, options, () => Promise.reject(new Error(`\x1b[2J${'x'.repeat(9000)}`))),
       { code: 'KV_ABORTED' },

@@ -1,7 +1,10 @@
 /** Schedules over a year, in large numbers, and on a simulated cluster with faults. */
 import test from 'ava';
 import { parseState, scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
+import { formatHash } from '../../../src/node/access/hash-text.ts';
+import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { testCluster } from '../../../src/testing/index.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 import { Recorder, shiftClock, useRealSleeps } from './support/schedules.ts';
 
@@ -140,5 +143,38 @@ scenario(
     t.regex(job.warnings.join(), /memory/);
     await c.client.deleteMany(filled);
     await c.until(() => job.runs.length > 0);
+  },
+);
+
+scenario(
+  'a user has the same permissions for index entries as for names',
+  { secret: Buffer.from('s') },
+  async (t, c) => {
+    const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16)));
+    const [prefix, job] = ['{app}/', new Recorder()];
+    const user = { name: 'app', passwordHash, read: [prefix, 'shared/'], write: [prefix], lock: [prefix] };
+    for (const { node } of c.seats) node?.context.access.replace({ users: [user] });
+    const kv = c.sim.addClient({ user: 'app', password: 'password' }).client;
+    c.client.schedule('other', { everyMs: 1000 }, () => undefined).catch(() => undefined);
+    void job.start(kv, { everyMs: 1000 });
+    await c.until(() => job.runs.length > 1);
+    t.deepEqual(job.warnings, []);
+    t.deepEqual(
+      (await kv.admin().schedules({ prefix })).schedules.map(({ name }) => name),
+      ['{app}/job'],
+    );
+    const forbidden = { code: 'KV_FORBIDDEN' };
+    for (const method of ['scan', 'range', 'watch'] as const) {
+      const firstKey = async (start: string): Promise<unknown> => {
+        for await (const item of kv[method]({ prefix: start })) if ('key' in item) return item.key;
+        return null;
+      };
+      t.is(await firstKey(`.schedules/${prefix}`), scheduleKeys('{app}/job').index, method);
+      for (const start of ['.schedules', '.schedules/', '.schedules/{app}', `.schedules/.schedules/${prefix}`])
+        await t.throwsAsync(firstKey(start), forbidden);
+    }
+    await t.throwsAsync(kv.get(scheduleKeys('other').index), forbidden);
+    await t.throwsAsync(kv.put(scheduleKeys('shared/job').index, ''), forbidden);
+    await t.throwsAsync(kv.admin().removeSchedule('other'), forbidden);
   },
 );

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import type { ScheduleOptions } from '../../../src/client/recipes/schedule.ts';
 import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
+import { KeyvalError } from '../../../src/errors.ts';
 import { type TestCluster, testCluster } from '../../../src/testing/index.ts';
 import { Recorder, shiftClock, useRealSleeps } from './support/schedules.ts';
 
@@ -239,4 +240,43 @@ timed('a schedule that is started in a lock callback waits for that lock like an
   });
   await c.advance(1000);
   t.deepEqual([order, job.warnings], [['setup', 'run'], []]);
+});
+
+timed(
+  'a clock that is hours behind repeats nothing during a long run or without other processes',
+  async (t, c, job) => {
+    const [kv, slow] = [await c.client(), Promise.withResolvers<void>()];
+    void job.start(kv, HOURLY, () => job.runs.length === 5 && slow.promise);
+    await c.advance(4 * HOUR);
+    void job.start(shiftClock(await c.client(), -6 * HOUR), HOURLY);
+    await c.advance(3 * HOUR);
+    slow.resolve();
+    await c.advance(MINUTE);
+    await kv.close();
+    await c.advance(7 * HOUR);
+    t.deepEqual(hoursOf(job), [1, 2, 3, 4, 5, 7, 8]);
+    t.regex(job.warnings.join(), /check the clocks/);
+  },
+);
+
+timed('a rejected index entry causes one warning, and is written once the nodes accept it', async (t, c, job) => {
+  const kv = await c.client();
+  const put = kv.text.put.bind(kv.text);
+  kv.text.put = (key, ...rest) =>
+    key.startsWith('.schedules/') ? Promise.reject(new KeyvalError('KV_FORBIDDEN', '')) : put(key, ...rest);
+  void job.start(kv, HOURLY);
+  await c.advance(3 * HOUR);
+  kv.text.put = put;
+  await c.advance(2 * HOUR);
+  t.deepEqual([job.runs.length, job.warnings.length, (await kv.admin().schedules()).schedules.length], [5, 1, 1]);
+});
+
+timed('the schedules of a cleared namespace do not use up the limit of a listing', async (t, c, job) => {
+  const [kv, retired] = [await c.client(), await c.client()];
+  for (const name of ['a/1', 'a/2']) retired.schedule(name, HOURLY, hang).catch(() => undefined);
+  void job.start(kv, HOURLY);
+  await c.advance(MINUTE);
+  await retired.close();
+  await kv.namespace('a/').clear();
+  t.like(await kv.admin().schedules({ limit: 1 }), { schedules: [{ name: '{app}/job' }], truncated: false });
 });

@@ -1,0 +1,110 @@
+/** The decisions of a schedule in seeded random histories. Each step stands for one hold of the lock. */
+import assert from 'node:assert/strict';
+import test from 'ava';
+import { type Caller, failed, observe, plan } from '../../../src/client/recipes/schedule-plan.ts';
+import { parseState, type ScheduleState } from '../../../src/client/recipes/schedule-state.ts';
+import { parseTimes } from '../../../src/client/recipes/schedule-times.ts';
+import fc from '../../helpers/fast-check.ts';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+type Outcome = 'succeed' | 'throw' | 'crash';
+type Settings = { everyMs: number; skewMs: number; atMostOnce: boolean };
+type Process = Settings & { caller: Caller; ranMs: number };
+
+class History {
+  nowMs = Date.UTC(2026);
+  state: ScheduleState | null = null;
+  /** The latest run since the state was created. */
+  latest = { atMs: 0, attempts: 0, isFinal: false };
+  /** The start of the process that created the state. */
+  firstStartMs = Infinity;
+  readonly specs = new Set<number>();
+
+  spawn(settings: Settings): Process {
+    const { everyMs, skewMs, atMostOnce } = settings;
+    const [times, startMs] = [parseTimes('test', { everyMs }, 0), this.nowMs + skewMs];
+    this.specs.add(everyMs);
+    return { ...settings, ranMs: 0, caller: { times, atMostOnce, startMs, seenMs: 0, isPublished: false } };
+  }
+
+  deleteState(): void {
+    this.state = null;
+    this.latest = { atMs: 0, attempts: 0, isFinal: false };
+  }
+
+  /** Returns false if the process sleeps. */
+  step(process: Process, outcome: Outcome): boolean {
+    const nowMs = this.nowMs + process.skewMs;
+    process.caller = observe(process.caller, this.state, nowMs);
+    const { startMs, seenMs } = process.caller;
+    const next = plan(process.caller, this.state, nowMs);
+    if (typeof next === 'number') {
+      const dueMs = nowMs - (nowMs % process.everyMs);
+      const sinceMs = Math.min(startMs, this.specs.size === 1 ? this.firstStartMs : Infinity);
+      assert(next > nowMs, 'a busy loop');
+      assert(dueMs <= Math.max(sinceMs, seenMs), 'the latest occurrence is lost');
+      assert(next <= Math.max(nowMs, seenMs) + process.everyMs, 'it sleeps through an occurrence');
+      return false;
+    }
+    assert(this.latest.atMs <= nowMs + HOUR, 'a process that is hours behind writes');
+    if (this.state === null) this.firstStartMs = Math.max(startMs, seenMs);
+    this.state = parseState(JSON.stringify(next));
+    assert(this.state !== null);
+    process.caller = observe(process.caller, next, nowMs);
+    const { last } = next;
+    if (last?.result !== 'running') return true;
+    const atMs = last.scheduledAtMs;
+    const attempts = atMs === this.latest.atMs ? this.latest.attempts + 1 : 1;
+    assert(atMs >= Math.max(this.latest.atMs, process.ranMs), 'out of order');
+    if (attempts > 1) assert(!this.latest.isFinal && !process.atMostOnce && attempts <= 3, 'a repeat');
+    else assert(atMs > process.ranMs && atMs === nowMs - (nowMs % process.everyMs), 'not a new, latest occurrence');
+    this.latest = { atMs, attempts, isFinal: outcome === 'succeed' || process.atMostOnce };
+    process.ranMs = atMs;
+    if (outcome === 'succeed') this.state = { ...next, last: { ...last, result: 'succeeded' } };
+    else if (outcome === 'throw') this.state = failed({ ...next, last }, '', 0, nowMs);
+    else Object.assign(process, this.spawn(process));
+    return true;
+  }
+}
+
+for (const [clocks, skews] of Object.entries({
+  'clocks 30 s apart': [-30_000, 0, 30_000],
+  'clocks that are hours behind': [0, -3 * HOUR, -23 * HOUR],
+  'a clock 50 minutes ahead': [0, 50 * MINUTE],
+}))
+  for (const intervals of [[5 * MINUTE], [20_000, 7 * MINUTE, HOUR]])
+    test(`C46: no occurrence is repeated, reordered or lost with ${clocks} and ${intervals.length > 1 ? 'changing specs' : 'one spec'}`, (t) => {
+      const event = fc.record({
+        index: fc.nat(2),
+        afterMs: fc.constantFrom(0, 1, 4000, 11_000, MINUTE, 5 * MINUTE, 5 * HOUR),
+        fault: fc.nat(19),
+        outcome: fc.constantFrom<Outcome>('succeed', 'throw', 'crash'),
+        everyMs: fc.constantFrom(...intervals),
+        skewMs: fc.constantFrom(...skews),
+        atMostOnce: fc.boolean(),
+      });
+      const property = fc.property(fc.array(event, { maxLength: 100, size: 'max' }), (events) => {
+        const [history, processes] = [new History(), [] as Process[]];
+        for (const { index, afterMs, fault, outcome, ...settings } of events) {
+          history.nowMs += afterMs;
+          if (fault === 19) history.deleteState();
+          if (fault < 3 || !processes[index]) processes[index] = history.spawn(settings);
+          history.step(processes[index], outcome);
+        }
+        for (let rounds = 0; processes.filter((one) => history.step(one, 'succeed')).length > 0; rounds += 1)
+          assert(rounds < 10, 'the processes overwrite each other forever');
+      });
+      t.notThrows(() => fc.assert(property, { numRuns: 100, includeErrorInReport: true }));
+    });
+
+test('a clock that is a year behind does not take an outage for a period without runs', (t) => {
+  const history = new History();
+  const healthy = history.spawn({ everyMs: HOUR, skewMs: 0, atMostOnce: false });
+  history.nowMs += HOUR;
+  while (history.step(healthy, 'succeed'));
+  const [state, disputedAtMs] = [history.state as ScheduleState, history.nowMs - 8760 * HOUR];
+  const nowMs = disputedAtMs + 5 * HOUR;
+  const next = plan(observe(healthy.caller, state, nowMs), { ...state, disputedAtMs }, nowMs);
+  t.deepEqual(next, { ...state, disputedAtMs: nowMs });
+});
