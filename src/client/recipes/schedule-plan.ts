@@ -28,11 +28,11 @@ const NO_RUN = { last: null, atMostOnce: false, retries: 0, retryAtMs: null, dis
 
 /** @internal Returns what the caller knows after it has read or written `state`. */
 export function observe(caller: Caller, state: ScheduleState | null, nowMs: number): Caller {
-  const watermarks = [0, caller.seenMs, state?.last?.scheduledAtMs ?? 0];
+  const ifPlausible = (timeMs = 0): number => (timeMs <= nowMs + WAIT_MS_MAX ? timeMs : 0);
   return {
     ...caller,
     startMs: Math.min(caller.startMs, nowMs),
-    seenMs: Math.max(...watermarks.filter((timeMs) => timeMs <= nowMs + WAIT_MS_MAX)),
+    seenMs: Math.max(ifPlausible(caller.seenMs), ifPlausible(state?.last?.scheduledAtMs)),
     isPublished: caller.isPublished || state?.spec === caller.times.spec,
   };
 }

@@ -109,8 +109,8 @@ class Scheduler {
   #indexAtMs = 0;
   #hasIndexFailed = false;
   #isStandby = false;
-  /** How often this call has tried to replace the same value of the state key. */
-  #tries: { value: string | null; count: number } = { value: null, count: 0 };
+  /** How often this call has tried to replace the same revision of the state key. */
+  #tries = { revision: 0n, count: 0 };
 
   constructor(job: Job) {
     this.#job = job;
@@ -148,28 +148,27 @@ class Scheduler {
   async #step(wasBusy: boolean): Promise<boolean> {
     const { core, view, name, options, call } = this.#job;
     const { signal } = call;
-    const value = await view.get(this.#keys.state, { signal });
-    const seen = parseState(value);
-    if (seen === null) this.#indexAtMs = 0;
+    const entry = await view.getEntry(this.#keys.state, { signal });
+    const [state, revision] = [parseState(entry?.value), entry?.revision ?? 0n];
+    if (state === null) this.#indexAtMs = 0;
     else if (this.#ports.clock.monotonicMs() >= this.#indexAtMs) void this.#index();
-    const due = this.#plan(seen);
+    const due = this.#plan(state);
     if (typeof due === 'number') return this.#sleepUntil(due).then(() => false);
-    if (seen?.last?.result === 'running' && !wasBusy) return true;
-    this.#tries = { value, count: value === this.#tries.value ? this.#tries.count + 1 : 1 };
-    if (this.#tries.count > SILENT_TRIES_MAX && seen?.last?.result !== 'running')
+    if (state?.last?.result === 'running' && !wasBusy) return true;
+    this.#tries = { revision, count: revision === this.#tries.revision ? this.#tries.count + 1 : 1 };
+    if (this.#tries.count > SILENT_TRIES_MAX && state?.last?.result !== 'running')
       this.#warn(new KeyvalError('KV_LOCK_BUSY', 'it cannot start; check that nothing else uses its lock or its keys'));
     const { cron: _cron, timeZone: _zone, everyMs: _every, atMostOnce: _once, onError: _on, ...lockOptions } = options;
     await using lock = await core
       .lock(name, { label: 'schedule', ...lockOptions, waitMs: 0, fetch: false, signal })
       .catch((error: KeyvalError) => (error.code === 'KV_LOCK_BUSY' ? null : Promise.reject(error)));
     if (lock === null) return true;
-    const entry = await view.getEntry(this.#keys.state, { signal });
-    const state = parseState(entry?.value);
+    // Time has passed. If the state has changed too, the write fails and the step is repeated.
     const next = this.#plan(state);
     if (typeof next === 'number') return false;
     signal.throwIfAborted();
     using running = core.drain.enter([lock]);
-    await view.put(this.#keys.state, JSON.stringify(next), { fence: lock, ifRevision: entry?.revision ?? 0n });
+    await view.put(this.#keys.state, JSON.stringify(next), { fence: lock, ifRevision: revision });
     this.#caller = observe(this.#caller, next, this.#nowMs);
     if (entry !== null && state === null)
       this.#warn(usage(`replaced the invalid value of ${formatKey(this.#keys.state)}; use that key for nothing else`));

@@ -166,7 +166,11 @@ scenario(
     const forbidden = { code: 'KV_FORBIDDEN' };
     for (const method of ['scan', 'range', 'watch'] as const) {
       const firstKey = async (start: string): Promise<unknown> => {
-        for await (const item of kv[method]({ prefix: start })) if ('key' in item) return item.key;
+        for await (const item of kv[method]({ prefix: start })) {
+          if ('key' in item) return item.key;
+          if (item.type === 'changes') return item.events[0]?.key;
+          if (item.type === 'synced') break;
+        }
         return null;
       };
       t.is(await firstKey(`.schedules/${prefix}`), scheduleKeys('{app}/job').index, method);

@@ -263,7 +263,7 @@ timed('a rejected index entry causes one warning, and is written once the nodes 
   const kv = await c.client();
   const put = kv.text.put.bind(kv.text);
   kv.text.put = (key, ...rest) =>
-    key.startsWith('.schedules/') ? Promise.reject(new KeyvalError('KV_FORBIDDEN', '')) : put(key, ...rest);
+    String(key).startsWith('.schedules/') ? Promise.reject(new KeyvalError('KV_FORBIDDEN', '')) : put(key, ...rest);
   void job.start(kv, HOURLY);
   await c.advance(3 * HOUR);
   kv.text.put = put;
