@@ -113,7 +113,7 @@ test.serial('the example service computes, runs and owns nothing that another pr
   kv.on('warning', () => undefined);
   const rates = await shop.lock('rates');
   const left = t.throwsAsync(shop.distribute('warehouses', ['north'], { signal: leaving.signal }, occupy(owned)));
-  const quote = shop.cached('prices/tea', { ttlMs: 600_000, waitMs: 600_000 }, occupy(computing));
+  const quote = shop.cached('prices/tea', { ttlMs: 600_000, waitMs: 600_000, failFast: false }, occupy(computing));
   await Promise.all([owned.promise, computing.promise]);
   leaving.abort();
   await service.start();
