@@ -56,12 +56,12 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations: { summary: 'Locks keep expiring because their holders crash or hang. The node logs identify the holders.' }
-      # The key is "(hidden)" unless the scraping user may list the lock. The range bridges failovers and retries.
+      # The key is "(hidden)" unless the scraping user may list the lock. The range bridges failovers.
       - alert: KeyvalLockStuck
         expr: max by (job, key) (max_over_time(keyval_lock_stuck_seconds[2m]))
         for: 5m
         labels: { severity: warning }
-        annotations: { summary: 'The lock {{ $labels.key }} has been held for {{ $value | humanizeDuration }} and blocks other requests. keyval status names its holder.' }
+        annotations: { summary: 'The lock {{ $labels.key }} has been held for {{ $value | humanizeDuration }} and may be stuck. keyval status names its key and holder.' }
       - alert: KeyvalWatchesLag
         expr: sum by (job) (increase(keyval_watch_resets_total{reason="lagged"}[10m])) > 0
         for: 30m

@@ -34,8 +34,6 @@ export interface Timers {
   readonly pauses?: Pick<Timers, 'after'>;
   /** Stops the clock during an application's callback, which may wait for real I/O. */
   holdDuring?(work: Promise<unknown>): void;
-  /** Reports that a client is closing, so that its timeout can pass if its callbacks do not end. */
-  onClosing?(closed: Promise<unknown>): void;
   /** Calls `run` once after at least `afterMs`. */
   after(afterMs: number, run: () => void): TimerHandle;
   /** Calls `run` after the current event has been handled and before the next I/O event. */

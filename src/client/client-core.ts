@@ -387,7 +387,6 @@ export class ClientCore<V> {
     // The listeners that `#close` calls may close the client again.
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#closing = this.drain.observe(promise);
-    if (this.#isMainSession) this.#ports.timers.onClosing?.(promise);
     resolve(this.#isMainSession ? this.#close() : this.#endSession(timeoutMs ?? this.#leaveMs));
     return this.#closing;
   }

@@ -673,8 +673,22 @@ export class LockTable {
   /** Cancels a waiting request. Any waiters that this unblocks are granted the lock and added to `granted`. */
   cancel(request: number, epoch: number, operation: number, nowMs: number): void {
     const slot = this.requests.lock(request);
+    // The first holder may be the one that converts. A complete search would be slow for a lock with many readers.
+    const first = this.firstGranted(slot);
+    const holder = first === NONE || this.blocks(first, request) ? first : this.grantedAfter(first);
+    if (holder !== NONE) this.requests.recordFailedWait(holder, this.waitingSinceMs(request), nowMs);
     this.endWait(request);
     this.#grantToWaiters(slot, epoch, operation, nowMs);
+  }
+
+  /** Returns whether a holder conflicts with a waiter for the same lock. */
+  blocks(holder: number, waiter: number): boolean {
+    if (holder === waiter) return false;
+    return this.requests.permits(holder) > 0 || !isCompatible(this.requests.mode(holder), this.wantedMode(waiter));
+  }
+
+  waitingSinceMs(waiter: number): number {
+    return this.conversionOf(waiter)?.sinceMs ?? this.requests.sinceMs(waiter);
   }
 
   /**

@@ -38,6 +38,10 @@ export interface RequestInfo {
   readonly flow: number;
 }
 
+/** A client that waits for the same holder again within this time is taken to be retrying. */
+const RETRY_GAP_MS = 120_000;
+const BRIEF_HOLD_MS = 1000;
+
 export class Requests {
   #rows: Int32Array = new Int32Array(REQUESTS_MIN * COLUMNS);
   #sinceMs: Float64Array = new Float64Array(REQUESTS_MIN);
@@ -45,6 +49,8 @@ export class Requests {
   readonly #labels: Map<number, string> = new Map();
   /** The log time at which the lock-delay of each abandoned request ends (L13). */
   readonly #untilMs: Map<number, number> = new Map();
+  /** For holders, the period of the waits that ended without a grant. Only reports use it, so snapshots omit it. */
+  readonly #failedWaits: Map<number, { readonly fromMs: number; toMs: number }> = new Map();
   readonly #freed: number[] = [];
   #end = 0;
 
@@ -96,7 +102,21 @@ export class Requests {
     if (this.#delays.size > 0) this.#delays.delete(request);
     if (this.#labels.size > 0) this.#labels.delete(request);
     if (this.#untilMs.size > 0) this.#untilMs.delete(request);
+    if (this.#failedWaits.size > 0) this.#failedWaits.delete(request);
     this.#freed.push(request);
+  }
+
+  recordFailedWait(holder: number, fromMs: number, toMs: number): void {
+    const period = this.#failedWaits.get(holder);
+    if (period !== undefined && toMs - period.toMs < RETRY_GAP_MS) period.toMs = toMs;
+    else if (toMs - this.sinceMs(holder) > BRIEF_HOLD_MS)
+      this.#failedWaits.set(holder, { fromMs: Math.max(fromMs, this.sinceMs(holder)), toMs });
+  }
+
+  /** Returns for how long clients have been waiting for a holder, giving up and retrying. */
+  retriedMs(holder: number, nowMs: number): number {
+    const period = this.#failedWaits.get(holder);
+    return period !== undefined && nowMs - period.toMs < RETRY_GAP_MS ? period.toMs - period.fromMs : 0;
   }
 
   #state(request: number): number {

@@ -241,11 +241,11 @@ export interface CertificateFacts {
   readonly expiresSoon: boolean;
 }
 
-/** A lock that blocks a request and has had the same holder for a minute. Its names need the permission to list it. */
+/** A lock that has blocked waiters for a minute, or is held for an hour. Its names need the permission to list it. */
 export interface StuckLockFacts {
   /** How long the holder has had the lock, in milliseconds. */
   readonly heldMs: number;
-  /** How long the next request has waited, in milliseconds. */
+  /** How long requests have waited, including their retries, in milliseconds. */
   readonly waitedMs: number;
   /** The key, formatted for display. */
   readonly key?: string;

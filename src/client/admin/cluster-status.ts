@@ -61,7 +61,7 @@ export interface NodeFacts {
   readonly store?: StoreFacts;
   /** Up to 100 of the node's hot (frequently read) keys. Absent if there are none. */
   readonly hot?: readonly HotKeyFacts[];
-  /** The node's five oldest stuck locks. Absent if there are none, and on nodes before protocol version 7. */
+  /** Up to five of the node's stuck locks. Absent if there are none, and on nodes before protocol version 7. */
   readonly stuckLocks?: readonly StuckLockFacts[];
   /** The options in which this node differs from other nodes, although they must agree. Absent if there are none. */
   readonly mismatches?: readonly OptionMismatch[];

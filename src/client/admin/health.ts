@@ -111,7 +111,8 @@ export const STUCK_LOCK_FIX =
 export function stuckLockText({ key, holder, heldMs, waitedMs }: StuckLockFacts): string {
   const lock = key === undefined ? 'a lock that this user may not list' : `the lock '${key}'`;
   const held = `held${holder ? ` by ${holder}` : ''} for ${Math.floor(heldMs / 1000)} s`;
-  return printable(`${lock} has been ${held}, and the next request has waited ${Math.floor(waitedMs / 1000)} s`);
+  const waited = waitedMs > 0 ? `, and requests have waited for ${Math.floor(waitedMs / 1000)} s` : '';
+  return printable(`${lock} has been ${held}${waited}`);
 }
 
 export function criticalZoneText(zone: string): string {

@@ -62,14 +62,12 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   untilMs: number = Number.POSITIVE_INFINITY;
   /** The `maxHoldMs` of the calls that hold the lock, and when each is reached. A re-entry is keyed by its handle. */
   limits: Map<object, { readonly ms: number; readonly atMs: number }> | null = null;
-  /** A lower bound for the time at which a limit is reached. After that, the time at which the lock is given up. */
+  /** The time at which the first limit is reached. After that, the time at which the lock is given up. */
   limitAtMs: number = Number.POSITIVE_INFINITY;
   /** The `maxHoldMs` that the holder has exceeded, or 0. */
   exceededMs = 0;
   /** The lease that was requested, in milliseconds. The lease of the session may be longer (L18). */
   leaseMs = 0;
-  /** The ID of the lock's entry in `LockExpiries`, or -1 if it has none. */
-  expiryId = -1;
   /**
    * Cancels a pending upgrade, and resolves when the node has confirmed that or after one lease. Null if no upgrade is
    * pending.
@@ -125,11 +123,6 @@ export class HeldLock<O extends LockOwner = LockOwner> {
       if (this.state === 'lost') this.#abort.abort(this.loss?.error);
     }
     return this.#abort.signal;
-  }
-
-  /** The next time at which the lock needs attention although its session is renewed. */
-  get dueMs(): number {
-    return Math.min(this.untilMs, this.limitAtMs);
   }
 
   get keyText(): string {
@@ -284,52 +277,43 @@ export class HeldLocks {
 
 const IDS = 2 ** 31;
 
-/**
- * The deadlines of locks with `renew: false` or `maxHoldMs`, ordered so that the next one is found without a search.
- */
-export class LockExpiries {
-  /**
-   * The deadlines in a min-heap. An entry may be earlier than its lock's deadline, because extending a lock does not
-   * update the heap.
-   */
+/** The deadlines of locks, ordered so that the next one is found without a search. */
+export class LockDeadlines {
+  /** An outdated entry stays in the heap until it is the first, or until most entries are outdated. */
   readonly #heap: BinaryHeap = new BinaryHeap();
-  /** The locks, keyed by the ID of their heap entry. Entries of removed locks stay in the heap until they are due. */
+  /** The locks, keyed by the ID of their heap entry, and the reverse. */
   readonly #locks: Map<number, HeldLock> = new Map();
+  readonly #entries: Map<HeldLock, { readonly id: number; readonly atMs: number }> = new Map();
   #lastId = 0;
 
-  /** A lower bound for the next lock expiry, in monotonic milliseconds. Infinity if no lock has a deadline. */
+  /** The next deadline in monotonic milliseconds, or Infinity if there is none. */
   get nextMs(): number {
     return this.#heap.peekDeadline();
   }
 
-  /** Schedules the lock to expire at `held.dueMs`. Call it again if that deadline moves to an earlier time. */
-  add(held: HeldLock): void {
-    this.delete(held);
-    this.#lastId = (this.#lastId + 1) % IDS;
-    held.expiryId = this.#lastId;
-    this.#locks.set(held.expiryId, held);
-    this.#heap.push(held.dueMs, held.expiryId);
-  }
-
-  delete(held: HeldLock): void {
-    if (held.expiryId < 0) return;
-    this.#locks.delete(held.expiryId);
-    held.expiryId = -1;
-    if (this.#locks.size === 0) this.#heap.clear();
-  }
-
-  /** Removes and returns a lock whose deadline has passed, or null if there is none. */
-  takeExpired(nowMs: number): HeldLock | null {
-    while (this.nextMs <= nowMs) {
-      const held = this.#locks.get(this.#heap.pop());
-      if (held === undefined) continue;
-      if (held.dueMs <= nowMs) {
-        this.delete(held);
-        return held;
-      }
-      this.#heap.push(held.dueMs, held.expiryId);
+  /** Replaces the deadline of a lock. Infinity removes it. */
+  set(held: HeldLock, atMs: number): void {
+    this.#locks.delete(this.#entries.get(held)?.id ?? -1);
+    this.#entries.delete(held);
+    if (this.#heap.size > 2 * this.#entries.size) {
+      this.#heap.clear();
+      for (const entry of this.#entries.values()) this.#heap.push(entry.atMs, entry.id);
     }
-    return null;
+    while (this.#heap.size > 0 && !this.#locks.has(this.#heap.peekId())) this.#heap.pop();
+    if (atMs === Number.POSITIVE_INFINITY) return;
+    this.#lastId = (this.#lastId + 1) % IDS;
+    this.#entries.set(held, { id: this.#lastId, atMs });
+    this.#locks.set(this.#lastId, held);
+    this.#heap.push(atMs, this.#lastId);
+  }
+
+  /** Removes and yields the locks whose deadlines have passed. */
+  *takeDue(nowMs: number): Generator<HeldLock> {
+    while (this.nextMs <= nowMs) {
+      const held = this.#locks.get(this.#heap.peekId()) as HeldLock;
+      this.set(held, Number.POSITIVE_INFINITY);
+      yield held;
+    }
   }
 }
 

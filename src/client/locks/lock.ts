@@ -39,6 +39,8 @@ export interface LockHost<V, Input = V> {
   checkLeases(): void;
   /** @internal Starts a handle's `maxHoldMs`. The limit of a re-entry ends with its handle, and the first with the lock. */
   limitHold(lock: Pick<Lock, 'grant'>, ms: number): void;
+  /** @internal Schedules the first of a lock's limits. */
+  scheduleLimit(held: HeldLock): void;
   /**
    * Releases the lock. Returns undefined if the release is already queued for sending and there is nothing to wait for.
    */
@@ -502,7 +504,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     this.#turn?.end(true);
     this.#released = true;
     held.handles -= 1;
-    held.limits?.delete(this);
+    if (held.limits?.delete(this)) this.host.scheduleLimit(held);
     if (held.handles > 0) return undefined;
     this.#isLast = true;
     if (held.unsentWrites !== null) return this.#releaseAfterWrites(options);

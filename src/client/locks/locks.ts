@@ -26,7 +26,7 @@ import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
 import { Conversions, isUnstored, UNREAD } from './conversions.ts';
 import type { Flows } from './flows.ts';
-import { HeldLock, HeldLocks, LockExpiries, type LossCause } from './held-lock.ts';
+import { HeldLock, HeldLocks, LockDeadlines, type LossCause } from './held-lock.ts';
 import { notifyAll } from './listeners.ts';
 import { isHeldAfter, Lock, type LockHost } from './lock.ts';
 import type { LockCall } from './lock-call.ts';
@@ -59,7 +59,8 @@ export class Locks<V> implements LockHost<V> {
   readonly #conversions: Conversions;
   readonly #releases: Releases;
   readonly #held: HeldLocks = new HeldLocks();
-  readonly #expiries: LockExpiries = new LockExpiries();
+  readonly #expiries: LockDeadlines = new LockDeadlines();
+  readonly #limits: LockDeadlines = new LockDeadlines();
   /** True once the session has started to close. No more locks are acquired after that. */
   #isClosing = false;
   /**
@@ -210,7 +211,7 @@ export class Locks<V> implements LockHost<V> {
       throw lateGrantError(held, this.#dispatcher.session.leaseMs);
     }
     this.#held.add(held);
-    if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.add(held);
+    if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.set(held, held.untilMs);
     this.#wakeBy(leaseUntilMs);
     if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // Held locks keep the process alive.
   }
@@ -250,7 +251,7 @@ export class Locks<V> implements LockHost<V> {
   /** Schedules the lease timer for the earliest expiry of any held lock. */
   #watchLeases(): void {
     if (this.#held.size === 0) return;
-    let earliest = this.#expiries.nextMs;
+    let earliest = Math.min(this.#expiries.nextMs, this.#limits.nextMs);
     for (const partition of this.#held.partitions()) earliest = Math.min(earliest, this.leaseUntilMs(partition));
     this.#wakeBy(earliest);
   }
@@ -273,41 +274,44 @@ export class Locks<V> implements LockHost<V> {
     const nowMs = this.#now();
     for (const partition of this.#held.partitions())
       if (nowMs >= this.leaseUntilMs(partition)) this.#onLeaseExpired(partition);
-    for (let held = this.#expiries.takeExpired(nowMs); held !== null; held = this.#expiries.takeExpired(nowMs))
+    for (const held of this.#expiries.takeDue(nowMs))
       if (nowMs >= held.untilMs) this.#expireLock(held);
-      else this.#enforceLimits(held, nowMs);
+      else this.#expiries.set(held, held.untilMs); // It was extended.
+    for (const held of this.#limits.takeDue(nowMs)) this.#enforceLimits(held, nowMs);
   }
 
   /** @internal */
   limitHold(lock: Pick<Lock, 'grant'>, ms: number): void {
     const held = lock.grant;
-    if (ms === Number.POSITIVE_INFINITY || held.exceededMs > 0 || held.state !== 'held') return;
-    const atMs = this.#now() + ms;
+    if (ms === Number.POSITIVE_INFINITY) return;
     held.limits ??= new Map();
-    held.limits.set(held.handles > 1 || held.limits.has(held) ? lock : held, { ms, atMs });
-    if (atMs < held.limitAtMs) this.#checkLimitsAt(held, atMs);
+    held.limits.set(held.handles > 1 || held.limits.has(held) ? lock : held, { ms, atMs: this.#now() + ms });
+    this.scheduleLimit(held);
   }
 
-  #checkLimitsAt(held: HeldLock, atMs: number): void {
+  /** @internal */
+  scheduleLimit(held: HeldLock): void {
+    if (held.exceededMs === 0 && held.state === 'held') this.#setLimit(held, firstLimitOf(held).atMs);
+  }
+
+  #setLimit(held: HeldLock, atMs: number): void {
     held.limitAtMs = atMs;
-    if (held.dueMs === Number.POSITIVE_INFINITY) return;
-    this.#expiries.add(held);
-    this.#wakeBy(held.dueMs);
+    this.#limits.set(held, atMs);
+    this.#renewal?.renewUntil(this.#limits.nextMs);
+    if (atMs < this.#wakesAtMs) this.#wakeBy(atMs);
   }
 
   /** Signals a holder that has reached `maxHoldMs`, and gives its lock up one lease later. Returns whether it is held. */
   #enforceLimits(held: HeldLock, nowMs: number): boolean {
     if (held.state === 'released' || held.state === 'lost') return false;
     if (held.exceededMs === 0) {
-      let first = { ms: 0, atMs: Number.POSITIVE_INFINITY };
-      for (const limit of held.limits?.values() ?? []) if (limit.atMs < first.atMs) first = limit;
-      if (first.atMs <= nowMs) held.exceededMs = first.ms;
-      this.#checkLimitsAt(held, first.atMs + (held.exceededMs > 0 ? held.leaseMs : 0));
+      held.exceededMs = firstLimitOf(held).ms;
+      this.#setLimit(held, held.limitAtMs + held.leaseMs);
     }
     if (nowMs >= held.limitAtMs) {
       held.lose('max-hold', `it was still held one lease after it exceeded maxHoldMs (${held.exceededMs})`);
       this.#releaseLost(held);
-    } else if (held.exceededMs > 0) held.stop(holdLimitError(held));
+    } else held.stop(holdLimitError(held));
     return held.state === 'held';
   }
 
@@ -318,7 +322,8 @@ export class Locks<V> implements LockHost<V> {
   #onLeaseExpired(partition: number): void {
     if (this.#dispatcher.session.at(partition).isForgotten)
       return this.#dispatcher.attachmentLost(partition, 'the session no longer exists on its node');
-    this.#loseAndRelease(partition, 'lease', 'the lease expired without a renewal');
+    const why = this.#now() >= this.#limits.nextMs ? ', because the main thread was blocked past a maxHoldMs' : '';
+    this.#loseAndRelease(partition, 'lease', `the lease expired without a renewal${why}`);
   }
 
   #loseAndRelease(partition: number, cause: LossCause, reason: string): void {
@@ -348,7 +353,7 @@ export class Locks<V> implements LockHost<V> {
       throw usage('extend: the lock is renewed automatically; acquire it with renew: false to extend it');
     const previousMs = held.untilMs;
     held.untilMs = this.#now() + validateLease(ms);
-    if (held.untilMs < previousMs) this.#expiries.add(held);
+    if (held.untilMs < previousMs) this.#expiries.set(held, held.untilMs);
     this.#wakeBy(this.#leaseUntilMs(held));
   }
 
@@ -378,7 +383,8 @@ export class Locks<V> implements LockHost<V> {
 
   #drop(held: HeldLock): void {
     this.#held.delete(held);
-    this.#expiries.delete(held);
+    if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.set(held, Number.POSITIVE_INFINITY);
+    if (held.limits !== null) this.#setLimit(held, Number.POSITIVE_INFINITY);
     if (this.#held.size === 0) this.#leaseTimer?.keepProcess?.(false);
   }
 
@@ -589,6 +595,12 @@ export class Locks<V> implements LockHost<V> {
 function lateGrantError({ name }: HeldLock, leaseMs: number): KeyvalError {
   const text = `the lock on ${name} was granted after its lease of ${leaseMs} ms had expired; if the round trip to its node is slow, increase leaseMs`;
   return new KeyvalError('KV_LOCK_LOST', text);
+}
+
+function firstLimitOf({ limits }: HeldLock): { readonly ms: number; readonly atMs: number } {
+  let first = { ms: 0, atMs: Number.POSITIVE_INFINITY };
+  for (const limit of limits?.values() ?? []) if (limit.atMs < first.atMs) first = limit;
+  return first;
 }
 
 function holdLimitError({ name, exceededMs, leaseMs }: HeldLock): KeyvalError {

@@ -12,7 +12,9 @@ const DUE = 0;
 const MEASURED = 1;
 /** The cell with the renewal thread's running time, in milliseconds, since the heartbeat was due. */
 const OVERDUE = 2;
-const CELLS = 3;
+/** The cell with the second on the process-wide clock at which the first lock reaches `maxHoldMs`, or 0. */
+const LIMIT = 3;
+const CELLS = 4;
 
 export type PulseCells = Int32Array<SharedArrayBuffer>;
 
@@ -49,6 +51,16 @@ export class Pulse {
   get stalledMs(): number {
     // Every grant and release reads this, and one load usually suffices.
     return Atomics.load(this.cells, OVERDUE) === 0 ? 0 : this.#overdueMs(Atomics.load(this.cells, DUE));
+  }
+
+  setLimit(atMs: number): void {
+    const seconds = Math.ceil((atMs + this.#originMs) / 1000);
+    Atomics.store(this.cells, LIMIT, seconds < 2 ** 31 ? seconds : 0);
+  }
+
+  isPastLimit(nowMs: number): boolean {
+    const seconds = Atomics.load(this.cells, LIMIT);
+    return seconds !== 0 && nowMs + this.#originMs >= seconds * 1000;
   }
 
   #overdueMs(due: number): number {

@@ -77,6 +77,11 @@ export class Renewal {
     void endPrevious();
   }
 
+  /** Makes the thread stop renewing at `atMs`, so that a blocked main thread cannot evade `maxHoldMs` (L25). */
+  renewUntil(atMs: number): void {
+    this.#pulse.setLimit(atMs);
+  }
+
   #begin(): void {
     const { host, dispatcher, login, endpoints, hangBudgetMs, onFailure, onDoubt } = this.#parts;
     const { router, session } = dispatcher;

@@ -73,6 +73,7 @@ export class Renewer {
     const { dispatcher, board, pulse, hangBudgetMs } = this.#parts;
     const { router, session } = dispatcher;
     if (pulse.stalledMs > hangBudgetMs) return;
+    if (pulse.isPastLimit(nowMs)) return;
     const late = board.endingBefore(nowMs + session.leaseMs * (1 - LATE_FRACTION));
     if (late.length === 0) return;
     for (const link of router.links) {

@@ -2,7 +2,7 @@
  * Finds the longest hold, the longest wait and the stuck locks in the partitions of which this node is primary. The
  * times are on the log's clock, so they continue across a failover. A sweep proceeds in bounded steps.
  */
-import { isCompatible, LockMode } from '../../base/lock-mode.ts';
+import { LockMode } from '../../base/lock-mode.ts';
 import { displayKey, toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { KEY_LISTED_BYTES_MAX } from '../../protocol/lock-facts.ts';
 import type { StuckLockFacts } from '../../protocol/node-facts.ts';
@@ -13,8 +13,10 @@ import { holderFacts } from './lock-facts.ts';
 import { hasAuthoritativeLocks } from './lock-survey.ts';
 
 const NONE = -1;
-/** A lock is stuck if a request waits for a holder this old. The wait may be short, because waiters give up and retry. */
-const STUCK_MS = 60_000;
+/** A lock is stuck if one holder has blocked waiters for this long. */
+const STUCK_WAIT_MS = 60_000;
+/** It is also stuck after this long without waiters, because schedules and `tryLock` never wait. */
+const STUCK_HOLD_MS = 3_600_000;
 const STUCK_LOCKS_MAX = 5;
 const SWEEP_PERIOD_MS = 10_000;
 const VISITS_PER_STEP = 5000;
@@ -29,7 +31,7 @@ interface Ages<S> {
   stuck: S[];
 }
 
-type Swept = Ages<{ readonly id: number; readonly slot: number; readonly ms: number }>;
+type Swept = Ages<StuckLockFacts & { readonly id: number; readonly slot: number; readonly request: number }>;
 
 export class LockAges {
   readonly #context: NodeContext;
@@ -51,7 +53,7 @@ export class LockAges {
   /** Returns the result of the last sweep, which is current if one step covers all locks. */
   read(user: User | null): Ages<StuckLockFacts> {
     this.step();
-    const stuck = this.#last.stuck.flatMap(({ id, slot }) => this.#describe(id, slot, user) ?? []);
+    const stuck = this.#last.stuck.flatMap(({ id, request }) => this.#describe(id, request, user) ?? []);
     return { ...this.#last, stuck };
   }
 
@@ -74,19 +76,21 @@ export class LockAges {
   }
 
   #visit(partition: PartitionPrimary, request: number): void {
-    const { locks } = partition.state;
     const next = this.#next;
     const holdMs = heldMsOf(partition, request);
     const waitMs = waitedMsOf(partition, request);
-    const slot = locks.requests.lock(request);
-    const isNext = locks.isWaiting(request) && nextWaiterOf(partition, slot) === request;
-    if (holdMs <= next.holdMs && waitMs <= next.waitMs && !isNext) return;
-    if (this.#isIndefinite(partition, request)) return;
+    const times = stuckTimesOf(partition, request);
+    const last = next.stuck[STUCK_LOCKS_MAX - 1];
+    const isListed = times !== null && (last === undefined || worstFirst(times, last) < 0);
+    if ((holdMs <= next.holdMs && waitMs <= next.waitMs && !isListed) || this.#isIndefinite(partition, request)) return;
     next.holdMs = Math.max(next.holdMs, holdMs);
     next.waitMs = Math.max(next.waitMs, waitMs);
-    const ms = isNext ? heldMsOf(partition, blockerOf(partition, slot)) : 0;
-    if (ms < STUCK_MS || ms <= (next.stuck[STUCK_LOCKS_MAX - 1]?.ms ?? 0)) return;
-    next.stuck = [...next.stuck, { id: partition.id, slot, ms }].sort((a, b) => b.ms - a.ms).slice(0, STUCK_LOCKS_MAX);
+    if (!isListed) return;
+    const found = { ...times, id: partition.id, slot: partition.state.locks.requests.lock(request), request };
+    next.stuck = [...next.stuck, found]
+      .sort(worstFirst)
+      .filter((lock, _, all) => lock === all.find(({ id, slot }) => id === lock.id && slot === lock.slot))
+      .slice(0, STUCK_LOCKS_MAX);
   }
 
   /** Returns true if the request, or the holder that it waits for, is meant to hold its lock indefinitely. */
@@ -112,14 +116,12 @@ export class LockAges {
   }
 
   /** Describes a stuck lock, or returns null if it has passed on since the sweep. */
-  #describe(id: number, slot: number, user: User | null): StuckLockFacts | null {
+  #describe(id: number, holder: number, user: User | null): StuckLockFacts | null {
     const partition = this.#context.primaries[id];
-    if (!partition || partition.state.locks.next(slot) !== slot) return null;
-    const holder = blockerOf(partition, slot);
-    if (heldMsOf(partition, holder) < STUCK_MS) return null;
-    const { name, heldMs } = holderFacts(partition, holder);
-    const times = { heldMs, waitedMs: waitedMsOf(partition, nextWaiterOf(partition, slot)) };
-    const length = this.#copyKey(partition, slot);
+    const times = partition && stuckTimesOf(partition, holder);
+    if (!times) return null;
+    const { name } = holderFacts(partition, holder);
+    const length = this.#copyKey(partition, partition.state.locks.requests.lock(holder));
     const key = Buffer.from(this.#key.buffer, 0, Math.min(length, KEY_LISTED_BYTES_MAX));
     if (user !== null && !user.maySeeLocks(key)) return times;
     return { ...times, key: displayKey(key), key64: key.toString('base64'), holder: toDisplayText(name) };
@@ -129,29 +131,27 @@ export class LockAges {
 /** Returns how long a request has held its lock. It is 0 in the null mode, which blocks no other request. */
 function heldMsOf(partition: PartitionPrimary, request: number): number {
   const { requests } = partition.state.locks;
-  if (request === NONE || !requests.isGranted(request) || requests.mode(request) === LockMode.null) return 0;
+  if (!requests.isGranted(request) || requests.mode(request) === LockMode.null) return 0;
   return partition.logTimeMs() - requests.sinceMs(request);
 }
 
 function waitedMsOf(partition: PartitionPrimary, request: number): number {
   const { locks } = partition.state;
-  if (!locks.isWaiting(request)) return 0;
-  return partition.logTimeMs() - (locks.conversionOf(request)?.sinceMs ?? locks.requests.sinceMs(request));
+  return locks.isWaiting(request) ? partition.logTimeMs() - locks.waitingSinceMs(request) : 0;
 }
 
-/** Returns the first holder that blocks a lock's next waiter, or -1 if there is none. */
-function blockerOf(partition: PartitionPrimary, slot: number): number {
+/** Returns how long a request has held its lock and blocked others, or null if the lock is not stuck. */
+function stuckTimesOf(partition: PartitionPrimary, holder: number): StuckLockFacts | null {
   const { locks } = partition.state;
-  const waiter = nextWaiterOf(partition, slot);
-  let holder = waiter === NONE ? NONE : locks.firstGranted(slot);
-  for (; holder !== NONE; holder = locks.grantedAfter(holder)) {
-    if (holder === waiter || locks.requests.isAbandoned(holder)) continue;
-    if (locks.requests.permits(holder) > 0 || !isCompatible(locks.requests.mode(holder), locks.wantedMode(waiter)))
-      break;
-  }
-  return holder;
+  const heldMs = heldMsOf(partition, holder);
+  if (heldMs < STUCK_WAIT_MS) return null;
+  const slot = locks.requests.lock(holder);
+  const waiter = locks.firstConverting(slot) === NONE ? locks.firstWaiter(slot) : locks.firstConverting(slot);
+  const queuedMs = waiter !== NONE && locks.blocks(holder, waiter) ? waitedMsOf(partition, waiter) : 0;
+  const waitedMs = Math.max(queuedMs, locks.requests.retriedMs(holder, partition.logTimeMs()));
+  return waitedMs >= STUCK_WAIT_MS || heldMs >= STUCK_HOLD_MS ? { heldMs, waitedMs } : null;
 }
 
-function nextWaiterOf({ state: { locks } }: PartitionPrimary, slot: number): number {
-  return locks.firstConverting(slot) === NONE ? locks.firstWaiter(slot) : locks.firstConverting(slot);
+function worstFirst(a: StuckLockFacts, b: StuckLockFacts): number {
+  return b.waitedMs - a.waitedMs || b.heldMs - a.heldMs;
 }

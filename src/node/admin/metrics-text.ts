@@ -196,7 +196,7 @@ function writeLockAgeMetrics(out: Exposition, node: Node, user: User | null): vo
   const oldest = new Map(stuck.toReversed().map(({ key = '(hidden)', heldMs }) => [key, heldMs]));
   out.gauges(
     'keyval_lock_stuck_seconds',
-    'The hold times of the five oldest locks that block a request and have had the same holder for a minute.',
+    'The hold times of up to five locks that have blocked waiters for a minute or have been held for an hour.',
     [...oldest].map(([key, heldMs]) => [{ key }, heldMs / 1000]),
   );
 }

@@ -43,7 +43,6 @@ export class TestClock {
       atTurnEnd: (run) => void after(0, () => after(0, run)),
       pauses: { after: (_ms, run) => after(0, run) },
       holdDuring: (work) => void this.#hold(work),
-      onClosing: (closed) => void this.#timeOut(closed, crash),
     };
   }
 
@@ -89,10 +88,10 @@ export class TestClock {
   }
 
   /** Advances to the timeout of a closing client whose callbacks do not end. */
-  async #timeOut(closed: Promise<unknown>, crash: AbortSignal | undefined): Promise<void> {
+  async timeOut(closed: Promise<unknown>, crash: AbortSignal): Promise<void> {
     let isClosed = false;
     await this.#awaitInRealTime(closed.finally(() => (isClosed = true)));
-    for (let ms = 0; !isClosed && !crash?.aborted; ms = CLOSE_STEP_MS) await this.advance(ms);
+    for (let ms = 0; !isClosed && !crash.aborted; ms = CLOSE_STEP_MS) await this.advance(ms);
   }
 
   #wake(): void {

@@ -6,6 +6,7 @@ import { Prng } from '../../base/prng.ts';
 import { Turn } from '../../base/turn.ts';
 import { InlineWorkers } from '../../bulk/worker-pool.ts';
 import { Client } from '../../client/client.ts';
+import { runWithoutContext } from '../../client/connection/async-context.ts';
 import type { ClientPorts } from '../../client/connection/node-link.ts';
 import { waitForFirstConnection } from '../../client/first-connection.ts';
 import { type ConnectOptions, clientSettings } from '../../client/input/options.ts';
@@ -134,6 +135,12 @@ export class TestCluster implements AsyncDisposable {
     const settings = clientSettings([ADDRESS], options, `client-${this.#clients.size + 1}`);
     const client = new Client<V>(settings, this.#createPorts(crash.signal));
     this.#clients.set(client, crash);
+    const close = client.close.bind(client);
+    client.close = (limit?: { readonly timeoutMs?: number }): Promise<void> => {
+      const closed = crash.signal.aborted ? Promise.resolve() : close(limit);
+      runWithoutContext(() => void this.#clock.timeOut(closed, crash.signal));
+      return closed;
+    };
     await waitForFirstConnection(client, settings, options.signal);
     return client;
   }
@@ -156,7 +163,6 @@ export class TestCluster implements AsyncDisposable {
     const crash = this.#clients.get(client);
     if (crash === undefined) throw usage("crash: the argument must be a result of this cluster's client()");
     crash.abort();
-    client.close = (): Promise<void> => Promise.resolve();
     for (const [timer, owner] of this.#clock.periodic)
       if (owner instanceof Dispatcher && owner.ports.clock === client.dispatcher.ports.clock)
         this.#clock.periodic.delete(timer);

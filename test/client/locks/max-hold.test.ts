@@ -1,7 +1,8 @@
 /** Tests `maxHoldMs` on a simulated cluster. All times are virtual, and the clients' clocks drift. */
 import { once } from 'node:events';
 import type { Client } from '../../../src/index.ts';
-import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+import { setAside } from '../../node/support/conditions.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 const LIMIT = { maxHoldMs: 1000 };
 const EXCEEDED = { code: 'KV_LOCK_LOST', message: /exceeded maxHoldMs \(1000\)/ };
@@ -104,4 +105,37 @@ scenario('close() waits for the cleanup of a callback that has reached maxHoldMs
   await c.sleep(1200);
   await Promise.all([kv.close(), call]);
   t.is((await c.client.tryLock('a'))?.value, 'cleaned');
+});
+
+scenario(
+  'maxHoldMs signals in an outage, and the lock is free after the restart',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const kv = addHolder(c);
+    const lock = await kv.lock('a', LIMIT);
+    await lock.put('stored');
+    c.kill();
+    await t.throwsAsync(untilAborted(lock), EXCEEDED);
+    await c.sleep(300_000);
+    t.false(lock.held);
+    await c.start();
+    t.is((await kv.lock('a', LIMIT)).value, 'stored');
+    await t.notThrowsAsync(c.client.lock('a', { waitMs: 6000 }));
+  },
+);
+
+scenario('a full node passes a lock on after maxHoldMs', { memoryBytesMax: 2 ** 21 }, async (t, c) => {
+  const lock = await addHolder(c).lock('a', LIMIT);
+  const fill = async (): Promise<void> => {
+    for (let index = 0; index < 1000; index += 1) await c.client.put(`k${index}`, 'x'.repeat(20_000));
+  };
+  await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+  t.true(lock.held);
+  await t.notThrowsAsync(c.client.lock('a', { waitMs: 6000 }));
+});
+
+scenario('a lock passes on after maxHoldMs while its primary is sick', {}, async (t, c) => {
+  const lock = await addHolder(c).lock('a', LIMIT);
+  await Promise.all([setAside(c, c.primary, 150), c.client.lock('a', { waitMs: 7000 })]);
+  t.throws(() => lock.assertHeld(), EXCEEDED);
 });

@@ -364,3 +364,15 @@ test('maxHoldMs takes effect without timers while the renewal thread serves a bl
   t.false(lock.held);
   t.is(losses[0]?.cause, 'max-hold');
 });
+
+test("the renewal thread knows a re-entry's maxHoldMs only until that handle is released", async (t) => {
+  const { world, thread, lock } = await holder();
+  const nowMs = world.client.dispatcher.ports.clock.monotonicMs();
+  const inner = await world.client.lock('key', { within: lock, fetch: false, maxHoldMs: 5000 });
+  t.deepEqual(
+    [4999, 6000].map((ms) => thread.pulse.isPastLimit(nowMs + ms)),
+    [false, true],
+  );
+  await inner.release();
+  t.false(thread.pulse.isPastLimit(nowMs + 6000));
+});

@@ -192,3 +192,14 @@ test('the renewal thread reports a main-thread hang as soon as it exceeds hangBu
   await thread.world.pass(2);
   t.true(thread.pulse.stalledMs > BUDGET_MS);
 });
+
+test('the renewal thread renews nothing while a lock is past its maxHoldMs', async (t) => {
+  const thread = await Thread.on(t);
+  thread.attach(0);
+  thread.pulse.setLimit(thread.nowMs + 1);
+  await thread.pass(LATE_MS);
+  t.deepEqual(thread.world.end(A).asked(), []);
+  thread.pulse.setLimit(Number.POSITIVE_INFINITY);
+  await thread.pass(LOOK_MS);
+  t.is(thread.keep(A).opcode, 'KEEP');
+});

@@ -1,4 +1,6 @@
 /** Tests how the metrics and the status report old and stuck locks, on a simulated cluster. All times are virtual. */
+import { once } from 'node:events';
+import test from 'ava';
 import { statusText } from '../../../src/cli/commands/status.ts';
 import { upNodes } from '../../../src/client/admin/health.ts';
 import type { Survey } from '../../../src/http/status/survey.ts';
@@ -6,6 +8,7 @@ import { warningsOf } from '../../../src/http/status/warnings.ts';
 import { User } from '../../../src/node/access/user.ts';
 import { metricsText } from '../../../src/node/admin/metrics-text.ts';
 import type { Node } from '../../../src/node/node.ts';
+import { testCluster } from '../../../src/testing/index.ts';
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const ONE_NODE = { nodes: 1, replicas: 1, isObserved: false };
@@ -23,12 +26,12 @@ scenario('a stuck lock is named after a failover, until it passes on', {}, async
   await c.sleep(1000);
   t.deepEqual(agesOf(c).stuck, []);
   c.kill([c.primary]);
-  await c.sleep(40_000);
-  t.regex(metricsText(nodeOf(c)), /longest_hold_seconds [67]\d\b.*longest_wait_seconds [34]\d\b/s);
+  await c.sleep(70_000);
+  t.regex(metricsText(nodeOf(c)), /longest_hold_seconds (9|10)\d\b.*longest_wait_seconds [67]\d\b/s);
   t.deepEqual(stuckSeries(c), ['{key="report"}']);
   t.regex(
     statusText(await c.client.status(), null, 500),
-    /the lock 'report' has been held by worker-1 for [67]\d s, and the next request has waited [34]\d s; .*locks break/,
+    /the lock 'report' has been held by worker-1 for (9|10)\d s, and requests have waited for [67]\d s; .*locks break/,
   );
   t.true(nodeOf(c).isServing);
   await lock.release();
@@ -50,7 +53,7 @@ scenario('leaders, candidates, registrations and labelled locks have no age', ON
   t.deepEqual(agesOf(c), { holdMs: 0, waitMs: 0, stuck: [] });
 });
 
-scenario('the blocking holder is named for a conversion, a semaphore and a recent wait', ONE_NODE, async (t, c) => {
+scenario('the blocking holder is named for a conversion and a semaphore after a minute', ONE_NODE, async (t, c) => {
   const kv = c.sim.addClient({ name: 'blocker' }).client;
   const reader = await c.client.lock('shared', { mode: 'read' });
   await c.client.lock('shared', { mode: 'null' });
@@ -61,11 +64,35 @@ scenario('the blocking holder is named for a conversion, a semaphore and a recen
   void c.client.semaphore('gpu', 1).acquire();
   await c.sleep(1000);
   const { stuck, waitMs } = agesOf(c);
+  t.deepEqual(stuck, []);
+  await c.sleep(70_000);
   t.deepEqual(
-    stuck.map(({ key, holder }) => `${key} ${holder}`),
+    agesOf(c).stuck.map(({ key, holder }) => `${key} ${holder}`),
     ['shared blocker', 'gpu blocker'],
   );
   t.true(waitMs > 0 && waitMs < 2000);
+});
+
+scenario('a lock is stuck while waiters time out and retry, but not after one brief wait', ONE_NODE, async (t, c) => {
+  await c.sim.addClient({}).client.lock(['retried', 'once']);
+  const wait = (key: string) => t.throwsAsync(c.client.lock(key, { waitMs: 1 }), { code: 'KV_LOCK_BUSY' });
+  for (let tries = 0; tries < 9; tries += 1) await wait('retried').then(() => c.sleep(10_000));
+  await wait('once');
+  t.deepEqual(stuckSeries(c), ['{key="retried"}']);
+  await c.sleep(130_000);
+  t.is(stuckSeries(c), null);
+});
+
+test.serial('a hung scheduled run and a shared lock are each named once after an hour without waiters', async (t) => {
+  await using cluster = await testCluster({ callbackWaitMs: 0 });
+  const kv = await cluster.client();
+  const stuckKeys = async () => upNodes(await kv.status())[0]?.stuckLocks?.map(({ key }) => key);
+  kv.schedule('job', { everyMs: 1000 }, ({ signal }) => once(signal, 'abort')).catch(() => undefined);
+  for (const reader of [kv, await cluster.client()]) await reader.lock('shared', { mode: 'read' });
+  await cluster.advance(3_500_000);
+  t.is(await stuckKeys(), undefined);
+  await cluster.advance(200_000);
+  t.deepEqual(await stuckKeys(), ['shared', 'job']);
 });
 
 scenario(

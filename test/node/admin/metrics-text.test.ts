@@ -109,7 +109,7 @@ needs('promtool')('the alert for a stuck lock names it across a failover, and ig
     series: `keyval_lock_stuck_seconds{job="keyval",instance="${instance}",key="${key}"}`,
     values,
   });
-  const summary = 'The lock report has been held for 7m 0s and blocks other requests. keyval status names its holder.';
+  const summary = 'The lock report has been held for 7m 0s and may be stuck. keyval status names its key and holder.';
   const alert = { exp_labels: { job: 'keyval', key: 'report', severity: 'warning' }, exp_annotations: { summary } };
   const run = {
     interval: '1m',
