@@ -402,7 +402,7 @@ export class ClusterAdmin {
           `${what} proposed, but the cluster did not confirm the change before the deadline`,
         );
       }
-      await delay(ports.timers, POLL_MS);
+      await delay(ports.timers.pauses ?? ports.timers, POLL_MS);
     }
   }
 
