@@ -564,6 +564,7 @@ export function captureStack<T extends object>(target: T, callee: (...args: neve
 export function withCaller<E>(error: E): E {
   if (!(error instanceof KeyvalError)) return error;
   const copy = withStackLimit(0, () => new KeyvalError(error.code, error.message, { cause: error.cause }));
+  Object.setPrototypeOf(copy, Object.getPrototypeOf(error));
   return withReason(captureStack(Object.assign(copy, error), withCaller), reasonOf(error));
 }
 
@@ -571,7 +572,7 @@ export function withCaller<E>(error: E): E {
 export function rejectWithCaller(resolve: (result: never) => void, error: unknown): void {
   const then = (link: () => void, reject: (error: unknown) => void): unknown =>
     Promise.resolve()
-      .then(() => reject(withCaller(error)))
+      .then(() => reject(error instanceof DOMException ? captureStack(error) : withCaller(error)))
       .then(link); // This call has no effect, but V8 follows it to the pending promise.
   resolve({ then } as never);
 }

@@ -1,8 +1,8 @@
 /**
  * Publishes the application's calls on the tracing channel `keyval:call`, and implements the `traceCalls` option. With
- * either, the application gets proxies of the client and its handles. The methods run on the originals, so the library's
- * own steps are never traced. Other clients have no overhead.
+ * either, the client and the handles that it returns get wrappers as own methods. Other clients have no overhead.
  */
+import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import { captureStack, KeyvalError, withCaller } from '../errors.ts';
 import { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -40,7 +40,7 @@ interface Call {
 const CLIENT: Kind = [
   '',
   `get getEntry getMany put set delete deleteMany getAndDelete cas incr expire touch digest locate deletePrefix clear
-   publish subscribe mirror lock tryLock withLock register lead oncePer cached schedule distribute`,
+   publish subscribe mirror lock tryLock withLock register lead oncePer cached schedule distribute getEntryUnordered`,
   'batch atomic transaction load ping status connections close',
 ];
 const ADMIN = `views members partitions transfer changeSettings removeMember loadFromStore recover reform locks
@@ -61,39 +61,51 @@ const KINDS = new Map<unknown, Kind>([
   [Mirror, ['mirror.', '', 'sync close']],
   [WebLockManager, ['locks.', 'request', 'query']],
   [ClusterAdmin, ['admin.', 'lock breakLock removeSchedule', ADMIN]],
-  [SharedVine, ['vine.', 'get set gossip delete', 'keys members ready end']],
+  [SharedVine, ['vine.', 'get set gossip delete once', 'keys members ready end']],
 ]);
 /** The methods that return an async iterable. Each loop over it is one span. */
-const LOOPS = new Set(['scan', 'range', 'watch', 'leaders', 'export', 'exportPartition', 'check']);
+const LOOPS = ['scan', 'range', 'watch', 'leaders', 'export', 'exportPartition', 'check'];
+/** The methods that return a handle and have no span. */
+const FACTORIES = 'namespace semaphore barrier latch rateLimiter lockManager admin adapterView'.split(' ');
 /** These calls can last as long as the process, so each run of their callback starts a trace. */
-const LONG_LIVED = new Set(['lead', 'schedule', 'distribute']);
+const LONG_LIVED = ['lead', 'schedule', 'distribute'];
+const ALIASES: Readonly<Record<string, string>> = { set: 'put', getEntryUnordered: 'getEntry' };
 
 const channel = tracingChannel('keyval:call');
-/** The proxy of each object. A proxy maps to itself. */
-const proxies: WeakMap<object, object> = new WeakMap();
-/** The errors that already include a call site, so that nested calls report only the innermost. */
-const annotatedErrors: WeakSet<KeyvalError> = new WeakSet();
+/** The call that the library is working on. Until it ends, its steps on the same client are not traced. */
+const running: AsyncLocalStorage<{ call: Call | null }> = new AsyncLocalStorage();
+/** The objects that have their wrappers, and the errors that include a call site. */
+const traced: WeakSet<object> = new WeakSet();
 
-/** Returns the object through which the application uses `client`. */
-export function traceClient<T extends object>(client: T, settings: Call['settings']): T {
-  if (!settings.traceCalls && !channel.hasSubscribers) return client;
-  return wrap(client, { settings, name: 'connect', key: null }, CLIENT);
+/** Wraps the methods of `client` if it has `traceCalls` or the channel has subscribers. */
+export function traceClient(client: object, settings: Call['settings']): void {
+  if (settings.traceCalls || channel.hasSubscribers) wrap(client, { settings, name: 'connect', key: null }, CLIENT);
 }
 
 /** Runs a call as one span. With `traceCalls`, its errors include the stack of the caller of `callee`. */
-export function traceCall(call: Call, callee: Method, run: () => unknown): Promise<unknown> {
+export function traceCall(call: Call, callee: Method, run: () => unknown): unknown {
   const annotate = annotator(call, callee);
-  const traced: Promise<unknown> = publish(call, run).then(
-    (result) => {
-      if (call.name !== 'batch') return wrap(result, call);
-      return (result as BatchResult<unknown>[]).map((one) => (one.ok ? one : { ...one, error: annotate(one.error) }));
+  let result: unknown;
+  const span = publish(call, () => {
+    result = run();
+    return result instanceof Promise ? Promise.prototype.then.call(result) : Promise.resolve();
+  });
+  // The drain observes who awaits the promise of `close`, so the application must get the original.
+  if (!(result instanceof Promise) || call.name === 'close' || call.name === 'dispose') {
+    span.catch(ignore);
+    return result;
+  }
+  const ended: Promise<unknown> = span.then(
+    (value) => {
+      if (call.name !== 'batch') return wrap(value, call);
+      return (value as BatchResult<unknown>[]).map((one) => (one.ok ? one : { ...one, error: annotate(one.error) }));
     },
     (error) => {
-      if (call.name.startsWith('tx.')) traced.catch(ignore); // A transaction's callback may abandon a read.
+      if (call.name.startsWith('tx.')) ended.catch(ignore); // A transaction's callback may abandon a read.
       throw annotate(error);
     },
   );
-  return traced;
+  return ended;
 }
 
 function publish({ settings, name, key }: Call, run: () => unknown, root = false): Promise<unknown> {
@@ -103,57 +115,56 @@ function publish({ settings, name, key }: Call, run: () => unknown, root = false
   return channel.tracePromise(run as () => Promise<unknown>, { name, attributes, key, root });
 }
 
-/** Returns the proxy of a handle that `origin` has created, and any other value unchanged. */
-function wrap<T>(target: T, origin: Call, kind: Kind | undefined = KINDS.get(target?.constructor)): T {
-  if (kind === undefined || typeof target !== 'object' || target === null) return target;
-  if (proxies.has(target)) return proxies.get(target) as T;
-  const scope = target instanceof Namespace ? target.scope : origin.scope;
-  const owner = { ...origin, scope, key: target instanceof Lock ? target.grant.key : origin.key };
-  const methods = new Map<unknown, Method>();
-  const proxy = new Proxy(target, {
-    get(_, property): unknown {
-      const value: unknown = Reflect.get(target, property);
-      if (property === 'locks' && Array.isArray(value)) return value.map((lock) => wrap(lock, owner));
-      if (typeof value !== 'function') return property === 'locks' || property === 'vine' ? wrap(value, owner) : value;
-      if (property === 'constructor') return value;
-      // An own method of a class instance is the application's replacement, such as a spy that calls the original.
-      if (Object.hasOwn(target, property) && target.constructor !== Object)
-        return new Proxy(value, { apply: (mock, _self, args) => Reflect.apply(mock, target, args) });
-      if (!methods.has(value)) methods.set(value, wrapMethod(target, property, value as Method, owner, kind));
-      return methods.get(value);
-    },
-  });
-  proxies.set(target, proxy).set(proxy, proxy);
-  return proxy;
+/** Runs the library's side of `call`. A resource may inherit the context, so the mark ends with the call. */
+function runInside(call: Call, run: () => unknown): unknown {
+  const mark: { call: Call | null } = { call };
+  const end = (): void => void Object.assign(mark, { call: null });
+  const result = running.run(mark, run);
+  if (result?.constructor === Promise) return (result as Promise<unknown>).finally(end);
+  end();
+  return result;
 }
 
-function wrapMethod(target: object, property: string | symbol, method: Method, owner: Call, kind: Kind): Method {
-  if (property === 'handleOf') return method.bind(target); // The option `within` needs the original lock.
-  if (property === Symbol.asyncIterator) return () => wrapLoop(method.call(target) as AsyncIterator<unknown>, owner);
-  const [prefix, ...lists] = kind;
-  const verb = property === Symbol.asyncDispose ? 'dispose' : String(property);
-  const [isKeyed, isOther] = lists.map((list) => list.split(/\s+/).includes(verb));
-  const isOperation = isKeyed || isOther || verb === 'dispose';
-  const name = prefix + verb === 'set' ? 'put' : prefix + verb;
-  return function traced(...args): unknown {
-    const scope = name === 'tx.in' ? (args[0] as Namespace | undefined)?.scope : owner.scope;
-    const hasKey = isKeyed || (kind === CLIENT && !isOperation);
-    const call = { ...owner, name, scope, key: hasKey ? keyOf(args[0], scope) : kind === CLIENT ? null : owner.key };
-    // Without a quorum, a write to the vine is not awaited.
-    const quorumAt = name === 'vine.delete' ? 1 : name === 'vine.set' || name === 'vine.gossip' ? 2 : 0;
-    if (!isOperation || (quorumAt > 0 && args[quorumAt] === undefined)) {
-      const result = method.apply(target, args);
-      if (!LOOPS.has(name) || result instanceof Watch) return wrap(result, call);
-      return 'next' in (result as object)
-        ? wrapLoop(result as AsyncIterator<unknown>, call)
-        : wrap(result, call, CLIENT);
-    }
+/** Replaces a method of `target`, if it exists, with `wrapper`, which receives the original. */
+function replace(target: object, name: PropertyKey, wrapper: (method: Method) => Method): void {
+  const method: unknown = Reflect.get(target, name);
+  if (typeof method !== 'function') return;
+  Object.defineProperty(target, name, { value: wrapper(method.bind(target)), configurable: true, writable: true });
+}
+
+/** Wraps the methods of `target` if it is a handle, which `origin` has created, and returns it. */
+function wrap<T>(target: T, origin: Call, kind: Kind | undefined = KINDS.get(target?.constructor)): T {
+  if (kind === undefined || typeof target !== 'object' || target === null || traced.has(target)) return target;
+  traced.add(target);
+  const scope = target instanceof Namespace ? target.scope : origin.scope;
+  const key = target instanceof Lock ? target.grant.key : origin.key;
+  const owner = { ...origin, scope, key: kind === CLIENT ? null : key };
+  const [prefix, keyed, others] = kind;
+  const unkeyed = [...others.split(/\s+/), 'dispose', 'in'];
+  for (const verb of new Set([...keyed.split(/\s+/), ...unkeyed, ...(kind === CLIENT ? [...LOOPS, ...FACTORIES] : [])]))
+    replace(target, verb === 'dispose' ? Symbol.asyncDispose : verb, (method) =>
+      wrapMethod(method, { ...owner, name: ALIASES[prefix + verb] ?? prefix + verb }, !unkeyed.includes(verb)),
+    );
+  if (target instanceof LockGroup) for (const lock of target.locks) wrap(lock, owner);
+  for (const name of kind === CLIENT ? ['locks', 'vine'] : []) {
+    const get = (): unknown => wrap(Reflect.get(Object.getPrototypeOf(target), name, target), owner);
+    if (name in target) Object.defineProperty(target, name, { get, configurable: true });
+  }
+  return target;
+}
+
+function wrapMethod(method: Method, base: Call, isKeyed: boolean): Method {
+  const { name, settings } = base;
+  return function wrapper(...args): unknown {
+    const addsListener = name === 'vine.once' && typeof args.at(-1) === 'function';
+    if (addsListener || running.getStore()?.call?.settings === settings) return method(...args);
+    const scope = name === 'tx.in' ? (args[0] as Namespace | undefined)?.scope : base.scope;
+    const call = { ...base, scope, key: isKeyed ? keyOf(args[name === 'vine.once' ? 1 : 0], scope) : base.key };
     const given = args.map((one) => (typeof one === 'function' ? wrapCallback(one as Method, call) : one));
-    if (name !== 'close' && name !== 'dispose') return traceCall(call, traced, () => method.apply(target, given));
-    // The drain observes who awaits this promise, so the application must get the original.
-    const closing = method.apply(target, args);
-    publish(call, () => Promise.prototype.then.call(closing)).catch(ignore);
-    return closing;
+    const run = (): unknown => runInside(call, () => method(...given));
+    if (LOOPS.includes(name)) return wrapLoop(wrap(run() as object, call), call);
+    if (name === 'adapterView') return wrap(run(), call, CLIENT);
+    return FACTORIES.includes(name) || name === 'tx.in' ? wrap(run(), call) : traceCall(call, wrapper, run);
   };
 }
 
@@ -168,30 +179,31 @@ function keyOf(given: unknown, scope: Call['scope']): unknown {
 
 function wrapCallback(callback: Method, call: Call): Method {
   const kind: Kind | undefined = call.name === 'lead' ? ['leadership.', '', 'update'] : undefined;
-  const run: Method = (...args) => callback(...args.map((one) => wrap(one, call, kind)));
-  if (!LONG_LIVED.has(call.name)) return run;
+  const run: Method = (...args) => running.run({ call: null }, callback, ...args.map((one) => wrap(one, call, kind)));
+  if (!LONG_LIVED.includes(call.name)) return run;
   return (...args) => publish({ ...call, name: `${call.name}.run` }, async () => run(...args), true);
 }
 
-/** Returns an iterator whose span lasts from its first step until it ends. */
-function wrapLoop(iterator: AsyncIterator<unknown>, call: Call): AsyncIterableIterator<unknown> {
+/** Gives an iterator, or each iterator of an iterable, a span that lasts from its first step until it ends. */
+function wrapLoop(loop: object, call: Call): object {
+  if (!('next' in loop))
+    replace(loop, Symbol.asyncIterator, (open) => () => wrapLoop(runInside(call, open) as object, call));
   const span = Promise.withResolvers<void>();
-  span.promise.catch(ignore);
-  let needsSpan = LOOPS.has(call.name);
-  const step = async (verb: 'next' | 'return'): Promise<IteratorResult<unknown>> => {
-    const annotate = annotator(call, step as Method);
-    if (needsSpan) publish(call, () => span.promise).catch(ignore);
-    needsSpan = false;
-    try {
-      const result = (await iterator[verb]?.()) ?? { done: true, value: undefined };
-      if (result.done) span.resolve();
-      return result;
-    } catch (error) {
-      span.reject(error);
-      throw annotate(error);
-    }
-  };
-  const loop = { next: () => step('next'), return: () => step('return'), [Symbol.asyncIterator]: () => loop };
+  let published: Promise<unknown> | undefined;
+  const wrapStep = (method: Method): Method =>
+    async function step(...args) {
+      const annotate = annotator(call, step);
+      published ??= publish(call, () => span.promise).catch(ignore);
+      try {
+        const result = (await runInside(call, () => method(...args))) as IteratorResult<unknown>;
+        if (result.done) span.resolve();
+        return result;
+      } catch (error) {
+        span.reject(error);
+        throw annotate(error);
+      }
+    };
+  for (const verb of ['next', 'return', 'throw']) replace(loop, verb, wrapStep);
   return loop;
 }
 
@@ -199,11 +211,11 @@ function wrapLoop(iterator: AsyncIterator<unknown>, call: Call): AsyncIterableIt
 function annotator({ settings }: Call, callee: Method): (error: unknown) => unknown {
   const site = settings.traceCalls ? captureStack({ stack: '' }, callee) : null;
   return (error) => {
-    if (site === null || !(error instanceof KeyvalError) || annotatedErrors.has(error)) return error;
+    if (site === null || !(error instanceof KeyvalError) || traced.has(error)) return error;
     const copy = withCaller(error);
     const frames = [site, error].map(({ stack }) => /\n +at .*/s.exec(stack ?? '')?.[0] ?? '');
     copy.stack = `${error.name}: ${error.message}${frames.join('')}`;
-    annotatedErrors.add(copy);
+    traced.add(copy);
     return copy;
   };
 }

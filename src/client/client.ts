@@ -151,8 +151,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     this.#codec = settings.codec;
     this.#bulk = new BulkLoader(this.#core.dispatcher);
     // Views, extra sessions and a node's own clients are given their flows, and the application never calls them.
-    // biome-ignore lint/correctness/noConstructorReturn: a traced client is a proxy, however it is created.
-    if (shared.flows === undefined) return traceClient(this, settings);
+    if (shared.flows === undefined) traceClient(this, settings);
   }
 
   /**

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import test from 'ava';
+import { Connection } from '../../src/adapters/connection.ts';
 import { connect } from '../../src/index.ts';
 import { readyNode } from '../helpers/node.ts';
 
@@ -66,4 +67,22 @@ test.serial("with traceCalls, a batch's errors include the caller even if the ch
   const countText = () => kv.batch([{ incr: 'text' }]);
   const [result] = await countText();
   t.regex(result?.ok === false ? `${result.error.stack}` : '', /countText/);
+});
+
+test.serial('the tracing channel publishes the requests of adapters, and vine calls without a quorum', async (t) => {
+  const { address } = await readyNode(t);
+  const started: unknown[] = [];
+  tracingChannel('keyval:call').start.subscribe((call) => started.push(call));
+  await using kv = await connect(address, { timeoutMs: 60_000, connectTimeoutMs: 60_000 });
+  const view = await new Connection('store', kv, {}).open();
+  await view.getAndDelete('session');
+  kv.vine.once('data', 'flag', () => {});
+  const next = kv.vine.once('data', 'flag');
+  await kv.vine.ready();
+  t.is(kv.vine.set('flag', 1), kv.vine);
+  t.is(await next, 1);
+  t.deepEqual(
+    (started as { name: string; key: unknown }[]).map(({ name, key }) => `${name} ${key}`),
+    ['connect null', 'getAndDelete session', 'vine.once flag', 'vine.ready null', 'vine.set flag'],
+  );
 });

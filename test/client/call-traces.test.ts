@@ -1,10 +1,9 @@
 /** An error's stack includes the function that awaits the call, and with `traceCalls` the one that made it. */
 import { mock } from 'node:test';
-import { types } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
 import type { Client } from '../../src/client.ts';
-import { KeyvalError } from '../../src/errors.ts';
+import { KeyvalError, withCaller } from '../../src/errors.ts';
 import { FileNode } from '../helpers/node.ts';
 
 const server = new FileNode();
@@ -106,7 +105,7 @@ test.serial('without traceCalls, a call that succeeds captures no stack trace', 
   await kv.put('a', '1');
   await kv.withLock('b', () => kv.get('a'));
   t.is(taken, 0);
-  t.false(types.isProxy(kv));
+  t.false(Object.hasOwn(kv, 'get'));
 });
 
 test('with traceCalls, the stack includes a caller that does not await the call', async (t) => {
@@ -122,11 +121,54 @@ test('a spy on a method of a traced client can call the original', async (t) => 
   t.is(spy.mock.callCount(), 1);
 });
 
-test('failed writes of one key are rejected in the order of their calls', async (t) => {
+test('a traced client and its handles retain their identity and work with the members of their prototypes', async (t) => {
+  const kv = await client(t, true);
+  t.is(await Object.getPrototypeOf(kv).get.call(kv, 'identity'), null);
+  const listener = mock.fn();
+  t.is(kv.once('connected', listener), kv);
+  kv.emit('connected');
+  t.is(listener.mock.calls[0]?.this, kv);
+  await using group = await kv.lock(['identity']);
+  t.is(group.locks, group.locks);
+  t.true(Reflect.get(Object.getPrototypeOf(group.locks[0]), 'held', group.locks[0]));
+  t.is(Object.assign(kv, { listener }).listener, listener);
+});
+
+test('the AbortError of a stolen Web Lock names the caller and is the reason of its signal', async (t) => {
+  const kv = await client(t, false);
+  let signal: AbortSignal | undefined;
+  let theft: Promise<unknown> | undefined;
+  async function victim(): Promise<void> {
+    await kv.locks.request('stolen', (lock) => {
+      signal = lock?.signal;
+      theft = kv.locks.request('stolen', { steal: true }, () => {});
+      return theft;
+    });
+  }
+  const error = await victim().catch((reason) => reason);
+  await theft;
+  t.is(error, signal?.reason);
+  t.regex(error.stack, /^AbortError: .*async victim/s);
+});
+
+test('the copy of a shared error has its class, cause and fields', (t) => {
+  class OwnError extends KeyvalError {
+    readonly detail = 1;
+  }
+  const copy = withCaller(new OwnError('KV_CLOSED', 'closed', { cause: 'why' }));
+  t.true(copy instanceof OwnError);
+  t.like(copy, { detail: 1, cause: 'why', message: 'closed' });
+});
+
+test('failed and successful calls for one key settle in the order of their calls', async (t) => {
   const kv = await client(t, false);
   const order: number[] = [];
-  await Promise.all([0, 1, 2].map((n) => kv.put('ordered', '1', { ifRevision: 7n }).catch(() => order.push(n))));
-  t.deepEqual(order, [0, 1, 2]);
+  await kv.put('ordered', 'text');
+  const round = (): Promise<unknown>[] => [kv.incr('ordered'), kv.put('ordered', 'text'), kv.get('ordered')];
+  const calls = [...round(), ...round(), kv.incr('ordered'), kv.getMany(['ordered'])];
+  const record = (index: number) => () => order.push(index);
+  await Promise.all(calls.map((call, index) => call.then(record(index), record(index))));
+  t.deepEqual(order, [...calls.keys()]);
 });
 
 test.serial('a failed call respects Error.stackTraceLimit and leaves it unchanged', async (t) => {

@@ -219,6 +219,8 @@ test.serial('each method publishes one span with its full key, and none for its 
       [method],
       name,
     );
+    if (method === 'lead' || method === 'schedule' || method === 'distribute')
+      t.like(started[1], { name: `${method}.run`, key: spans[0]?.key, root: true });
     if (unkeyed.test(name) || /^(ClusterAdmin|WebLockManager|Client.close)/.test(name)) continue;
     t.is([spans[0]?.key].flat()[0], `${type === 'Client' || type === 'SharedVine' ? '' : 'p/'}{${name}}`);
   }

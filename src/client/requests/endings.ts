@@ -19,6 +19,8 @@ export class Endings {
   readonly #order: CallOrder;
   /** The number of requests that have been submitted and have not completed yet. */
   active = 0;
+  /** The number of completed requests whose promises have not settled yet. */
+  #settling = 0;
 
   constructor(
     session: Session,
@@ -38,7 +40,16 @@ export class Endings {
     this.forget(operation, true);
     if (operation.done) return;
     operation.done = true;
-    operation.resolve(result);
+    if (this.#settling > 0 && operation.caller !== null) void this.#settleInOrder(operation.resolve, result);
+    else operation.resolve(result);
+  }
+
+  /** Takes the two microtasks of `rejectWithCaller`, so that a success never overtakes an earlier failure. */
+  async #settleInOrder(resolve?: Operation['resolve'], result?: unknown): Promise<void> {
+    this.#settling += 1;
+    await Promise.resolve().then();
+    this.#settling -= 1;
+    resolve?.(result);
   }
 
   /**
@@ -59,7 +70,10 @@ export class Endings {
       const named = namesFirstKey(operation, error) ? withKeyInMessage(error, key) : error;
       return error.code === 'KV_FENCED' && fence !== null ? withLocksInMessage(named, locksOf(fence)) : named;
     });
-    if (operation.caller !== null) rejectWithCaller(operation.caller, failure);
+    if (operation.caller !== null) {
+      rejectWithCaller(operation.caller, failure);
+      void this.#settleInOrder();
+    }
     operation.reject(failure); // The drain may be observing this function.
   }
 

@@ -180,7 +180,7 @@ export class WebLockRequest {
   }
 
   #lose(error: DOMException): void {
-    this.#result.reject(error);
+    rejectWithCaller(this.#result.resolve, error);
     runWithoutContext(() => this.#loss.abort(error));
   }
 
