@@ -2,11 +2,11 @@
  * Publishes the application's calls on the tracing channel `keyval:call`, and implements the `traceCalls` option. With
  * either, the client and the handles that it returns get wrappers as own methods. Other clients have no overhead.
  */
-import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import { captureStack, KeyvalError, withCaller } from '../errors.ts';
 import { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
+import { insideCall, runOutsideCall } from './connection/async-context.ts';
 import type { ClientSettings } from './input/options.ts';
 import { Lock } from './locks/lock.ts';
 import { LockGroup } from './locks/lock-group.ts';
@@ -72,8 +72,6 @@ const LONG_LIVED = ['lead', 'schedule', 'distribute'];
 const ALIASES: Readonly<Record<string, string>> = { set: 'put', getEntryUnordered: 'getEntry' };
 
 const channel = tracingChannel('keyval:call');
-/** The call that the library is working on. Until it ends, its steps on the same client are not traced. */
-const running: AsyncLocalStorage<{ call: Call | null }> = new AsyncLocalStorage();
 /** The objects that have their wrappers, and the errors that include a call site. */
 const traced: WeakSet<object> = new WeakSet();
 
@@ -117,9 +115,9 @@ function publish({ settings, name, key }: Call, run: () => unknown, root = false
 
 /** Runs the library's side of `call`. A resource may inherit the context, so the mark ends with the call. */
 function runInside(call: Call, run: () => unknown): unknown {
-  const mark: { call: Call | null } = { call };
-  const end = (): void => void Object.assign(mark, { call: null });
-  const result = running.run(mark, run);
+  const mark: { client?: object } = { client: call.settings };
+  const end = (): boolean => delete mark.client;
+  const result = insideCall.run(mark, run);
   if (result?.constructor === Promise) return (result as Promise<unknown>).finally(end);
   end();
   return result;
@@ -157,7 +155,7 @@ function wrapMethod(method: Method, base: Call, isKeyed: boolean): Method {
   const { name, settings } = base;
   return function wrapper(...args): unknown {
     const addsListener = name === 'vine.once' && typeof args.at(-1) === 'function';
-    if (addsListener || running.getStore()?.call?.settings === settings) return method(...args);
+    if (addsListener || insideCall.getStore()?.client === settings) return method(...args);
     const scope = name === 'tx.in' ? (args[0] as Namespace | undefined)?.scope : base.scope;
     const call = { ...base, scope, key: isKeyed ? keyOf(args[name === 'vine.once' ? 1 : 0], scope) : base.key };
     const given = args.map((one) => (typeof one === 'function' ? wrapCallback(one as Method, call) : one));
@@ -179,7 +177,7 @@ function keyOf(given: unknown, scope: Call['scope']): unknown {
 
 function wrapCallback(callback: Method, call: Call): Method {
   const kind: Kind | undefined = call.name === 'lead' ? ['leadership.', '', 'update'] : undefined;
-  const run: Method = (...args) => running.run({ call: null }, callback, ...args.map((one) => wrap(one, call, kind)));
+  const run: Method = (...args) => runOutsideCall(() => callback(...args.map((one) => wrap(one, call, kind))));
   if (!LONG_LIVED.includes(call.name)) return run;
   return (...args) => publish({ ...call, name: `${call.name}.run` }, async () => run(...args), true);
 }
@@ -189,11 +187,12 @@ function wrapLoop(loop: object, call: Call): object {
   if (!('next' in loop))
     replace(loop, Symbol.asyncIterator, (open) => () => wrapLoop(runInside(call, open) as object, call));
   const span = Promise.withResolvers<void>();
-  let published: Promise<unknown> | undefined;
+  let hasSpan = false;
   const wrapStep = (method: Method): Method =>
     async function step(...args) {
       const annotate = annotator(call, step);
-      published ??= publish(call, () => span.promise).catch(ignore);
+      if (!hasSpan) publish(call, () => span.promise).catch(ignore);
+      hasSpan = true;
       try {
         const result = (await runInside(call, () => method(...args))) as IteratorResult<unknown>;
         if (result.done) span.resolve();

@@ -86,3 +86,13 @@ test.serial('the tracing channel publishes the requests of adapters, and vine ca
     ['connect null', 'getAndDelete session', 'vine.once flag', 'vine.ready null', 'vine.set flag'],
   );
 });
+
+test.serial("the tracing channel publishes the calls that a schema's validator makes", async (t) => {
+  const { address } = await readyNode(t);
+  const started: unknown[] = [];
+  tracingChannel('keyval:call').start.subscribe((call) => started.push((call as { name: string }).name));
+  await using kv = await connect(address, { timeoutMs: 60_000, connectTimeoutMs: 60_000 });
+  const validate = (value: unknown) => kv.get('allowed').then(() => ({ value }));
+  await kv.namespace('p/', { schema: { '~standard': { version: 1, vendor: 'test', validate } } }).put('key', 'text');
+  t.deepEqual(started, ['connect', 'put', 'get']);
+});

@@ -236,29 +236,35 @@ for (const fault of [
   'an outage',
   'a bad option',
 ])
-  test.serial(`after ${fault}, the error of each concurrent call names the function that awaits it`, async (t) => {
-    const { node, kv, runs } = await prepare(t);
-    const abort = new AbortController();
-    const timeoutMs = { 'an outage': 20, 'a bad option': -1 }[fault] ?? 60_000;
-    if (fault === 'an earlier close') await kv.close();
-    if (fault === 'an earlier abort') abort.abort();
-    if (fault === 'an outage') await node.close();
-    const errors = new Map<string, Error>();
-    const calls = [...runs].map(([name, run]) => {
-      const caller = async (): Promise<void> => void (await run({ timeoutMs, signal: abort.signal }));
-      Object.defineProperty(caller, 'name', { value: `<${name}>` });
-      return caller().catch((error) => errors.set(name, error));
-    });
-    if (fault === 'a later abort') abort.abort();
-    if (fault === 'an outage') await calls[0];
-    if (fault === 'an outage' || fault === 'a later close') await kv.destroy();
-    await Promise.all(calls);
-    const unnamed = [...errors].filter(([name, { stack }]) => !stack?.includes(`<${name}>`));
-    t.deepEqual(
-      unnamed.map(([name, { stack }]) => `${name}: ${stack}`),
-      [],
+  for (const isTraced of [false, true])
+    test.serial(
+      `after ${fault}, the error of each concurrent ${isTraced ? 'traced ' : ''}call names the function that awaits it`,
+      async (t) => {
+        if (isTraced) tracingChannel('keyval:call').start.subscribe(nothing);
+        t.teardown(() => void tracingChannel('keyval:call').start.unsubscribe(nothing));
+        const { node, kv, runs } = await prepare(t);
+        const abort = new AbortController();
+        const timeoutMs = { 'an outage': 20, 'a bad option': -1 }[fault] ?? 60_000;
+        if (fault === 'an earlier close') await kv.close();
+        if (fault === 'an earlier abort') abort.abort();
+        if (fault === 'an outage') await node.close();
+        const errors = new Map<string, Error>();
+        const calls = [...runs].map(([name, run]) => {
+          const caller = async (): Promise<void> => void (await run({ timeoutMs, signal: abort.signal }));
+          Object.defineProperty(caller, 'name', { value: `<${name}>` });
+          return caller().catch((error) => errors.set(name, error));
+        });
+        if (fault === 'a later abort') abort.abort();
+        if (fault === 'an outage') await calls[0];
+        if (fault === 'an outage' || fault === 'a later close') await kv.destroy();
+        await Promise.all(calls);
+        const unnamed = [...errors].filter(([name, { stack }]) => !stack?.includes(`<${name}>`));
+        t.deepEqual(
+          unnamed.map(([name, { stack }]) => `${name}: ${stack}`),
+          [],
+        );
+        t.true(errors.has('Client.lock'));
+        // Requests that were sent before a close can still succeed.
+        if (fault !== 'a later close') t.true(errors.size > runs.size / 2);
+      },
     );
-    t.true(errors.has('Client.lock'));
-    // Requests that were sent before a close can still succeed.
-    if (fault !== 'a later close') t.true(errors.size > runs.size / 2);
-  });

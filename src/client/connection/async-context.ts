@@ -2,7 +2,7 @@
  * Separates a client's shared resources from the async context of its callers. A socket or timer inherits the
  * `AsyncLocalStorage` stores of the request that creates it. It would retain them, and show them to unrelated callbacks.
  */
-import { AsyncResource } from 'node:async_hooks';
+import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import type { Codec } from '../input/codecs.ts';
 import type { ClientPorts } from './node-link.ts';
 
@@ -15,6 +15,14 @@ for (const key of Object.getOwnPropertySymbols(root))
 export function runWithoutContext<T>(callback: () => T): T {
   // Before Node.js 24, `enterWith` changes the current resource, so each callback gets its own.
   return root.runInAsyncScope(() => new AsyncResource('keyval').runInAsyncScope(callback));
+}
+
+/** Identifies the traced client whose call is in progress, so that the steps of that call publish no spans. */
+export const insideCall: AsyncLocalStorage<{ client?: object }> = new AsyncLocalStorage();
+
+/** Runs the application's code on behalf of a call, so that its own calls are traced. */
+export function runOutsideCall<T>(callback: () => T): T {
+  return insideCall.getStore() === undefined ? callback() : insideCall.run({}, callback);
 }
 
 /** Returns ports whose sockets, timers and signal handlers have no async context. */

@@ -1,7 +1,9 @@
 /** Runs validators that implement Standard Schema (standardschema.dev), such as those of zod and valibot. */
+
 import type { Kind } from '../../base/option-table.ts';
 import { printable } from '../../base/printable.ts';
 import { KeyvalError } from '../../errors.ts';
+import { runOutsideCall } from '../connection/async-context.ts';
 
 /**
  * A validator that implements version 1 of Standard Schema, such as a schema of zod, valibot or ArkType.
@@ -63,7 +65,7 @@ export function validate<V>(
     result.issues ? fail(describeIssues(result.issues), { issues: result.issues }) : result.value;
   let result: SchemaResult<V> | Promise<SchemaResult<V>>;
   try {
-    result = schema['~standard'].validate(value);
+    result = runOutsideCall(() => schema['~standard'].validate(value));
   } catch (error) {
     return onThrown(error);
   }

@@ -102,7 +102,8 @@ export class OrderedCalls {
     }
     for (const [index, result] of (await Promise.allSettled(replies)).entries()) {
       const call = plain[index] as Call;
-      if (result.status === 'fulfilled') call.resolve(result.value);
+      // Adopting the promise takes as many microtasks as `fail`, so the calls settle in order.
+      if (result.status === 'fulfilled') call.resolve(replies[index]);
       else if (!isNodeLost(result.reason)) fail(call, result.reason);
       else {
         this.#choice.onNodeLost(node);
