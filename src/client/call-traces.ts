@@ -3,7 +3,7 @@
  * either, the client and the handles that it returns get wrappers as own methods. Other clients have no overhead.
  */
 import { tracingChannel } from 'node:diagnostics_channel';
-import { captureStack, KeyvalError, withCaller } from '../errors.ts';
+import { captureStack, KeyvalError, withCaller, withStackLimit } from '../errors.ts';
 import { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import { insideCall, runOutsideCall } from './connection/async-context.ts';
@@ -117,7 +117,7 @@ function publish({ settings, name, key }: Call, run: () => unknown, root = false
 function runInside(call: Call, run: () => unknown): unknown {
   const mark: { client?: object } = { client: call.settings };
   const end = (): boolean => delete mark.client;
-  const result = insideCall.run(mark, run);
+  const result = withStackLimit(3, () => insideCall.run(mark, run)); // The wrappers' frames would displace the caller.
   if (result?.constructor === Promise) return (result as Promise<unknown>).finally(end);
   end();
   return result;
