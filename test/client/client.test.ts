@@ -186,15 +186,18 @@ test('getMany rejects a non-array, invalid keys and more than 10,000 keys', asyn
   await t.throwsAsync(kv.getMany(['m:1'], { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
 });
 
-test('an aborted put fails with KV_ABORTED if it was not yet sent, and with KV_AMBIGUOUS if it was', async (t) => {
-  await t.throwsAsync(kv.put('abort', 'v', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
-  t.is(await kv.get('abort'), null);
-  await kv.put('aborted', '0'); // A write is sent immediately only if the session is attached to its partition.
-  const stop = new AbortController();
-  const put = kv.put('aborted', '0', { signal: stop.signal });
-  stop.abort();
-  await t.throwsAsync(put, { code: 'KV_AMBIGUOUS' });
-});
+test.serial(
+  'an aborted put fails with KV_ABORTED if it was not yet sent, and with KV_AMBIGUOUS if it was',
+  async (t) => {
+    await t.throwsAsync(kv.put('abort', 'v', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
+    t.is(await kv.get('abort'), null);
+    await kv.put('aborted', '0'); // A write is sent immediately only if the session is attached to its partition.
+    const stop = new AbortController();
+    const put = kv.put('aborted', '0', { signal: stop.signal });
+    stop.abort();
+    await t.throwsAsync(put, { code: 'KV_AMBIGUOUS' });
+  },
+);
 
 test('the json codec round-trips objects and rejects a stored value that is not JSON', async (t) => {
   const json = await connect<{ a: number[] }>(node.address, { codec: 'json' });
