@@ -1,5 +1,6 @@
 /** Reports the failures of callbacks that run in the background, where no caller can receive an error. */
 import { KeyvalError } from '../../errors.ts';
+import { runOutsideCall } from '../connection/async-context.ts';
 
 export const ERROR_LENGTH_MAX = 500;
 
@@ -19,7 +20,7 @@ export function reportFailure(
   const emit = (suffix: string): void =>
     warn(new KeyvalError('KV_CALLBACK', `${failure}: ${errorText(error)}${suffix}`, { cause: error }));
   if (onError === undefined) emit('');
-  else (async () => onError())().catch((thrown) => emit(`; onError threw ${errorText(thrown)}`));
+  else (async () => runOutsideCall(onError))().catch((thrown) => emit(`; onError threw ${errorText(thrown)}`));
 }
 
 /** Returns a short text for any thrown value. */
