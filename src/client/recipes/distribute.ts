@@ -10,6 +10,7 @@ import { KeyvalError, usage } from '../../errors.ts';
 import { Backoff, type BackoffPolicy, delay, withTimeout } from '../../waiting.ts';
 import type { Client } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
+import { runOutsideCall } from '../connection/async-context.ts';
 import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
@@ -171,14 +172,14 @@ class Member<V, I extends string | number> {
 
   async #readLists(source: AsyncIterable<unknown>): Promise<void> {
     const { signal } = this.#call;
-    const lists = source[Symbol.asyncIterator]();
+    const lists = runOutsideCall(() => source[Symbol.asyncIterator]());
     // The call does not wait for the source, because a generator only returns at its next `yield`.
     untilAborted(signal)
       .then(() => lists.return?.())
       .catch(() => undefined);
-    this.#join((await lists.next()).value);
+    this.#join((await runOutsideCall(() => lists.next())).value);
     while (!signal.aborted) {
-      const { done, value } = await lists.next();
+      const { done, value } = await runOutsideCall(() => lists.next());
       if (done) return;
       const before = this.#items;
       try {
