@@ -468,7 +468,7 @@ export class Locks<V> implements LockHost<V> {
       return content === UNREAD ? undefined : content;
     } catch (error) {
       if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#breakSuspicions += 1;
-      throw withCaller(error);
+      throw error === held.loss?.error ? captureStack(error as Error) : withCaller(error);
     } finally {
       if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     }
