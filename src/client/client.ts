@@ -649,6 +649,15 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return listEntries('range', this.#requester, options) as AsyncIterable<ScannedEntry<T>>;
   }
 
+  /** @internal Like `scan` or `range`, for the entries that `includes` accepts. Only those count towards `limit`. */
+  listWhere(
+    method: 'scan' | 'range',
+    options: RangeOptions,
+    includes: (entry: ScannedEntry<V>) => boolean,
+  ): AsyncIterable<ScannedEntry<V>> {
+    return listEntries(method, this.#requester, options, undefined, includes);
+  }
+
   /**
    * Deletes all keys that start with `prefix`, except for ephemeral keys, and returns their number. It takes effect
    * after this client's earlier operations on those keys, and before its later ones. It is not atomic: a key that another

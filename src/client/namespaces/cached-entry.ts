@@ -10,13 +10,10 @@ import type { LockOptions } from '../input/lock-options.ts';
 import { freshReadFlagsOf } from '../input/options.ts';
 import type { RequestOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import { limitValidation, type NamespaceHost, readValue } from './host.ts';
+import { isMarker, NULL, PLACEHOLDER } from './cached-markers.ts';
+import { limitValidation, type NamespaceHost } from './host.ts';
 import type { Scope } from './scope.ts';
 
-/** The stored form of a null result. Like the placeholder, it is null to a reader of JSON. */
-const NULL: Buffer = Buffer.from('null\t\r\t\n');
-/** Occupies a missing key during its computation, because the deletion of a missing key leaves no trace. */
-const PLACEHOLDER: Buffer = Buffer.from('null\t\r \n');
 /** Leaves space in the longest key for the suffix of its lock. */
 const LOCK_PREFIX_BYTES_MAX = 65_000;
 
@@ -56,8 +53,9 @@ export class CachedEntry {
     );
   }
 
-  decode(result: Result, signal: AbortSignal | undefined): Promise<unknown> {
-    return readValue(this.#host, this.#scope, this.key, result, { ...this.#options, ...(signal && { signal }) });
+  async decode(result: Result, signal: AbortSignal | undefined): Promise<unknown> {
+    const value = result && this.#scope.parse(this.key, result);
+    return limitValidation(this.#host, this.key, value, { ...this.#options, ...(signal && { signal }) });
   }
 
   async encode(value: unknown): Promise<Result> {
@@ -98,7 +96,7 @@ export class CachedEntry {
 
   /** Replaces `revision` if it is current. Returns false for a value that readers would mistake for a marker. */
   async store(revision: bigint, result: Result, ttlMs: number): Promise<boolean> {
-    if (result !== null && (NULL.equals(result) || PLACEHOLDER.equals(result))) return false;
+    if (result !== null && isMarker(result)) return false;
     await this.#host.bytes.cas(this.key, revision, result ?? NULL, { ...this.#options, ttlMs });
     return true;
   }

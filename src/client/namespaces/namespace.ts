@@ -261,13 +261,19 @@ export class Namespace<V = string, Input = V> {
   /** Iterates over the keys, in no particular order. An entry with an invalid value has `error` set. */
   scan<T extends V = V>(options?: ScanOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
   scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
-    return scopeEntries(this.#scope, this.#host.bytes.scan(this.#scope.withRange(options, null)));
+    return this.#list('scan', options);
   }
 
   /** Iterates over the keys in byte order. An entry with an invalid value has `error` set. */
   range<T extends V = V>(options?: RangeOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
   range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
-    return scopeEntries(this.#scope, this.#host.bytes.range(this.#scope.withRange(options, null)));
+    return this.#list('range', options);
+  }
+
+  #list(method: 'scan' | 'range', options: RangeOptions): AsyncIterable<ScannedEntry<V>> {
+    const scope = this.#scope;
+    const entries = this.#host.bytes.listWhere(method, scope.withRange(options, null), (entry) => scope.lists(entry));
+    return scopeEntries(scope, entries);
   }
 
   /** Watches a key, a prefix, or by default the entire namespace. An event with an invalid value has `error` set. */
@@ -395,7 +401,11 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns the value of a key, which one caller computes if it is missing or invalid. See `Client.cached`. */
-  cached(key: Key, options: CachedOptions, compute: () => PromiseLike<Input> | Input): Promise<V>;
+  cached<T extends Input>(
+    key: Key,
+    options: CachedOptions,
+    compute: () => PromiseLike<T> | T,
+  ): Promise<unknown extends V ? T : V>;
   /** Like the other form, for a computation that can return null, which the schema need not accept. */
   cached(key: Key, options: CachedOptions, compute: () => PromiseLike<Input | null> | Input | null): Promise<V | null>;
   cached(key: Key, options: CachedOptions, compute: () => unknown): Promise<unknown> {
@@ -485,6 +495,7 @@ async function* scopeEntries<V>(
 
 /** @internal Converts a watch of bytes in place, before it is read. */
 function scopeWatch<V>(scope: Scope<V>, watch: Watch<unknown>): Watch<V> {
+  watch.includes = (event) => scope.lists(event);
   watch.convertWith(async (update: WatchUpdate<Uint8Array>) => {
     if (update.type !== 'changes') return update;
     return { ...update, events: await Promise.all(update.events.map((event) => scope.present(event))) };

@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
+import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { usage } from '../../errors.ts';
 import { type Codec, decodeValue, encodeValue, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
@@ -9,9 +10,10 @@ import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.t
 import { formatKey } from '../input/key-in-errors.ts';
 import { codecKind, codecOf } from '../input/options.ts';
 import { validateOptions, type WriteOptions } from '../input/request-options.ts';
-import { requireName } from '../recipes/names.ts';
+import { isJobState, requireName } from '../recipes/names.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
+import { isMarker } from './cached-markers.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';
 import { SchemaWarnings, type Warn } from './schema-warnings.ts';
 
@@ -165,7 +167,11 @@ export class Scope<V> {
    * @throws KeyvalError KV_USAGE if the codec or the schema rejects the value.
    */
   decode(key: Key, bytes: Uint8Array | null): V | null | Promise<V> {
-    if (bytes === null) return null;
+    return bytes === null || isMarker(bytes) ? null : this.parse(key, bytes);
+  }
+
+  /** Like `decode`, but does not read the markers of `cached` as null. */
+  parse(key: Key, bytes: Uint8Array): V | Promise<V> {
     const value = decodeValue(this.codec, bytes, key);
     const { schema } = this;
     if (schema === null) return value as V;
@@ -192,6 +198,11 @@ export class Scope<V> {
       return result;
     });
     return results.some((result) => result instanceof Promise) ? Promise.all(results) : (results as (V | null)[]);
+  }
+
+  /** Returns false for the state of the jobs in this namespace, which its codec and schema do not describe. */
+  lists({ key, keyBytes }: Listed<unknown>): boolean {
+    return !(key.endsWith(KEEP_SUFFIX) && isJobState(utf8.decode(keyBytes.subarray(this.#prefixBytes.length))));
   }
 
   /** Returns an entry or event with the relative key and the decoded value, or with an `error` if that is invalid. */

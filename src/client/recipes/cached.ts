@@ -31,6 +31,7 @@ const WAIT_MS_MAX = 3_600_000;
 /** A placeholder lasts this many time limits, which allows for takeovers and late results. */
 const CLAIM_LIMITS = 10;
 const REFRESH_PAUSE_MS = 1000;
+const RECHECK_MS = 1000;
 const WARNING_INTERVAL_MS = 60_000;
 const table = new OptionTable<CachedOptions>('cached', {
   ...requestKinds,
@@ -50,6 +51,8 @@ interface Job {
   readonly staleMs: number;
   readonly storedMs: number;
   readonly limitMs: number;
+  /** False once the call has ended. */
+  isAwaited: boolean;
 }
 
 /** One attempt to obtain a missing value. Its times are values of `CachedCalls.#sequence`. */
@@ -84,18 +87,20 @@ export class CachedCalls {
   async get(scope: Scope<unknown>, key: Key, options: CachedOptions, compute: () => unknown): Promise<unknown> {
     requireBody('cached(key, { ttlMs }, compute)', compute);
     validateOptions(table, options);
-    requireInteger('cached', 'ttlMs', options?.ttlMs, DURATION_MS_MAX);
-    const { ttlMs, staleMs = 0, waitMs = WAIT_MS, signal } = options;
-    if (staleMs !== 0) requireInteger('cached', 'a non-zero staleMs', staleMs, DURATION_MS_MAX);
-    requireInteger('cached', 'waitMs', waitMs, WAIT_MS_MAX);
+    const ttlMs = roundDuration('ttlMs', options?.ttlMs, DURATION_MS_MAX);
+    const { staleMs = 0, signal } = options;
+    const storedMs = ttlMs + (staleMs === 0 ? 0 : roundDuration('a non-zero staleMs', staleMs, DURATION_MS_MAX));
+    const waitMs = roundDuration('waitMs', options.waitMs ?? WAIT_MS, WAIT_MS_MAX);
     const entry = this.#open(scope, key, options);
-    const job = { entry, compute, staleMs, storedMs: ttlMs + staleMs, limitMs: Math.max(waitMs, WAIT_MS) };
+    const job = { entry, compute, staleMs, storedMs, limitMs: Math.max(waitMs, WAIT_MS), isAwaited: true };
     const { timers } = this.#core.dispatcher.ports;
     const limit = { timers, ms: waitMs, signal, timeoutError: () => lateError(entry, waitMs) };
     try {
       return await withTimeout(this.#obtain(job, signal), limit);
     } catch (error) {
       throw sourceErrors.has(error as KeyvalError) ? error : withCaller(error);
+    } finally {
+      job.isAwaited = false;
     }
   }
 
@@ -119,9 +124,14 @@ export class CachedCalls {
       const flight = isJoined ? latest : this.#startFlight(job, revision);
       // Without a claim, a delete since the start of the flight would go unnoticed, so this call needs the next one.
       const isOutdated = flight.revision === 0n && flight.startedAt < calledAt;
-      const result = await flight.result;
+      const result = await flight.result.catch((error) => {
+        // A call that has time left takes over from a flight that has exceeded its limit.
+        const isLate = error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY' && !sourceErrors.has(error);
+        if (!(isLate && isJoined && job.isAwaited)) throw error;
+        return undefined;
+      });
       try {
-        if (!isOutdated) return await entry.decode(result, signal);
+        if (result !== undefined && !isOutdated) return await entry.decode(result, signal);
       } catch (error) {
         // The flight may belong to a namespace with another schema.
         if (!isJoined) throw error;
@@ -191,7 +201,22 @@ export class CachedCalls {
     } finally {
       preparing[Symbol.dispose]();
     }
-    return (await this.#compute(job, revision, lock).finally(() => release(lock))).result;
+    const computed = this.#compute(job, revision, lock).then(({ result }) => result);
+    return (revision === 0n ? computed : this.#firstResult(entry, computed)).finally(() => release(lock));
+  }
+
+  /** Returns the computed result, or one that is stored sooner, as by a computation that has exceeded its limit. */
+  async #firstResult(entry: CachedEntry, computed: Promise<Result>): Promise<Result> {
+    for (;;) {
+      const result = await withTimeout(computed, { timers: this.#core.dispatcher.ports.timers, ms: RECHECK_MS });
+      if (result !== undefined) return result;
+      const stored = entry.read().then(
+        ({ hit }) => hit?.result,
+        () => undefined,
+      );
+      const first = await Promise.race([computed, stored]);
+      if (first !== undefined) return first;
+    }
   }
 
   /** Computes and stores the value. If that takes too long, this fails, but a late result is still stored. */
@@ -256,6 +281,13 @@ export class CachedCalls {
     const text = `cached cannot share the value of ${formatKey(entry.key)}, so each process computes it: ${cause.message}`;
     this.#core.warn(new KeyvalError(cause.code, text, { cause }));
   }
+}
+
+/** Rounds a duration up, because one with jitter is rarely an integer. Throws KV_USAGE if it is out of range. */
+function roundDuration(name: string, ms: number, max: number): number {
+  const rounded = ms > 0 ? Math.ceil(ms) : ms;
+  requireInteger('cached', name, rounded, max);
+  return rounded;
 }
 
 async function runSource(compute: () => unknown): Promise<unknown> {

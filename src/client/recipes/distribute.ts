@@ -6,6 +6,7 @@
 
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue, number, OptionTable, signal } from '../../base/option-table.ts';
+import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { Backoff, type BackoffPolicy, delay, withTimeout } from '../../waiting.ts';
 import type { Client } from '../client.ts';
@@ -70,7 +71,10 @@ const CURABLE_CODES: readonly string[] = ['KV_OUT_OF_MEMORY', 'KV_LAGGING', 'KV_
 function hashItems<I>(subject: string, list: unknown): Map<I, number> {
   const items = list instanceof Set ? [...list] : list;
   const invalid = (problem: string): KeyvalError => usage(`${subject}: ${problem}`);
-  if (!Array.isArray(items)) throw invalid(`the items must be an array or a Set, got ${describeValue(items)}`);
+  if (!Array.isArray(items))
+    throw invalid(
+      `the items must be an array, a Set or an async iterable that yields arrays or Sets, got ${describeValue(items)}`,
+    );
   if (items.length > ITEMS_MAX)
     throw invalid(`got ${items.length} items, but the limit is ${ITEMS_MAX}; group them into shards`);
   const seen = new Set<string>();
@@ -148,7 +152,7 @@ class Member<V, I extends string | number> {
     this.#keys = client.namespace(statePrefix(name, 'distribute'), { codec: 'buffer' });
     const id = Buffer.alloc(12);
     this.#ports.random.fill(id);
-    this.#id = id.toString('hex');
+    this.#id = id.toString('hex') + KEEP_SUFFIX;
     this.#warn = limitWarnings(this.#ports.clock, core.warn, ({ message }) => `${subject} continues, but ${message}`);
   }
 
@@ -177,7 +181,9 @@ class Member<V, I extends string | number> {
     untilAborted(signal)
       .then(() => lists.return?.())
       .catch(() => undefined);
-    this.#join((await runOutsideCall(() => lists.next())).value);
+    const first = await runOutsideCall(() => lists.next());
+    if (first.done) throw usage(`${this.#setup.subject}: the iterable ended without a list; yield an array or a Set`);
+    this.#join(first.value);
     while (!signal.aborted) {
       const { done, value } = await runOutsideCall(() => lists.next());
       if (done) return;

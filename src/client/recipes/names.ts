@@ -69,6 +69,14 @@ export function statePrefix(name: string, kind: 'barrier' | 'distribute' | 'latc
   return hasTag(name) ? `${name}/${kind}/` : `${name}/${kind}{${name}}/`;
 }
 
+const JOB_STATE =
+  /^\.schedules\/|\/(schedule(\{.{1,1024}\})?\/state|distribute(\{.{1,1024}\})?\/(items|share)\/\w+)\/\.keep$/s;
+
+/** Returns true if a key that ends with `KEEP_SUFFIX` belongs to `schedule` or `distribute`. */
+export function isJobState(key: string): boolean {
+  return JOB_STATE.test(key);
+}
+
 /** Returns what follows `name` in the key of an item's lock. Its tag is the name's, or else the item's, or else the item. */
 export function itemSuffix(name: string, item: string): string {
   const tag = /^[^{]*\{([^}]+)\}/.exec(item)?.[1] ?? item;

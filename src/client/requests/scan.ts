@@ -55,6 +55,7 @@ export async function* listEntries<V>(
   requester: Requester<V>,
   options: RangeOptions,
   readFlags: number = requester.readFlags(options),
+  includes?: (entry: ScannedEntry<V>) => boolean,
 ): AsyncGenerator<ScannedEntry<V>> {
   validateOptions(tables[method], options);
   const { prefix, from, to, reverse, values, pageSize, limit = Number.POSITIVE_INFINITY, ...read } = options;
@@ -67,6 +68,7 @@ export async function* listEntries<V>(
   let wanted = limit;
   for await (const entries of pagesOf(requester.core.dispatcher, reader, span, method === 'range', () => wanted)) {
     for (const listed of entries) {
+      if (includes?.(listed) === false) continue;
       const entry = listed.large ? await fetchLarge(requester, listed, largeRead) : listed;
       if (entry === null) continue;
       yield entry;

@@ -66,6 +66,8 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
  * ```
  */
 export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
+  /** @internal Selects the events to deliver. Set it before the first read. */
+  includes: ((event: WatchEvent<unknown>) => boolean) | null = null;
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
   readonly #warn: (error: KeyvalError) => void;
@@ -263,7 +265,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
       if (Array.isArray(page)) {
         // The feeds deliver every key that is newer than the heads, before or after this page.
         const events = page.filter(({ keyBytes, revision }) => revision <= heads.revision(poller.indexFor(keyBytes)));
-        if (events.length > 0) yield { type: 'changes', events, cursor: this.#cursor };
+        yield* this.#changesOf(events);
       } else yield* this.#onReadFailed(page, failingSinceMs);
       if (listing.isDone) return null;
       if (this.nowMs - polledAtMs >= POLL_AFTER_MS) {
@@ -298,7 +300,12 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   /** @internal */
   protected override updatesFor(events: WatchEvent<V>[]): Iterable<WatchUpdate<V>> {
     this.#listing?.supersede(events);
-    return [{ type: 'changes', events, cursor: this.#cursor }];
+    return this.#changesOf(events);
+  }
+
+  #changesOf(all: WatchEvent<V>[]): WatchUpdate<V>[] {
+    const events = this.includes === null ? all : all.filter(this.includes);
+    return events.length === 0 ? [] : [{ type: 'changes', events, cursor: this.#cursor }];
   }
 
   /** @internal */

@@ -159,3 +159,31 @@ scenario('a group fences no new write while one of its locks stores a value', SE
 scenario('an adapter rejects a namespace, and names its prefix option', SETUP, async (t, c) => {
   t.throws(() => new KeyvalStore(c.client.namespace('shop/') as never), { ...USAGE, message: /the prefix option/ });
 });
+
+for (const prefix of ['{shop}/', 'shop/', ''])
+  scenario(`listings, watches and mirrors of '${prefix}' omit the state of jobs`, SETUP, async (t, c) => {
+    const shop = c.client.namespace(prefix, { codec: 'json' });
+    const keys = ['x/distribute/items/0123456789abcdef01234567', 'y/schedule/rate/state/.keep', 'z'];
+    const keysOf = (entries: AsyncIterable<{ key: string }>) => Array.fromAsync(entries, ({ key }) => key);
+    await using watch = shop.watch();
+    const updates = Array.fromAsync(watch);
+    const stop = new AbortController();
+    const jobs = Promise.allSettled([
+      shop.schedule('a', { everyMs: 500, signal: stop.signal }, () => undefined),
+      shop.distribute('b', [1], { signal: stop.signal }, () => undefined),
+    ]);
+    await c.sleep(2000);
+    for (const key of keys) await shop.put(key, 1);
+    t.is((await keysOf(c.client.scan())).length, keys.length + 4);
+    t.deepEqual((await keysOf(shop.scan())).sort(), keys);
+    t.deepEqual(await keysOf(shop.range({ limit: 2 })), keys.slice(0, 2));
+    await using mirror = await shop.mirror();
+    t.deepEqual([[...mirror.keys()].sort(), mirror.invalid.size], [keys, 0]);
+    stop.abort();
+    await jobs;
+    await watch.close();
+    const changes = (await updates).filter((update) => update.type === 'changes');
+    t.deepEqual(changes.flatMap(({ events }) => events.map(({ key }) => key)).sort(), keys);
+    t.true(changes.every(({ events }) => events.length > 0));
+    if (prefix !== '') t.is(await shop.clear(), keys.length + 1);
+  });

@@ -41,7 +41,7 @@ function addClient(c: StoredCluster, warnings: KeyvalError[] = []): Client {
 
 scenario('cached rejects invalid arguments and results, and leaves no key', SETUP, async (t, { client: kv }) => {
   const invalid = {
-    ttlMs: [undefined, 0, 1.5, '1', Infinity],
+    ttlMs: [undefined, 0, -0.5, '1', Infinity],
     staleMs: [-1, NaN],
     waitMs: [0],
     timeoutMs: [0],
@@ -214,6 +214,38 @@ scenario('one caller takes over from a computation that hangs or whose process c
   t.deepEqual(await Promise.all(calls), ['v1', 'v1', 'v1', 'v2', 'v2', 'v2']);
   await Promise.all(hung);
   t.is(await c.client.cached('local', HOUR, db.compute), 'v3');
+});
+
+scenario('a late result reaches an immediate retry, and the callers that have taken over', SETUP, async (t, c) => {
+  const [local, remote, unwanted] = [source(c, 36_000), source(c, 36_000), source(c, 36_000)];
+  const timeOut = (key: string, db: typeof local) => t.throwsAsync(c.client.cached(key, HOUR, db.compute), BUSY);
+  const expired = [timeOut('remote', remote), ...times(3, () => timeOut('unwanted', unwanted))];
+  const retry = timeOut('local', local).then(() => c.client.cached('local', HOUR, local.compute));
+  await c.sleep(25_000);
+  const others = times(2, () => addClient(c).cached('remote', HOUR, remote.compute));
+  t.deepEqual(await Promise.all([retry, ...others]), ['v1', 'v1', 'v1']);
+  await Promise.all(expired);
+  t.deepEqual([local.calls, remote.calls, unwanted.calls], [2, 2, 1]);
+});
+
+scenario('cached rounds durations, and infers the type in an untyped namespace', SETUP, async (t, c) => {
+  const space = c.client.namespace('n/', { codec: 'json' });
+  t.is((await space.cached('k', { ttlMs: 1000.3, staleMs: 0.2, waitMs: 9000.5 }, async () => ({ x: 1 }))).x, 1);
+  t.deepEqual(await space.get('k'), { x: 1 });
+});
+
+scenario('a namespace with a schema reads a pending or null result as null', SETUP, async (t, c) => {
+  const space = c.client.namespace('n/', { codec: 'json', schema: z.number() });
+  const read = async (): Promise<null> => {
+    await using mirror = await space.mirror();
+    const [entry] = await Array.fromAsync(space.scan());
+    t.deepEqual([await space.get('k'), entry?.value, mirror.get('k')], [null, null, null]);
+    return null;
+  };
+  await space.cached('k', HOUR, read);
+  await read();
+  await c.client.put('n/k', 'null');
+  await t.throwsAsync(space.get('k'), { message: /does not match the schema/ });
 });
 
 scenario('cached can be nested, and called under the lock of its key', SETUP, async (t, { client: kv }) => {

@@ -163,3 +163,9 @@ scenario('distribute rejects invalid arguments and names the cause', {}, async (
   ] as const)
     await t.throwsAsync(Reflect.apply(c.client.distribute, c.client, ['work', ...rest]), { code: 'KV_USAGE', message });
 });
+
+scenario('distribute explains an iterable that yields no list', {}, async (t, { client: kv }) => {
+  const start = (lists: unknown[]) => kv.distribute('d', ReadableStream.from(lists) as never, () => undefined);
+  await t.throwsAsync(start([]), { code: 'KV_USAGE', message: /ended without a list/ });
+  await t.throwsAsync(start(['acme']), { code: 'KV_USAGE', message: /async iterable that yields arrays/ });
+});
