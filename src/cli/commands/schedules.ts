@@ -16,7 +16,7 @@ export const schedules: Command = {
   operands: [],
   summary: 'list the schedules with their last result and next run',
   details:
-    'Times are in UTC. A schedule is overdue if its next run is more than a minute late, because no process runs it or the previous run has not ended. --output json adds durations, attempts and longer error texts.',
+    'Times are in UTC. A schedule is overdue if its next run is more than a minute late, because no process runs it or the previous run has not ended. The exit code is 1 if a listed schedule is overdue. --output json adds durations, attempts and longer error texts.',
   options: {
     prefix: valueOption('list only names that start with this prefix'),
     limit: valueOption('maximum number of schedules to list: 1 to 10000', '1000'),
@@ -42,7 +42,7 @@ export const schedules: Command = {
       rows.length === 0 ? 'no schedules' : fittedTable([HEADINGS, ...rows], ['SCHEDULE', 'LAST RUN', 'ERROR']);
     await printResults(format, { document: { ...document }, lines: document.schedules, text });
     if (document.truncated) note('there are more schedules; use --limit or --prefix');
-    return ExitCode.ok;
+    return document.schedules.some(({ overdue }) => overdue) ? ExitCode.error : ExitCode.ok;
   },
 };
 

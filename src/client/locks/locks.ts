@@ -604,7 +604,7 @@ function firstLimitOf({ limits }: HeldLock): { readonly ms: number; readonly atM
 }
 
 function holdLimitError({ name, exceededMs, leaseMs }: HeldLock): KeyvalError {
-  const text = `the lock on ${name} has exceeded maxHoldMs (${exceededMs}) and passes on within ${leaseMs} ms; stop the work, or raise maxHoldMs if it needs longer`;
+  const text = `the lock on ${name} has exceeded maxHoldMs (${exceededMs}) and will be lost unless it is released within ${leaseMs} ms; stop the work, or raise maxHoldMs if it needs longer`;
   return new KeyvalError('KV_LOCK_LOST', text);
 }
 

@@ -261,8 +261,12 @@ export class CachedCalls {
     let isDone = false;
     try {
       lock = await entry.lock(revision, { waitMs: 0 });
-      if (lock !== null)
-        isDone = (await entry.read()).revision !== revision || (await this.#compute(job, revision, lock)).isStored;
+      isDone = lock !== null && (await entry.read()).revision !== revision;
+      if (lock !== null && !isDone) {
+        const work = this.#compute(job, revision, lock);
+        this.#core.dispatcher.ports.timers.holdDuring?.(work);
+        isDone = (await work).isStored;
+      }
     } catch (cause) {
       const failure = `cached could not refresh ${formatKey(entry.key)}, and serves the stale value until it expires`;
       if (!call.signal.aborted) reportFailure(this.#core.warn, failure, cause);

@@ -4,7 +4,7 @@
  */
 import { flag, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { Backoff, delay, type Instant, instantAt } from '../../waiting.ts';
+import { Backoff, delay, type Instant, instantAt, withTimeout } from '../../waiting.ts';
 import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
@@ -65,6 +65,7 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 /** Processes that did not have the last run wake up to this much later, so that most of them need only one read. */
 const STANDBY_MS_MAX = 500;
+const CLOSE_CHECK_MS = 1000;
 const SILENT_TRIES_MAX = 12;
 
 /** @internal Runs the occurrences that this process wins, until the call ends. */
@@ -241,7 +242,7 @@ class Scheduler {
       await runJob(relativeName, lock, scope.signal, (run) => {
         const work = running.run(() => body(Object.assign(run, occurrence)));
         timers.holdDuring?.(work);
-        return work;
+        return this.#awaitRun(work, lock, startMs);
       });
       result = { ...state, last: { ...last, result: 'succeeded', durationMs: elapsedMs() } };
     } catch (thrown) {
@@ -255,6 +256,29 @@ class Scheduler {
     // The first try is made even if the call has ended.
     const record = (): Promise<void> => this.#record(result);
     await record().catch(() => call.retry(record, Infinity, this.#isTemporary));
+  }
+
+  /** Waits for a callback. With `maxHoldMs`, one without its lock is abandoned at that limit or after `close`. */
+  async #awaitRun(work: Promise<unknown>, lock: Lock<unknown>, startMs: number): Promise<unknown> {
+    const { core, options, call } = this.#job;
+    const { clock, timers } = this.#ports;
+    const { maxHoldMs = Infinity } = options;
+    if (maxHoldMs === Infinity) return work;
+    const ended = work.then(() => true);
+    const lost = new Promise<boolean>((resolve) =>
+      lock.held ? lock.on('lost', () => resolve(false)) : resolve(false),
+    );
+    let hasEnded: boolean | undefined = await Promise.race([ended, lost]);
+    while (!hasEnded) {
+      if (core.drain.state === 'ended') call.signal.throwIfAborted();
+      const leftMs = Math.ceil(startMs + maxHoldMs - clock.monotonicMs());
+      if (leftMs <= 0) {
+        const text = `the run has exceeded maxHoldMs (${maxHoldMs}) and lost the lock, so the schedule no longer waits for it; pass run.signal to slow work, or raise maxHoldMs`;
+        throw new KeyvalError('KV_LOCK_LOST', text);
+      }
+      hasEnded = await withTimeout(ended, { timers, ms: Math.min(leftMs, CLOSE_CHECK_MS) });
+    }
+    return work;
   }
 
   /** Stores a result unless a later attempt has started. It needs no lock, so it survives an outage of any length. */

@@ -74,8 +74,11 @@ export class TestClock {
 
   /** Waits for `work`, but for at most `callbackWaitMs` of real time. */
   async #awaitInRealTime(work: Promise<unknown>): Promise<void> {
+    const settled = Promise.allSettled([work]);
+    // Cancelling the timer creates two errors, which is slow.
+    if (await Promise.race([settled, yieldToEventLoop()])) return;
     const timeout = new AbortController();
-    await Promise.race([Promise.allSettled([work]), waitInRealTime(this.#callbackWaitMs, { signal: timeout.signal })]);
+    await Promise.race([settled, waitInRealTime(this.#callbackWaitMs, { signal: timeout.signal })]);
     timeout.abort();
   }
 

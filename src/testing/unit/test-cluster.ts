@@ -29,8 +29,8 @@ export interface TestClusterOptions {
   /** The time at which the clock starts, from 1971 to 2099. Defaults to `Date.now()`. */
   readonly now?: Date | number;
   /**
-   * For how many real milliseconds the clock stands still for a run of a schedule, or for the callbacks of a closing
-   * client. Set it to 0 to test runs that hang. Defaults to 2000.
+   * For how many real milliseconds the clock stands still for a run of a schedule, a refresh of `cached`, or the
+   * callbacks of a closing client. Set it to 0 to test runs that hang. Defaults to 2000.
    */
   readonly callbackWaitMs?: number;
 }
@@ -40,6 +40,7 @@ const OPTIONS = new OptionTable<TestClusterOptions>('testCluster', { now: anythi
 const UNIX_MS = { min: Date.UTC(1971), max: Date.UTC(2100) };
 /** The node starts this long before `now`. */
 const START_MS = 3000;
+const CLOSED_TEXT = 'the test cluster is closed; start another one';
 const ADDRESS = 'test-cluster:6234';
 const SETTINGS: defaults.NodeSettings = {
   ...defaults.defaultSettings,
@@ -96,7 +97,7 @@ export class TestCluster implements AsyncDisposable {
   /** No ticks are skipped before this time. */
   #busyUntilMs: number = START_MS;
   #lockPositions = 0;
-  #isClosed = false;
+  #state: 'open' | 'closing' | 'closed' = 'open';
 
   /** @internal */
   constructor(startUnixMs: number, callbackWaitMs: number) {
@@ -130,7 +131,7 @@ export class TestCluster implements AsyncDisposable {
   /** Connects a client whose values have the type `V`. */
   client<V = unknown>(options: ConnectOptions<V>): Promise<Client<V>>;
   async client<V>(options: ConnectOptions<V> = {}): Promise<Client<V>> {
-    if (this.#isClosed) throw new KeyvalError('KV_CLOSED', 'the test cluster is closed; start another one');
+    if (this.#state !== 'open') throw new KeyvalError('KV_CLOSED', CLOSED_TEXT);
     const crash = new AbortController();
     const settings = clientSettings([ADDRESS], options, `client-${this.#clients.size + 1}`);
     const client = new Client<V>(settings, this.#createPorts(crash.signal));
@@ -148,9 +149,11 @@ export class TestCluster implements AsyncDisposable {
   /**
    * Moves the clock forward by `ms` milliseconds. Everything that becomes due happens at its time and in order.
    * `advance(0)` only completes the work that is in flight.
-   * @throws KeyvalError KV_USAGE if `ms` is not a non-negative integer, or leads beyond the year 2099.
+   * @throws KeyvalError KV_USAGE if `ms` is not a non-negative integer, or leads beyond the year 2099; KV_CLOSED if the
+   *   cluster is closed.
    */
   async advance(ms: number): Promise<void> {
+    if (this.#state === 'closed') throw new KeyvalError('KV_CLOSED', CLOSED_TEXT);
     checkMs('advance: the duration', ms, 0, UNIX_MS.max - this.now);
     await this.#clock.advance(ms);
   }
@@ -170,8 +173,9 @@ export class TestCluster implements AsyncDisposable {
 
   /** Closes all clients. */
   async close(): Promise<void> {
-    this.#isClosed = true;
+    if (this.#state === 'open') this.#state = 'closing';
     await Promise.all([...this.#clients.keys()].map((client) => client.close()));
+    this.#state = 'closed';
   }
 
   /** Calls `close` at the end of an `await using` block. */

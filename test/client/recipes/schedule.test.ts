@@ -141,6 +141,44 @@ timed('maxHoldMs passes a hanging run on, and an error of onError becomes a warn
   t.regex(job.warnings.join(), /lost the lock.*broken logger/);
 });
 
+timed('the only process reports a run that hangs beyond maxHoldMs, and continues', async (t, c, job) => {
+  const kv = await c.client();
+  const stuck = Promise.withResolvers<void>();
+  void job.start(kv, { ...HOURLY, maxHoldMs: 5000 }, () => job.times.length === 1 && stuck.promise);
+  await c.advance(50 * MINUTE + 14_000);
+  t.deepEqual(job.warnings, []);
+  await c.advance(2000);
+  t.regex(job.warnings.join(), /exceeded maxHoldMs \(5000\)/);
+  t.regex((await kv.admin().schedules()).schedules[0]?.last?.error ?? '', /maxHoldMs/);
+  await c.advance(MINUTE);
+  stuck.reject(new Error('too late'));
+  await c.advance(HOUR);
+  t.deepEqual([hoursOf(job), job.warnings.length], [[1, 1, 2], 1]);
+});
+
+for (const maxHoldMs of [5 * MINUTE, Infinity])
+  timed(`a process waits for a run whose lock was broken until maxHoldMs (${maxHoldMs})`, async (t, c, job) => {
+    const kv = await c.client();
+    void job.start(kv, { ...HOURLY, maxHoldMs }, async (run) => {
+      if (job.times.length === 1) await kv.admin().breakLock(run.key).then(hang);
+    });
+    await c.advance(54 * MINUTE);
+    t.deepEqual(hoursOf(job), [1]);
+    await c.advance(HOUR);
+    t.deepEqual(hoursOf(job), maxHoldMs === Infinity ? [1] : [1, 1, 2]);
+  });
+
+for (const code of ['KV_ABORTED', 'KV_CLOSED'])
+  timed(`with maxHoldMs, the call ends with ${code} although its run hangs`, async (t, c, job) => {
+    const [kv, stop] = [await c.client(), new AbortController()];
+    const ended = job.start(kv, { ...HOURLY, maxHoldMs: 5 * MINUTE, signal: stop.signal }, hang);
+    await c.advance(51 * MINUTE);
+    if (code === 'KV_CLOSED') await kv.close();
+    else stop.abort();
+    await c.advance(code === 'KV_CLOSED' ? 0 : 5 * MINUTE);
+    t.is(await Promise.race([ended, 'pending']), code);
+  });
+
 timed('the listing reports the crash of the only process', async (t, c, job) => {
   const [kv, admin] = [await c.client(), (await c.client()).admin()];
   void job.start(kv, HOURLY, hang);

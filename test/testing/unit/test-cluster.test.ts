@@ -169,6 +169,18 @@ test('invalid arguments are rejected with their cause', async (t) => {
   await t.throwsAsync(cluster.crash({} as never), { code: 'KV_USAGE' });
   await cluster.close();
   await t.throwsAsync(cluster.client(), { code: 'KV_CLOSED' });
+  await t.throwsAsync(cluster.advance(1), { code: 'KV_CLOSED' });
+});
+
+test('advance waits for a refresh of cached that does real I/O', async (t) => {
+  await using cluster = await testCluster({ callbackWaitMs: DAY_MS });
+  const kv = await cluster.client();
+  const read = (value: string) => kv.cached('k', { ttlMs: 1000, staleMs: DAY_MS }, () => sleep(200, value));
+  await read('old');
+  await cluster.advance(2000);
+  t.is(await read('new'), 'old');
+  await cluster.advance(0);
+  t.is(await read('unused'), 'new');
 });
 
 test('simulate without faults neither stretches nor shortens a TTL', async (t) => {
