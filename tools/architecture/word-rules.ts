@@ -79,6 +79,7 @@ const foreignMessageReaders: readonly string[] = [
   'cli/shared/command-line.ts', // Reads the errors of yargs, the argument parser.
   'cli/config/configuration.ts', // Reads the message templates in the errors of valibot, a schema validator.
   'cli/config/config-file.ts', // Reads the message templates in the errors of valibot, a schema validator.
+  'client/recipes/schedule-times.ts', // Reads the errors of croner, the cron parser.
   'io/store/libpq/connect.ts', // Reads the errors of pg, the PostgreSQL driver.
   'io/tls/tls-client.ts', // Reads the errors of OpenSSL.
   'io/tls/tls-context.ts', // Reads the errors of OpenSSL.

@@ -1,4 +1,5 @@
 /** Reports the failures of callbacks that run in the background, where no caller can receive an error. */
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { runOutsideCall } from '../connection/async-context.ts';
 
@@ -26,8 +27,17 @@ export function reportFailure(
 /** Returns a short text for any thrown value. */
 export function errorText(error: unknown): string {
   try {
-    return String(error).slice(0, ERROR_LENGTH_MAX).toWellFormed();
+    const text = String(error);
+    return (text === '[object Object]' ? describeFields(error as object) : text)
+      .slice(0, ERROR_LENGTH_MAX)
+      .toWellFormed();
   } catch {
     return 'a value that cannot be converted to text';
   }
+}
+
+/** Omits nested objects, which may be cyclic or contain the credentials of a request. */
+function describeFields(object: object): string {
+  const fields = Object.entries(object).map(([name, value]) => `${name}: ${describeValue(value)}`);
+  return `{ ${fields.join(', ')} }`;
 }

@@ -134,7 +134,7 @@ export async function runJob(
   body: (run: Omit<PeriodRun, 'period'>) => Promise<unknown>,
 ): Promise<void> {
   let mayStopEarly = false;
-  await body({
+  const run = {
     ...fenceNamed(name, lock),
     get signal() {
       mayStopEarly = true;
@@ -144,7 +144,15 @@ export async function runJob(
       mayStopEarly ||= !lock.held;
       return lock.held;
     },
-  });
+  };
+  // Logging a run does not count as reading its signal.
+  const toJSON = (): object => {
+    const before = mayStopEarly;
+    const fields = { ...run };
+    mayStopEarly = before;
+    return fields;
+  };
+  await body(Object.defineProperty(run, 'toJSON', { value: toJSON }));
   if (mayStopEarly) signal.throwIfAborted();
 }
 

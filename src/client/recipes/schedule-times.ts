@@ -14,6 +14,8 @@ export interface Times {
 }
 
 const CRON_LENGTH_MAX = 512;
+/** ICU accepts abbreviations that are not IANA names, and takes BST for Bangladesh. */
+const ABBREVIATION = /^(?!UTC|UCT|GMT|[CEMW]ET|[EHM]ST|PRC|RO[CK])[a-z]{3}$/i;
 const CACHED_MAX = 64;
 /** Parsed expressions are large, so schedules with the same spec share one. */
 const cache: Map<string, Times> = new Map();
@@ -37,6 +39,7 @@ export function parseTimes(
   const cached = cache.get(id);
   if (cached !== undefined && cached.next(nowMs) < Infinity) return cached;
   try {
+    if (ABBREVIATION.test(timeZone)) throw new RangeError('it is an abbreviation');
     if (timeZone !== 'UTC') instantAt(0).toLocaleString('en', { timeZone });
   } catch {
     throw usage(`${call}: timeZone must be an IANA name such as 'Europe/Berlin', got ${describeValue(timeZone)}`);
@@ -46,6 +49,12 @@ export function parseTimes(
     if (cron.length > CRON_LENGTH_MAX) throw new Error(`it has more than ${CRON_LENGTH_MAX} characters`);
     // croner would take this for the date of a single run.
     if (cron.includes(':')) throw new Error('it is a date or a time');
+    const parts = fields.split(' ');
+    const dayFields = parts.length === 5 ? [2, 4] : [3, 5];
+    if (parts.some((part, index) => part.includes('?') && !dayFields.includes(index)))
+      throw new Error(
+        "'?' is valid only for a day; six fields start with seconds and do not end with a year as in AWS",
+      );
     const pattern = new croner.Cron(fields, timeZone === 'UTC' ? { utcOffset: 0 } : { timezone: timeZone });
     const next = (afterMs: number): number => pattern.nextRun(instantAt(afterMs))?.getTime() ?? Infinity;
     if (next(nowMs) === Infinity) throw new Error('it matches no future date');
@@ -55,7 +64,7 @@ export function parseTimes(
     return times;
   } catch (error) {
     throw usage(
-      `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message}`,
+      `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message.replace('CronPattern: ', '')}`,
     );
   }
 }

@@ -24,7 +24,7 @@ import { CRASH_TEXT, parseState, type ScheduleAttempt, type ScheduleState, sched
 import { parseTimes, type Times } from './schedule-times.ts';
 
 /** The options of `schedule`, which needs either `cron` or `everyMs`. The options of a lock apply to each run. */
-export interface ScheduleOptions extends Pick<LockOptions, 'leaseMs' | 'maxHoldMs' | 'delayMs' | 'label'> {
+export type ScheduleOptions = Pick<LockOptions, 'leaseMs' | 'maxHoldMs' | 'delayMs' | 'label'> & {
   /** A cron expression with five fields, or six with leading seconds, such as `30 2 * * *`. */
   readonly cron?: string;
   /** The IANA time zone of `cron`, such as `Europe/Berlin`. The default is UTC. */
@@ -37,7 +37,10 @@ export interface ScheduleOptions extends Pick<LockOptions, 'leaseMs' | 'maxHoldM
   readonly signal?: AbortSignal;
   /** Receives the error of each failed attempt. By default, the client emits `warning`. */
   readonly onError?: (error: unknown, run: Pick<ScheduledRun, 'key' | 'scheduledAt' | 'attempt'>) => unknown;
-}
+} & (
+    | (Record<'cron', string> & Partial<Record<'everyMs', never>>)
+    | (Record<'everyMs', number> & Partial<Record<'cron' | 'timeZone', never>>)
+  );
 
 /** One run of a schedule, as passed to its callback. Pass it as the `fence` of writes. */
 export interface ScheduledRun extends Omit<PeriodRun, 'period'> {
@@ -62,7 +65,8 @@ const table = new OptionTable<ScheduleOptions>('schedule', {
   label: text,
 });
 const MINUTE_MS = 60_000;
-const HOUR_MS = 3_600_000;
+/** A sleeping process reads the state this often, to replace a state that is lost or whose spec was rolled back. */
+const SLEEP_MS_MAX = 5 * MINUTE_MS;
 /** Processes that did not have the last run wake up to this much later, so that most of them need only one read. */
 const STANDBY_MS_MAX = 500;
 const CLOSE_CHECK_MS = 1000;
@@ -205,14 +209,14 @@ class Scheduler {
     return plan(this.#caller, state, nowMs);
   }
 
-  /** Sleeps for at most an hour. Timers miss clock changes and suspends, so it checks more often as `dueMs` nears. */
+  /** Sleeps for a limited time. Timers miss clock changes and suspends, so it checks more often as `dueMs` nears. */
   async #sleepUntil(dueMs: number): Promise<void> {
     const { clock, timers, random } = this.#ports;
     const { signal } = this.#job.call;
     // The clock of `testCluster` needs neither checks nor jitter.
     if (timers.pauses !== undefined) return delay(timers, dueMs - clock.unixMs(), signal);
     const wakeMs = dueMs + (this.#isStandby ? random.u32() % STANDBY_MS_MAX : 0);
-    for (let budgetMs = HOUR_MS; budgetMs > 0 && !signal.aborted; ) {
+    for (let budgetMs = SLEEP_MS_MAX; budgetMs > 0 && !signal.aborted; ) {
       const leftMs = wakeMs - clock.unixMs();
       if (leftMs <= 0) return;
       const sleepMs = Math.ceil(Math.min(leftMs, budgetMs, Math.max(MINUTE_MS, leftMs / 4)));

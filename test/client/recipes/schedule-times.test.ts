@@ -34,5 +34,10 @@ test('the latest of a year of missed seconds is found in fewer than 80 steps', (
 });
 
 test('a question mark is a wildcard, and does not depend on the start of the process', (t) => {
-  t.is(parseTimes('test', { cron: '? 3 ? * *' }, 0).next(Date.UTC(2026)), Date.UTC(2026, 0, 1, 3));
+  t.is(parseTimes('test', { cron: '0 3 ? * *' }, 0).next(Date.UTC(2026)), Date.UTC(2026, 0, 1, 3));
+  t.is(parseTimes('test', { cron: '0 0 3 * * ?', timeZone: 'CET' }, 0).next(Date.UTC(2026)), Date.UTC(2026, 0, 1, 2));
+});
+
+test('a day needs to match only the day of the month or the weekday', (t) => {
+  t.is(parseTimes('test', { cron: '0 0 13 * FRI' }, 0).next(Date.UTC(2026)), Date.UTC(2026, 0, 2));
 });

@@ -29,7 +29,10 @@ timed('invalid options fail at the call and name the cause', async (t, c) => {
     [undefined, /either cron/],
     [{ ...HOURLY, everyMs: 1 }, /either cron/],
     [{ everyMs: 1, timeZone: 'UTC' }, /either cron/],
-    [{ cron: '61 * * * *' }, /minute: 61/],
+    [{ cron: '61 * * * *' }, /': Invalid value for minute: 61/],
+    [{ cron: '0 12 * * ? *' }, /AWS/],
+    [{ cron: '0 12 ? * 2 *' }, /AWS/],
+    [{ ...HOURLY, timeZone: 'BST' }, /IANA/],
     [{ cron: '' }, /five/],
     [{ cron: 5 }, /cron/],
     [{ cron: '0 0 30 2 *' }, /no future date/],
@@ -48,6 +51,10 @@ timed('invalid options fail at the call and name the cause', async (t, c) => {
       kv.schedule('a', options as ScheduleOptions, () => t.fail()),
       { code: 'KV_USAGE', message },
     );
+  // @ts-expect-error Neither cron nor everyMs is set.
+  await t.throwsAsync(kv.schedule('a', {}, hang));
+  // @ts-expect-error Both are set.
+  await t.throwsAsync(kv.schedule('a', { ...HOURLY, everyMs: 1 }, hang));
   t.deepEqual(await Array.fromAsync(kv.scan()), []);
 });
 
@@ -110,10 +117,12 @@ for (const atMostOnce of [false, true]) {
     });
 }
 
-timed('a run with a fenced write that finishes during close is not repeated', async (t, c, job) => {
+timed('a logged run with a fenced write that finishes during close is not repeated', async (t, c, job) => {
   const kv = await c.client();
   void job.start(kv, HOURLY, (fence) => {
     void kv.close();
+    const logged = JSON.stringify(fence, (_name, value) => (typeof value === 'bigint' ? `${value}` : value));
+    t.like(JSON.parse(logged), { key: 'job', attempt: 1 });
     return kv.namespace('{app}/').put('a', '', { fence });
   });
   await c.advance(HOUR);
@@ -159,8 +168,8 @@ timed('the only process reports a run that hangs beyond maxHoldMs, and continues
 for (const maxHoldMs of [5 * MINUTE, Infinity])
   timed(`a process waits for a run whose lock was broken until maxHoldMs (${maxHoldMs})`, async (t, c, job) => {
     const kv = await c.client();
-    void job.start(kv, { ...HOURLY, maxHoldMs }, async (run) => {
-      if (job.times.length === 1) await kv.admin().breakLock(run.key).then(hang);
+    void job.start(kv, { ...HOURLY, maxHoldMs }, async () => {
+      if (job.times.length === 1) await kv.admin().breakLock('{app}/job').then(hang);
     });
     await c.advance(54 * MINUTE);
     t.deepEqual(hoursOf(job), [1]);
@@ -178,6 +187,23 @@ for (const code of ['KV_ABORTED', 'KV_CLOSED'])
     await c.advance(code === 'KV_CLOSED' ? 0 : 5 * MINUTE);
     t.is(await Promise.race([ended, 'pending']), code);
   });
+
+timed('after a rollback, the listing returns to the remaining spec within minutes', async (t, c, job) => {
+  const [kv, withdrawn] = [await c.client(), await c.client()];
+  void job.start(kv, { cron: '@daily' });
+  await c.advance(3000);
+  void job.start(withdrawn, { everyMs: 1000 });
+  await c.advance(4000);
+  await c.crash(withdrawn);
+  await c.advance(6 * MINUTE);
+  t.like((await kv.admin().schedules()).schedules, [{ spec: '@daily UTC', overdue: false }]);
+});
+
+timed('a thrown plain object is reported with its fields', async (t, c, job) => {
+  void job.start(await c.client(), HOURLY, () => Promise.reject({ status: 503, request: { secret: 'x' } }));
+  await c.advance(HOUR);
+  t.regex(job.warnings.join(), /\{ status: 503, request: an object \}/);
+});
 
 timed('the listing reports the crash of the only process', async (t, c, job) => {
   const [kv, admin] = [await c.client(), (await c.client()).admin()];
@@ -197,7 +223,7 @@ timed('a run by a clock that is a year ahead costs at most two occurrences', asy
   await c.advance(MINUTE);
   await wrong.close();
   await c.advance(4 * HOUR);
-  t.deepEqual(hoursOf(job), [1, 8761, 4, 5]);
+  t.deepEqual(hoursOf(job), [1, 8761, 3, 4, 5]);
   t.regex(job.warnings.join(), /check the clocks/);
 });
 
