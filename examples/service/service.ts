@@ -7,6 +7,7 @@
  */
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
+import type { ServerResponse } from 'node:http';
 import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import express, { type NextFunction, type Request, type Response } from 'express';
@@ -215,12 +216,19 @@ async function countStock(): Promise<void> {
 
 const stopSignal = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
 const server = app.listen(Number(PORT), HOST);
+// During a shutdown, each response ends its keep-alive connection, which server.close() would continue to serve.
+const responses = new Set<ServerResponse>();
+server.prependListener('request', (_request, response) => {
+  if (!server.listening) response.setHeader('Connection', 'close');
+  responses.add(response.on('close', () => responses.delete(response)));
+});
 await once(server, 'listening');
 console.log(`listening on http://${HOST}:${PORT}`);
 try {
   const tasks = [followSettings(), followOrders(), stayRegistered(), sweepWhileLeading(), updateRates(), countStock()];
   await Promise.race([stopSignal, ...tasks]);
 } finally {
+  for (const response of responses) if (!response.headersSent) response.setHeader('Connection', 'close');
   // Requests in flight get half a second. Closing the client then signals the tasks, waits for the current
   // runs and the pending writes, and releases the locks.
   await Promise.race([once(server.close(), 'close'), sleep(500)]);

@@ -1,7 +1,7 @@
 /** Runs the program of docs/guide/service.md, and sends it SIGTERM while a relay delays one of its requests. */
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
-import { get } from 'node:http';
+import { Agent, get } from 'node:http';
 import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
@@ -66,11 +66,14 @@ async function terminate({ run, port }: Service): Promise<void> {
   });
 }
 
-test.serial('on SIGTERM, the service of the guide completes a request in flight and exits with 0', async (t) => {
+test.serial('on SIGTERM, the service of the guide completes a request in flight and ends its connection', async (t) => {
   const service = await startService(t);
   const terminated = service.relay.before(/INCR/, 1, () => terminate(service));
-  const [response] = await once(get({ host: 'localhost', port: service.port, agent: false }), 'response');
+  const agent = new Agent({ keepAlive: true });
+  t.teardown(() => agent.destroy());
+  const [response] = await once(get({ host: 'localhost', port: service.port, agent }), 'response');
   t.is(await text(response), 'visit 1');
+  t.is(response.headers.connection, 'close');
   await terminated;
   t.is(await service.run.ended, 0, service.run.output);
 });
