@@ -47,11 +47,11 @@ export function traceKeyval(tracer: Tracer): ContextManager {
   });
   calls.error.subscribe((call) => {
     const { error: thrown } = call as Call;
-    const error: Error & { code?: string } = thrown instanceof Error ? thrown : new Error(String(thrown));
+    const error: Error & { code?: unknown } = thrown instanceof Error ? thrown : new Error(String(thrown));
     // The message and the stack can contain keys. If yours are not sensitive, add `span.recordException(error)`.
     spans
       .get(call as Call)
-      ?.setAttribute('error.type', error.code ?? error.name)
+      ?.setAttribute('error.type', typeof error.code === 'string' ? error.code : error.name)
       .setStatus({ code: SpanStatusCode.ERROR })
       .end();
     spans.delete(call as Call);

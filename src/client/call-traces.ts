@@ -15,7 +15,9 @@ import { Registration } from './locks/registration.ts';
 import { Namespace } from './namespaces/namespace.ts';
 import type { Scope } from './namespaces/scope.ts';
 import { Barrier } from './recipes/barrier.ts';
+import { unwrapAbort } from './recipes/call-scope.ts';
 import { Latch } from './recipes/latch.ts';
+import { throwIfStoppedEarly } from './recipes/once-per.ts';
 import { RateLimiter } from './recipes/rate-limiter.ts';
 import { Semaphore } from './recipes/semaphore.ts';
 import type { BatchResult } from './requests/batch.ts';
@@ -26,6 +28,7 @@ import { Watch } from './watch/watch.ts';
 import { WebLockManager } from './web-locks/web-lock-manager.ts';
 
 type Method = (...args: unknown[]) => unknown;
+type Term = { readonly signal: AbortSignal };
 /** The prefix of a class's span names, its operations whose first argument has the key, and its other operations. */
 type Kind = readonly [prefix: string, keyed: string, others: string];
 
@@ -67,8 +70,8 @@ const KINDS = new Map<unknown, Kind>([
 const LOOPS = ['scan', 'range', 'watch', 'leaders', 'export', 'exportPartition', 'check'];
 /** The methods that return a handle and have no span. */
 const FACTORIES = 'namespace semaphore barrier latch rateLimiter lockManager admin adapterView'.split(' ');
-/** These calls can last as long as the process, so each run of their callback starts a trace. */
-const LONG_LIVED = ['lead', 'schedule', 'distribute'];
+/** These calls can last as long as the process, so a stop is no error, and each callback run starts a trace. */
+const LONG_LIVED = ['lead', 'schedule', 'distribute', 'watch', 'leaders'];
 const ALIASES: Readonly<Record<string, string>> = { set: 'put', getEntryUnordered: 'getEntry' };
 
 const channel = tracingChannel('keyval:call');
@@ -106,11 +109,26 @@ export function traceCall(call: Call, callee: Method, run: () => unknown): unkno
   return ended;
 }
 
-function publish({ settings, name, key }: Call, run: () => unknown, root = false): Promise<unknown> {
+/** Runs `run` as a span. `term` is the argument of a long-lived call's callback, if the span is a run of that. */
+function publish({ settings, name, key }: Call, run: () => Promise<unknown>, term?: Term): Promise<unknown> {
   // The attribute names follow the OpenTelemetry conventions for database clients. The key is published separately
   // because it may be too sensitive to record in a trace.
   const attributes = { 'db.system.name': 'keyval', 'db.namespace': settings.cluster, 'db.operation.name': name };
-  return channel.tracePromise(run as () => Promise<unknown>, { name, attributes, key, root });
+  const span = { name, attributes, key, root: term !== undefined };
+  if (!span.root && !LONG_LIVED.includes(name)) return channel.tracePromise(run, span);
+  let stop: unknown;
+  const hideStop = (error: unknown): void => {
+    if (!isStop(error, term?.signal)) throw error;
+    stop = error;
+  };
+  return channel.tracePromise(() => run().catch(hideStop), span).then((value) => (stop ? Promise.reject(stop) : value));
+}
+
+/** Returns true if `error` only reports a close or an abort, which for a callback must have come through its `signal`. */
+function isStop(error: unknown, signal: AbortSignal | undefined): boolean {
+  if (signal !== undefined && unwrapAbort(error, signal) !== signal.reason) return false;
+  const reason = signal?.reason ?? error;
+  return reason instanceof KeyvalError && (reason.code === 'KV_CLOSED' || reason.code === 'KV_ABORTED');
 }
 
 /** Runs the library's side of `call`. A resource may inherit the context, so the mark ends with the call. */
@@ -179,7 +197,15 @@ function wrapCallback(callback: Method, call: Call): Method {
   const kind: Kind | undefined = call.name === 'lead' ? ['leadership.', '', 'update'] : undefined;
   const run: Method = (...args) => runOutsideCall(() => callback(...args.map((one) => wrap(one, call, kind))));
   if (!LONG_LIVED.includes(call.name)) return run;
-  return (...args) => publish({ ...call, name: `${call.name}.run` }, async () => run(...args), true);
+  return (...args) => {
+    const term = args.at(-1) as Term;
+    const runToEnd = async (): Promise<unknown> => {
+      const result = await run(...args);
+      throwIfStoppedEarly(term);
+      return result;
+    };
+    return publish({ ...call, name: `${call.name}.run` }, runToEnd, term);
+  };
 }
 
 /** Gives an iterator, or each iterator of an iterable, a span that lasts from its first step until it ends. */

@@ -133,27 +133,38 @@ export async function runJob(
   signal: AbortSignal,
   body: (run: Omit<PeriodRun, 'period'>) => Promise<unknown>,
 ): Promise<void> {
-  let mayStopEarly = false;
-  const run = {
+  const run: Omit<PeriodRun, 'period'> = {
     ...fenceNamed(name, lock),
     get signal() {
-      mayStopEarly = true;
+      noticedSignals.set(run, signal);
       return signal;
     },
     get held() {
-      mayStopEarly ||= !lock.held;
+      if (!lock.held) noticedSignals.set(run, signal);
       return lock.held;
     },
   };
   // Logging a run does not count as reading its signal.
   const toJSON = (): object => {
-    const before = mayStopEarly;
+    const wasNoticed = noticedSignals.has(run);
     const fields = { ...run };
-    mayStopEarly = before;
+    if (!wasNoticed) noticedSignals.delete(run);
     return fields;
   };
-  await body(Object.defineProperty(run, 'toJSON', { value: toJSON }));
-  if (mayStopEarly) signal.throwIfAborted();
+  try {
+    await body(Object.defineProperty(run, 'toJSON', { value: toJSON }));
+    throwIfStoppedEarly(run);
+  } finally {
+    noticedSignals.set(run, signal); // The span of an abandoned callback must fail when it returns.
+  }
+}
+
+/** The signal of each run whose callback has read it, or has found its lock lost. */
+const noticedSignals: WeakMap<object, AbortSignal> = new WeakMap();
+
+/** @internal Throws the reason of a run's signal if that may be why its callback has returned. */
+export function throwIfStoppedEarly(run: object): void {
+  noticedSignals.get(run)?.throwIfAborted();
 }
 
 function throwAsLoss(error: KeyvalError): never {
