@@ -460,7 +460,7 @@ export class KeyvalError extends Error {
     this.revision = options.revision;
     this.cycle = options.cycle;
     if (options.index !== undefined) this.index = options.index;
-    if (info.exitCode === invalid) captureStack(this, new.target as never); // Arguments are checked many frames deep.
+    if (Error.stackTraceLimit > 0) captureStack(this, new.target as never); // The caller can be many frames away.
   }
 
   /**

@@ -1,4 +1,5 @@
 /** An error's stack includes the function that awaits the call, and with `traceCalls` the one that made it. */
+import { once } from 'node:events';
 import { mock } from 'node:test';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/client/index.ts';
@@ -27,6 +28,11 @@ async function callers(call: () => Promise<unknown>): Promise<string[]> {
   throw new Error('expected the call to fail');
 }
 
+async function throwWhenAborted({ signal }: { readonly signal: AbortSignal }): Promise<void> {
+  if (!signal.aborted) await once(signal, 'abort');
+  signal.throwIfAborted();
+}
+
 const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
   async request(kv) {
     await kv.put('a', '1', { ifRevision: 7n });
@@ -50,6 +56,21 @@ const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
   },
   async inSection(kv) {
     await kv.withLock('section', () => kv.incr('text'));
+  },
+  async inNamespace(kv) {
+    await kv.namespace('te').atomic([{ incr: 'xt' }]);
+  },
+  async overdueLock(kv) {
+    await kv.lock('overdue', { maxHoldMs: 20 }, throwWhenAborted);
+  },
+  async overdueGroup(kv) {
+    await kv.lock(['overdue1', 'overdue2'], { maxHoldMs: 20 }, throwWhenAborted);
+  },
+  async overduePermit(kv) {
+    await kv.semaphore('overdue-permit', 1).withPermit({ maxHoldMs: 20 }, throwWhenAborted);
+  },
+  async overdueJob(kv) {
+    await kv.oncePer('overdue-job', { periodMs: 1000, maxHoldMs: 20 }, throwWhenAborted);
   },
   async loop(kv) {
     for await (const { key } of kv.scan({ signal: AbortSignal.abort() })) void key;
@@ -188,4 +209,14 @@ test('a callback of a traced client can return the promise of close', async (t) 
   t.is(kv.close(), kv.close());
   await kv.close();
   await t.throwsAsync(kv.get('closing'), { code: 'KV_CLOSED' });
+});
+
+test("a lock call rejects with the very reason that its callback throws from the lock's signal", async (t) => {
+  const kv = await client(t, false);
+  let signal: AbortSignal | undefined;
+  const call = kv.lock('reason', { maxHoldMs: 20 }, (lock) => {
+    signal = lock.signal;
+    return throwWhenAborted(lock);
+  });
+  t.is(await t.throwsAsync(call), signal?.reason);
 });

@@ -13,7 +13,7 @@ import type { RunningCall } from '../drain.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, modeName } from '../input/lock-options.ts';
-import { throwIfAborted } from '../requests/aborts.ts';
+import { addCallerToReason, throwIfAborted } from '../requests/aborts.ts';
 import { Body, type FlowClaim } from './flows.ts';
 import type { HeldLock } from './held-lock.ts';
 import { Lock } from './lock.ts';
@@ -84,6 +84,8 @@ export class LockCall<V> {
       const result = await running.run(() => callback(lock as never), body);
       lock.throwIfLost(); // It is not an error if the callback released the lock itself.
       return result;
+    } catch (error) {
+      throw addCallerToReason(error, lock);
     } finally {
       running?.[Symbol.dispose]();
       body?.[Symbol.dispose]();

@@ -1,7 +1,7 @@
 /** Ends a long-running recipe call when its signal aborts or its client closes, and retries its steps during outages. */
 
 import { onAbort } from '../../base/abort-listeners.ts';
-import { captureStack, KeyvalError } from '../../errors.ts';
+import { captureStack, KeyvalError, withCaller } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
@@ -38,6 +38,11 @@ export class CallScope implements Disposable {
   /** Ends the call with `error`. */
   end(error: unknown): void {
     this.#controller.abort(error);
+  }
+
+  /** Ends the call with the error of one of its background tasks, whose stack lacks the caller. */
+  fail(error: unknown): void {
+    this.#interrupt(withCaller(error));
   }
 
   /** Ends the call when `signal` aborts, by default with that signal's reason. */

@@ -233,7 +233,7 @@ class Member<V, I extends string | number> {
       const value = encodeHashes(key, hashes());
       if (this.#registrations.has(key)) return this.#registrations.get(key)?.update(value, { signal });
       const registration = await this.#keys.register(key, value, { signal, ...(leaseMs && { leaseMs }) });
-      registration.on('error', (error) => this.#tolerate(error) || this.#call.end(error));
+      registration.on('error', (error) => this.#tolerate(error) || this.#call.fail(error));
       this.#registrations.set(key, registration);
       if (signal.aborted) await registration.close();
     });
@@ -329,7 +329,7 @@ class Member<V, I extends string | number> {
 
   /** Runs a task that the call waits for, and whose failure ends the call. */
   #spawn(task: () => Promise<void>): void {
-    const running = task().catch((error) => this.#call.end(error));
+    const running = task().catch((error) => this.#call.fail(error));
     this.#tasks.add(running);
     void running.then(() => this.#tasks.delete(running));
   }

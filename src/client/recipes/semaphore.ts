@@ -1,4 +1,5 @@
 /** Implements `semaphore`. The lock table counts the permits, so they are queued, renewed and lost like locks (C24). */
+
 import { describeValue, type Kinds, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { PERMITS_MAX } from '../../protocol/write.ts';
@@ -9,6 +10,7 @@ import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions, LockProgress } from '../input/lock-options.ts';
 import { rejectExtraArgument, requestKinds, validateOptions } from '../input/request-options.ts';
 import { Permit } from '../locks/permit.ts';
+import { addCallerToReason } from '../requests/aborts.ts';
 
 /** The options of `Semaphore.acquire`. Apart from `permits`, they have the same meaning as for a lock. */
 export interface AcquireOptions
@@ -195,9 +197,13 @@ export class Semaphore {
     if (typeof body !== 'function')
       throw usage('withPermit requires a function as its last argument, after any options');
     await using permit = await this.#acquire(options as AcquireOptions);
-    const result = await this.#core.drain.track(() => body(permit), [permit]);
-    permit.throwIfLost();
-    return result;
+    try {
+      const result = await this.#core.drain.track(() => body(permit), [permit]);
+      permit.throwIfLost();
+      return result;
+    } catch (error) {
+      throw addCallerToReason(error, permit);
+    }
   }
 }
 

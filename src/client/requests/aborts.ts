@@ -34,3 +34,8 @@ function abortedError({ reason: cause }: AbortSignal): KeyvalError {
 export function combineSignals(one: AbortSignal | undefined, other: AbortSignal | undefined): AbortSignal | undefined {
   return one !== undefined && other !== undefined ? AbortSignal.any([one, other]) : (one ?? other);
 }
+
+/** Returns a callback's error. The reason of the holder's signal comes from an event, so it gets the current stack. */
+export function addCallerToReason(error: unknown, holder: { readonly signal: AbortSignal } | undefined): unknown {
+  return error instanceof KeyvalError && error === holder?.signal.reason ? captureStack(error) : error;
+}

@@ -152,11 +152,9 @@ scenario(
     const users = [{ name: 'anna', passwordHash, read: prefixes, write: prefixes, lock: prefixes }];
     for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
     const { client } = c.sim.addClient({ user: 'anna', password: 'password' });
+    const caller = async (name: string): Promise<never> => await client.distribute(name, ['a'], () => t.fail());
     for (const name of ['other', 'half'])
-      await t.throwsAsync(
-        client.distribute(name, ['a'], () => t.fail()),
-        { code: 'KV_FORBIDDEN' },
-      );
+      t.regex(`${(await t.throwsAsync(caller(name), { code: 'KV_FORBIDDEN' })).stack}`, /async caller/);
     t.deepEqual(await c.content(), {});
     t.is(await new Promise((resolve) => void client.distribute('own', ['a'], resolve)), 'a');
   },
