@@ -56,7 +56,7 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations: { summary: 'Locks keep expiring because their holders crash or hang. The node logs identify the holders.' }
-      # The key is "(hidden)" unless the scraping user may list the lock. The range bridges failovers.
+      # The key is "(hidden)" unless the scraping user has `lock` or `admin` for it. The range bridges failovers.
       - alert: KeyvalLockStuck
         expr: max by (job, key) (max_over_time(keyval_lock_stuck_seconds[2m]))
         for: 5m

@@ -45,7 +45,8 @@ const add: UserAction = {
       const text = `${file.path} already contains the user '${name}'; edit the permissions in the file, or use keyval user passwd`;
       throw new KeyvalError('KV_CONFLICT', text);
     });
-    if (Object.keys(grants).length === 0) note(`user '${name}' has no permissions; grant them in ${file.path}`);
+    if (Object.keys(grants).length === 0)
+      note(`user '${name}' can read the status and metrics; for access to keys, add permissions in ${file.path}`);
   },
 };
 

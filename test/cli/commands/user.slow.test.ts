@@ -23,7 +23,7 @@ test.serial(
     symlinkSync(users, `${users}.link`);
     t.is((await user('passwd anna', 'swordfish\r\n', `${users}.link`)).code, 0);
     t.is(statSync(users).mode & 0o777, 0o640);
-    t.regex((await user('add bert --certificate b')).stderr, /has no permissions/);
+    t.regex((await user('add bert --certificate b')).stderr, /for access to keys, add permissions/);
     t.is((await user('rm bert')).code, 0);
     for (const database of ['0', '16', '1,'])
       t.regex((await user(`add app --certificate a --redis-database ${database}`)).stderr, /must be from 1 to 15/);
