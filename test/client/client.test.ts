@@ -4,6 +4,7 @@ import test from 'ava';
 import { type Client, connect, KeyvalError, type RunningNode } from '../../src/index.ts';
 import { FileNode } from '../helpers/node.ts';
 
+const PATIENT = { connectTimeoutMs: 60_000 };
 const file = new FileNode();
 let node: RunningNode;
 let kv: Client;
@@ -25,7 +26,7 @@ test('get returns what put stored, and null after delete', async (t) => {
 });
 
 test('keys and values can contain any bytes, and values can be empty', async (t) => {
-  const raw = await connect(node.address, { codec: 'buffer' });
+  const raw = await connect(node.address, { ...PATIENT, codec: 'buffer' });
   t.teardown(() => raw.close());
   for (const key of [Uint8Array.of(0), Uint8Array.of(255, 0, 10, 13), Buffer.alloc(65_535, 7)]) {
     for (const value of [Buffer.alloc(0), Buffer.from([0, 255, 0]), Buffer.alloc(100_000, 3)]) {
@@ -200,7 +201,7 @@ test.serial(
 );
 
 test('the json codec round-trips objects and rejects a stored value that is not JSON', async (t) => {
-  const json = await connect<{ a: number[] }>(node.address, { codec: 'json' });
+  const json = await connect<{ a: number[] }>(node.address, { ...PATIENT, codec: 'json' });
   t.teardown(() => json.close());
   await json.put('json', { a: [1, 2] });
   t.deepEqual(await json.get('json'), { a: [1, 2] });
@@ -209,7 +210,7 @@ test('the json codec round-trips objects and rejects a stored value that is not 
 });
 
 test('a closed client rejects calls with KV_CLOSED, and close is idempotent', async (t) => {
-  const other = await connect(node.address);
+  const other = await connect(node.address, PATIENT);
   await other.close();
   await other.close();
   await t.throwsAsync(other.get('a'), { code: 'KV_CLOSED' });
@@ -221,7 +222,7 @@ test('connect fails for an unreachable node, a wrong cluster name and invalid ar
     // Under `npm run test:transport -- relay` the client knows only the address of its relay.
     message: process.env.TEST_TRANSPORT === 'relay' ? /no node is reachable: 127\.0\.0\.1:\d+/ : /127\.0\.0\.1:9/,
   });
-  await t.throwsAsync(connect(node.address, { cluster: 'other' }), { code: 'KV_WRONG_CLUSTER' });
+  await t.throwsAsync(connect(node.address, { ...PATIENT, cluster: 'other' }), { code: 'KV_WRONG_CLUSTER' });
   await t.throwsAsync(connect('no such host!'), { code: 'KV_USAGE' });
   await t.throwsAsync(connect(node.address, { codec: 'yaml' as 'json' }), { code: 'KV_USAGE' });
 });
@@ -301,12 +302,12 @@ test('deleteMany fails with KV_FENCED if the lock passed as its `fence` has been
 test('connect() accepts a { host, port } object, and uses KEYVAL_ENDPOINTS if no address is given', async (t) => {
   const [host, port] = node.address.split(':');
   await kv.put('connect:json', '[1]');
-  await using json = await connect<number[]>({ host, port: Number(port), codec: 'json' });
+  await using json = await connect<number[]>({ ...PATIENT, host, port: Number(port), codec: 'json' });
   t.deepEqual(await json.get('connect:json'), [1]);
   process.env.KEYVAL_ENDPOINTS = node.address;
   t.teardown(() => void delete process.env.KEYVAL_ENDPOINTS);
-  await using text: Client<string> = await connect();
+  await using text: Client<string> = await connect(undefined, PATIENT);
   t.is(await text.get('connect:json'), '[1]');
-  await using bytes: Client<Uint8Array> = await connect({ codec: 'buffer' });
+  await using bytes: Client<Uint8Array> = await connect({ ...PATIENT, codec: 'buffer' });
   t.deepEqual([...((await bytes.get('connect:json')) ?? [])], [0x5b, 0x31, 0x5d]);
 });

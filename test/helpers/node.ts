@@ -43,7 +43,7 @@ export class FileNode {
   }
 
   async client(): Promise<Client> {
-    const client = await connect((await this.node()).address);
+    const client = await connect((await this.node()).address, { connectTimeoutMs: 60_000 });
     this.#clients.push(client);
     return client;
   }

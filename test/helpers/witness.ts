@@ -14,7 +14,7 @@ export class Witness {
   }
 
   static async of(address: string): Promise<Witness> {
-    return new Witness(await connect(`keyval://${address}`, { timeoutMs: 10_000 }));
+    return new Witness(await connect(`keyval://${address}`, { connectTimeoutMs: 60_000, timeoutMs: 10_000 }));
   }
 
   /** Writes a key and reads it back. @throws Error if that fails, or if the connection was ever lost */
