@@ -89,6 +89,9 @@ export type Code =
   | 'KV_LAGGING'
   | 'KV_CALLBACK';
 
+/** Multiplies `Error.stackTraceLimit` for keyval's errors, because its own frames can use up the default. */
+const STACK_FACTOR = 3;
+
 /** The properties and the description of every error code. */
 export const codes: Readonly<Record<Code, CodeInfo>> = {
   KV_USAGE: row(1, false, 'not-done', invalid, 'An option or argument is invalid; the message names it.'),
@@ -451,7 +454,11 @@ export class KeyvalError extends Error {
 
   /** Creates an error. `retryable`, `exitCode` and the default `outcome` are derived from `code`. */
   constructor(code: Code, message: string, options: KeyvalErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    const cause = options.cause === undefined ? undefined : { cause: options.cause };
+    const { stackTraceLimit } = Error;
+    Reflect.set(Error, 'stackTraceLimit', STACK_FACTOR * stackTraceLimit);
+    super(message, cause);
+    Reflect.set(Error, 'stackTraceLimit', stackTraceLimit);
     const info = codes[code];
     this.code = code;
     this.retryable = info.retryable;
@@ -460,7 +467,6 @@ export class KeyvalError extends Error {
     this.revision = options.revision;
     this.cycle = options.cycle;
     if (options.index !== undefined) this.index = options.index;
-    if (Error.stackTraceLimit > 0) captureStack(this, new.target as never); // The caller can be many frames away.
   }
 
   /**
@@ -547,12 +553,9 @@ export function withStackLimit<T>(factor: number, create: () => T): T {
   }
 }
 
-/**
- * @internal Gives `target` the stack of the caller of `callee`, with the functions that await it. The limit is raised,
- * because keyval's own frames can use up the default.
- */
+/** @internal Gives `target` the stack of the caller of `callee`, with the functions that await it. */
 export function captureStack<T extends object>(target: T, callee: (...args: never[]) => unknown = captureStack): T {
-  withStackLimit(3, () => Error.captureStackTrace(target, callee));
+  withStackLimit(STACK_FACTOR, () => Error.captureStackTrace(target, callee));
   return target;
 }
 

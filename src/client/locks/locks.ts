@@ -614,5 +614,5 @@ function renewMismatchError({ name }: HeldLock): KeyvalError {
 }
 
 export function closedError(): KeyvalError {
-  return captureStack(new KeyvalError('KV_CLOSED', CLOSED_TEXT));
+  return new KeyvalError('KV_CLOSED', CLOSED_TEXT);
 }

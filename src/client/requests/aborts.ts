@@ -27,7 +27,7 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
 }
 
 function abortedError({ reason: cause }: AbortSignal): KeyvalError {
-  return captureStack(new KeyvalError('KV_ABORTED', 'the request was aborted before it was sent', { cause }));
+  return new KeyvalError('KV_ABORTED', 'the request was aborted before it was sent', { cause });
 }
 
 /** Returns a signal that aborts as soon as either of the two signals does, or undefined if both are undefined. */
