@@ -30,6 +30,8 @@ const WAIT_MS = 30_000;
 const WAIT_MS_MAX = 3_600_000;
 /** A placeholder lasts this many time limits, which allows for takeovers and late results. */
 const CLAIM_LIMITS = 10;
+/** Without this limit, a computation that waits for its own key would take over from itself forever. */
+const TAKEOVERS_MAX = 3;
 const REFRESH_PAUSE_MS = 1000;
 const RECHECK_MS = 1000;
 const WARNING_INTERVAL_MS = 60_000;
@@ -61,6 +63,8 @@ interface Flight {
   revision: bigint | 'claiming' | 'unknown';
   readonly startedAt: number;
   endedAt: number;
+  /** How many flights in a row have exceeded their limit before this one. */
+  readonly takeovers: number;
   readonly result: Promise<Result>;
 }
 
@@ -107,6 +111,7 @@ export class CachedCalls {
   async #obtain(job: Job, signal: AbortSignal | undefined): Promise<unknown> {
     const { entry, staleMs } = job;
     using slot = this.#useSlot(entry.key);
+    let takeovers = 0;
     for (let calledAt = ++this.#sequence; ; ) {
       const reading = await entry.read(signal).catch((error) => this.#bypass(entry, error));
       throwIfAborted(signal);
@@ -121,13 +126,14 @@ export class CachedCalls {
         latest !== undefined &&
         calledAt < latest.endedAt &&
         (calledAt < latest.startedAt || latest.revision === 'claiming' || latest.revision === revision);
-      const flight = isJoined ? latest : this.#startFlight(job, revision);
+      const flight = isJoined ? latest : this.#startFlight(job, revision, takeovers);
       // Without a claim, a delete since the start of the flight would go unnoticed, so this call needs the next one.
       const isOutdated = flight.revision === 0n && flight.startedAt < calledAt;
       const result = await flight.result.catch((error) => {
         // A call that has time left takes over from a flight that has exceeded its limit.
         const isLate = error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY' && !sourceErrors.has(error);
-        if (!(isLate && isJoined && job.isAwaited)) throw error;
+        takeovers = flight.takeovers + 1;
+        if (!(isLate && isJoined && job.isAwaited) || takeovers > TAKEOVERS_MAX) throw error;
         return undefined;
       });
       try {
@@ -151,10 +157,10 @@ export class CachedCalls {
     return slot;
   }
 
-  #startFlight(job: Job, revision: Flight['revision']): Flight {
+  #startFlight(job: Job, revision: Flight['revision'], takeovers: number): Flight {
     const slot = this.#useSlot(job.entry.key);
     const { promise, resolve } = Promise.withResolvers<Result>();
-    const flight: Flight = { revision, startedAt: ++this.#sequence, endedAt: Infinity, result: promise };
+    const flight: Flight = { revision, startedAt: ++this.#sequence, endedAt: Infinity, takeovers, result: promise };
     slot.flight = flight;
     const onEnd = (): void => {
       flight.endedAt = ++this.#sequence;

@@ -1,6 +1,8 @@
 /** Tests `cached` on a simulated cluster with a 10 ms round trip. All times are virtual. */
+
 import { z } from 'zod';
 import type { Client } from '../../../src/client/client.ts';
+import { NULL, PLACEHOLDER } from '../../../src/client/namespaces/cached-markers.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
@@ -84,7 +86,7 @@ scenario('a hit costs one get with every codec, also for null', SETUP, async (t,
       if (value !== null || codec === 'json') t.deepEqual(await space.get(key), value);
     }
   }
-  for (const marker of ['null\t\r\t\n', 'null\t\r \n', 'other']) t.is(await kv.cached('k', HOUR, () => marker), marker);
+  for (const marker of [`${NULL}`, `${PLACEHOLDER}`, 'other']) t.is(await kv.cached('k', HOUR, () => marker), marker);
   t.is(await kv.cached('k'.repeat(65_535), HOUR, () => 'long'), 'long');
 });
 

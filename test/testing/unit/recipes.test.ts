@@ -89,3 +89,18 @@ test('rate limiters refill on the clock of the cluster', async (t) => {
     t.deepEqual(allowed, [true, false, true]);
   }
 });
+
+test('a computation that waits for its own key does not restart forever', async (t) => {
+  await using cluster = await testCluster({ callbackWaitMs: 10 });
+  const kv = await cluster.client();
+  let starts = 0;
+  const load = (waitMs: number): Promise<string> =>
+    kv.cached('page', { ttlMs: 1000, waitMs }, () => {
+      starts += 1;
+      return load(waitMs + 1000);
+    });
+  const call = t.throwsAsync(load(30_000), { code: 'KV_LOCK_BUSY' });
+  await cluster.advance(600_000);
+  await call;
+  t.is(starts, 4);
+});
