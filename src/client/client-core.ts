@@ -410,7 +410,7 @@ export class ClientCore<V> {
     for (const listener of this.#closeListeners) runWithoutContext(listener);
     this.#watchRoutes?.close();
     for (const session of [this, ...this.#sessions]) session.#locks.endWaits();
-    if (this.hasAdapter) void this.drain.track(() => turnEnd(timers));
+    if (this.hasAdapter && this.drain.state !== 'ended') void this.drain.track(() => turnEnd(timers));
     // Unless a callback may still need the vine, its elections must not deliver another result.
     const vineEnd = this.#vine !== null && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
     const others = (): Dispatcher[] => [...this.#sessions].map(({ dispatcher }) => dispatcher);
