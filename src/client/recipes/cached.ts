@@ -11,6 +11,7 @@ import type { Lock } from '../locks/lock.ts';
 import type { CachedEntry, Result } from '../namespaces/cached-entry.ts';
 import type { Scope } from '../namespaces/scope.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
+import { WARNING_INTERVAL_MS } from '../requests/error-classification.ts';
 import { CallScope } from './call-scope.ts';
 import { reportFailure } from './callback-failures.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger } from './names.ts';
@@ -34,7 +35,6 @@ const CLAIM_LIMITS = 10;
 const TAKEOVERS_MAX = 3;
 const REFRESH_PAUSE_MS = 1000;
 const RECHECK_MS = 1000;
-const WARNING_INTERVAL_MS = 60_000;
 const table = new OptionTable<CachedOptions>('cached', {
   ...requestKinds,
   ttlMs: number,
@@ -116,7 +116,7 @@ export class CachedCalls {
       const reading = await entry.read(signal).catch((error) => this.#bypass(entry, error));
       throwIfAborted(signal);
       if (reading?.hit) {
-        // A refresh runs beside its caller, so it must not re-enter that caller's locks.
+        // A refresh runs concurrently with its caller, so it must not re-enter that caller's locks.
         if (staleMs > 0 && reading.hit.leftMs <= staleMs) void runDetached(() => this.#refresh(job, reading.revision));
         return reading.hit.value;
       }

@@ -94,7 +94,7 @@ export function isUnavailable({ code }: KeyvalError): boolean {
 }
 
 /** During an outage, failures come in quick succession. At most one in this time is reported as a warning. */
-const WARNING_INTERVAL_MS = 60_000;
+export const WARNING_INTERVAL_MS = 60_000;
 
 /** Returns a function that reports failures as warnings with the message from `describe`, at most once per minute. */
 export function limitWarnings(

@@ -24,7 +24,7 @@ export interface ContentionParts {
   readonly signal: AbortSignal | undefined;
 }
 
-/** What a failed attempt has revealed. */
+/** Describes the conflict that made an attempt of a transaction fail. */
 export interface Conflict {
   /** The key that had changed. */
   readonly changedKey: string;

@@ -33,7 +33,7 @@ interface Table {
   missingFeatureOf(name: string): string | undefined;
 }
 
-/** What the commands of a running script need. */
+/** The context in which a running script calls Redis commands. */
 interface Caller {
   readonly run: Run;
   readonly script: Call;

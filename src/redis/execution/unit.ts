@@ -9,7 +9,7 @@ import type { Scheduler } from './scheduler.ts';
 /** The replies of a unit's calls, the error with which the entire unit failed, or null if a watched key has changed. */
 export type Outcome = readonly Reply[] | ReplyError | null;
 
-/** What the runs of a unit's scripts share, so that they name the same keys and have one time limit (Y11). */
+/** The state shared by all runs of a unit's scripts, so that they use the same keys and one time limit (Y11). */
 export interface ScriptRuns {
   /** For each script, the seed of `math.random` and the reply to TIME. */
   readonly inputs: Map<Call, { readonly seed: number; readonly time: Reply }>;

@@ -22,7 +22,7 @@ export class TestClock {
   readonly periodic: Map<SimEvent, object | undefined> = new Map();
   readonly #events: EventHeap = new EventHeap();
   readonly #advances: Map<() => void, number> = new Map();
-  /** Time stands still while there are holds. */
+  /** The running callbacks that `advance` waits for before it moves the clock. */
   readonly #holds: Set<Promise<unknown>> = new Set();
   readonly #callbackWaitMs: number;
   readonly #jump: Jump;
