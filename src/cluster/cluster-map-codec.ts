@@ -117,7 +117,8 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     ...(format < VERSION_5 || fields.isAtEnd ? {} : readOptionalSettings(fields, 1)),
   };
   if (settings.storeMergeMs && settings.clusterVersion < VERSION_6) return null;
-  if ((settings.slowNodes || settings.usesRelay) && settings.clusterVersion < VERSION_7) return null;
+  const needsVersion7 = settings.slowNodes || settings.usesRelay || settings.storeMergeMs === 'size';
+  if (needsVersion7 && settings.clusterVersion < VERSION_7) return null;
   return fields.isComplete ? settings : null;
 }
 

@@ -5,7 +5,9 @@
  * A map is immutable; reducer.ts computes the next map from a command. Members are referred to by *slot*, their index
  * in `members`. The slot of a removed member can be reused by another node.
  */
+
 import type { EvictionPolicy } from '../base/eviction-policy.ts';
+import type { StoreMerge } from '../base/merge-delay.ts';
 import type { MapStore } from './map-store.ts';
 
 /**
@@ -200,8 +202,8 @@ export interface MapSettings {
   readonly countsDowntime?: true;
   /** Whether keys with a TTL are evicted near the memory limit (C33). Absent until it is set, which means `none`. */
   readonly eviction?: EvictionPolicy;
-  /** How long SQLite stores may leave changes in their logs (S38). It is omitted if it is 0. Since cluster version 6. */
-  readonly storeMergeMs?: number;
+  /** The `store-merge` setting (S38), which is omitted if it is 0. Since cluster version 6, and `size` since 7. */
+  readonly storeMergeMs?: StoreMerge;
   /** The `slow-nodes` setting. It is absent in a cluster that was bootstrapped before version 7, which means `warn`. */
   readonly slowNodes?: SlowNodePolicy;
   /** Set for good before the first message from a numbered Redis database (X21). Since cluster version 7. */

@@ -200,15 +200,17 @@ type OptionalSettings = Pick<MapSettings, 'eviction' | 'storeMergeMs' | 'slowNod
 
 export function itemsOfOptionalSettings(settings: OptionalSettings): readonly unknown[] {
   const { eviction, storeMergeMs, slowNodes, usesRelay } = settings;
-  const items = [eviction ?? '', storeMergeMs ?? '', slowNodes ?? '', usesRelay ? 1 : ''];
+  const mergeMs = storeMergeMs === 'size' ? WAIT_MS_MAX : storeMergeMs;
+  const items = [eviction ?? '', mergeMs ?? '', slowNodes ?? '', usesRelay ? 1 : ''];
   return items.slice(0, items.findLastIndex((item) => item !== '') + 1);
 }
 
 export function readOptionalSettings(fields: JsonFields, mergeMsMin: number): OptionalSettings {
   const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
   if (eviction !== null && fields.isAtEnd) return { eviction };
-  const storeMergeMs = fields.optional(() => fields.integer(WAIT_MS_MAX, mergeMsMin));
-  const settings = { ...(eviction && { eviction }), ...(storeMergeMs !== null && { storeMergeMs }) };
+  const mergeMs = fields.optional(() => fields.integer(WAIT_MS_MAX, mergeMsMin));
+  const storeMergeMs = mergeMs === WAIT_MS_MAX ? 'size' : mergeMs;
+  const settings: OptionalSettings = { ...(eviction && { eviction }), ...(storeMergeMs !== null && { storeMergeMs }) };
   if (storeMergeMs !== null && fields.isAtEnd) return settings;
   const slowNodes = fields.optional(() => fields.choice(SLOW_NODE_POLICIES));
   if (slowNodes !== null && fields.isAtEnd) return { ...settings, slowNodes };

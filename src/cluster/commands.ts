@@ -5,6 +5,7 @@
  */
 
 import { type EvictionPolicy, versionOfEviction } from '../base/eviction-policy.ts';
+import type { StoreMerge } from '../base/merge-delay.ts';
 import { HEALING_VERSION, SETTINGS_VERSION, STORE_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
 import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
@@ -193,7 +194,7 @@ export interface SettingsCommand {
   /** Since version 5. If absent, the setting is unchanged. */
   readonly countsDowntime?: boolean;
   readonly eviction?: EvictionPolicy;
-  readonly storeMergeMs?: number;
+  readonly storeMergeMs?: StoreMerge;
   readonly slowNodes?: SlowNodePolicy;
   readonly usesRelay?: true;
 }
@@ -241,7 +242,7 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
-      if (command.slowNodes !== undefined || command.usesRelay) return VERSION_7;
+      if (command.slowNodes !== undefined || command.usesRelay || command.storeMergeMs === 'size') return VERSION_7;
       if (command.storeMergeMs !== undefined) return VERSION_6;
       if (command.eviction !== undefined) return versionOfEviction(command.eviction);
       if (command.countsDowntime !== undefined) return VERSION_5;

@@ -94,9 +94,9 @@ export interface SettingsChange {
   /**
    * How long a SQLite store under heavy load may log changes before it merges them into its tables: 0, or from 1 second
    * to 5 minutes. A longer delay is cheaper, but programs that read the tables with SQL see older data. It needs
-   * cluster version 6.
+   * cluster version 6. With `size` (version 7), a log is merged only when it is large, which writes least.
    */
-  readonly storeMergeMs?: number;
+  readonly storeMergeMs?: number | 'size';
   /**
    * What the cluster does about a node whose only fault is its latency. New clusters set it aside, and upgraded ones
    * warn. Use `ignore` if a replica is far away on purpose. It needs cluster version 7.
@@ -211,8 +211,10 @@ export interface ClusterSummary {
     readonly ttlDowntime?: string;
     /** `none`, `lru` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
     readonly eviction?: string;
-    /** Nodes older than version 6 omit it, and merge immediately. */
+    /** Nodes older than version 6 omit it, and merge immediately. With `mergesBySize`, it is 2³² − 1. */
     readonly storeMergeMs?: number;
+    /** Present with `store-merge=size`. */
+    readonly mergesBySize?: true;
     /** `set-aside`, `warn` or `ignore`. Nodes older than version 7 omit it. */
     readonly slowNodes?: string;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
@@ -365,7 +367,7 @@ export interface SettingsAnswer {
   /** Repeats the `eviction` of the request, for the same reason. */
   readonly eviction?: string;
   /** Repeats the `storeMergeMs` of the request, which a node older than version 6 ignores. */
-  readonly storeMergeMs?: number;
+  readonly storeMergeMs?: number | 'size';
   /** Repeats the `slowNodes` of the request, which a node older than version 7 ignores. */
   readonly slowNodes?: string;
 }

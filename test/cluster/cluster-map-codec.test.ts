@@ -66,7 +66,7 @@ const commands: fc.Arbitrary<Command> = fc.oneof(
       replicas: fc.constant(null),
       countsDowntime: fc.boolean(),
       eviction: fc.constant('lru' as const),
-      storeMergeMs: fc.nat(300_000),
+      storeMergeMs: fc.oneof(fc.nat(300_000), fc.constant('size' as const)),
     },
     { requiredKeys: ['kind', 'min', 'onLoss', 'primaries', 'replaceAfterMs', 'replicas'] },
   ),

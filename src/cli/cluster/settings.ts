@@ -3,7 +3,7 @@
  * entry with its parser and display format to `clusterSettings`.
  */
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
-import { DEFER_MS_DEFAULT, isMergeDelay } from '../../base/merge-delay.ts';
+import { formatStoreMerge, parseStoreMerge, STORE_MERGE_RULE } from '../../base/merge-delay.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
 import { usage } from '../../errors.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
@@ -108,14 +108,14 @@ const clusterSettings: readonly ClusterSetting[] = [
   },
   {
     name: 'store-merge',
-    rule: 'a duration from 1s to 5m, immediate or auto',
-    summary: 'how far the tables of a SQLite store may be behind its change log under heavy load',
+    rule: STORE_MERGE_RULE,
+    summary:
+      'when a SQLite store merges its change log into the tables that SQL readers see: once the log is large (size, which writes least), or within a delay',
     change: (value) => {
-      if (value === 'auto') return { storeMergeMs: DEFER_MS_DEFAULT };
-      const storeMergeMs = value === 'immediate' ? 0 : parseDurationMs(value);
-      return storeMergeMs !== null && isMergeDelay(storeMergeMs) ? { storeMergeMs } : null;
+      const storeMergeMs = parseStoreMerge(value);
+      return storeMergeMs === null ? null : { storeMergeMs };
     },
-    shown: ({ storeMergeMs }) => (storeMergeMs ? `${storeMergeMs / MS_PER_SECOND}s` : 'immediate'),
+    shown: ({ storeMergeMs, mergesBySize }) => formatStoreMerge(mergesBySize ? 'size' : storeMergeMs),
   },
   {
     name: 'slow-nodes',

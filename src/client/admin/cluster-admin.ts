@@ -3,7 +3,7 @@
 import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import { KeyvalError, rejectWithCaller, usage, withCaller } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -286,23 +286,26 @@ export class ClusterAdmin {
     const { replicas = 0 } = change;
     if (Number.isInteger(replicas) && replicas > 1 && !options.force)
       requireCapacity(await this.memoryInfo(), { replicas });
+    const isBySize = change.storeMergeMs === 'size';
     const { ttlDowntime, eviction, storeMergeMs, slowNodes } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',
     ).catch(async (error: KeyvalError) => {
-      // A node that is too old for eviction=lru rejects the request as malformed.
-      if (error.code !== 'KV_BAD_REQUEST' || change.eviction !== 'lru') throw error;
+      // A node that is too old for one of these values rejects the request as malformed.
+      if (error.code !== 'KV_BAD_REQUEST' || !(isBySize || change.eviction === 'lru')) throw error;
+      const [setting, needed] = isBySize ? ['store-merge=size', VERSION_7] : ['eviction=lru', VERSION_6];
       const version =
         (await this.#request<StatusAnswer>(this.#anyLink(), { command: 'status' })).cluster?.clusterVersion ?? 1;
-      if (version >= VERSION_6) throw error;
-      const text = `eviction=lru requires cluster version ${VERSION_6}, but the cluster is at version ${version}; upgrade all nodes first`;
+      if (version >= needed) throw error;
+      const text = `${setting} requires cluster version ${needed}, but the cluster is at version ${version}; upgrade all nodes first`;
       throw new KeyvalError('KV_VERSION', text);
     });
     if (ttlDowntime !== change.ttlDowntime) {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
     }
     if (storeMergeMs !== change.storeMergeMs) {
-      throw new KeyvalError('KV_VERSION', 'store-merge requires cluster version 6; upgrade all nodes first');
+      const needed = isBySize ? VERSION_7 : VERSION_6;
+      throw new KeyvalError('KV_VERSION', `store-merge requires cluster version ${needed}; upgrade all nodes first`);
     }
     if (slowNodes !== change.slowNodes) {
       throw new KeyvalError('KV_VERSION', 'slow-nodes requires cluster version 7; upgrade all nodes first');

@@ -18,6 +18,7 @@ import {
   wantedMin,
 } from '../../cluster/electorate.ts';
 import { replaceAfterOf } from '../../cluster/healing.ts';
+import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { usage } from '../../errors.ts';
 import type {
   ClusterSummary,
@@ -93,7 +94,8 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       replaceAfterMs: replaceAfterOf(clusterMap),
       ttlDowntime: settings.countsDowntime ? 'count' : 'pause',
       eviction: settings.eviction ?? 'none',
-      storeMergeMs: settings.storeMergeMs ?? 0,
+      storeMergeMs: settings.storeMergeMs === 'size' ? WAIT_MS_MAX : (settings.storeMergeMs ?? 0),
+      ...(settings.storeMergeMs === 'size' && { mergesBySize: true }),
       slowNodes: settings.slowNodes ?? 'warn',
       asked: [
         ...(settings.min === 0 ? [] : ['min']),

@@ -139,7 +139,7 @@ const requestSchema = v.variant('command', [
     replicas: v.exactOptional(natural),
     ttlDowntime: v.exactOptional(v.picklist(['count', 'pause'])),
     eviction: v.exactOptional(v.picklist(EVICTION_POLICIES)),
-    storeMergeMs: v.exactOptional(natural),
+    storeMergeMs: v.exactOptional(v.union([v.literal('size'), natural])),
     slowNodes: v.exactOptional(v.picklist(SLOW_NODE_POLICIES)),
   }),
   v.object({
@@ -281,8 +281,8 @@ function settings(
   if (typeof replaceAfterMs === 'number' && replaceAfterMs > WAIT_MS_MAX) {
     throw usage(`replace-after must be at most ${WAIT_MS_MAX} ms (49 days), got ${replaceAfterMs} ms`);
   }
-  if (storeMergeMs !== undefined && !isMergeDelay(storeMergeMs)) {
-    throw usage(`store-merge must be 0 or from 1 second to 5 minutes, got ${storeMergeMs} ms`);
+  if (typeof storeMergeMs === 'number' && !isMergeDelay(storeMergeMs)) {
+    throw usage(`store-merge must be 'size', 0 or from 1 second to 5 minutes, got ${storeMergeMs} ms`);
   }
   if (onLoss === 'load' && mapOf(host).store === undefined) {
     throw usage('on-loss=load needs a store; start every node with --store');

@@ -4,6 +4,7 @@
  * copy can be deleted (S19).
  */
 
+import { deferMsOf } from '../../base/merge-delay.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -292,7 +293,8 @@ export class CopyWriter {
     const { store, settings } = this.#clusterMap;
     // Below this cluster version, the node could be downgraded to a release that cannot read a journal (S34).
     const mayJournal = store?.mode === 'through' && settings.clusterVersion >= VERSION_5;
-    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal, settings.storeMergeMs);
+    const deferMs = deferMsOf(settings.storeMergeMs);
+    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal, deferMs);
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     batch.onCompared = ({ partition, to }): void => {
       (partitions.find(({ id }) => id === partition) as DurablePartition).comparingAt = to.position;

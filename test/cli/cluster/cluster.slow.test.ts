@@ -300,7 +300,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['settings', 'max=2'],
-    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause), eviction (none, lru or ttl), store-merge (a duration from 1s to 5m, immediate or auto), slow-nodes (set-aside, warn or ignore)",
+    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause), eviction (none, lru or ttl), store-merge (size, a duration from 1s to 5m, immediate or auto), slow-nodes (set-aside, warn or ignore)",
   ],
   [['settings', 'primaries=alone'], "primaries must be together or spread, got 'alone'"],
   [['remove'], 'missing ADDRESS; usage: keyval cluster remove ADDRESS'],

@@ -66,10 +66,10 @@ scenario(
     t.is((await batchOfPut(c)).deferMs, 30_000);
     for (const storeMergeMs of [999, 300_001])
       await t.throwsAsync(c.client.admin().changeSettings({ storeMergeMs }), { code: 'KV_USAGE' });
-    for (const storeMergeMs of [0, 300_000]) {
+    for (const storeMergeMs of [0, 'size', 300_000] as const) {
       await c.client.admin().changeSettings({ storeMergeMs });
       await c.client.admin().changeSettings({ eviction: 'ttl' });
-      t.is((await batchOfPut(c)).deferMs, storeMergeMs);
+      t.is((await batchOfPut(c)).deferMs, storeMergeMs === 'size' ? Number.POSITIVE_INFINITY : storeMergeMs);
       t.true(c.map.settings.countsDowntime);
       t.deepEqual(decodeMap(encodeMap(c.map))?.settings, c.map.settings);
     }
