@@ -8,6 +8,8 @@ export const DEFER_MS_DEFAULT = 30_000;
 /** The `deferMs` of a store's batches with `store-merge=size`. */
 export const MERGE_BY_SIZE: number = Number.POSITIVE_INFINITY;
 export const STORE_MERGE_RULE = 'size, a duration from 1s to 5m, immediate or auto';
+/** The number that represents `size` in the protocol. */
+const SIZE_CODE = 0xffff_ffff;
 const DEFER_MS_MIN = 1000;
 const DEFER_MS_MAX = 300_000;
 
@@ -28,6 +30,9 @@ export function formatStoreMerge(setting: StoreMerge = 0): string {
   if (setting === 'size') return setting;
   return setting === 0 ? 'immediate' : `${setting / 1000}s`;
 }
+
+export const encodeStoreMerge = (setting: StoreMerge): number => (setting === 'size' ? SIZE_CODE : setting);
+export const decodeStoreMerge = (code: number): StoreMerge => (code === SIZE_CODE ? 'size' : code);
 
 export function deferMsOf(setting: StoreMerge = 0): number {
   return setting === 'size' ? MERGE_BY_SIZE : setting;

@@ -26,10 +26,7 @@ import { placeTargets } from './placement.ts';
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
 export interface Bootstrap
-  extends Omit<
-    MapSettings,
-    'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'storeMergeMs' | 'slowNodes'
-  > {
+  extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'slowNodes'> {
   readonly primaries?: PrimaryChoice;
   /**
    * True if no earlier cluster existed, so no client can still hold one of its locks. Set by `--new`, or if all state
@@ -78,7 +75,7 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
 
 function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const { clusterId, clusterName, foundedAtSeconds, partitions, replicas, min, maxLeaseMs, onLoss } = bootstrap;
-  const { clusterVersion } = bootstrap;
+  const { clusterVersion, storeMergeMs = DEFER_MS_DEFAULT } = bootstrap;
   const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? DEFAULT_PRIMARIES);
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
@@ -86,7 +83,7 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
   return {
     ...settings,
     countsDowntime: true,
-    ...(clusterVersion >= VERSION_6 && { storeMergeMs: DEFER_MS_DEFAULT }),
+    ...(clusterVersion >= VERSION_6 && storeMergeMs !== 0 && { storeMergeMs }),
     ...(clusterVersion >= VERSION_7 && { slowNodes: 'set-aside' }),
   };
 }

@@ -7,6 +7,7 @@
  */
 
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
+import { decodeStoreMerge, encodeStoreMerge } from '../base/merge-delay.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { type MapSettings, NO_MEMBER, SICK_REASONS, SLOW_NODE_POLICIES } from './cluster-map.ts';
 import type { Command, InSyncCommand, PartitionCommand, PlaceCommand } from './commands.ts';
@@ -200,16 +201,15 @@ type OptionalSettings = Pick<MapSettings, 'eviction' | 'storeMergeMs' | 'slowNod
 
 export function itemsOfOptionalSettings(settings: OptionalSettings): readonly unknown[] {
   const { eviction, storeMergeMs, slowNodes, usesRelay } = settings;
-  const mergeMs = storeMergeMs === 'size' ? WAIT_MS_MAX : storeMergeMs;
-  const items = [eviction ?? '', mergeMs ?? '', slowNodes ?? '', usesRelay ? 1 : ''];
+  const mergeMs = storeMergeMs === undefined ? '' : encodeStoreMerge(storeMergeMs);
+  const items = [eviction ?? '', mergeMs, slowNodes ?? '', usesRelay ? 1 : ''];
   return items.slice(0, items.findLastIndex((item) => item !== '') + 1);
 }
 
 export function readOptionalSettings(fields: JsonFields, mergeMsMin: number): OptionalSettings {
   const eviction = fields.optional(() => fields.choice(EVICTION_POLICIES));
   if (eviction !== null && fields.isAtEnd) return { eviction };
-  const mergeMs = fields.optional(() => fields.integer(WAIT_MS_MAX, mergeMsMin));
-  const storeMergeMs = mergeMs === WAIT_MS_MAX ? 'size' : mergeMs;
+  const storeMergeMs = fields.optional(() => decodeStoreMerge(fields.integer(WAIT_MS_MAX, mergeMsMin)));
   const settings: OptionalSettings = { ...(eviction && { eviction }), ...(storeMergeMs !== null && { storeMergeMs }) };
   if (storeMergeMs !== null && fields.isAtEnd) return settings;
   const slowNodes = fields.optional(() => fields.choice(SLOW_NODE_POLICIES));

@@ -2,7 +2,9 @@
  * The commander's failure detector. It tracks the time since each member's last heartbeat, or since monitoring started
  * if none has arrived. Only heartbeats from the incarnation recorded in the cluster map count.
  */
+
 import type { EvictionPolicy } from '../base/eviction-policy.ts';
+import type { StoreMerge } from '../base/merge-delay.ts';
 import type { HealthReports } from './blame.ts';
 import type { ClusterMap, LossPolicy, MapMember } from './cluster-map.ts';
 
@@ -30,6 +32,7 @@ export interface OwnOptions {
   readonly onLoss: LossPolicy | null;
   readonly replaceAfterMs?: number | null;
   readonly eviction?: EvictionPolicy;
+  readonly storeMergeMs?: StoreMerge;
 }
 
 /** The inputs to the commander's decisions, other than the cluster map. */

@@ -31,6 +31,7 @@ export const WARNING_SEVERITIES = {
   'memory-rejections': 'info',
   'redis-rejections': 'info',
   'redis-collection-large': 'info',
+  'store-excess-writes': 'info',
   'upgrade-in-progress': 'info',
   'no-store': 'info',
 } as const;

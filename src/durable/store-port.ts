@@ -8,6 +8,7 @@
  * A node makes one call at a time, except that `beat` and `close` may overlap with another call. Every call eventually
  * completes or times out, and a failed call rejects with a `StoreError`.
  */
+
 import type { Revision } from '../base/revision.ts';
 
 /**
@@ -201,6 +202,8 @@ export interface StorePort {
   readonly name: string;
   /** True if the node was started with `--store-adopt`. */
   readonly mayAdopt: boolean;
+  /** Reports whether the store writes far more than its data changes. */
+  readonly meter?: { readonly excess: { readonly bytesPerSecond: number; readonly factor: number } | null };
   /**
    * Creates the tables, or verifies that the existing tables belong to this cluster. Takes over another cluster's
    * tables if `--store-adopt` allows it (S9, S25). The node retries this call until it succeeds.

@@ -7,14 +7,15 @@
  * FNDQ   bootstrap set                            requests a promise to bootstrap this cluster and no other
  * FNDA   cluster 8 bytes | status u8 | reason …   replies to FNDQ: 0 durably promised, 1 rejected
  * FNDC   cluster 8 bytes | recovery text8         announces the sender's cluster; the recovery suffix is optional
- * JOIN   founder                                  requests admission to the receiver's current or future cluster
+ * JOIN   founder | [store-merge u32]              requests admission to the receiver's current or future cluster
  * GONE   cluster map …                            shows that an operator has removed the receiver
  * PROP   command …                                proposes a command to the Raft leader; has no reply
  *
  * bootstrap set
  *        cluster 8 bytes | attempt u32 | bootstrap time u48 (Unix seconds) | name text8 | partitions u16 |
- *        replicas u8 | min u8 | maximum lease u48 (ms) | flags u8 | count u16 | founder × count
- *        flags: 1 no previous cluster existed, 2 lost partitions restart empty, 4 on-loss was set explicitly
+ *        replicas u8 | min u8 | maximum lease u48 (ms) | flags u8 | [store-merge u32] | count u16 | founder × count
+ *        flags: 1 no previous cluster existed, 2 lost partitions restart empty, 4 on-loss was set explicitly,
+ *        8 store-merge follows (in ms, or 2³² − 1 for size)
  * founder
  *        address text8 | node u48 | incarnation 8 bytes | zone text8 | flags u8
  *        flags: 1 witness, 2 no state directory, 4 may vote, 8 min was set explicitly,
@@ -31,6 +32,7 @@
 
 import { ByteReader } from '../base/byte-reader.ts';
 import { hexOf } from '../base/bytes.ts';
+import { decodeStoreMerge, encodeStoreMerge, type StoreMerge } from '../base/merge-delay.ts';
 import type { Message } from '../raft/messages.ts';
 import { RECOVERY_SEPARATOR } from './cluster-id.ts';
 import { INCARNATION_BYTES, writeText } from './hello-codec.ts';
@@ -54,6 +56,8 @@ export interface BootstrapSettings {
   readonly isOnLossAsked: boolean;
   /** True if no previous cluster existed, so the cluster can grant locks without waiting for old leases to expire. */
   readonly isNew: boolean;
+  /** Present only in a bootstrap set whose members all support version 7. */
+  readonly storeMergeMs?: StoreMerge;
 }
 
 export interface Founder {
@@ -69,6 +73,8 @@ export interface Founder {
   readonly mayVote: boolean;
   /** True if the node was started with an explicit `--min`. */
   readonly isMinAsked: boolean;
+  /** The node's `--store-merge`. Only JOIN carries it, since version 7. */
+  readonly storeMergeMs?: StoreMerge;
   /** The newest protocol version that the node supports, from 1 to 16. */
   readonly protocolVersion: number;
 }
@@ -111,6 +117,7 @@ const VERSION_SHIFT = 4;
 const FLAG_NEW = 1;
 const FLAG_ON_LOSS_EMPTY = 2;
 const FLAG_ON_LOSS_ASKED = 4;
+const FLAG_STORE_MERGE = 8;
 const STATUS_PROMISED = 0;
 const STATUS_REFUSED = 1;
 
@@ -132,8 +139,14 @@ export function writeSettings(fields: Fields, settings: BootstrapSettings): void
   fields.u8(settings.replicas);
   fields.u8(settings.min);
   fields.u48(settings.maxLeaseMs);
-  const asked = settings.isOnLossAsked ? FLAG_ON_LOSS_ASKED : 0;
+  const { isOnLossAsked, storeMergeMs } = settings;
+  const asked = (isOnLossAsked ? FLAG_ON_LOSS_ASKED : 0) | (storeMergeMs === undefined ? 0 : FLAG_STORE_MERGE);
   fields.u8((settings.isNew ? FLAG_NEW : 0) | (settings.onLoss === 'empty' ? FLAG_ON_LOSS_EMPTY : 0) | asked);
+  writeStoreMerge(fields, storeMergeMs);
+}
+
+export function writeStoreMerge(fields: Fields, setting: StoreMerge | undefined): void {
+  if (setting !== undefined) fields.u32(encodeStoreMerge(setting));
 }
 
 export function encodeFounder(fields: Fields, { address, nodeId, incarnation, zone, ...traits }: Founder): void {
@@ -175,7 +188,8 @@ export function readSettings(reader: ByteReader): BootstrapSettings {
   const onLoss = (flags & FLAG_ON_LOSS_EMPTY) === 0 ? 'stop' : 'empty';
   const isOnLossAsked = (flags & FLAG_ON_LOSS_ASKED) !== 0;
   const isNew = (flags & FLAG_NEW) !== 0;
-  return { clusterName, partitions, replicas, min, maxLeaseMs, onLoss, isOnLossAsked, isNew };
+  const merge = (flags & FLAG_STORE_MERGE) !== 0 && { storeMergeMs: decodeStoreMerge(reader.u32()) };
+  return { clusterName, partitions, replicas, min, maxLeaseMs, onLoss, isOnLossAsked, isNew, ...merge };
 }
 
 export function readFounder(reader: ByteReader): Founder {
@@ -194,7 +208,10 @@ export function readFounder(reader: ByteReader): Founder {
 
 /** Decodes the description of an initial member. Returns null if the bytes are malformed. */
 export function decodeFounder(bytes: Uint8Array, start: number, end: number): Founder | null {
-  return decodeExactly(bytes, start, end, readFounder);
+  return decodeExactly(bytes, start, end, (reader) => ({
+    ...readFounder(reader),
+    ...(reader.remaining > 0 && { storeMergeMs: decodeStoreMerge(reader.u32()) }),
+  }));
 }
 
 export function encodeBootstrapAnswer(fields: Fields, { clusterId, isPromised, why }: BootstrapAnswer): void {

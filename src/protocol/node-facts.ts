@@ -147,6 +147,15 @@ export interface StoreFacts {
   readonly refusedKeys: readonly string[];
   /** A description of the store's current failure, or null if it is healthy. */
   readonly failure: string | null;
+  /** Present if the node recommends `store-merge=size`, because SQLite has recently written far more than changed. */
+  readonly excessWrites?: ExcessWrites;
+}
+
+/** The disk writes of a SQLite store during one minute. */
+export interface ExcessWrites {
+  readonly bytesPerSecond: number;
+  /** The bytes written for each byte of changed rows. */
+  readonly factor: number;
 }
 
 /** An option that must agree on all nodes, but differs between the reporting node and another one. */

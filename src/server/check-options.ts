@@ -2,9 +2,11 @@
  * Turns the options of a node into its settings. It checks that the options are consistent with each other and fills
  * in the defaults that depend on other options. An invalid option causes a KV_USAGE error that names the option.
  */
+
 import { availableParallelism } from 'node:os';
 import { formatAddress, isIp, isLoopback, parseAddress } from '../base/address.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source.ts';
+import { parseStoreMerge } from '../base/merge-delay.ts';
 import type { Address, LogLevel, NodeTlsFiles } from '../base/ports.ts';
 import { normalizeSecret, redactCredentials } from '../base/secret.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
@@ -117,6 +119,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   if (isNew && expect === 0 && members.length === 0 && joins.length > 0) {
     throw usage('--new cannot be used with only --join, because the node joins an existing cluster; remove --new');
   }
+  const storeMergeMs = parseStoreMerge(explicitValue(options, 'storeMerge') ?? '');
   const settings: NodeSettings = {
     cluster: valueOrDefault(options, 'cluster'),
     address,
@@ -147,6 +150,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
       onLoss,
       replaceAfterMs: explicitValue(options, 'replaceAfterMs') ?? null,
       ...(options.eviction !== undefined && { eviction: valueOrDefault(options, 'eviction') }),
+      ...(storeMergeMs !== null && { storeMergeMs }),
     },
     version,
   };

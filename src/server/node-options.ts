@@ -3,10 +3,12 @@
  * environment variables, the schema of the configuration file and the help text are all derived from one table. To add
  * an option, document it in `NodeOptions`, add its row, and read it in check-options.ts.
  */
+
 import { DEFAULT_PORT } from '../base/address.ts';
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../base/cluster-name.ts';
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { isPartitionCount } from '../base/hash-slot.ts';
+import { parseStoreMerge, STORE_MERGE_RULE } from '../base/merge-delay.ts';
 import {
   anything,
   bytes,
@@ -125,6 +127,13 @@ export interface NodeOptions {
    * (`through`, write-through). Default: `behind`.
    */
   readonly storeMode?: 'behind' | 'through';
+  /**
+   * When a SQLite store merges its change log into its tables: `size`, a duration from `1s` to `5m`, or `immediate`.
+   * `size` writes least, and is recommended unless programs read the tables with SQL. Other stores ignore it.
+   *
+   * This is a cluster-wide setting that is taken from the options when the cluster is bootstrapped. Default: `30s`.
+   */
+  readonly storeMerge?: string;
   /**
    * The ID of a cluster that no longer exists. This cluster takes over that cluster's `store`, including its keys.
    * Default: none, so a store that belongs to another cluster is rejected.
@@ -320,6 +329,11 @@ const secretFile: ValueType<string | Uint8Array> = { syntax: 'secretFile', jsTyp
 const size: ValueType<number> = { ...integer(0, Number.MAX_SAFE_INTEGER), syntax: 'size' };
 const identifier = matching(CLUSTER_NAME_RULE, CLUSTER_NAME_PATTERN);
 const clusterId = matching('the id of a cluster', /^[0-9a-f]+(~[0-9]+-[0-9a-f]+)?$/, redactCredentials);
+
+const storeMerge: ValueType<string> = {
+  ...matching(STORE_MERGE_RULE, /^(size|immediate|auto|[0-9.]+[a-z]*)$/),
+  check: (value) => (parseStoreMerge(value) === null ? `${STORE_MERGE_RULE}, got '${value}'` : null),
+};
 
 const partitionCount: ValueType<number> = {
   syntax: 'partitionCount',
@@ -525,6 +539,12 @@ export const nodeOptions: NodeOptionTable = {
     type: choice(['behind', 'through']),
     defaultText: DEFAULT_STORE_MODE,
     describe: 'whether a write reaches the store after it is acknowledged (behind) or before (through)',
+  },
+  storeMerge: {
+    name: 'store-merge',
+    type: storeMerge,
+    defaultText: '30s',
+    describe: "when a new cluster's SQLite stores merge their change logs",
   },
   storeAdopt: {
     name: 'store-adopt',

@@ -100,6 +100,11 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
     'disk-low',
     { facts: { disks: [{ use: 'state', freeBytes: 0, totalBytes: 1, freeInodes: 0, isLow: true }] } },
   ],
+  [
+    'healthy',
+    'store-excess-writes',
+    { facts: { store: { ...STORE, excessWrites: { bytesPerSecond: 2e6, factor: 70 } } } },
+  ],
   ['healthy', 'file-limit-low', { facts: { lowFileLimit: { connections: 900, maxConnections: 10_000 } } }],
   ['healthy', 'redis-collection-large', { facts: { hasLargeCollection: true } }],
   ['healthy', 'redis-rejections', { facts: { redisRejections: 2 } }],

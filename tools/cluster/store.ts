@@ -11,6 +11,8 @@ const SQLITE_TIMEOUT_MS = 60_000;
 export interface StoreSetup {
   readonly store: 'none' | (typeof STORE_KINDS)[number];
   readonly mode: (typeof STORE_MODES)[number];
+  /** If true, the nodes get `--store-merge size`. */
+  readonly mergeBySize?: boolean;
 }
 
 export class TestStore implements AsyncDisposable {
@@ -33,11 +35,14 @@ export class TestStore implements AsyncDisposable {
   }
 
   /**
-   * Returns the `--store` and `--store-mode` options for the node with this state directory. Pass this function as the
+   * Returns the store options for the node with this state directory. Pass this function as the
    * `ownArgs` option of `ProcessCluster`, which calls it to get each node's extra command-line options.
    */
-  readonly argsOf = (directory: string): string[] =>
-    this.#setup.store === 'none' ? [] : ['--store', this.urlOf(directory), '--store-mode', this.#setup.mode];
+  readonly argsOf = (directory: string): string[] => {
+    const { store, mode, mergeBySize } = this.#setup;
+    if (store === 'none') return [];
+    return ['--store', this.urlOf(directory), '--store-mode', mode, ...(mergeBySize ? ['--store-merge', 'size'] : [])];
+  };
 
   /** Stops PostgreSQL, or takes the write lock of every SQLite file. Returns the function that ends the outage. */
   async startOutage({ nodes }: ProcessCluster): Promise<() => Promise<void>> {

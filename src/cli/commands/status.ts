@@ -5,6 +5,8 @@ import { type HotRow, hotGroups } from '../../client/admin/cluster-status.ts';
 import {
   canLoseText,
   countPartitions,
+  EXCESS_WRITES_FIX,
+  excessWritesText,
   fileLimitText,
   heldKeysOf,
   lowDiskText,
@@ -102,6 +104,7 @@ export function statusText(
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
   const stuck = up.flatMap(({ stuckLocks = [] }) => stuckLocks.map(stuckLockText));
+  const excess = up.flatMap((node) => excessWritesText(node) ?? []);
   const paragraphs = [
     headline,
     nodes,
@@ -130,6 +133,7 @@ export function statusText(
       .map((text) => `${text}; free some space`)
       .join('\n'),
     up.flatMap(storeOf).join('\n') || NO_STORE_WARNING,
+    excess.length === 0 ? '' : [...excess, EXCESS_WRITES_FIX].join('\n'),
   ];
   return wrapLines(joinParagraphs(paragraphs), width);
 }

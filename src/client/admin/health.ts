@@ -161,6 +161,17 @@ export function lowDiskText({ endpoint, disks = [] }: UpNode): string | null {
   return texts.length === 0 ? null : `${endpoint} is running out of disk space or quota (${texts.join(', ')})`;
 }
 
+export const EXCESS_WRITES_FIX =
+  'to write less, run `keyval cluster settings store-merge=size`. Durability stays the same, but SQL queries then see outdated rows, and copies of the store must include its .journal file';
+
+/** Describes a SQLite store that writes far more than its data changes, and otherwise returns null. */
+export function excessWritesText({ endpoint, store }: UpNode): string | null {
+  if (store?.excessWrites === undefined) return null;
+  const { bytesPerSecond, factor } = store.excessWrites;
+  const gigabytesPerDay = Math.round((bytesPerSecond * 86_400) / 1e9);
+  return `the store of ${endpoint} recently wrote ${factor} times the size of its changes, at a rate of ${gigabytesPerDay} GB a day`;
+}
+
 export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryProblem[] {
   const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
   const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;

@@ -4,6 +4,8 @@ import { counted } from '../../base/counted.ts';
 import {
   acceptsWrites,
   criticalZoneText,
+  EXCESS_WRITES_FIX,
+  excessWritesText,
   fileLimitText,
   lowDiskText,
   type MemoryProblem,
@@ -179,7 +181,8 @@ function writeWarnings(facts: UpNode, { summary, control, members }: Survey): Wa
   return [warning('writes-rejected', endpoint, message, action)];
 }
 
-function storeWarnings({ endpoint, store }: UpNode): WarningDocument[] {
+function storeWarnings(facts: UpNode): WarningDocument[] {
+  const { endpoint, store } = facts;
   if (store === undefined) return [];
   const found: WarningDocument[] = [];
   const add = (code: WarningCode, message: string, action: string): void =>
@@ -208,6 +211,8 @@ function storeWarnings({ endpoint, store }: UpNode): WarningDocument[] {
       `The database of ${endpoint} rejects ${counted(store.refusedRows, 'key')}, which only the nodes' memory holds.`,
       'Run `keyval status` to list the keys, then overwrite or delete them.',
     );
+  const excess = excessWritesText(facts);
+  if (excess !== null) add('store-excess-writes', toSentence(excess), toSentence(EXCESS_WRITES_FIX));
   return found;
 }
 

@@ -116,6 +116,7 @@ export class JournaledStore extends StoreProxy {
     if (bytes > HALF_BYTES) return this.#writeTables(batch, pages);
     if (!writer.hasRoomFor(bytes)) await this.#startMerge();
     if (writer !== this.#writer) return this.#writeTables(batch, pages);
+    for (const { length } of rows) this.meter.changedBytes += length;
     this.#appendingMs = 0;
     try {
       await writer.append(parts, rows);

@@ -2,6 +2,7 @@
  * Defines the messages between the durable store's worker thread and its proxy on the main thread. Pages of rows flow
  * in both directions, and the receiver acknowledges each page for flow control.
  */
+
 import type { Revision } from '../../base/revision.ts';
 import type {
   BatchPart,
@@ -14,6 +15,7 @@ import type {
 } from '../../durable/store-port.ts';
 import type { StoreLocation } from '../../durable/store-url.ts';
 import type { Generation } from './journal-format.ts';
+import type { WriteSample } from './write-meter.ts';
 
 /** The flow-control window. A sender pauses while this many bytes of pages are unacknowledged. */
 export const WINDOW_BYTES: number = 512 * 1024;
@@ -121,6 +123,7 @@ export type ToThread = (Call | Flow) & { readonly id: number };
 export type FromThread =
   | ((Outcome | Flow) & { readonly id: number })
   | { readonly kind: 'alive' }
+  | ({ readonly kind: 'sample' } & WriteSample)
   | { readonly kind: 'warning'; readonly event: WarningEvent; readonly message: string };
 
 /** Returns the transfer list for `postMessage`: the buffer of the message's page of rows, if it has one. */

@@ -1,6 +1,7 @@
 /**
  * Implements `StorePort` on the main thread by forwarding each call to the worker thread that runs the database driver.
  */
+
 import { Worker } from 'node:worker_threads';
 import type { Revision } from '../../base/revision.ts';
 import {
@@ -33,6 +34,7 @@ import {
   type WarningHandler,
   WINDOW_BYTES,
 } from './messages.ts';
+import { WriteMeter } from './write-meter.ts';
 
 /**
  * The maximum number of pages that are encoded per acknowledged page. The limit lets the main thread serve requests
@@ -62,6 +64,10 @@ export class StoreProxy implements StorePort {
     this.#thread = new StoreThread({ settings, user: null }, warn);
   }
 
+  get meter(): WriteMeter {
+    return this.#thread.meter;
+  }
+
   protected call<T>(call: Call, onFlow?: FlowHandler): Promise<T> {
     return this.#thread.call(call, onFlow);
   }
@@ -86,6 +92,7 @@ export class StoreProxy implements StorePort {
       const page = batch.next();
       hasMore = page?.isLast === false;
       bytesInFlight += page?.rows.length ?? 0;
+      this.meter.changedBytes += page?.rows.length ?? 0;
       return page;
     };
     return this.call(
@@ -149,6 +156,7 @@ interface Pending {
 class StoreThread {
   /** The `workerData` for the next worker thread that is started. */
   workerData: StoreWorkerData;
+  readonly meter: WriteMeter = new WriteMeter();
   readonly #warn: WarningHandler;
   readonly #pending: Map<number, Pending> = new Map();
   #worker: Worker | null = null;
@@ -202,6 +210,7 @@ class StoreThread {
   #onMessage(message: FromThread): void {
     this.#silentMs = 0;
     if (message.kind === 'alive') return;
+    if (message.kind === 'sample') return this.meter.onSample(message);
     if (message.kind === 'warning') return this.#warn(message.message, message.event);
     const { id } = message;
     if (message.kind === 'page' || message.kind === 'taken')

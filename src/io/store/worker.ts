@@ -21,6 +21,7 @@ import type { Postgres } from './postgres.ts';
 import { SqlStore, type StoreParts } from './sql-store.ts';
 import type { Sqlite } from './sqlite.ts';
 import { SqliteFile } from './sqlite-file.ts';
+import { bytesWrittenByThread, SAMPLE_MS } from './write-meter.ts';
 
 const WRITING_CALLS: readonly Call['kind'][] = ['write', 'drop', 'mergeJournal', 'endJournal', 'mergeLog'];
 
@@ -87,6 +88,8 @@ async function loadDatabase(): Promise<StoreParts & { readonly database: Sqlite 
 const { database, journal, log } = await loadDatabase();
 const store = new SqlStore({ database, journal, log }, settings, user);
 const calls = new Map<number, PageChannel>();
+let sampledBytes = 0;
+let commits = 0;
 
 function perform(call: Call, pages: PageChannel): unknown {
   switch (call.kind) {
@@ -131,6 +134,7 @@ function perform(call: Call, pages: PageChannel): unknown {
 async function handleCall(id: number, call: Call): Promise<void> {
   const pages = new PageChannel(id);
   calls.set(id, pages);
+  if (WRITING_CALLS.includes(call.kind)) commits += 1;
   try {
     post({ id, kind: 'done', result: await perform(call, pages) });
     if (database.kind === 'local' && WRITING_CALLS.includes(call.kind)) database.checkpointIfNeeded();
@@ -141,6 +145,14 @@ async function handleCall(id: number, call: Call): Promise<void> {
   calls.delete(id);
 }
 
+function postSample(): void {
+  const bytes = bytesWrittenByThread() - sampledBytes;
+  post({ kind: 'sample', bytes, commits });
+  sampledBytes += bytes;
+  commits = 0;
+}
+
+if (database.kind === 'local') setInterval(postSample, SAMPLE_MS);
 port.on('message', (message: ToThread) => {
   if (message.kind === 'page' || message.kind === 'taken') calls.get(message.id)?.onFlow(message);
   else void handleCall(message.id, message);

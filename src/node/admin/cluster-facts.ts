@@ -4,6 +4,7 @@
  */
 
 import { smallestOf } from '../../base/arrays.ts';
+import { encodeStoreMerge } from '../../base/merge-delay.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import {
   allMembers,
@@ -18,7 +19,6 @@ import {
   wantedMin,
 } from '../../cluster/electorate.ts';
 import { replaceAfterOf } from '../../cluster/healing.ts';
-import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { usage } from '../../errors.ts';
 import type {
   ClusterSummary,
@@ -94,7 +94,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       replaceAfterMs: replaceAfterOf(clusterMap),
       ttlDowntime: settings.countsDowntime ? 'count' : 'pause',
       eviction: settings.eviction ?? 'none',
-      storeMergeMs: settings.storeMergeMs === 'size' ? WAIT_MS_MAX : (settings.storeMergeMs ?? 0),
+      storeMergeMs: encodeStoreMerge(settings.storeMergeMs ?? 0),
       ...(settings.storeMergeMs === 'size' && { mergesBySize: true }),
       slowNodes: settings.slowNodes ?? 'warn',
       asked: [

@@ -6,7 +6,7 @@
 import { haveSameItems, smallestOf } from '../../base/arrays.ts';
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
-import { SETTINGS_VERSION } from '../../base/versions.ts';
+import { SETTINGS_VERSION, VERSION_7 } from '../../base/versions.ts';
 import { bootstrapMap } from '../../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import {
@@ -32,6 +32,21 @@ export function settingsOf(identity: ControlIdentity): BootstrapSettings {
   const { cluster, partitions, replicas, min, maxLeaseMs, onLoss, isNew, own } = identity;
   const isOnLossAsked = own.onLoss !== null;
   return { clusterName: cluster, partitions, replicas, min, maxLeaseMs, onLoss, isOnLossAsked, isNew };
+}
+
+/**
+ * Returns the settings to propose for `founders`. A proposer without `--store-merge`, such as a witness, takes it from
+ * the first founder that has announced one. `candidates` holds those announcements by address.
+ */
+export function proposedSettings(
+  identity: ControlIdentity,
+  founders: readonly Founder[],
+  candidates: ReadonlyMap<string, Founder>,
+): BootstrapSettings {
+  const options = [identity.own, ...founders.map(({ address }) => candidates.get(address))];
+  const storeMergeMs = options.find((one) => one?.storeMergeMs !== undefined)?.storeMergeMs;
+  const isSupported = founders.every(({ protocolVersion }) => protocolVersion >= VERSION_7);
+  return { ...settingsOf(identity), ...(isSupported && storeMergeMs !== undefined && { storeMergeMs }) };
 }
 
 export function founderOf({ identity, nodeId, isVolatile }: Own): Founder {

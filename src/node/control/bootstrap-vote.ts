@@ -6,11 +6,11 @@
 
 import { ByteWriter } from '../../base/byte-writer.ts';
 import { HEALING_VERSION } from '../../base/versions.ts';
-import type { BootstrapSet } from '../../protocol/control-codec.ts';
+import type { BootstrapSet, Founder } from '../../protocol/control-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { type Ballot, encodeVote, encodeVoteMessage, type Vote, type VoteMessage } from '../../protocol/vote-codec.ts';
 import { decidedSet, mergeVote, nextBallot, noVote, proposal, type Votes } from './ballots.ts';
-import { differingSettings, randomClusterId, settingsOf } from './bootstrap-set.ts';
+import { differingSettings, proposedSettings, randomClusterId, settingsOf } from './bootstrap-set.ts';
 import type { ControlPlane } from './control-plane.ts';
 
 const RESEND_MS = 500;
@@ -22,6 +22,7 @@ const BALLOT_RETRY_MS = 1000;
 
 export class BootstrapVote {
   readonly #host: ControlPlane;
+  readonly #candidates: ReadonlyMap<string, Founder>;
   readonly #found: (set: BootstrapSet) => void;
   #vote: Vote;
   /** The latest vote message from each peer that has no cluster yet, by address. */
@@ -35,9 +36,15 @@ export class BootstrapVote {
    * @param vote the vote saved in the state directory, or null if there is none
    * @param found called with the agreed bootstrap set to create the cluster
    */
-  constructor(host: ControlPlane, vote: Vote | null, found: (set: BootstrapSet) => void) {
+  constructor(
+    host: ControlPlane,
+    vote: Vote | null,
+    candidates: ReadonlyMap<string, Founder>,
+    found: (set: BootstrapSet) => void,
+  ) {
     this.#host = host;
     this.#vote = vote ?? noVote;
+    this.#candidates = candidates;
     this.#found = found;
   }
 
@@ -155,7 +162,7 @@ export class BootstrapVote {
       clusterId: randomClusterId(ports.random),
       attempt: round,
       foundedAtSeconds: Math.floor(ports.clock.unixMs() / 1000) + 1,
-      settings: settingsOf(identity),
+      settings: proposedSettings(identity, founders, this.#candidates),
       founders: founders.sort((one, other) => (one.address < other.address ? -1 : 1)),
     };
   }

@@ -29,9 +29,9 @@ import {
   isCurrent,
   isVoid,
   type Own,
+  proposedSettings,
   randomClusterId,
   rejectionReason,
-  settingsOf,
 } from './bootstrap-set.ts';
 import { BootstrapVote } from './bootstrap-vote.ts';
 import type { ControlPlane } from './control-plane.ts';
@@ -75,7 +75,8 @@ export class Bootstrap {
       const text = `${path} contains a bootstrap vote from a start with --expect; start the node with --expect again, or move the directory away`;
       throw usage(text);
     }
-    this.#vote = expect === 0 ? null : new BootstrapVote(host, vote, (set) => this.#createWhenDue(set));
+    this.#vote =
+      expect === 0 ? null : new BootstrapVote(host, vote, this.#candidates, (set) => this.#createWhenDue(set));
   }
 
   get #own(): Own {
@@ -168,7 +169,9 @@ export class Bootstrap {
     const { peers, identity, waiting, ports } = this.#host;
     if (promise === null) return this.#propose(1);
     if (promise.founders[0]?.nodeId !== own.nodeId) return waiting.for(otherPromiseText(promise));
-    if (!isCurrent(promise, own, peers)) return this.#propose(promise.attempt + 1);
+    const { storeMergeMs } = proposedSettings(identity, promise.founders, this.#candidates);
+    if (!isCurrent(promise, own, peers) || storeMergeMs !== promise.settings.storeMergeMs)
+      return this.#propose(promise.attempt + 1);
     const open = identity.founders.filter((address) => address !== identity.address && !this.#promised.has(address));
     if (open.length === 0) return this.#createWhenDue(promise);
     const nowMs = ports.clock.monotonicMs();
@@ -204,7 +207,8 @@ export class Bootstrap {
     const founders = identity.founders.map((address) => this.#candidates.get(address) ?? this.#host.self);
     const foundedAtSeconds = Math.floor(ports.clock.unixMs() / MS_PER_SECOND) + 1;
     const clusterId = randomClusterId(ports.random);
-    const set = { clusterId, attempt, foundedAtSeconds, settings: settingsOf(identity), founders };
+    const settings = proposedSettings(identity, founders, this.#candidates);
+    const set = { clusterId, attempt, foundedAtSeconds, settings, founders };
     this.#persist(set, () => this.consider());
   }
 

@@ -9,8 +9,9 @@
 
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
+import { formatStoreMerge } from '../../base/merge-delay.ts';
 import type { Disk } from '../../base/ports.ts';
-import { SETTINGS_VERSION } from '../../base/versions.ts';
+import { SETTINGS_VERSION, VERSION_7 } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeMap, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import type { Command } from '../../cluster/commands.ts';
@@ -187,7 +188,10 @@ export class ControlPlane {
       // protocol version than their connection uses. This node therefore reports at most that version.
       const founder =
         clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : self;
-      this.send(address, op.JOIN, (frames) => codec.encodeFounder(frames, founder));
+      this.send(address, op.JOIN, (frames) => {
+        codec.encodeFounder(frames, founder);
+        if (protocolVersion >= VERSION_7) codec.writeStoreMerge(frames, this.identity.own.storeMergeMs);
+      });
     }
   }
 
@@ -400,6 +404,7 @@ export class ControlPlane {
   /** Logs a warning for each command-line option that is ignored because it differs from the cluster's setting. */
   #compareOptions({ settings }: ClusterMap): void {
     const { partitions, replicas, maxLeaseMs, own } = this.identity;
+    const storeMerge = own.storeMergeMs === undefined ? null : formatStoreMerge(own.storeMergeMs);
     const options = [
       ['--partitions', partitions, settings.partitions],
       ['--replicas', replicas, settings.replicas],
@@ -408,6 +413,7 @@ export class ControlPlane {
       ['--on-loss', settings.clusterVersion < SETTINGS_VERSION ? null : own.onLoss, settings.onLoss],
       ['--replace-after', settings.replaceAfterMs === 0 ? null : (own.replaceAfterMs ?? null), settings.replaceAfterMs],
       ['--eviction', settings.eviction === undefined ? null : (own.eviction ?? null), settings.eviction],
+      ['--store-merge', storeMerge, formatStoreMerge(settings.storeMergeMs)],
     ] as const;
     for (const [option, given, kept] of options)
       if (given !== null && given !== kept) this.ports.log.write('warn', 'option ignored', { option, given, kept });

@@ -12,7 +12,7 @@
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import type { Flushable } from '../../base/turn.ts';
-import { STORE_VERSION, VERSION_5 } from '../../base/versions.ts';
+import { STORE_VERSION, VERSION_5, VERSION_7 } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
@@ -556,6 +556,8 @@ export class Durability implements Flushable {
       );
     };
     const reading = own?.readProgress;
+    const { clusterVersion = 0, storeMergeMs } = clusterMap?.settings ?? {};
+    const excessWrites = clusterVersion >= VERSION_7 && storeMergeMs !== 'size' && own?.session.store.meter?.excess;
     const refused = this.durablePartitions.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',
@@ -565,6 +567,7 @@ export class Durability implements Flushable {
       batches: own?.writer.batches ?? 0,
       loading: own?.loader.pending.length ?? 0,
       ...(reading && { reading }),
+      ...(excessWrites && { excessWrites }),
       refusedRows: refused.length,
       refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => displayKey(key)),
       failure: own?.session.failure ?? this.#configurationProblem,

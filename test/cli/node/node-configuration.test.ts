@@ -60,6 +60,7 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
   ],
   store: [['sqlite:a.db', `sqlite:${resolve('a.db')}`], same('postgres://u@127.0.0.1/d'), same('sqlite:/b.db')],
   'store-mode': [same('through'), same('behind'), same('through')],
+  'store-merge': [same('size'), same('2m'), same('immediate')],
   'store-adopt': [same('0a'), same('0b~1-4f'), same('12')],
   new: [same(true), ['0', false], same(true)],
   'on-loss': [same('stop'), same('empty'), same('stop')],

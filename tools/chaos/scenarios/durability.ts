@@ -10,6 +10,7 @@ import type { Outcome } from '../report.ts';
 interface Options extends Omit<CrashOptions, keyof StoreSetup>, Pick<StopOptions, 'seed' | 'killFirst'> {
   readonly stores: readonly StoreSetup['store'][];
   readonly modes: readonly StoreSetup['mode'][];
+  readonly mergeBySize: boolean;
   readonly stops: boolean;
   readonly onePartition: boolean;
 }
@@ -22,6 +23,7 @@ export const durabilityTool: Tool<Options> = {
   options: {
     stores: someOf('stores to test', STORE_KINDS),
     modes: someOf('store modes to test', STORE_MODES),
+    mergeBySize: flag('start the nodes with --store-merge size'),
     keys: integer('number of keys in the cluster', 1_000_000, 64),
     onePartition: flag(ONE_PARTITION_HELP),
     rounds: integer('number of kills or stops', 20),
