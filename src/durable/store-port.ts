@@ -216,6 +216,8 @@ export interface StorePort {
    * is always empty. If `verifiesLog` is true, a local store first checks its entire change log (S38).
    */
   claim(claims: readonly Claim[], verifiesLog?: boolean): Promise<readonly StoredCopy[]>;
+  /** Passes `Batch.deferMs` to a store with a change log, which also needs it while there are no batches (S38). */
+  setMergeDelay?(deferMs: number): void;
   /**
    * Writes a batch in one transaction. If the call fails, the batch may or may not have been committed; call `claim`
    * and check the watermarks to find out.

@@ -3,7 +3,7 @@
  * tables (S38). A row that is written directly rewrites almost a page of the B-tree. In the log, it waits until many
  * changes share that page.
  */
-import { DEFER_MS_DEFAULT } from '../../base/merge-delay.ts';
+import { DEFER_MS_DEFAULT, MERGE_BY_SIZE } from '../../base/merge-delay.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { PAGE_BYTES, RowReader } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
@@ -11,6 +11,7 @@ import { type IndexedChunk, isWithin, type KeyRange, LOG_END, LOG_START, LogInde
 import { DamagedLog, LogTable } from './log-table.ts';
 import type { MergeProgress, StoreLimits } from './messages.ts';
 import { NetChanges } from './net-changes.ts';
+import { SizePolicy } from './size-policy.ts';
 
 /** The load is heavy while the changed rows are more than `limits.burstRows` ahead of this rate. */
 const LIGHT_ROWS_PER_MS = 0.5;
@@ -33,6 +34,10 @@ const CHUNKS_PER_RANGE = 512;
 const URGENT_SHARE = 0.75;
 /** Each key is merged once in this share of the permitted delay, which leaves time for the merge itself. */
 const CYCLE_SHARE = 29 / 30;
+/** Merging a short log writes about this multiple of its size, because each row changes another page. */
+const SPARSE_MERGE_FACTOR = 32;
+/** A stopping node checks its logs for at most this long, because their size grows with that of the store. */
+const VERIFY_MS = 10_000;
 
 /** A merge of one key range of a partition's log, which can span transactions. */
 interface Pass {
@@ -62,6 +67,9 @@ export class ChangeLog {
   readonly #direct: Set<number> = new Set();
   /** The size above which a partition's log must be merged before it takes rows that would not start a log. */
   readonly #ceilings: Map<number, number> = new Map();
+  readonly #policy: SizePolicy;
+  /** The partitions that the current round of packing has not reached. */
+  #unpacked: number[] = [];
   #pass: Pass | null = null;
   #deferMs = 0;
   /** The size limit of the entire log. */
@@ -75,6 +83,7 @@ export class ChangeLog {
     this.#database = database;
     this.#limits = limits;
     this.#rangeBytes = limits.logBytes * RANGE_SHARE;
+    this.#policy = new SizePolicy(this.#rangeBytes, RANGES_MAX);
   }
 
   /** Must be called at the start of every write transaction. `deferMs` replaces the setting of the previous one. */
@@ -82,6 +91,7 @@ export class ChangeLog {
     this.#partitions = partitions;
     if (deferMs < this.#deferMs)
       for (const { chunks } of this.#indexes.values()) for (const chunk of chunks) chunk.dueMs = 0;
+    const isChanged = deferMs !== this.#deferMs;
     this.#deferMs = deferMs;
     this.#direct.clear();
     this.#sizes = await this.#table.sizes();
@@ -90,11 +100,16 @@ export class ChangeLog {
     for (const partition of this.damaged) if (!this.#sizes?.has(partition)) this.damaged.delete(partition);
     this.#totalBytes = 0;
     for (const bytes of this.#sizes?.values() ?? []) this.#totalBytes += bytes;
+    if (isChanged && this.#isBySize) await this.#measureTables();
+    // A previous process may have had a higher limit.
+    this.#bytesMax ||= this.#totalBytes / URGENT_SHARE;
     // A lower limit applies only once the log has shrunk, because batches would otherwise wait for merges.
-    const bytesMax = Math.min(
-      this.#limits.logBytes * Math.max(1, deferMs / DEFER_MS_DEFAULT),
-      this.#rangeBytes * Math.max(RANGES_MAX, partitions),
-    );
+    const bytesMax = this.#isBySize
+      ? Math.max(this.#limits.logBytes, 2 * this.#policy.totalBytes)
+      : Math.min(
+          this.#limits.logBytes * Math.max(1, deferMs / DEFER_MS_DEFAULT),
+          this.#rangeBytes * Math.max(RANGES_MAX, partitions),
+        );
     if (bytesMax > this.#bytesMax || this.#totalBytes <= bytesMax * URGENT_SHARE) this.#bytesMax = bytesMax;
   }
 
@@ -103,12 +118,23 @@ export class ChangeLog {
     this.#pass = null;
   }
 
+  /** A table's rows count as no larger than the logged ones, so the log has at most about one row for each key. */
+  async #measureTables(): Promise<void> {
+    let [bytes, count] = [ROW_BYTES_MAX, 1];
+    for (const index of this.#indexes.values()) [bytes, count] = [bytes + index.bytes, count + index.rowCount];
+    this.#policy.setTables(await this.#table.tableSizes(this.#totalBytes, bytes / count));
+  }
+
+  get #isBySize(): boolean {
+    return this.#deferMs === MERGE_BY_SIZE;
+  }
+
   get #burstMs(): number {
     return this.#limits.burstRows / LIGHT_ROWS_PER_MS;
   }
 
   get #isDeferring(): boolean {
-    return this.#deferMs > 0 && this.#evenAtMs - performance.now() >= this.#burstMs;
+    return this.#isBySize || (this.#deferMs > 0 && this.#evenAtMs - performance.now() >= this.#burstMs);
   }
 
   /**
@@ -128,7 +154,9 @@ export class ChangeLog {
     const previous = Math.min(this.#ceilings.get(partition) ?? Infinity, this.#bytesOf(partition) + this.#rangeBytes);
     const ceiling = previous + (isWorthLogging ? bytes : -bytes);
     this.#ceilings.set(partition, ceiling);
-    const ownMax = isWorthLogging || this.damaged.has(partition) ? Infinity : ceiling;
+    const isMergeCheaper = this.#isBySize && bytes > this.#bytesOf(partition) * SPARSE_MERGE_FACTOR;
+    const drainedMax = isMergeCheaper ? 0 : ceiling;
+    const ownMax = isWorthLogging || this.damaged.has(partition) ? Infinity : drainedMax;
     // If the merges have not kept up, this batch waits until enough ranges are merged. That bounds the size of the log.
     const fits = (): boolean => this.#bytesOf(partition) + bytes <= ownMax && this.#usedShare(partition, bytes) <= 1;
     while (this.#sizes?.has(partition) && !fits()) await this.#merge(partition, Number.POSITIVE_INFINITY);
@@ -162,11 +190,53 @@ export class ChangeLog {
       this.#indexes.set(partition, new LogIndex(this.#rangeBytes));
       this.#ceilings.delete(partition);
       // Each partition has its own moment in the cycle, so that the merges are spread evenly.
-      dueMs -= (dueMs + (partition * cycleMs) / this.#partitions) % cycleMs;
+      if (!this.#isBySize) dueMs -= (dueMs + (partition * cycleMs) / this.#partitions) % cycleMs;
     }
-    const isLarge = this.#bytesOf(partition) >= Math.min(this.#rangeBytes, this.#totalBytes * LARGE_SHARE);
+    const index = this.#indexOf(partition);
+    const isLoose = this.#isBySize && this.#policy.isLoose(partition, index, sizeOf(pages));
+    const isLarge = this.#isBySize
+      ? !isLoose && this.#policy.rangesOf(partition) > 1
+      : this.#bytesOf(partition) >= Math.min(this.#rangeBytes, this.#totalBytes * LARGE_SHARE);
     const chunks = isLarge ? new NetChanges(pages).chunks(this.#rangeBytes / CHUNKS_PER_RANGE) : [Buffer.concat(pages)];
+    const count = index.chunks.length;
     for (const rows of chunks) await this.#insert(partition, rows, dueMs);
+    if (isLoose) index.loose.push(...index.chunks.slice(count));
+    else index.loose = [];
+  }
+
+  /** Returns a partition's index, which may disagree with the database until it is reconciled. */
+  #indexOf(partition: number): LogIndex {
+    const index = this.#indexes.get(partition) ?? new LogIndex(this.#rangeBytes);
+    this.#indexes.set(partition, index);
+    return index;
+  }
+
+  /** Replaces a log's loose chunks with a sorted run if they fill `share` of one. Otherwise it joins the small ones. */
+  async #pack(partition: number, share: number): Promise<void> {
+    const index = this.#indexOf(partition);
+    if (index.loose.length === 0 || !this.#sizes?.has(partition) || this.damaged.has(partition)) return;
+    await this.#table.reconcile(partition, index);
+    const isRun = this.#policy.fillsRun(partition, index, share);
+    const chunks = index.loose.splice(isRun ? 0 : index.loose.length - this.#policy.smallChunks(index).length);
+    const changes = new NetChanges(await this.#readRange(partition, chunks, { from: LOG_START, to: LOG_END }));
+    for (const chunk of chunks) await this.#remove(partition, chunk);
+    index.remove(chunks);
+    const count = index.chunks.length;
+    // If only the IDs changed, the sums would not reveal a rollback, so the IDs are reused.
+    for (const rows of changes.chunks(isRun ? this.#rangeBytes / CHUNKS_PER_RANGE : Infinity))
+      await this.#insert(partition, rows, Infinity, chunks.shift()?.id);
+    if (!isRun) index.loose.push(...index.chunks.slice(count));
+  }
+
+  /** Packs all logs in one round once any of them needs it, so that the pages that they share are freed together. */
+  async #packUntil(untilMs: number): Promise<void> {
+    const partitions = this.#intactPartitions();
+    if (this.#unpacked.length === 0 && partitions.some((one) => this.#policy.needsPacking(one, this.#indexOf(one))))
+      this.#unpacked = partitions;
+    for (let hasTime = true; this.#unpacked.length > 0 && hasTime; hasTime = performance.now() < untilMs) {
+      const partition = this.#unpacked.pop() as number;
+      await this.#pack(partition, 1 / 2).catch((error) => this.#fail(partition, error));
+    }
   }
 
   async #insert(partition: number, rows: Uint8Array, dueMs: number, previousId?: number): Promise<void> {
@@ -174,6 +244,11 @@ export class ChangeLog {
     const chunk = await this.#table.insert(partition, rows, previousId);
     this.#indexes.get(partition)?.add(chunk, rows, dueMs);
     this.#resize(partition, rows.length);
+  }
+
+  async #remove(partition: number, chunk: IndexedChunk): Promise<void> {
+    await this.#table.remove(partition, chunk);
+    this.#resize(partition, -chunk.bytes);
   }
 
   #resize(partition: number, added: number): void {
@@ -194,12 +269,15 @@ export class ChangeLog {
   }
 
   /**
-   * Checks every partition's log in the open transaction, and adds those that fail to `damaged`.
+   * Checks the partitions' logs in the open transaction, and adds those that fail to `damaged`.
    * @throws StoreError if the log's table or columns were dropped.
    */
   async verify(): Promise<void> {
-    for (const partition of (await this.#table.sizes())?.keys() ?? [])
+    const untilMs = performance.now() + VERIFY_MS;
+    for (const partition of (await this.#table.sizes())?.keys() ?? []) {
+      if (performance.now() > untilMs) return;
       if (!this.damaged.has(partition) && (await this.#table.scan(partition)) !== null) this.damaged.add(partition);
+    }
   }
 
   /** Returns the changes in a partition's intact chunks and then in `journaled`, and any damage of the log (S24). */
@@ -246,7 +324,12 @@ export class ChangeLog {
   /** Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. */
   async mergeSlice(): Promise<MergeProgress> {
     const untilMs = performance.now() + this.#limits.sliceMs;
-    const due = this.#duePartitions();
+    if (this.#isBySize) {
+      await this.#measureTables();
+      await this.#packUntil(untilMs);
+    }
+    // By size, one merge can make the others unnecessary.
+    const due = this.#duePartitions().slice(this.#isBySize ? -1 : 0);
     for (let hasTime = true; due.length > 0 && hasTime; hasTime = performance.now() < untilMs)
       await this.#merge(due.pop() as number, untilMs);
     if (this.#sizes?.size === 0 && !this.#isDeferring) {
@@ -255,18 +338,35 @@ export class ChangeLog {
     }
     await this.#database.query('COMMIT');
     if (this.#sizes === null) return 'done';
-    return due.length > 0 || this.#duePartitions().length > 0 ? 'more' : 'later';
+    if (due.length > 0 || this.#duePartitions().length > 0) return 'more';
+    if (!this.#isBySize) return 'later';
+    return this.#unpacked.length > 0 ? 'more' : 'idle';
   }
 
-  /** Returns the partitions whose logs are due. The last is that of the running pass, or else the one due longest. */
+  #intactPartitions(): number[] {
+    return [...(this.#sizes?.keys() ?? [])].filter((partition) => !this.damaged.has(partition));
+  }
+
+  /** Returns the partitions whose logs are due. The last is that of the running pass, or else the most overdue. */
   #duePartitions(): number[] {
+    if (this.#isBySize) return this.#dueBySize();
     const nowMs = this.#isDeferring ? performance.now() : Number.POSITIVE_INFINITY;
-    return [...(this.#sizes?.keys() ?? [])]
-      .filter((partition) => !this.damaged.has(partition))
+    return this.#intactPartitions()
       .map((partition) => ({ partition, dueMs: this.#dueMsOf(partition) }))
       .filter(({ partition, dueMs }) => dueMs <= nowMs || this.#usedShare(partition, 0) > URGENT_SHARE)
       .sort((one, other) => other.dueMs - one.dueMs)
       .map(({ partition }) => partition);
+  }
+
+  #dueBySize(): number[] {
+    if (this.#pass !== null && !this.damaged.has(this.#pass.partition)) return [this.#pass.partition];
+    const shareOf = (partition: number): number => this.#policy.shareOf(partition, this.#bytesOf(partition));
+    return this.#intactPartitions()
+      .filter(
+        (one) =>
+          this.#policy.isDue(one, this.#bytesOf(one), this.#totalBytes) || this.#usedShare(one, 0) > URGENT_SHARE,
+      )
+      .sort((one, other) => shareOf(one) - shareOf(other));
   }
 
   /** A log whose age is unknown, such as that of a previous process, is due immediately. */
@@ -294,21 +394,28 @@ export class ChangeLog {
       if (pass.changes.isDone) await this.#removeMerged(pass, untilMs);
       if (pass.chunks.length > 0) this.#pass = pass;
     } catch (error) {
-      if (!(error instanceof DamagedLog)) throw error;
-      this.damaged.add(partition);
-      // The same cause has probably damaged other logs, which must not wait for their own merges to be repaired.
-      await this.verify();
-      throw new StoreError(
-        'transient',
-        `${error.message}; the node rewrites the partition from memory once it is loaded`,
-      );
+      await this.#fail(partition, error);
     }
   }
 
+  /** Rethrows an error, and records the damage if it reports any. */
+  async #fail(partition: number, error: unknown): Promise<never> {
+    if (!(error instanceof DamagedLog)) throw error;
+    this.damaged.add(partition);
+    // The same cause has probably damaged other logs, which must not wait for their own merges to be repaired.
+    await this.verify();
+    throw new StoreError(
+      'transient',
+      `${error.message}; the node rewrites the partition from memory once it is loaded`,
+    );
+  }
+
   async #startPass(partition: number, schemaVersion: number): Promise<Pass> {
-    const index = this.#indexes.get(partition) ?? new LogIndex(this.#rangeBytes);
+    const index = this.#indexOf(partition);
     await this.#table.reconcile(partition, index);
-    this.#indexes.set(partition, index);
+    // Every range would rewrite the loose chunks, and they cannot be packed while a pass refers to them.
+    if (this.#isBySize && index.bytes > this.#rangeBytes) await this.#pack(partition, 0);
+    index.loose = [];
     const range = index.rangeFrom(index.cursor);
     const chunks = index.chunksIn(range);
     const changes = new NetChanges(await this.#readRange(partition, chunks, range));
@@ -325,8 +432,7 @@ export class ChangeLog {
       const chunk = chunks[count] as IndexedChunk;
       bytes += chunk.bytes;
       const rows = isWithin(chunk, range) ? null : await this.#table.read(partition, chunk);
-      await this.#table.remove(partition, chunk);
-      this.#resize(partition, -chunk.bytes);
+      await this.#remove(partition, chunk);
       if (rows !== null) await this.#insert(partition, selectRows(rows, 'outside', range), chunk.dueMs, chunk.id);
     }
     index.remove(chunks.splice(0, count));

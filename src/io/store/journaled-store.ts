@@ -61,10 +61,8 @@ export class JournaledStore extends StoreProxy {
   #nextStartMs = 0;
   #hasStarted = false;
   #closing: Promise<void> | null = null;
-  /** The `deferMs` of the latest batch. */
-  #deferMs = 0;
   readonly #logMerger: LogMerger = new LogMerger(
-    (isFinal) => this.call({ kind: 'mergeLog', isFinal }),
+    (deferMs) => this.call({ kind: 'mergeLog', deferMs }),
     (error) => {
       this.#mergeError = error;
     },
@@ -98,10 +96,14 @@ export class JournaledStore extends StoreProxy {
     return copies;
   }
 
+  setMergeDelay(deferMs: number): void {
+    this.#logMerger.setDelay(deferMs);
+  }
+
   override async write(batch: Batch): Promise<BatchResult> {
     this.#throwMergeError();
-    this.#deferMs = batch.deferMs ?? 0;
-    this.#logMerger.isNeeded ||= this.#deferMs > 0;
+    this.setMergeDelay(batch.deferMs ?? 0);
+    this.#logMerger.isNeeded ||= this.#logMerger.deferMs > 0;
     if (!batch.mayJournal) this.#stopWriter();
     const { parts } = batch;
     if (!batch.mayJournal || parts.some(({ isWhole }) => isWhole)) return this.#writeTables(batch, []);
@@ -145,7 +147,7 @@ export class JournaledStore extends StoreProxy {
   /** Writes a batch to the tables. `pages` are the pages that have been taken from it already. */
   async #writeTables(batch: Batch, pages: (Page | null)[]): Promise<BatchResult> {
     await this.#emptyJournal();
-    const deferMs = this.#deferMs;
+    const { deferMs } = this.#logMerger;
     const next = (): Page | null => (pages.length > 0 ? (pages.shift() as Page | null) : batch.next());
     const result = await super.write({ parts: batch.parts, next, deferMs }).catch((error) => this.#fail(error));
     this.#logMerger.start();
@@ -169,7 +171,7 @@ export class JournaledStore extends StoreProxy {
     });
   }
 
-  /** Merges and deletes the journal and the log, which returns the store to format 1. If that fails, the next start does it. */
+  /** Merges and deletes the journal, and the log unless it is merged by size. If that fails, the next start does it. */
   override close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -263,7 +265,7 @@ export class JournaledStore extends StoreProxy {
   }
 
   async #merge(records: Generation, expected: ReadonlyMap<number, Revision>): Promise<void> {
-    const deferMs = this.#deferMs;
+    const { deferMs } = this.#logMerger;
     try {
       if (!haveRevisions(await this.call<StoredCopy[]>({ kind: 'mergeJournal', records, deferMs }), expected))
         throw new StoreError('transient', 'the database or its journal was modified by another program');

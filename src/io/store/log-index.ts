@@ -33,6 +33,7 @@ export interface IndexedChunk extends StoredChunk {
   readonly highest: Bound;
   /** The key at a pseudo-random offset. The size of a range is estimated from the chunks whose samples it contains. */
   readonly sample: Bound;
+  readonly rowCount: number;
   /** When the chunk is due to be merged. */
   dueMs: number;
 }
@@ -40,11 +41,14 @@ export interface IndexedChunk extends StoredChunk {
 export class LogIndex {
   bytes = 0;
   checksum = 0;
+  rowCount = 0;
   /** The estimated size of the rows whose keys fill a `Bound`. They may be indivisible, so they must fit into one range. */
   longKeyBytes = 0;
   /** Where the next merge starts. Merges cycle through the keys, so that each range collects changes for equally long. */
   cursor: Bound = LOG_START;
   chunks: IndexedChunk[] = [];
+  /** The latest chunks, oldest first, if they are waiting to be packed into larger, sorted ones. */
+  loose: IndexedChunk[] = [];
   readonly #rangeBytes: number;
 
   constructor(rangeBytes: number) {
@@ -58,17 +62,20 @@ export class LogIndex {
       text.toString('latin1', start, Math.min(end, start + KEY_START_BYTES));
     const sampleAt = checksum % bytes;
     let sample = LOG_START;
+    let rowCount = 0;
     let isSorted = true;
     row.next();
     let { keyStart, keyEnd } = row;
     const first = boundOf(keyStart, keyEnd);
     do {
+      rowCount += 1;
       isSorted &&= compareBytes(rows, keyStart, keyEnd, rows, row.keyStart, row.keyEnd) <= 0;
       ({ keyStart, keyEnd } = row);
       if (row.start <= sampleAt && sampleAt < row.end) sample = boundOf(keyStart, keyEnd);
     } while (row.next());
     const [lowest, highest] = isSorted ? [first, boundOf(keyStart, keyEnd)] : [LOG_START, HIGHEST];
-    this.chunks.push({ id, bytes, checksum, lowest, highest, sample, dueMs });
+    this.chunks.push({ id, bytes, checksum, lowest, highest, sample, rowCount, dueMs });
+    this.rowCount += rowCount;
     if (sample.length === KEY_START_BYTES) this.longKeyBytes += bytes;
     this.bytes += bytes;
     this.checksum += checksum;
@@ -77,7 +84,8 @@ export class LogIndex {
   remove(chunks: readonly IndexedChunk[]): void {
     const removed = new Set(chunks);
     this.chunks = this.chunks.filter((chunk) => !removed.has(chunk));
-    for (const { bytes, checksum, sample } of chunks) {
+    for (const { bytes, checksum, sample, rowCount } of chunks) {
+      this.rowCount -= rowCount;
       if (sample.length === KEY_START_BYTES) this.longKeyBytes -= bytes;
       this.bytes -= bytes;
       this.checksum -= checksum;

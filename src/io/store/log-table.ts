@@ -24,6 +24,8 @@ const ADD_TO_SUMS = `UPDATE keyval_partitions SET log_bytes = log_bytes + ?, log
 const SELECT_SUMS = `SELECT ${SUM_COLUMNS.join()} FROM keyval_partitions WHERE partition = ?`;
 const SELECT_NEXT = 'SELECT id, checksum, rows FROM keyval_log WHERE partition = ? AND id > ? ORDER BY id LIMIT 8';
 const SELECT_CHECKSUMS = 'SELECT id, checksum FROM keyval_log WHERE partition = ?';
+const SELECT_USED_BYTES = `SELECT (page_count - freelist_count) * page_size
+  FROM pragma_page_count, pragma_freelist_count, pragma_page_size`;
 const MISSING_TEXT =
   'the table keyval_log, which holds the latest writes, or its columns in keyval_partitions are missing';
 
@@ -64,6 +66,15 @@ export class LogTable {
     if (state === 'absent') return null;
     const rows = await this.#database.query('SELECT partition, log_bytes FROM keyval_partitions WHERE log_bytes <> 0');
     return new Map(rows as [number, number][]);
+  }
+
+  /** Estimates the size of each partition's table from its number of keys, and the pages that the log does not use. */
+  async tableSizes(logBytes: number, rowBytesMax: number): Promise<Map<number, number>> {
+    const [[usedBytes] = []] = await this.#database.query(SELECT_USED_BYTES);
+    const counts = (await this.#database.query('SELECT partition, keys FROM keyval_partitions')) as [number, number][];
+    const total = counts.reduce((sum, [, keys]) => sum + keys, 0);
+    const rowBytes = Math.min(rowBytesMax, Math.max(1, (usedBytes as number) - logBytes) / total);
+    return new Map(counts.map(([partition, keys]) => [partition, keys * rowBytes]));
   }
 
   async create(): Promise<void> {
@@ -132,6 +143,7 @@ export class LogTable {
   async reconcile(partition: number, index: LogIndex): Promise<void> {
     const [[count] = []] = await this.#database.query('SELECT count(*) FROM keyval_log WHERE partition = ?', partition);
     if (count === index.chunks.length && (await this.#hasSums(partition, index))) return;
+    index.loose = [];
     const unknown = new Map((await this.#database.query(SELECT_CHECKSUMS, partition)) as [number, number][]);
     index.remove(index.chunks.filter(({ id, checksum }) => !(unknown.get(id) === checksum && unknown.delete(id))));
     for (const [id, checksum] of unknown) {

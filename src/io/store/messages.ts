@@ -85,8 +85,8 @@ export interface StoreContents {
   readonly copies: readonly StoredCopy[];
 }
 
-/** Whether more of the change log is due to be merged now, the rest is due later, or the store no longer has a log. */
-export type MergeProgress = 'more' | 'later' | 'done';
+/** Whether more of the change log is due now, later or only after further writes, or the store no longer has a log. */
+export type MergeProgress = 'more' | 'later' | 'idle' | 'done';
 
 export type Call =
   | { readonly kind: 'open'; readonly user: StoreIdentity }
@@ -102,7 +102,7 @@ export type Call =
   | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
   | { readonly kind: 'beat'; readonly serves: boolean }
   | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly deferMs: number }
-  | { readonly kind: 'mergeLog'; readonly isFinal: boolean }
+  | { readonly kind: 'mergeLog'; readonly deferMs: number }
   | { readonly kind: 'startJournal' | 'endJournal' }
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 

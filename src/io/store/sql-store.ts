@@ -153,11 +153,11 @@ export class SqlStore {
     });
   }
 
-  /** Merges a slice of the change log. If `isFinal` is true, the entire log is due. */
-  async mergeLog(isFinal: boolean): Promise<MergeProgress> {
+  /** Merges a slice of the change log. If `deferMs` is 0, the entire log is due. */
+  async mergeLog(deferMs: number): Promise<MergeProgress> {
     if (!this.#log?.mayExist) return 'done';
     return this.#call(async () => {
-      await this.#lock([], isFinal ? 0 : undefined);
+      await this.#lock([], deferMs);
       return (this.#log as ChangeLog).mergeSlice();
     });
   }

@@ -111,7 +111,7 @@ function perform(call: Call, pages: PageChannel): unknown {
     case 'mergeJournal':
       return store.transact((copies) => (journal as JournalFile).merge(call.records, copies), call.deferMs);
     case 'mergeLog':
-      return store.mergeLog(call.isFinal);
+      return store.mergeLog(call.deferMs);
     case 'endJournal':
       return store.transact((copies) => (journal as JournalFile).end(copies));
     case 'readRosters':

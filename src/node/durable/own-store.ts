@@ -4,6 +4,7 @@
  */
 
 import { largestOf } from '../../base/arrays.ts';
+import { deferMsOf } from '../../base/merge-delay.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
 import type { CopyReport } from '../../cluster/load-choice.ts';
@@ -172,6 +173,7 @@ export class OwnStore {
    * reported to the commander as soon as their watermarks are known.
    */
   async #readLocal(): Promise<void> {
+    this.session.store.setMergeDelay?.(deferMsOf(this.#context.clusterMap?.settings.storeMergeMs));
     await this.rosters?.read();
     await this.session.claim([]);
     this.#logJournalDamage();

@@ -6,8 +6,9 @@ import { closeSync, copyFileSync, openSync, readFileSync } from 'node:fs';
 import { backup, DatabaseSync } from 'node:sqlite';
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
+import { MERGE_BY_SIZE } from '../../../src/base/merge-delay.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import type { Batch } from '../../../src/durable/store-port.ts';
+import type { Batch, StorePort } from '../../../src/durable/store-port.ts';
 import { ChangeLog } from '../../../src/io/store/change-log.ts';
 import { defaultLimits, type StoreLimits, type StoreSettings } from '../../../src/io/store/messages.ts';
 import { SqlStore } from '../../../src/io/store/sql-store.ts';
@@ -75,7 +76,7 @@ async function manualStore(t: ExecutionContext, more: Partial<StoreLimits> = {},
   const read = (partition: number, take: (rows: Uint8Array) => void) =>
     store.read(partition, async (rows) => take(rows));
   await write(step(0, []));
-  return { site, database, write, read, store, mergeSlice: () => store.mergeLog(true) };
+  return { site, database, write, read, store, mergeSlice: () => store.mergeLog(0) };
 }
 
 /** A key range has 32 KiB, and a sorted chunk has about three rows of `withRanges`. */
@@ -236,7 +237,7 @@ test('S38: after an aborted batch, no merge is due and the next one reads only i
     if (text.includes('rows FROM keyval_log')) chunksRead += result.length;
     return result;
   };
-  t.is(await store.mergeLog(false), 'later');
+  t.is(await store.mergeLog(FOREVER_MS), 'later');
   await mergeSlice();
   t.deepEqual([chunksRead, (await keysInTables(site)).length], [32, 32]);
 });
@@ -362,6 +363,123 @@ test('S38: lowering the delay merges the changes that were logged under the long
   await store.write({ ...batchOf(step(3, [], { keys: 2 })), deferMs: FOREVER_MS / 2 });
   await until(async () => `${await keysInTables(site)}` === 'b,c');
   await holds(t, store, [B, C]);
+});
+
+/** Returns a store that merges by size, in which each partition has `keys` rows of 130 bytes and no log. */
+async function bySize(t: ExecutionContext, partitions: number, keys: number, limits: Partial<StoreLimits> = {}) {
+  const manual = await manualStore(t, { burstRows: 5000, ...limits }, MERGE_BY_SIZE);
+  await manual.database.query('PRAGMA synchronous = OFF');
+  const random = new Prng(5);
+  const models = Array.from({ length: partitions }, () => manyRows(keys, 100));
+  await manual.store.drop(0, null);
+  await manual.write(...models.map((rows, partition) => step(0, rows, { partition })));
+  let from = 1;
+  /** Overwrites `count` random keys of each partition. */
+  const change = async (count: number) => {
+    const parts = models.map((model, partition) => {
+      const indexes = [...new Set(Array.from({ length: count }, () => random.below(keys)))];
+      for (const at of indexes) model[at] = [model[at]?.[0] as string, `${from}`.padEnd(100), from + 1];
+      return step(
+        from,
+        indexes.map((at) => model[at] as Row),
+        { partition, keys },
+      );
+    });
+    from += 1;
+    await manual.write(...parts);
+  };
+  const abortBatch = () => {
+    const batch = batchOf(step(from, [A]), step(0, [A], { partition: partitions }));
+    const pages = [{ rows: batch.next()?.rows as Uint8Array, isLast: false }];
+    return manual.store.write(batch.parts, async () => pages.pop() ?? null, MERGE_BY_SIZE);
+  };
+  const mergeDue = async () => {
+    while ((await manual.store.mergeLog(MERGE_BY_SIZE)) === 'more');
+  };
+  const check = async () => {
+    for (const [partition, model] of models.entries()) await holds(t, manual, model, partition);
+  };
+  return { ...manual, change, abortBatch, mergeDue, check };
+}
+
+test('S38: by size, the log stays about as large as the tables, and partitions and ranges are merged in turn', async (t) => {
+  for (const [partitions, keys] of [
+    [8, 400],
+    [1, 3200],
+  ] as const) {
+    const { site, change, mergeDue, check } = await bySize(t, partitions, keys, { logBytes: 2 ** 21 });
+    const shares = [];
+    for (let batches = 0; batches < 80; batches += 1) {
+      await change(keys / 20);
+      await mergeDue();
+      if (batches > 25) shares.push((await loggedBytes(site)) / (partitions * keys * 130));
+    }
+    t.true(Math.min(...shares) > 0.6 && Math.max(...shares) < 1.1, `${shares}`);
+    await check();
+  }
+});
+
+test('S38: by size, a light load is logged, and its small chunks are packed without a merge', async (t) => {
+  const { site, store, change, mergeDue, check } = await bySize(t, 2, 1000);
+  for (let batches = 0; batches < 300; batches += 1) {
+    await change(1);
+    await mergeDue();
+  }
+  t.deepEqual(await site.sql('SELECT max(operation) FROM keyval_keys'), ['1']);
+  t.true(Number(await site.sql('SELECT count(*) FROM keyval_log')) < 2 * 128);
+  t.is(await store.mergeLog(MERGE_BY_SIZE), 'idle');
+  await check();
+});
+
+test('S38: by size, batches, aborted batches and failed commits between any slices leave the latest rows', async (t) => {
+  const { store, database, change, abortBatch, check } = await bySize(t, 2, 1500, { logBytes: 2 ** 21 });
+  const random = new Prng(6);
+  const query = database.query.bind(database);
+  for (let steps = 0; steps < 400; steps += 1) {
+    await change(1 + random.below(random.below(8) === 0 ? 200 : 10));
+    if (random.below(20) === 0) await abortBatch();
+    if (random.below(20) === 0) {
+      database.query = (text, ...values) =>
+        text === 'COMMIT' ? Promise.reject(new Error('no space')) : query(text, ...values);
+      await fails(t, store.mergeLog(MERGE_BY_SIZE), 'transient', /no space/);
+      database.query = query;
+    } else await store.mergeLog(MERGE_BY_SIZE);
+    if (steps % 20 === 19) await check();
+  }
+});
+
+test('S38: by size, removing all keys empties the tables and the log', async (t) => {
+  const { site, write, mergeDue } = await bySize(t, 1, 1000, { logBytes: 2 ** 21 });
+  await write(
+    step(
+      1,
+      manyRows(1000, 0).map(([key]): Row => [key, '', 0]),
+      { keys: 0 },
+    ),
+  );
+  await mergeDue();
+  t.deepEqual([await keysInTables(site), await loggedBytes(site)], [[], 0]);
+});
+
+test('S38: by size, a short log does not make large rows pass through the log', async (t) => {
+  const { site, write, change } = await bySize(t, 1, 10);
+  await change(1);
+  await write(step(2, manyRows(1, 100_000), { keys: 10 }));
+  t.is(await loggedBytes(site), 0);
+});
+
+test('S38: by size, the log outlasts restarts, and another setting drains it without a write', async (t) => {
+  const { site, store } = await withLog(t, MERGE_BY_SIZE);
+  const restart = async (previous: StorePort & { close(): Promise<void> }) => {
+    await previous.close();
+    t.deepEqual([await keysInTables(site), await readOffline(site)], [['a'], { rows: [B, C], damage: null }]);
+    const next: typeof previous = await opened(t, site);
+    next.setMergeDelay?.(MERGE_BY_SIZE);
+    return next;
+  };
+  (await restart(await restart(store))).setMergeDelay?.(30_000);
+  await until(async () => (await formatOf(site)) === '1');
+  t.deepEqual(await keysInTables(site), ['b', 'c']);
 });
 
 test('S24: a torn, truncated, missing or foreign log is reported as damage and never merged', async (t) => {
@@ -496,7 +614,8 @@ test('S1: the store agrees with a Map while random batches use the journal, the 
     for (const row of puts) model.set(row[0], row);
     const isWhole = random.below(50) === 0;
     const batch = batchOf(step(from, isWhole ? expected() : [...removals, ...puts], { keys: model.size, isWhole }));
-    await store.write({ ...batch, mayJournal: from % 200 >= 100, deferMs: from % 50 < 45 ? 100 : 0 });
+    const deferMs = from % 100 < 30 ? MERGE_BY_SIZE : 100;
+    await store.write({ ...batch, mayJournal: from % 200 >= 100, deferMs: from % 50 < 45 ? deferMs : 0 });
     if (from % 10 === 0) await holds(t, store, expected());
   }
   await store.close();
@@ -509,8 +628,8 @@ for (const mode of ['behind', 'through'])
   test(`S38: killing a process that appends and merges in ${mode} mode loses no committed batch`, async (t) => {
     t.timeout(600_000);
     const [site, random] = [sqliteSiteOf(t), new Prng(3)];
-    for (let kills = 0; kills < 5; kills += 1) {
-      const args = [`${import.meta.dirname}/support/endless-writer.ts`, site.url, mode];
+    for (const deferMs of [150, 150, MERGE_BY_SIZE, MERGE_BY_SIZE, 150, MERGE_BY_SIZE, 150]) {
+      const args = [`${import.meta.dirname}/support/endless-writer.ts`, site.url, mode, `${deferMs}`];
       // A pipe would fill up while another test blocks this thread.
       const progress = `${site.folder}/progress`;
       const output = openSync(progress, 'w');

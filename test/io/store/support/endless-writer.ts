@@ -14,7 +14,7 @@ export function rowsAfter(batch: number): Row[] {
 }
 
 if (import.meta.main) {
-  const [url = '', mode] = process.argv.slice(2);
+  const [url = '', mode, deferMs] = process.argv.slice(2);
   // With these limits, a merge is running most of the time.
   const store = proxyOf(url, '', {
     limits: { burstRows: 0, sliceMs: 0, mergeMs: 10, logBytes: 2 ** 21 },
@@ -28,7 +28,7 @@ if (import.meta.main) {
         { keys: KEYS },
       ),
     );
-    await store.write({ ...batch, deferMs: 150, mayJournal: mode === 'through' });
+    await store.write({ ...batch, deferMs: Number(deferMs), mayJournal: mode === 'through' });
     writeSync(1, `${from + 1}\n`);
   }
 }
