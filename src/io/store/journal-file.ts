@@ -5,7 +5,7 @@
  */
 
 import { randomInt } from 'node:crypto';
-import { closeSync, fdatasyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, fdatasyncSync, openSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { syncFolderOf } from '../fs/long-files.ts';
@@ -35,6 +35,8 @@ export class JournalFile {
   readonly #database: Database;
   readonly #log: ChangeLog;
   readonly #isReadOnly: boolean;
+  /** The inode of the journal that this thread has created. */
+  #inode: number | null = null;
 
   constructor(file: SqliteFile, database: Database, log: ChangeLog, isReadOnly: boolean) {
     this.#log = log;
@@ -60,6 +62,16 @@ export class JournalFile {
       throw new StoreError('transient', describeFileError(path, cause));
     } finally {
       if (descriptor !== null) closeSync(descriptor);
+    }
+  }
+
+  /** Returns false if the database or the journal may have been removed or replaced. It reads neither. */
+  hasFiles(): boolean {
+    try {
+      this.#file.checkNotReplaced();
+      return statSync(this.#file.journalPath).ino === this.#inode;
+    } catch {
+      return false;
     }
   }
 
@@ -110,6 +122,7 @@ export class JournalFile {
     const path = this.#file.journalPath;
     const id = randomInt(1, ID_MAX);
     await createFile(path, id);
+    this.#inode = statSync(path).ino;
     await this.#database.query(`CREATE TABLE ${TABLE} (id integer NOT NULL, generation integer NOT NULL) STRICT`);
     await this.#database.query(`INSERT INTO ${TABLE} VALUES (?, 0)`, id);
     await this.#database.query(UPDATE_FORMAT);

@@ -3,9 +3,11 @@
  * by one synced write to the journal, without involving the worker thread. The changes that arrive meanwhile share the
  * next sync. The worker merges the journal into the tables in the background, while further batches commit. Any other
  * batch is written to the tables, after the journal. Under heavy load, the worker puts the rows of both into the
- * change log first (S38).
+ * change log first (S38). A store that merges by size also journals small batches that no client is waiting for, because
+ * a record dirties one or two pages, and a transaction several for each partition.
  */
 
+import { MERGE_BY_SIZE } from '../../base/merge-delay.ts';
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import {
   type Batch,
@@ -17,6 +19,7 @@ import {
   StoreError,
   type StoreIdentity,
 } from '../../durable/store-port.ts';
+import { RowReader } from '../../durable/stored-rows.ts';
 import { withTimeout } from '../../waiting.ts';
 import { systemTimers } from '../process/clock.ts';
 import type { StartedJournal } from './journal-file.ts';
@@ -29,6 +32,10 @@ import { LOG_FORMAT, STORE_FORMAT } from './tables.ts';
 
 /** A batch with more pages is written to the tables, where its fixed cost no longer matters. */
 const PAGES_MAX = 4;
+/** Unless clients are waiting, larger rows bypass the journal, because writing them once more costs more than it saves. */
+const ROW_BYTES_MAX = 2048;
+/** A store that merges by size leaves records in the journal for up to this many times `limits.mergeMs`. */
+const INTERVALS_BY_SIZE = 30;
 /** If the journal cannot be created, for example on a nearly full disk, batches go to the tables for this long. */
 const RETRY_START_MS = 10_000;
 
@@ -54,12 +61,17 @@ export class JournaledStore extends StoreProxy {
   #merging: Promise<void> | null = null;
   #mergeError: unknown = null;
   #isMergeDue = false;
+  /** The number of timer ticks for which the current generation has had records. */
+  #intervals = 0;
+  #hasAppendedSinceCheck = false;
   #isReadBack = false;
   #timer: NodeJS.Timeout | undefined;
   /** How long the append in flight has been running, counted in timer ticks. */
   #appendingMs = 0;
   #nextStartMs = 0;
   #hasStarted = false;
+  /** The `mayJournal` of the latest batch. */
+  #areClientsWaiting = false;
   #closing: Promise<void> | null = null;
   readonly #logMerger: LogMerger = new LogMerger(
     (deferMs) => this.call({ kind: 'mergeLog', deferMs }),
@@ -74,6 +86,10 @@ export class JournaledStore extends StoreProxy {
     this.#warn = warn;
   }
 
+  get #mayJournal(): boolean {
+    return this.#areClientsWaiting || this.#logMerger.deferMs === MERGE_BY_SIZE;
+  }
+
   protected override call<T>(call: Call, onFlow?: FlowHandler): Promise<T> {
     const result = this.#lastCall.then(() => super.call<T>(call, onFlow));
     this.#lastCall = result.catch(() => undefined);
@@ -86,7 +102,9 @@ export class JournaledStore extends StoreProxy {
   }
 
   override async claim(claims: readonly Claim[], verifiesLog = false): Promise<readonly StoredCopy[]> {
-    if (this.#hasUnsyncedRecord) await this.#emptyJournal();
+    const isJournalObsolete = this.#writer !== null && !this.#mayJournal;
+    if (isJournalObsolete) this.#stopWriter();
+    if (this.#hasUnsyncedRecord || isJournalObsolete) await this.#emptyJournal();
     const copies = await super.claim(claims, verifiesLog);
     this.#throwMergeError();
     if (this.#writer !== null && copies.some(({ isTruncated }) => isTruncated))
@@ -104,9 +122,10 @@ export class JournaledStore extends StoreProxy {
     this.#throwMergeError();
     this.setMergeDelay(batch.deferMs ?? 0);
     this.#logMerger.isNeeded ||= this.#logMerger.deferMs > 0;
-    if (!batch.mayJournal) this.#stopWriter();
+    this.#areClientsWaiting = batch.mayJournal === true;
+    if (!this.#mayJournal) this.#stopWriter();
     const { parts } = batch;
-    if (!batch.mayJournal || parts.some(({ isWhole }) => isWhole)) return this.#writeTables(batch, []);
+    if (!this.#mayJournal || parts.some(({ isWhole }) => isWhole)) return this.#writeTables(batch, []);
     if (this.#writer === null && performance.now() >= this.#nextStartMs) await this.#start();
     const writer = this.#writer;
     if (writer === null || !this.#continuesCopies(batch)) return this.#writeTables(batch, []);
@@ -115,7 +134,7 @@ export class JournaledStore extends StoreProxy {
     if (!pages.at(-1)?.isLast) return this.#writeTables(batch, pages);
     const rows = pages.map((page) => (page as Page).rows);
     const bytes = writer.sizeOf(parts, rows);
-    if (bytes > HALF_BYTES) return this.#writeTables(batch, pages);
+    if (bytes > HALF_BYTES || (!this.#areClientsWaiting && hasLargeRows(rows))) return this.#writeTables(batch, pages);
     if (!writer.hasRoomFor(bytes)) await this.#startMerge();
     if (writer !== this.#writer) return this.#writeTables(batch, pages);
     for (const { length } of rows) this.meter.changedBytes += length;
@@ -127,6 +146,7 @@ export class JournaledStore extends StoreProxy {
       this.#fail(error);
     }
     for (const { partition, to } of parts) this.#revisions.set(partition, to);
+    this.#hasAppendedSinceCheck = true;
     this.#mergeIfDue();
     const result = this.#isReadBack ? APPENDED_AFTER_MERGE : APPENDED;
     this.#isReadBack = false;
@@ -187,7 +207,7 @@ export class JournaledStore extends StoreProxy {
 
   /** Merges and deletes the journal, and returns null. Otherwise it returns the reason why that has failed. */
   async #endJournal(): Promise<string | null> {
-    const ended = this.call({ kind: 'endJournal' }).then(
+    const ended = this.call({ kind: 'endJournal', deferMs: this.#logMerger.deferMs }).then(
       () => null,
       (error: Error) => error.message,
     );
@@ -239,7 +259,18 @@ export class JournaledStore extends StoreProxy {
     if (writer.isAppending) this.#appendingMs += this.#limits.mergeMs;
     if (writer.isAppending && this.#appendingMs > this.#limits.silenceMs)
       return writer.abort(`a write to the journal was blocked for ${this.#limits.silenceMs} ms; check the disk`);
-    this.#isMergeDue = writer.usedBytes > 0;
+    if (writer.usedBytes === 0) return;
+    this.#intervals += 1;
+    this.#isMergeDue ||= this.#logMerger.deferMs !== MERGE_BY_SIZE || this.#intervals >= INTERVALS_BY_SIZE;
+    if (this.#isMergeDue) this.#mergeIfDue();
+    else if (this.#hasAppendedSinceCheck) void this.#checkFiles();
+  }
+
+  /** Appends succeed even if the store's files were removed. This starts a merge in that case, which reports it (S24). */
+  async #checkFiles(): Promise<void> {
+    this.#hasAppendedSinceCheck = false;
+    if (await this.call<boolean>({ kind: 'hasFiles' }).catch(() => false)) return;
+    this.#isMergeDue = true;
     this.#mergeIfDue();
   }
 
@@ -258,6 +289,7 @@ export class JournaledStore extends StoreProxy {
   #switchGeneration(): void {
     const writer = this.#writer;
     this.#isMergeDue = false;
+    this.#intervals = 0;
     if (writer === null || writer.usedBytes === 0) return;
     const { id, generation } = writer;
     writer.startNextGeneration();
@@ -290,10 +322,19 @@ export class JournaledStore extends StoreProxy {
     await this.#merging;
     this.#throwMergeError();
     if (!this.#mayHaveLeftover) return;
-    await this.call({ kind: 'endJournal' });
+    await this.call({ kind: 'endJournal', deferMs: this.#logMerger.deferMs });
     this.#mayHaveLeftover = false;
     this.#hasUnsyncedRecord = false;
+    this.#logMerger.start();
   }
+}
+
+function hasLargeRows(pages: readonly Uint8Array[]): boolean {
+  let excessBytes = 0;
+  for (const rows of pages) excessBytes += rows.length;
+  for (const rows of pages)
+    for (const row = new RowReader(rows); excessBytes > 0 && row.next(); ) excessBytes -= ROW_BYTES_MAX;
+  return excessBytes > 0;
 }
 
 function haveRevisions(copies: readonly StoredCopy[], revisions: ReadonlyMap<number, Revision>): boolean {

@@ -102,8 +102,8 @@ export type Call =
   | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
   | { readonly kind: 'beat'; readonly serves: boolean }
   | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly deferMs: number }
-  | { readonly kind: 'mergeLog'; readonly deferMs: number }
-  | { readonly kind: 'startJournal' | 'endJournal' }
+  | { readonly kind: 'mergeLog' | 'endJournal'; readonly deferMs: number }
+  | { readonly kind: 'startJournal' | 'hasFiles' }
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 
 export type Flow =

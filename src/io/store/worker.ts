@@ -113,7 +113,9 @@ function perform(call: Call, pages: PageChannel): unknown {
     case 'mergeLog':
       return store.mergeLog(call.deferMs);
     case 'endJournal':
-      return store.transact((copies) => (journal as JournalFile).end(copies));
+      return store.transact((copies) => (journal as JournalFile).end(copies), call.deferMs);
+    case 'hasFiles':
+      return (journal as JournalFile).hasFiles();
     case 'readRosters':
       return store.readRosters();
     case 'writeRosters':

@@ -40,6 +40,10 @@ const BACKUP_DELAY_MS = 5000;
  */
 const BUSY_NOTES_BYTES = 500;
 const TIME_SLOT_MS = 200;
+/** The size of the change note for one written key. */
+const NOTE_BYTES = 12;
+/** With `store-merge=size`, partitions share batches while the node's unstored rows have less than about this size. */
+const GROUPED_BYTES_MAX: number = 4 * 1024 * 1024;
 /**
  * The delay, per store mode, after which the stored watermark is advanced over log entries that changed no key. This
  * makes all stored copies of a partition converge on the same watermark.
@@ -191,10 +195,14 @@ export class CopyWriter {
       if (this.#mayWrite(partition)) (this.needsComparison(partition) ? comparisons : current).push(partition);
     // Skip the write-behind delay if waiting could push the record of changed keys over its memory budget (S4).
     const isUrgent = comparisons.length > 0 || notedBytesOf(current) > this.#notesBudget / 2;
-    const differences = current.filter((partition) => {
+    const isGrouped = this.#clusterMap.settings.storeMergeMs === 'size' && changedBytesOf(current) < GROUPED_BYTES_MAX;
+    const isDue = (partition: DurablePartition): boolean => {
       const mark = this.markOf(partition) as Watermark;
-      return (isUrgent && mark.position < partition.notes.lastChange) || this.#isDue(partition, mark);
-    });
+      return (isUrgent && mark.position < partition.notes.lastChange) || this.#isDue(partition, mark, !isGrouped);
+    };
+    let differences = current.filter(isDue);
+    if (isGrouped && differences.length > 0)
+      differences = current.filter((partition) => this.#isDueSoon(partition) || isDue(partition));
     this.hasBacklog = comparisons.length > 0 || !this.#planner.allows(differences.length);
     return this.#planner.next(differences, comparisons);
   }
@@ -232,7 +240,12 @@ export class CopyWriter {
     return replica.applied >= Math.max(settled, Math.min(mark.position, replica.log.next));
   }
 
-  #isDue(partition: DurablePartition, mark: Watermark): boolean {
+  /** Returns true if the partition's changes would otherwise need a batch of their own within the primary's delay. */
+  #isDueSoon(partition: DurablePartition): boolean {
+    return this.unstoredMs(partition) > this.#delayMs(partition) - PRIMARY_DELAY_MS;
+  }
+
+  #isDue(partition: DurablePartition, mark: Watermark, isStaggered: boolean): boolean {
     const { replica, notes, primary } = partition;
     const { nowMs, stopping } = this.#context;
     if (mark.position === replica.applied) return this.#needsClockRefresh(partition);
@@ -246,6 +259,7 @@ export class CopyWriter {
     const delayMs = this.#delayMs(partition);
     const ageMs = partition.times.ageMs(mark.position, nowMs);
     if (ageMs >= delayMs) return true;
+    if (!isStaggered) return false;
     // Spread busy partitions evenly over the delay. Writing them all together would take the CPU away from requests for
     // too long.
     const sinceSlotMs = (nowMs + (partition.id * delayMs) / this.#context.partitionCount) % delayMs;
@@ -462,4 +476,14 @@ export class CopyWriter {
     }
     return null;
   }
+}
+
+/** Estimates the size of the changed rows from the average size of each partition's keys. */
+function changedBytesOf(partitions: readonly DurablePartition[]): number {
+  let bytes = 0;
+  for (const { notes, replica } of partitions) {
+    const { keys } = replica.state;
+    bytes += (notes.notedBytes / NOTE_BYTES) * (keys.bytes / Math.max(1, keys.size));
+  }
+  return bytes;
 }

@@ -16,8 +16,9 @@ import { syncBuiltinESMExports } from 'node:module';
 import { setTimeout } from 'node:timers/promises';
 import { crc32 } from 'node:zlib';
 import test, { type ExecutionContext } from 'ava';
+import { MERGE_BY_SIZE } from '../../../src/base/merge-delay.ts';
 import { Prng } from '../../../src/base/prng.ts';
-import type { Batch } from '../../../src/durable/store-port.ts';
+import type { Batch, StorePort } from '../../../src/durable/store-port.ts';
 import { HALF_BYTES } from '../../../src/io/store/journal-format.ts';
 import type { StoreProxy } from '../../../src/io/store/store-proxy.ts';
 import { openStoreReader } from '../../../src/io/store/store-reader.ts';
@@ -41,6 +42,12 @@ import {
 type WriteArguments = [number, Uint8Array, number, number, number, (error: Error) => void];
 
 const journaled = (...parts: Part[]): Batch => ({ ...batchOf(...parts), mayJournal: true });
+const bySize = (...parts: Part[]): Batch => ({ ...batchOf(...parts), deferMs: MERGE_BY_SIZE });
+
+/** Returns the operation of the watermark in the database, without the journal. */
+async function storedOperation(site: SqliteSite): Promise<number> {
+  return Number(await site.sql('SELECT operation FROM keyval_partitions'));
+}
 
 /** Copies the files of a running store, as a crash would leave them. No merge may be running. */
 function crashImage(t: ExecutionContext, site: SqliteSite): SqliteSite {
@@ -174,6 +181,53 @@ test('S34: the journal is merged into the SQLite tables in the background', asyn
   for (let from = 2; !(await store.write(journaled(step(from, [], { keys: 2 })))).isReadBack; from += 1);
   await holds(t, store, [A, B]);
 });
+
+test('S34: a store that merges by size journals small rows that no client waits for, but not large ones', async (t) => {
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: { mergeMs: 3_600_000 } });
+  await store.write(bySize(step(0, [A])));
+  await store.write(bySize(step(1, [B], { keys: 2 })));
+  t.is(await storedOperation(site), 1);
+  await holds(t, await opened(t, crashImage(t, site)), [A, B]);
+  const large: Row = ['b', '.'.repeat(100_000), 3];
+  await store.write(bySize(step(2, [large], { keys: 2 })));
+  t.is(await storedOperation(site), 3);
+  await holds(t, store, [A, large]);
+});
+
+test('S34: a store that merges by size empties its journal without further writes, and deletes it under another setting', async (t) => {
+  t.timeout(60_000);
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: { mergeMs: 1 } });
+  await store.write(bySize(step(0, [A])));
+  await store.write(bySize(step(1, [B], { keys: 2 })));
+  while ((await storedOperation(site)) !== 2) await setTimeout(10);
+  await store.write(bySize(step(2, [C], { keys: 3 })));
+  (store as StorePort).setMergeDelay?.(0);
+  t.deepEqual(await marksOf(store), [3]);
+  t.false(existsSync(`${site.path}.journal`));
+  await holds(t, store, [A, B, C]);
+});
+
+for (const [name, suffix] of Object.entries({ database: '', journal: '.journal' })) {
+  test(`S24: a store that merges by size notices a removed ${name} before its journal is due`, async (t) => {
+    t.timeout(60_000);
+    const site = sqliteSiteOf(t);
+    const store = await opened(t, site, { limits: { mergeMs: 100 } });
+    await store.write(bySize(step(0, [A])));
+    await store.write(bySize(step(1, [], { keys: 1 })));
+    rmSync(site.path + suffix);
+    const writeSlowly = async (): Promise<void> => {
+      for (let from = 2; from < 12; from += 1) {
+        await store.write(bySize(step(from, [], { keys: 1 })));
+        await setTimeout(100);
+        // This call waits for the worker thread, however slow it is.
+        await store.readRosters().catch(() => undefined);
+      }
+    };
+    await fails(t, writeSlowly(), 'damaged', /removed|missing/);
+  });
+}
 
 test('S8: a write fails if another program modified the SQLite tables while the journal had unmerged writes', async (t) => {
   const { site, store } = await withRecords(t);

@@ -75,3 +75,21 @@ scenario(
     }
   },
 );
+
+scenario(
+  'S10: with store-merge=size, lightly loaded partitions share batches, and no change waits longer for one',
+  { stores: [LOCAL_BEHIND], partitions: 32 },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ storeMergeMs: 'size' });
+    const before = c.facts().batches;
+    const untilMs = c.sim.world.nowMs + 8000;
+    for (let index = 0; c.sim.world.nowMs < untilMs; index += 1) {
+      await c.client.put(`key${index}`, '1');
+      await c.sleep(20);
+      const { lagMs, backupLagMs } = c.facts();
+      t.true(lagMs <= 520 && backupLagMs <= 5120, `the lags are ${lagMs} and ${backupLagMs} ms`);
+    }
+    const batches = c.facts().batches - before;
+    t.true(batches <= 22, `${batches} batches`);
+  },
+);
