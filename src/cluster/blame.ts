@@ -5,6 +5,7 @@
 import { largestOf } from '../base/arrays.ts';
 import type { ClusterMap, MapMember, Sickness } from './cluster-map.ts';
 import { allMembers } from './electorate.ts';
+import { areNeighbors } from './neighbors.ts';
 
 /** The time that one bit of a fault's history covers. */
 export const HISTORY_STEP_MS = 200;
@@ -45,6 +46,8 @@ export interface Blame extends Pick<Sickness, 'reason' | 'roundTripMs'> {
 const EPISODES_MIN = 3;
 /** A member's links or disk must be this many times worse than those of the others. */
 const CONTRAST = 3;
+/** More than this share of a healthy member's observers are unlikely to be sick. */
+const CONSENSUS = 0.75;
 const HUNG_SYNC_MS = 1500;
 /** A store is slow if its batches take this much longer than `CONTRAST` times those of the other replicas. */
 const SLOW_STORE_MS = 50;
@@ -56,12 +59,12 @@ interface Complaint extends Pick<LinkFault, 'slot' | 'roundTripMs'> {
 }
 
 /** Returns the data members that are sick according to `reports`. A member appears once for each reason. */
-export function blame(clusterMap: ClusterMap, reports: HealthReports): Blame[] {
+export function blame(clusterMap: ClusterMap, reports: HealthReports, commander?: number): Blame[] {
   const hasFaultyLink = reports.some((report) => report !== null && report.links.length > 0);
   return [
     ...blameDisks(clusterMap, reports),
     ...blameStores(clusterMap, reports),
-    ...(hasFaultyLink ? LINK_REASONS.flatMap((reason) => blameLinks(clusterMap, reports, reason)) : []),
+    ...(hasFaultyLink ? LINK_REASONS.flatMap((reason) => blameLinks(clusterMap, reports, reason, commander)) : []),
   ].filter(({ slot }) => clusterMap.members[slot]?.role === 'data');
 }
 
@@ -87,25 +90,40 @@ function blameDisks(clusterMap: ClusterMap, reports: HealthReports): Blame[] {
   });
 }
 
-function blameLinks(clusterMap: ClusterMap, reports: HealthReports, reason: LinkReason): Blame[] {
+function blameLinks(clusterMap: ClusterMap, reports: HealthReports, reason: LinkReason, commander?: number): Blame[] {
+  // Other links may be dormant, so the absence of a complaint would prove nothing (H32).
+  const observes = (by: number, slot: number): boolean =>
+    by !== slot && (by === commander || slot === commander || areNeighbors(clusterMap, by, slot));
   const members = allMembers(clusterMap);
   const complaints = members.flatMap(({ slot: by }) =>
-    (reports[by]?.links ?? []).flatMap((link) => (link[reason] === 0 ? [] : [{ ...link, by, history: link[reason] }])),
+    (reports[by]?.links ?? []).flatMap((link) =>
+      link[reason] === 0 || !observes(by, link.slot) ? [] : [{ ...link, by, history: link[reason] }],
+    ),
   );
   // The links of a member that is known to have this fault say nothing about their other ends.
   const isReliable = ({ slot, health, aside }: MapMember): boolean =>
     (reports[slot] ?? null) !== null && health !== 'down' && aside?.reason !== reason;
   const reliable = new Set(members.filter(isReliable).map(({ slot }) => slot));
   const credible = complaints.filter(({ by }) => reliable.has(by));
+  const observersOf = (slot: number): number[] => [...reliable].filter((by) => observes(by, slot));
+  const byObserver = Map.groupBy(credible, ({ by }) => by);
+  const linkCounts = new Map([...byObserver.keys()].map((by) => [by, observersOf(by).length]));
+  const averageWeightOf = (by: number, except: number): number => {
+    const others = (byObserver.get(by) ?? []).filter(({ slot }) => slot !== except && reliable.has(slot));
+    const links = (linkCounts.get(by) ?? 0) - Number(reliable.has(except) && observes(by, except));
+    return weightOf(others) / Math.max(1, links);
+  };
   const blamed = [...Map.groupBy(credible, ({ slot }) => slot)].flatMap(([slot, own]) => {
-    const observers = reliable.size - Number(reliable.has(slot));
-    if (own.length < Math.max(2, observers / 2)) return [];
+    const observers = observersOf(slot);
+    if (own.length < Math.max(2, observers.length / 2)) return [];
     if (episodesIn(own.reduce((union, { history }) => union | history, 0)) < EPISODES_MIN) return [];
     // The links can recover from one outage at different times.
     if (weightOf(own) === own.length) return [];
-    // Each observer has one link to this member, and one to each other observer.
-    const others = credible.filter((one) => one.by !== slot && one.slot !== slot && reliable.has(one.slot));
-    if (weightOf(others) * CONTRAST > weightOf(own) * (observers - 1)) return [];
+    // Sick observers must neither frame a healthy neighbor nor hide a sick one. Their other links are therefore the
+    // baseline, unless nearly all observers agree.
+    const baseline = own.length > CONSENSUS * observers.length ? [...reliable].filter((by) => by !== slot) : observers;
+    const usualWeight = baseline.reduce((sum, by) => sum + averageWeightOf(by, slot), 0) / baseline.length;
+    if (usualWeight * CONTRAST > weightOf(own) / observers.length) return [];
     return [{ slot, reason, roundTripMs: slowestOf(own), isTentative: false }];
   });
   if (blamed.length > 0 || reports.filter((report) => report !== null).length < 3) return blamed;

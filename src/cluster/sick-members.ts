@@ -42,7 +42,9 @@ export class SickMembers {
     const { clusterVersion, slowNodes } = clusterMap.settings;
     if (clusterVersion < VERSION_7) return [];
     const { reports = [], self, nowMs, unixMs } = observation;
-    const blames = blame(clusterMap, reports).filter(({ reason }) => reason !== 'latency' || slowNodes !== 'ignore');
+    const blames = blame(clusterMap, reports, self).filter(
+      ({ reason }) => reason !== 'latency' || slowNodes !== 'ignore',
+    );
     const commands: SicknessCommand[] = [];
     for (const member of dataMembers(clusterMap)) {
       const { slot, incarnation, aside, warning } = member;

@@ -131,6 +131,8 @@ export const BeatFlag = {
   health: 4,
   /** The sender honors the lease of this frame for 1,000 ms instead of 600 ms, because the link is slow (R12). */
   longLease: 8,
+  /** The sender does not need the receiver's heartbeats, and stops its own if the receiver sets this flag too (H32). */
+  optional: 16,
 } as const;
 
 /** The offsets of the partition and epoch fields with which CONF, CNFD, LRLS, REPT, WISH, EVCT and IDLE start. */

@@ -1,5 +1,6 @@
 import test from 'ava';
 import { ALWAYS, blame } from '../../src/cluster/blame.ts';
+import { areNeighbors } from '../../src/cluster/neighbors.ts';
 import { mapWith } from './support/cluster-maps.ts';
 
 /** Returns the blamed slots. `links` maps 'AB' to the history of latency that slot A reports about slot B. */
@@ -36,6 +37,41 @@ for (const [condition, count, links, expected] of CASES)
   test(`H28: the commander blames ${expected.length} of ${count} members if ${condition}`, (t) => {
     t.deepEqual(blamedFor(count, links), expected);
   });
+
+/** Returns the blamed slots among 48 members, of which each observes only its neighbors and the commander in slot 0. */
+function blamedAmongNeighbors(isFaulty: (one: number, other: number) => boolean) {
+  const clusterMap = mapWith(48, {});
+  const slots = [...clusterMap.members.keys()];
+  const reports = slots.map((by) => {
+    const observed = slots.filter((slot) => slot !== by && (by * slot === 0 || areNeighbors(clusterMap, by, slot)));
+    const fault = { roundTripMs: 100, latency: ALWAYS, leases: 0, flapping: 0 };
+    const links = observed.filter((slot) => isFaulty(by, slot)).map((slot) => ({ slot, ...fault }));
+    return { syncWaitMs: 0, slowestSyncMs: 0, storeMs: 0, links };
+  });
+  return blame(clusterMap, reports, 0).map(({ slot }) => slot);
+}
+
+test('H32: the reports of neighbors identify the sick members of a large cluster', (t) => {
+  for (const sick of [[0], [20], [20, 21], [10, 20, 30], [20, 21, 22], [18, 19, 21, 22]])
+    t.deepEqual(
+      blamedAmongNeighbors((one, other) => sick.includes(one) || sick.includes(other)),
+      sick,
+    );
+});
+
+test('H32: no member of a large cluster is blamed if its zones are far apart', (t) => {
+  for (const zones of [2, 3]) {
+    const blockOf = (slot: number) => Math.floor((slot * zones) / 48);
+    t.deepEqual(
+      blamedAmongNeighbors((one, other) => one % zones !== other % zones),
+      [],
+    );
+    t.deepEqual(
+      blamedAmongNeighbors((one, other) => blockOf(one) !== blockOf(other)),
+      [],
+    );
+  }
+});
 
 test('H28: a disk is blamed after 1.5 s, unless the other disks are slow too', (t) => {
   t.deepEqual(blamedFor(3, {}, [0, 1499, 0]), []);

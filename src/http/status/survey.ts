@@ -65,6 +65,7 @@ export function recentSurvey(node: Node, clients: Clients): Promise<Survey> {
 
 async function surveyCluster(node: Node, clients: Clients): Promise<Survey> {
   const { settings, ports, peers } = node.context;
+  for (const peer of peers) peer.isInUse = true;
   const reachable = (): string[] => peers.filter((peer) => peer.healthy && !peer.forgotten).map(({ name }) => name);
   const others = node.clusterMap?.members.flatMap((member) => member?.address ?? []) ?? [];
   const queried = new Set(reachable());

@@ -483,6 +483,10 @@ export class ControlPlane {
     return !this.#isStopped && this.#member?.raft.role === 'leader';
   }
 
+  isVoter(nodeId: number): boolean {
+    return this.#member?.configuration.voters.includes(nodeId) ?? false;
+  }
+
   get commanderAddress(): string | null {
     const address = this.#member?.leaderAddress ?? '';
     return address === '' ? null : address;

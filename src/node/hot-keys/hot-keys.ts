@@ -116,6 +116,7 @@ export class HotKeys {
     const others = peers.filter((peer) => this.#canHold(peer) && !holders.includes(peer.slot));
     for (let left = Math.max(1, holders.length); left > 0 && others.length > 0; left -= 1) {
       const [peer] = others.splice(random.u32() % others.length, 1);
+      (peer as Peer).isInUse = true;
       const { frames } = (peer as Peer).control as Connection;
       frames.write(LEND, 0, key);
     }

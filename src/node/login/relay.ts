@@ -73,6 +73,7 @@ export class Relay implements FrameHandler {
     client.name = `${client.name} (relayed to ${target})`;
     this.#connections.addRelayed(client);
     if (peer === null) return this.#unreachable('the target is not a member of the cluster');
+    peer.isInUse = true;
     if (peer.state !== 'up') return this.#unreachable(peer.reason);
     client.loginTimer = timers.after(TARGET_TIMEOUT_MS, () =>
       this.#unreachable(`no login within ${TARGET_TIMEOUT_MS} ms`),

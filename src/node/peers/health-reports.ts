@@ -1,6 +1,6 @@
 /**
  * Writes and reads the `health` fields of heartbeats, in which every node reports its disk and its faulty links to
- * every other (H27). A new commander can therefore judge the members without first collecting reports.
+ * its peers (H27). A new commander can therefore judge the members as soon as it has their heartbeats.
  */
 import { ByteReader } from '../../base/byte-reader.ts';
 import { copyBytes, readU16, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
@@ -161,6 +161,8 @@ export class HealthReports {
     peer.roundTrips.onHeartbeat(sent, readU48(bytes, start), bytes[start + codec.HEALTH_BUSY] as number, nowMs);
     if (!this.#received.has(peer)) this.#received.set(peer, new Report());
     const report = this.#received.get(peer) as Report;
+    // An idle commander would evaluate a new fault up to a second later.
+    if (count > report.count && this.#context.control.isCommander) this.#context.idle.wake();
     copyBytes(bytes, start + codec.HEALTH_LINKS, after, report.links, 0);
     report.hasSizes = after + codec.SIZES_BYTES <= end;
     if (report.hasSizes) copyBytes(bytes, after, after + codec.SIZES_BYTES, report.sizes, 0);

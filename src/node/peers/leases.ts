@@ -50,9 +50,12 @@ export class Leases {
     const hasHealth = peer.protocolVersion >= VERSION_7;
     const isLong = peer.roundTrips.currentMs > SLOW_LINK_MS;
     const linkFlags = (hasHealth ? BeatFlag.health : 0) | (isLong ? BeatFlag.longLease : 0);
+    const stateFlags = (memory.full ? BeatFlag.memoryFull : 0) | (peer.vouches ? BeatFlag.vouches : 0);
+    peer.sentOptional = !peer.isNeeded;
+    peer.sentMemoryFull = memory.full;
     frames.begin(BEAT, 0);
     frames.bytes(incarnation, 0, INCARNATION_BYTES);
-    frames.u8((memory.full ? BeatFlag.memoryFull : 0) | (peer.vouches ? BeatFlag.vouches : 0) | linkFlags);
+    frames.u8(stateFlags | linkFlags | (peer.isNeeded ? 0 : BeatFlag.optional));
     frames.u32(clusterMap?.version ?? 0);
     frames.u48(Math.max(1, Math.floor(nowMs * 1000)));
     frames.u48(grants ? peer.lease.heardSent : 0);

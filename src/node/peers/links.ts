@@ -22,6 +22,7 @@ import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import { Dialer, type DialerHost } from './dialer.ts';
 import { Discovery } from './discovery.ts';
+import { updateDormancy, wakeLongestDormant } from './dormancy.ts';
 import type { Forwarder } from './forwarder.ts';
 import { LivenessLinks } from './liveness-links.ts';
 import { HEARTBEAT_MS, Peer, type PeerState, SILENCE_MS } from './peer.ts';
@@ -246,6 +247,7 @@ export class Links {
    */
   #onNewIncarnation(peer: Peer, incarnation: Uint8Array): void {
     if (peer.control !== null && this.#context.nowMs - peer.heardAtMs < SILENCE_MS) {
+      peer.isInUse = true;
       throw new KeyvalError(
         'KV_CONFIG_MISMATCH',
         `another process is connected as ${peer.name} and is still sending heartbeats`,
@@ -280,6 +282,8 @@ export class Links {
     this.#context.idle.wake();
     peer.control = connection;
     peer.heardAtMs = this.#context.nowMs;
+    peer.sentOptional = false;
+    peer.receivedOptional = false;
     peer.appending = false;
     peer.acknowledging = false;
     if (old !== null) {
@@ -345,10 +349,13 @@ export class Links {
     const paused = nowMs - this.#lastTickMs > OWN_PAUSE_MS;
     const isKeepAliveDue = Math.floor(nowMs / KEEP_ALIVE_MS) > Math.floor(this.#lastTickMs / KEEP_ALIVE_MS);
     this.#lastTickMs = nowMs;
+    if (isKeepAliveDue) wakeLongestDormant(this.#context.peers);
     for (const peer of this.#context.peers) {
+      updateDormancy(this.#context, peer);
+      if (peer.isDormant) continue;
       this.#tickPeer(peer, paused);
       if (paused || !peer.healthy || peer.roundTrips.stalls.bitsAt(nowMs) !== 0) peer.steadySinceMs = nowMs;
-      if (peer.protocolVersion >= VERSION_7) this.#checkBulk(peer, isKeepAliveDue);
+      if (peer.protocolVersion >= VERSION_7) this.#checkBulk(peer, isKeepAliveDue || peer.wokeAtMs === nowMs);
     }
     this.#liveness.tick(() => this.#hello(Role.liveness));
     this.#discovery.tick();
@@ -370,11 +377,12 @@ export class Links {
   }
 
   /** Replaces a bulk connection that a firewall has forgotten. It is usually idle, and so the first to be forgotten. */
-  #checkBulk({ bulk, name, steadySinceMs, roundTrips, heardAtMs, isPresumed }: Peer, isKeepAliveDue: boolean): void {
+  #checkBulk(peer: Peer, isKeepAliveDue: boolean): void {
+    const { bulk, name, steadySinceMs, wokeAtMs, roundTrips, heardAtMs, isPresumed } = peer;
     if (bulk === null) return;
-    const silentMs = this.#context.nowMs - Math.max(bulk.heardAtMs, steadySinceMs);
+    const silentMs = this.#context.nowMs - Math.max(bulk.heardAtMs, steadySinceMs, wokeAtMs);
     // A link that keeps stalling gets more time.
-    const isOverdue = !isPresumed && heardAtMs - bulk.heardAtMs > 2 * GIVE_UP_MS;
+    const isOverdue = !isPresumed && heardAtMs - Math.max(bulk.heardAtMs, wokeAtMs) > 2 * GIVE_UP_MS;
     if (!this.#stopped && (isOverdue || silentMs > BULK_SILENCE_MS + 4 * roundTrips.typicalMs)) {
       this.#context.log.write('warn', 'replacing silent connections', { peer: name, only: 'bulk' });
       bulk.destroy();

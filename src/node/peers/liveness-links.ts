@@ -13,6 +13,7 @@ import { opcodeName, STLL } from '../../protocol/opcode.ts';
 import { readStall, sameIncarnation } from '../../protocol/peer-codec.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
+import { isAlwaysWatched } from './dormancy.ts';
 import type { Peer } from './peer.ts';
 
 /** How long a stall report stays valid. Reports are sent every 100 ms, so one of them may be late or lost. */
@@ -36,7 +37,7 @@ export class LivenessLinks implements FrameHandler {
 
   /**
    * Signals to the liveness thread that the main thread is running, and updates the peers to notify of a stall. These
-   * are the peers with a control connection, because they know this incarnation.
+   * are the neighbors and possible commanders with a control connection, because they know this incarnation.
    */
   tick(hello: () => HelloFields): void {
     const { liveness } = this.#context.ports;
@@ -44,7 +45,9 @@ export class LivenessLinks implements FrameHandler {
     liveness.ticked();
     if (!this.#context.idle.isMaintenanceDue) return;
     const linked = this.#context.peers.filter((peer) => !this.#lost.delete(peer) && peer.control !== null);
-    const addresses = linked.map(({ name }) => name);
+    const addresses = linked
+      .filter((peer) => isAlwaysWatched(this.#context, peer) || this.#context.control.isVoter(peer.nodeId))
+      .map(({ name }) => name);
     const fields = hello();
     const news = `${fields.peer?.clusterId} ${fields.clusterVersion} ${addresses.join(' ')}`;
     if (news === this.#sent) return;

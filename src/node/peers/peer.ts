@@ -46,6 +46,7 @@ export class Peer {
   /** The connection from the peer's liveness thread, which is idle unless the peer's main thread is blocked. */
   liveness: Connection | null = null;
   incarnation: Uint8Array | null = null;
+  /** The time from which the peer's silence counts: its last frame, unless a pause or dormancy explains the gap. */
   heardAtMs = 0;
   #presumedAtMs: number = Number.NEGATIVE_INFINITY;
   /** The monotonic time at which the control connection was last lost. */
@@ -92,6 +93,18 @@ export class Peer {
    * the peer replicates from it.
    */
   vouches = false;
+  /** True while the two nodes exchange no heartbeats (dormancy.ts). */
+  isDormant = false;
+  dormantFromMs: number = Number.NEGATIVE_INFINITY;
+  wokeAtMs: number = Number.NEGATIVE_INFINITY;
+  /** Set it when relying on `state`. The next tick then wakes a dormant link until the peer has replied. */
+  isInUse = false;
+  /** True if this node needs the peer's heartbeats. */
+  isNeeded = true;
+  // The flags of the latest heartbeats on the current control connection.
+  sentOptional = false;
+  receivedOptional = false;
+  sentMemoryFull = false;
 
   constructor(index: number, name: string, address: Address, uploads: Uploads) {
     this.uploads = uploads;

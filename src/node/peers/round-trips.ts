@@ -12,6 +12,8 @@ const WARM_UP_SAMPLES = 30;
 /** A round trip is a stall if it exceeds `STALL_FACTOR` times the typical one by this much. */
 const STALL_MS = 70;
 const STALL_FACTOR = 3;
+/** Round trips vary by this much on any link. */
+const JITTER_MS = 20;
 /** A node that works for this long between two ticks has a backlog, which can explain any delay. */
 const SATURATED_MS = 85;
 /** A flapping link is reported for this long after an outage, so that the report can reach the commander. */
@@ -89,6 +91,18 @@ export class RoundTrips {
     const probe = this.#offset + nowMs * 1000;
     this.#offset = Number.POSITIVE_INFINITY;
     return probe < 2 ** 48 ? Math.max(0, Math.floor(probe)) : 0;
+  }
+
+  /** True if the warm-up is over and the latest round trip is close to the typical one. */
+  get isSettled(): boolean {
+    const changeMs = Math.abs((this.#samples[this.#count % SAMPLES] as number) - this.typicalMs);
+    return this.#count > WARM_UP_SAMPLES && changeMs < JITTER_MS + this.typicalMs / 2;
+  }
+
+  /** Discards the measurements that would be misleading after a time without heartbeats. */
+  suspend(): void {
+    this.#offset = Number.POSITIVE_INFINITY;
+    this.floorMs = 0;
   }
 
   /** Records that a grant of the peer arrived after the previous lease had expired. */

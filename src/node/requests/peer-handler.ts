@@ -254,6 +254,7 @@ export class PeerHandler implements FrameHandler {
     if (bodyEnd - bodyStart < codec.BEAT_BYTES) return this.#malformed(connection, 'BEAT');
     const flags = buffer[bodyStart + codec.BEAT_FLAGS] as number;
     peer.memoryFull = (flags & codec.BeatFlag.memoryFull) !== 0;
+    peer.receivedOptional = (flags & codec.BeatFlag.optional) !== 0;
     const version = readU32(buffer, bodyStart + codec.BEAT_VERSION);
     const sent = readU48(buffer, bodyStart + codec.BEAT_SENT);
     const echo = readU48(buffer, bodyStart + codec.BEAT_ECHO);
