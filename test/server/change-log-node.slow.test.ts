@@ -79,3 +79,33 @@ test.serial(
     t.is(await client.get('marker'), 'logged');
   },
 );
+
+test.serial(
+  'a node that merges by size retains its log across restarts, and merges it when the setting changes',
+  async (t) => {
+    t.timeout(180_000);
+    const site = sqliteSiteOf(t);
+    const options: NodeOptions = {
+      data: join(site.folder, 'state'),
+      store: site.url,
+      storeMode: 'through',
+      partitions: 1,
+    };
+    const start = async () => {
+      const node = await readyNode(t, { ...options, storeMerge: 'size' });
+      const kv = await node.client({ timeoutMs: 60_000 });
+      t.teardown(() => kv.close());
+      return { node, kv };
+    };
+    const first = await start();
+    for (const key of ['first', 'logged']) await first.kv.put(key, 'value');
+    await first.node.close();
+    const second = await start();
+    t.is(await second.kv.get('logged'), 'value');
+    await second.node.close();
+    t.deepEqual([await formatOf(site), (await keysInTables(site)).includes('logged')], ['3', false]);
+    await (await start()).kv.admin().changeSettings({ storeMergeMs: 0 });
+    await until(async () => (await formatOf(site)) !== '3', { timeoutMs: 120_000, intervalMs: 100 });
+    t.deepEqual(await keysInTables(site), ['first', 'logged']);
+  },
+);
