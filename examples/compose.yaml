@@ -18,6 +18,8 @@ x-node: &node
     KEYVAL_SECRET_FILE: /secrets/secret
     # The store lets the cluster resume by itself after a restart of all containers.
     KEYVAL_STORE: sqlite:/data/keys.sqlite
+    # This saves most disk writes in a new cluster. Use 30s if you read the store with SQL.
+    KEYVAL_STORE_MERGE: size
   healthcheck:
     # The image has no curl.
     test: [CMD, node, -e, "fetch('http://127.0.0.1:6234/readyz').then((reply) => process.exit(reply.ok ? 0 : 1))"]

@@ -72,6 +72,7 @@ spec:
             - { name: KEYVAL_SECRET_FILE, value: /secret/secret }
             # The store lets the cluster resume by itself after a restart of all pods.
             - { name: KEYVAL_STORE, value: 'sqlite:/data/keys.sqlite' }
+            - { name: KEYVAL_STORE_MERGE, value: size }
           ports: [{ name: keyval, containerPort: 6234 }, { name: gossip, containerPort: 6234, protocol: UDP }]
           # /livez does not depend on the other pods or on the store, so an outage never makes Kubernetes restart a pod.
           livenessProbe: { httpGet: { path: /livez, port: keyval }, timeoutSeconds: 5 }

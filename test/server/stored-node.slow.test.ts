@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import test, { type ExecutionContext } from 'ava';
+import { bestView } from '../../src/cli/cluster/status.ts';
 import type { Client, NodeOptions, RunningNode } from '../../src/index.ts';
 import type { StoreFacts } from '../../src/protocol/node-facts.ts';
 import { PostgresServer, queryPostgres } from '../../tools/postgres.ts';
@@ -172,3 +173,21 @@ needs('postgres')(
     });
   },
 );
+
+test('storeMerge applies to a new cluster, also if it adopts a store, but not to an existing one', async (t) => {
+  const { run, start, data } = machine(t);
+  const summaryOf = async (kv: Client) => bestView(await kv.admin().views())?.cluster;
+  for (const storeMerge of ['', 'large', '6m', '999ms'])
+    await t.throwsAsync(start({ storeMerge }), { code: 'KV_USAGE', message: /must be size, a duration from 1s to 5m/ });
+  await run((kv) => kv.put('key', 'value'), { storeMerge: '2m' });
+  const existing = await run(summaryOf, { storeMerge: 'size' });
+  t.is(existing?.settings.storeMergeMs, 120_000);
+  rmSync(data, { recursive: true });
+  await run(
+    async (kv, node) => {
+      t.is(await kv.get('key'), 'value');
+      t.regex((await keyval(t, node.address, ['cluster', 'settings'])).stdout, /^store-merge +size/m);
+    },
+    { storeMerge: 'size', storeAdopt: existing?.id ?? '' },
+  );
+});

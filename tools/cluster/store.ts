@@ -59,14 +59,21 @@ export class TestStore implements AsyncDisposable {
   }
 
   /** Returns true if any node's SQLite file has a change log (S38). */
-  hasChangeLog({ nodes }: ProcessCluster): boolean {
-    return (
-      this.#setup.store === 'sqlite' &&
-      nodes.some(({ directory }) => {
-        using database = new DatabaseSync(sqliteFile(directory), { readOnly: true, timeout: SQLITE_TIMEOUT_MS });
-        return database.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'keyval_log'").get() !== undefined;
-      })
-    );
+  hasChangeLog(cluster: ProcessCluster): boolean {
+    return this.#querySqlite(cluster, "SELECT 1 FROM sqlite_schema WHERE name = 'keyval_log'").length > 0;
+  }
+
+  /** Returns a text that changes when rows reach the tables of any node's SQLite file. */
+  digestOfTables(cluster: ProcessCluster): string {
+    return JSON.stringify(this.#querySqlite(cluster, 'SELECT total(checksum) FROM keyval_keys'));
+  }
+
+  #querySqlite({ nodes }: ProcessCluster, query: string): object[] {
+    if (this.#setup.store !== 'sqlite') return [];
+    return nodes.flatMap(({ directory }) => {
+      using database = new DatabaseSync(sqliteFile(directory), { readOnly: true, timeout: SQLITE_TIMEOUT_MS });
+      return database.prepare(query).all();
+    });
   }
 
   /** Returns `key|value` of all rows, read with plain SQL: one list for PostgreSQL, or one per node's SQLite file. */

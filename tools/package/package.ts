@@ -20,7 +20,7 @@ interface DebOptions {
 
 /** The files in debian/ that are copied unchanged, with their paths in the package. */
 const copiedFiles: readonly (readonly [name: string, path: string, mode?: number])[] = [
-  ['node.json', 'etc/keyval/node.json'],
+  ['node.json', 'usr/share/keyval/node.json'],
   ['keyval.default', 'etc/default/keyval'],
   ['keyval.init', 'etc/init.d/keyval', EXECUTABLE],
   ['keyval.logrotate', 'etc/logrotate.d/keyval'],

@@ -20,6 +20,7 @@ import type { Version } from './versions.ts';
 const FIRST_HOST = 27;
 const LEASE_MS = 1000;
 const TIMEOUT_MS = 60_000;
+const BY_SIZE = ['--store-merge', 'size'];
 
 export interface StoresOptions {
   readonly folder: string;
@@ -65,7 +66,8 @@ export async function openStores(released: Version, options: StoresOptions): Pro
   await runKeyval(['backup', backups.cluster], cluster.endpoints, released.root);
 
   const checks: Check[] = [];
-  for (const when of ['the upgrade', 'another restart']) {
+  let mergeAfter: (number | undefined)[] | undefined;
+  for (const when of ['the upgrade', 'a restart with store-merge=size']) {
     await Promise.all(cluster.nodes.map((node) => node.signal(signal)));
     if (tokens.length === 1)
       await runKeyval(
@@ -73,18 +75,21 @@ export async function openStores(released: Version, options: StoresOptions): Pro
         [],
         released.root,
       );
-    await cluster.start({ entry: nodeEntry() });
+    await cluster.start({ entry: nodeEntry(), args: BY_SIZE });
     const found = await withClient(cluster, async (client) => {
       tokens.push(await freshToken(client, 'job'));
-      return [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];
+      const faults = [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];
+      mergeAfter ??= await readStoreMergeMs(client);
+      await client.admin().changeSettings({ storeMergeMs: 'size' });
+      await client.put('starts-the-log', Uint8Array.of(1));
+      return faults;
     });
     checks.push(expectNone(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
   }
-  const mergeAfter = await withClient(cluster, readStoreMergeMs);
   checks.push(
     expectNone(
-      `${name}: the upgrade leaves store-merge at ${mergeBefore} ms`,
-      mergeAfter.filter((ms) => ms !== mergeBefore).map(String),
+      `${name}: the upgrade leaves store-merge at ${mergeBefore} ms, despite --store-merge`,
+      (mergeAfter ?? []).filter((ms) => ms !== mergeBefore).map(String),
     ),
   );
   const repeated = tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n));
@@ -102,7 +107,7 @@ async function restore(file: string, samples: Samples, { port }: StoresOptions):
   await using node = await ProcessCluster.start({
     addresses: loopbackAddresses(1, port + 1, FIRST_HOST),
     folder: `${file}.node`,
-    args: ['--partitions', '4'],
+    args: ['--partitions', '4', '--store', `sqlite:${file}.db`, ...BY_SIZE],
     hasState: true,
   });
   await runKeyval(['restore', file], node.endpoints);

@@ -1,5 +1,6 @@
 /** The batches that a node passes to its store for one write. */
 
+import { statusText } from '../../../src/cli/commands/status.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { decodeMap, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import type { Batch, Store } from '../../../src/durable/store-port.ts';
@@ -91,5 +92,20 @@ scenario(
     }
     const batches = c.facts().batches - before;
     t.true(batches <= 22, `${batches} batches`);
+  },
+);
+
+scenario(
+  'keyval status recommends store-merge=size for excess writes until it is set',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    const text = async (): Promise<string> => statusText(await c.client.status(), null, 1000);
+    t.notRegex(await text(), /store-merge/);
+    const store = (c.primary.node as Node).context.ports.store as Store;
+    Object.assign(store, { meter: { excess: { bytesPerSecond: 2e6, factor: 60 } } });
+    t.regex(await text(), /60 times .* 173 GB a day\n.*`keyval cluster settings store-merge=size`.*SQL/);
+    await c.client.admin().changeSettings({ storeMergeMs: 'size' });
+    await c.sleep(1000);
+    t.notRegex(await text(), /store-merge/);
   },
 );

@@ -144,6 +144,7 @@ needs(...SANDBOX).serial(
     t.not(await sh('pgrep --uid keyval'), before);
     t.is(await sh('keyval get greeting'), 'hello');
     t.regex(await sh('cat /etc/keyval/node.json'), /200M/);
+    t.regex(await sh('keyval cluster settings'), /^store-merge +size/m);
   },
 );
 

@@ -10,6 +10,7 @@ import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index
 import type { ProcessCluster } from '../../cluster/cluster.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
 import { forEachItem, startLoops } from '../../load.ts';
+import { until } from '../../until.ts';
 import { checkPartitions, type Partitioning } from '../one-partition.ts';
 import {
   FILL_LOOPS,
@@ -43,6 +44,8 @@ export interface Round {
   readonly startMs: number;
   /** True if the kill left a SQLite store with a change log (S38). */
   readonly hasLog: boolean;
+  /** True if rows have reached the tables of a SQLite store since the previous kill. */
+  readonly hasMerged: boolean;
 }
 
 export interface CrashReport {
@@ -79,9 +82,12 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
   let before = await read(kv, keys);
   const rounds: Round[] = [];
   const faults: string[] = [];
+  const digests = [store.digestOfTables(cluster)];
   while (rounds.length < options.rounds) {
     const { writes, killedMs } = await writeUntilKilled(kv, cluster, keys, options.seconds, rounds.length);
     const hasLog = store.hasChangeLog(cluster);
+    digests.push(store.digestOfTables(cluster));
+    const hasMerged = digests.at(-1) !== digests.at(-2);
     const startedMs = nowMs();
     await cluster.start();
     kv = await cluster.connect(PATIENT);
@@ -92,10 +98,26 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
     if (fault !== null) faults.push(`round ${rounds.length + 1}: ${fault}`);
     const lost = lostOf(writes, after);
     const oldestLostMs = lost.reduce((oldest, { answeredMs }) => Math.max(oldest, killedMs - answeredMs), 0);
-    rounds.push({ answered: writes.filter(isAnswered).length, lost: lost.length, oldestLostMs, startMs, hasLog });
+    rounds.push({
+      answered: writes.filter(isAnswered).length,
+      lost: lost.length,
+      oldestLostMs,
+      startMs,
+      hasLog,
+      hasMerged,
+    });
     before = after;
   }
   await untilStored(kv);
+  if (options.mergeBySize) {
+    // With this setting, a stop leaves the log unmerged, and plain SQL would read outdated rows.
+    await kv.admin().changeSettings({ storeMergeMs: 0 });
+    await until(() => !store.hasChangeLog(cluster), {
+      goal: 'the logs are merged',
+      timeoutMs: STOP_GRACE_MS,
+      intervalMs: 250,
+    });
+  }
   await kv.close();
   await cluster.stop(STOP_GRACE_MS);
   const expected = expectedRows(options.keys, before);

@@ -70,7 +70,10 @@ async function runCrashes(options: CrashOptions): Promise<Result> {
     `seconds until all keys are served: ${spreadText(spreadOf(rounds.map((one) => one.startMs / 1000)))}`,
   ];
   if (options.store === 'sqlite')
-    lines.push(`kills that left a change log: ${rounds.filter((one) => one.hasLog).length}`);
+    lines.push(
+      `kills that left a change log: ${rounds.filter((one) => one.hasLog).length}`,
+      `rounds that changed the tables: ${rounds.filter((one) => one.hasMerged).length}`,
+    );
   if (faults.length === 0) lines.push(`every history is linearizable; plain SQL reads the same ${rows} rows`);
   return { text: lines.join('\n  '), failures: faults.map((fault) => `${name}: ${fault}`) };
 }

@@ -66,7 +66,7 @@ export class SimNode {
       nodeId: this.plane?.nodeId ?? 0,
       clusterId: this.clusterId,
       incarnation: this.#incarnation.slice(),
-      protocolVersion: PROTOCOL_VERSION,
+      protocolVersion: this.options.own?.protocolVersion ?? PROTOCOL_VERSION,
     };
   }
 
@@ -120,7 +120,7 @@ export class SimNode {
       founders: [...founders].sort(),
       expect,
       ...defaults,
-      own: defaultSettings.own,
+      own: this.options.own ?? defaultSettings.own,
       ...others,
     };
   }

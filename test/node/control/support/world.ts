@@ -2,10 +2,12 @@
  * A deterministic simulation of several control planes. Time is virtual, links deliver frames in order or lose all
  * frames in flight, and disks can crash. Every cluster map that a node sees is compared with those of the other nodes.
  */
+
 import { BinaryHeap } from '../../../../src/base/binary-heap.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import type { ClusterMap } from '../../../../src/cluster/cluster-map.ts';
 import { encodeMap } from '../../../../src/cluster/cluster-map-codec.ts';
+import type { OwnOptions } from '../../../../src/cluster/failure-detector.ts';
 import type { BootstrapSettings } from '../../../../src/protocol/control-codec.ts';
 import { SimNode } from './sim-node.ts';
 
@@ -15,6 +17,7 @@ export interface NodeOptions {
   readonly role?: 'data' | 'witness';
   readonly isVolatile?: boolean;
   readonly settings?: Partial<BootstrapSettings>;
+  readonly own?: OwnOptions;
 }
 
 export interface WorldOptions {
