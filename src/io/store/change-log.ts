@@ -3,6 +3,7 @@
  * tables (S38). A row that is written directly rewrites almost a page of the B-tree. In the log, it waits until many
  * changes share that page.
  */
+import { pushAll } from '../../base/arrays.ts';
 import { DEFER_MS_DEFAULT, MERGE_BY_SIZE } from '../../base/merge-delay.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { PAGE_BYTES, RowReader } from '../../durable/stored-rows.ts';
@@ -200,7 +201,7 @@ export class ChangeLog {
     const chunks = isLarge ? new NetChanges(pages).chunks(this.#rangeBytes / CHUNKS_PER_RANGE) : [Buffer.concat(pages)];
     const count = index.chunks.length;
     for (const rows of chunks) await this.#insert(partition, rows, dueMs);
-    if (isLoose) index.loose.push(...index.chunks.slice(count));
+    if (isLoose) pushAll(index.loose, index.chunks.slice(count));
     else index.loose = [];
   }
 
@@ -225,7 +226,7 @@ export class ChangeLog {
     // If only the IDs changed, the sums would not reveal a rollback, so the IDs are reused.
     for (const rows of changes.chunks(isRun ? this.#rangeBytes / CHUNKS_PER_RANGE : Infinity))
       await this.#insert(partition, rows, Infinity, chunks.shift()?.id);
-    if (!isRun) index.loose.push(...index.chunks.slice(count));
+    if (!isRun) pushAll(index.loose, index.chunks.slice(count));
   }
 
   /** Packs all logs in one round once any of them needs it, so that the pages that they share are freed together. */
