@@ -29,6 +29,12 @@ export function parseMachineTime(text: string): MachineTime {
   return { busyMs: (user + nice + system + irq + softirq) * TICK_MS, stolenMs: steal * TICK_MS };
 }
 
+/** Returns the IPv4 packets that this network namespace has received, or NaN on a system without /proc. */
+export function packetsReceived(): number {
+  if (process.platform !== 'linux') return Number.NaN;
+  return Number(/^Ip: \d+ \d+ (\d+)/m.exec(readFileSync('/proc/net/snmp', 'latin1'))?.[1]);
+}
+
 export interface ProcessUsage {
   readonly residentBytes: number;
   readonly peakBytes: number;

@@ -5,7 +5,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   cluster: ['./bench.ts', 'throughput and latency of three nodes, optionally compared with Redis'],
   store: [
     './store/store-bench.ts',
-    'listing, restart, durable writes and bulk transfers, compared with Redis and etcd',
+    'fixed rates, full load, merges, listing, restart and bulk transfers, compared with Redis and etcd',
   ],
   coordination: [
     './coordination/coordination-bench.ts',

@@ -2,8 +2,7 @@
  * `npm run bench -- size`: measures the CPU usage of idle nodes in real clusters of several sizes, and the time to
  * restore all replicas after members are killed.
  *
- * Every member sends every other member ten heartbeats per second. An idle node therefore receives about 120 frames/s
- * among 12 members and 1,000 among 100, and the busiest node twice as many.
+ * The idle packets include TCP's acknowledgements, and those of other programs unless `--round-trip` isolates the network.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
@@ -11,6 +10,7 @@ import type { Client } from '../../src/client.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { currentMachine, digits, machineText, spreadOf, spreadText, table } from '../figures.ts';
 import { integer, integers, runTool } from '../options.ts';
+import { packetsReceived } from '../proc.ts';
 import { until } from '../until.ts';
 import { cpuPercents } from './sampling.ts';
 
@@ -27,14 +27,14 @@ await runTool(
       'Measures the CPU usage of idle nodes in clusters of several sizes. Then kills up to two nodes and times the re-replication.',
     options: {
       nodes: integers('cluster sizes', [3, 6, 12], 100),
-      seconds: integer('duration of the idle measurement, and of the settling time before it', 10),
+      seconds: integer('duration of each idle sample, and of the settling time before them', 10),
       port: integer('the first port to try', 26_930, 1, 65_000),
     },
   },
   async ({ nodes, seconds, port }) => {
     const rows: string[][] = [];
     for (const count of nodes) rows.push(await measure(count, seconds, port));
-    const columns = ['members', 'idle node, % of a core', 'killed', 'whole again after, s'];
+    const columns = ['members', 'idle node, % of a core', 'idle packets/s', 'killed', 'whole again after, s'];
     process.stdout.write(`${machineText(currentMachine())}\n\n${table(columns, rows)}\n`);
     return 0;
   },
@@ -42,8 +42,9 @@ await runTool(
 
 async function measure(nodes: number, seconds: number, port: number): Promise<string[]> {
   await using cluster = await startBuiltCluster({ port, nodes });
-  await using client = await cluster.connect({ timeoutMs: HEALED_MS_MAX });
   await delay(seconds * 1000);
+  const packets = [await packetRate(seconds), await packetRate(seconds), await packetRate(seconds)];
+  await using client = await cluster.connect({ timeoutMs: HEALED_MS_MAX });
   const idle = await cluster.whileServing(cpuPercents(client, cluster.endpoints, seconds));
   await Promise.all(KEYS.map((key) => client.put(key, key)));
   await client.admin().changeSettings({ replaceAfterMs: REPLACE_AFTER_MS });
@@ -52,7 +53,13 @@ async function measure(nodes: number, seconds: number, port: number): Promise<st
   const killed = victims.map(({ address }) => address);
   const healed = killed.length === 0 ? '' : digits(await secondsUntilReplicated(client, killed));
   for (const key of KEYS) if ((await client.get(key)) !== key) throw new Error(`${nodes} members have lost ${key}`);
-  return [`${nodes}`, spreadText(spreadOf(idle)), `${victims.length}`, healed];
+  return [`${nodes}`, spreadText(spreadOf(idle)), spreadText(spreadOf(packets)), `${victims.length}`, healed];
+}
+
+async function packetRate(seconds: number): Promise<number> {
+  const [before, startMs] = [packetsReceived(), performance.now()];
+  await delay(seconds * 1000);
+  return (1000 * (packetsReceived() - before)) / (performance.now() - startMs);
 }
 
 async function secondsUntilReplicated(client: Client, killed: readonly string[]): Promise<number> {

@@ -15,6 +15,14 @@ export interface StoreSetup {
   readonly mergeBySize?: boolean;
 }
 
+export interface ChangeLogState {
+  /** The bytes in each partition's log. */
+  readonly sizes: readonly number[];
+  /** The IDs of the oldest and the newest chunk, or null if the log is empty. */
+  readonly firstId: number | null;
+  readonly lastId: number | null;
+}
+
 export class TestStore implements AsyncDisposable {
   readonly #setup: StoreSetup;
   readonly #postgres: PostgresServer | null;
@@ -73,6 +81,26 @@ export class TestStore implements AsyncDisposable {
     return nodes.flatMap(({ directory }) => {
       using database = new DatabaseSync(sqliteFile(directory), { readOnly: true, timeout: SQLITE_TIMEOUT_MS });
       return database.prepare(query).all();
+    });
+  }
+
+  /** Returns the state of the change log (S38) in each node's SQLite file, or null for a file that has none. */
+  changeLogs({ nodes }: ProcessCluster): (ChangeLogState | null)[] {
+    if (this.#setup.store !== 'sqlite') return [];
+    return nodes.map(({ directory }) => {
+      using database = new DatabaseSync(sqliteFile(directory), { readOnly: true, timeout: SQLITE_TIMEOUT_MS });
+      database.exec('BEGIN');
+      if (database.prepare("SELECT 1 FROM sqlite_schema WHERE name = 'keyval_log'").get() === undefined) return null;
+      const select = (query: string): number[] =>
+        database
+          .prepare(query)
+          .all()
+          .map(({ n }) => n as number);
+      return {
+        sizes: select('SELECT log_bytes AS n FROM keyval_partitions ORDER BY partition'),
+        firstId: select('SELECT min(id) AS n FROM keyval_log')[0] ?? null,
+        lastId: select('SELECT max(id) AS n FROM keyval_log')[0] ?? null,
+      };
     });
   }
 

@@ -26,13 +26,26 @@ needs(
   'postgres',
 )('the store benchmark prints a result with its range for every measurement', async (t) => {
   t.timeout(600_000, 'the benchmark starts several dozen servers');
-  const stdout = await storeBench(t, '--keys 2000 --rounds 1 --seconds 0.05 --warm-up 0.05 --port 23240');
-  const rows = stdout.split('\n').filter((line) => /^\| (?!measure|-)/.test(line));
-  t.is(rows.length, 30);
-  for (const row of rows) t.regex(row, /\| +[\d.,]+ \([\d.,]+–[\d.,]+\) \|$/, stdout);
+  const durations = '--seconds 0.05 --warm-up 0.05 --window 0.1 --cycle-limit 0.1';
+  const stdout = await storeBench(t, `--keys 2000 --rounds 1 --rates 300 ${durations} --port 23240`);
+  const rowsOf = (heading: string): string[] =>
+    stdout
+      .split('\n\n')
+      .flatMap((table) => (table.startsWith(`| ${heading}`) ? table.trim().split('\n').slice(2) : []));
+  t.deepEqual(
+    ['get', 'lock', 'put'].map((operation) => rowsOf(operation).length),
+    [10, 12, 12],
+  );
+  t.notRegex(stdout, /NaN|∞/);
+  const rows = rowsOf('measure');
+  t.is(rows.length, 39);
+  for (const row of rows) t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/, stdout);
 });
 
 needs('linux')('the store benchmark reports which required programs are missing', async (t) => {
-  const stdout = await storeBench(t, '--groups durable', { ...process.env, PATH: '' });
-  t.regex(stdout, /durable was not measured: redis is not installed \(apt-get install redis-server\), and etcd is not/);
+  const stdout = await storeBench(t, '--groups overview', { ...process.env, PATH: '' });
+  t.regex(
+    stdout,
+    /overview was not measured: redis is not installed \(apt-get install redis-server\), and etcd is not/,
+  );
 });

@@ -42,11 +42,14 @@ export function byMeasure(rounds: readonly Figures[]): Measurement[] {
   }));
 }
 
+export type Row = Comparison | Measurement;
+
 type Requirement = 'redis' | 'etcd' | 'postgres';
 
 export interface Group<S> {
   readonly requires?: readonly Requirement[];
-  run(settings: S): Promise<(Comparison | Measurement)[]>;
+  /** A long group yields its results in parts, which are rows or finished text. */
+  run(settings: S): Promise<Row[]> | AsyncIterable<Row[] | string>;
 }
 
 /** Runs the named groups of measurements and prints the results. Skips a group whose requirements are not met. */
@@ -56,30 +59,31 @@ export async function measureGroups<S extends Settings>(
   settings: S,
   title: string,
 ): Promise<void> {
-  const heading = `${machineText(currentMachine())}\n${title}`;
-  const rows: (Comparison | Measurement)[] = [];
-  const skipped: string[] = [];
+  console.log(`${machineText(currentMachine())}\n${title}`);
   for (const name of names) {
     const { requires = [], run } = groups[name] as Group<S>;
     const missing = requires.flatMap((requirement) => whyMissing(requirement) ?? []);
     if (missing.length > 0) {
-      skipped.push(`${name} was not measured: ${missing.join(', and ')}.`);
+      console.log(`\n${name} was not measured: ${missing.join(', and ')}.`);
       continue;
     }
     process.stderr.write(`Measuring ${name} …\n`);
-    rows.push(...(await run(settings)));
+    const parts = await run(settings);
+    for await (const part of Array.isArray(parts) ? [parts] : parts)
+      console.log(`\n${typeof part === 'string' ? part : tablesOf(part)}`);
   }
+}
+
+function tablesOf(rows: readonly Row[]): string {
   const comparisons = rows.flatMap((row) => ('figures' in row ? [] : [cellsOf(row)]));
   const measurements = rows.flatMap((row) =>
     'figures' in row ? [[row.measure, spreadText(spreadOf(row.figures))]] : [],
   );
   const sections = [
-    heading,
     table(['measure', 'keyval', 'compared with', 'its figure', 'ratio'], comparisons),
     table(['measure', 'keyval'], measurements),
-    skipped.join('\n'),
   ];
-  process.stdout.write(`${sections.filter((section) => section !== '').join('\n\n')}\n`);
+  return sections.filter((section) => section !== '').join('\n\n');
 }
 
 /**

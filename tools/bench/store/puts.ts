@@ -1,24 +1,33 @@
 /** Measures random overwrites of a data set's keys: their rate, latency and cost. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
-import { percentile } from '../../figures.ts';
+import { type Percentiles, percentilesOf } from '../../figures.ts';
 import { runLoops, type Step } from '../../load.ts';
 import { diskBytesWritten, threadsCpuMs } from '../../proc.ts';
 import type { Settings } from './comparison.ts';
 import { type DataSet, keyAt, valueFor } from './data-set.ts';
 
 export const LOOPS = 64;
-export const PACED_RATE = 10_000;
+/** A fixed rate is throttled at this many pending calls, so that an overloaded system can finish its round. */
+const PENDING_MAX = 1000;
 const VALUES = Array.from({ length: 1000 }, (_, index) => valueFor(keyAt(index)));
 
 export interface WriteSettings extends Settings {
-  /** How long a load runs before it is measured. A SQLite store merges at its full rate only after 30 s (S38). */
+  /** How long a load runs before it is measured. */
   readonly warmUpMs: number;
-  /** The setting `store-merge` of the larger cluster in the comparison of sizes. */
-  readonly mergeDelayMs: number;
+  readonly rates: readonly number[];
+  /** How long a round lasts in which both merge settings run side by side. */
+  readonly windowMs: number;
+  /** Whether such a round continues until a merge cycle is complete. */
+  readonly wholeCycles: boolean;
+  readonly skipAging: boolean;
+  readonly cycleLimitMs: number;
+  /** The cluster with the default merge setting, with which the recommended one is compared. */
+  readonly baseline: { readonly name: string; readonly store: 'behind'; readonly entry: string };
 }
 
 export interface Cost {
+  readonly calls: number;
   readonly perSecond: number;
   /** The servers' CPU time for each call. */
   readonly micros: number;
@@ -40,36 +49,54 @@ export async function measureCost(
   durationMs: number,
 ): Promise<Cost> {
   await runLoops({ loops: LOOPS, durationMs: warmUpMs }, step);
+  return await costOf(pids, () => runLoops({ loops: LOOPS, durationMs }, step));
+}
+
+/** Measures the processes `pids` during `load`, which returns its number of calls. */
+export async function costOf(pids: readonly number[], load: () => Promise<number>): Promise<Cost> {
   const [cpuMs, bytes, startMs] = [threadsCpuMs(pids), diskBytesWritten(pids), performance.now()];
-  const count = await runLoops({ loops: LOOPS, durationMs }, step);
+  const calls = await load();
   return {
-    perSecond: (1000 * count) / (performance.now() - startMs),
-    micros: (1000 * (threadsCpuMs(pids) - cpuMs)) / count,
-    bytes: (diskBytesWritten(pids) - bytes) / count,
+    calls,
+    perSecond: (1000 * calls) / (performance.now() - startMs),
+    micros: (1000 * (threadsCpuMs(pids) - cpuMs)) / calls,
+    bytes: (diskBytesWritten(pids) - bytes) / calls,
   };
 }
 
-/** Returns the p99 of `step` at a fixed rate. Each latency counts from when the call was due, even if it started later. */
-export async function measurePacedP99(step: Step, warmUpMs: number, durationMs: number): Promise<number> {
-  const startMs = performance.now();
+export type PacedCost = Cost & Percentiles;
+
+/**
+ * Calls `step` at a fixed rate until `end` resolves, without waiting for replies. A timer starts the calls that are due
+ * every `burstMs`. If a call starts later than that, the delay counts towards its latency.
+ */
+export async function measurePaced(
+  step: Step,
+  pids: readonly number[],
+  rate: number,
+  end: Promise<unknown>,
+  burstMs = 1,
+): Promise<PacedCost> {
   const latencies: number[] = [];
   const failures: unknown[] = [];
-  let pending = 0;
-  for (let index = 0; failures.length === 0; ) {
-    const dueMs = (index * 1000) / PACED_RATE;
-    const isOver = dueMs >= warmUpMs + durationMs;
-    if (isOver && pending === 0) return percentile(latencies, 99);
-    if (isOver || startMs + dueMs > performance.now()) await delay(1);
-    else {
-      const onDone = (): void => {
-        pending -= 1;
-        if (dueMs >= warmUpMs) latencies.push(performance.now() - startMs - dueMs);
-      };
-      pending += 1;
-      step(index++, 0).then(onDone, (error) => failures.push(error));
+  const onFailure = (error: unknown): number => failures.push(error);
+  let endMs = Infinity;
+  end.then(() => {
+    endMs = performance.now();
+  }, onFailure);
+  const cost = await costOf(pids, async () => {
+    let calls = 0;
+    for (let dueMs = performance.now(); failures.length === 0; await delay(burstMs)) {
+      const nowMs = performance.now();
+      if (nowMs >= endMs && latencies.length === calls) return calls;
+      for (; nowMs < endMs && dueMs <= nowMs && calls - latencies.length < PENDING_MAX; dueMs += 1000 / rate) {
+        const startMs = Math.min(nowMs, dueMs + burstMs);
+        step(calls++, 0).then(() => latencies.push(performance.now() - startMs), onFailure);
+      }
     }
-  }
-  throw failures[0];
+    throw failures[0];
+  });
+  return { ...cost, ...percentilesOf(latencies) };
 }
 
 /** Returns one field of each round's result. */

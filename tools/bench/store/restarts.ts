@@ -1,14 +1,17 @@
 /** Measures the time that servers need to restart from their data on disk. */
-import { mkdtempSync } from 'node:fs';
-import { join } from 'node:path';
-import { DEFER_MS_DEFAULT } from '../../../src/base/merge-delay.ts';
+import { execFileSync } from 'node:child_process';
+import { cpSync, mkdtempSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { runLoops, startLoops } from '../../load.ts';
 import { processCpuMs, threadsCpuMs } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
 import type { Comparison, Measurement, Settings } from './comparison.ts';
-import { DataSet } from './data-set.ts';
-import { type Cost, column, measureCost, onRandomKey, type WriteSettings } from './puts.ts';
-import { fillRedis, KeyvalCluster } from './systems.ts';
+import { watchCycle } from './cycles.ts';
+import { type DataSet, keyAt } from './data-set.ts';
+import { column, LOOPS, type WriteSettings } from './puts.ts';
+import { type Configuration, fillRedis, KeyvalCluster, openFilled, RECOMMENDED } from './systems.ts';
 
 interface Restart {
   readonly seconds: number;
@@ -72,59 +75,44 @@ async function restartRedis(args: readonly string[], data: DataSet): Promise<Res
   return { seconds, cpuSeconds: threadsCpuMs([redis.pid]) / 1000 };
 }
 
-/** Compares the cost of a put, and of the recovery from a kill of all nodes under load, with those for a tenth of the keys. */
-export async function compareSizes({
-  data,
-  folder,
-  port,
-  rounds,
-  roundMs,
-  warmUpMs,
-  mergeDelayMs,
-}: WriteSettings): Promise<(Comparison | Measurement)[]> {
+/**
+ * Compares recoveries from a kill of all nodes at full load. The kill comes when the logs regain the peak size of the
+ * previous cycle, or else after another cycle. Every round starts from a copy of the files that the kill left.
+ */
+export async function compareRecovery(settings: WriteSettings): Promise<(Comparison | Measurement)[]> {
+  const { folder, rounds, cycleLimitMs, baseline } = settings;
   await using stack = new AsyncDisposableStack();
-  const open = async (
-    keys: DataSet,
-    storeMergeMs: number,
-  ): Promise<() => Promise<Cost & { readonly recoveryMicros: number }>> => {
-    const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port }));
-    await cluster.fill(keys);
+  const logs: Measurement[] = [];
+  const crash = async (name: string, options: Configuration): Promise<() => Promise<number>> => {
+    const { cluster, client, put } = await openFilled(stack, settings, options);
+    const load = startLoops(LOOPS, put);
+    await delay(settings.warmUpMs);
+    if (!settings.skipAging) await watchCycle(cluster, cycleLimitMs);
+    const { peakLogBytes } = await watchCycle(cluster, cycleLimitMs);
+    await watchCycle(cluster, cycleLimitMs, 0.98 * peakLogBytes);
+    await load.stop();
+    await client.close();
+    const measure = `${name}: MB in all logs at the kill, after a peak of ${Math.round(peakLogBytes / 1e6)}`;
+    logs.push({ measure, figures: [cluster.logBytes() / 1e6] });
+    await cluster.kill();
+    const copy = mkdtempSync(join(folder, 'killed-'));
+    // A node that finds a copy of lock-origin treats its directory as restored from a backup.
+    cpSync(cluster.folder, copy, { recursive: true, filter: (path) => !basename(path).startsWith('lock') });
     return async () => {
-      await using client = await cluster.connect();
-      await client.admin().changeSettings({ storeMergeMs });
-      // A longer delay lengthens the cycle of merges, which the warm-up and the round must both cover.
-      const factor = storeMergeMs / DEFER_MS_DEFAULT;
-      const cost = await measureCost(
-        onRandomKey(keys, (key, value) => client.put(key, value)),
-        cluster.pids,
-        factor * warmUpMs,
-        factor * roundMs,
-      );
-      await cluster.kill();
-      const seconds = await secondsFor(() => cluster.start());
-      await cluster.untilStored();
-      return { ...cost, recoveryMicros: (1e6 * seconds) / keys.size };
+      cpSync(copy, cluster.folder, { recursive: true });
+      execFileSync('sync', ['--file-system', folder]);
+      return await secondsFor(async () => {
+        await cluster.start();
+        await using reader = await cluster.connect();
+        await runLoops({ loops: LOOPS, count: 500 }, async (index) => {
+          if ((await reader.get(keyAt(index))) === null) throw new Error(`${name} has lost ${keyAt(index)}`);
+        });
+      }).finally(() => cluster.kill());
     };
   };
-  const { large, small } = await alternate(rounds, {
-    large: await open(data, mergeDelayMs),
-    small: await open(new DataSet(Math.floor(data.size / 10), folder), DEFER_MS_DEFAULT),
+  const { own, other } = await alternate(rounds, {
+    own: await crash('keyval', RECOMMENDED),
+    other: await crash(baseline.name, baseline),
   });
-  const measures = [
-    ['puts/s', 'perSecond'],
-    ['node CPU µs per put', 'micros'],
-    ['recovery µs per key', 'recoveryMicros'],
-  ] as const;
-  return [
-    ...measures.map(
-      ([title, name]): Comparison => [
-        `SQLite, behind: ${title}`,
-        column(large, name),
-        'a tenth of the keys',
-        column(small, name),
-      ],
-    ),
-    { measure: 'SQLite, behind, all keys: bytes written per put', figures: column(large, 'bytes') },
-    { measure: 'SQLite, behind, a tenth of the keys: bytes written per put', figures: column(small, 'bytes') },
-  ];
+  return [['recovery from a kill: s', own, baseline.name, other], ...logs];
 }

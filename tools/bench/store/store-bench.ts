@@ -1,19 +1,22 @@
 /**
- * `npm run bench -- store`: compares listings, restarts, durable writes, bulk transfers and idle CPU usage with Redis
+ * `npm run bench -- store`: compares requests, merges, listings, restarts, bulk transfers and idle CPU usage with Redis
  * and etcd. It starts all servers itself, and reports which measurements it skipped because a program is missing.
  */
 
 import { tmpdir } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
+import { buildEntry, builtEntry } from '../../cluster/checkout.ts';
 import { EtcdCluster } from '../../etcd.ts';
-import { decimal, integer, runTool, someOf, text } from '../../options.ts';
+import { decimal, flag, integer, integers, runTool, someOf, text } from '../../options.ts';
 import { threadsCpuMs } from '../../proc.ts';
 import { type Comparison, type Group, measureGroups, type Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
-import { compareDurableWrites, comparePostgres, compareWriteBehind } from './durable-writes.ts';
 import { comparePageCost, comparePrefixListing } from './listing.ts';
+import { compareFirstCalls, compareSizes, compareSmallStores, compareSteadyPuts } from './merging.ts';
+import { compareSystems } from './overview.ts';
+import { comparePostgres } from './postgres.ts';
 import type { WriteSettings } from './puts.ts';
-import { compareRestart, compareSizes } from './restarts.ts';
+import { compareRecovery, compareRestart } from './restarts.ts';
 import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
@@ -55,8 +58,11 @@ const GROUPS: Readonly<Record<string, Group<WriteSettings>>> = {
   prefix: { requires: ['etcd'], run: comparePrefixListing },
   page: { run: comparePageCost },
   restart: { requires: ['redis'], run: compareRestart },
-  durable: { requires: ['redis', 'etcd'], run: compareDurableWrites },
-  behind: { run: compareWriteBehind },
+  overview: { requires: ['redis', 'etcd'], run: compareSystems },
+  steady: { run: compareSteadyPuts },
+  recovery: { run: compareRecovery },
+  small: { run: compareSmallStores },
+  start: { run: compareFirstCalls },
   postgres: { requires: ['postgres'], run: comparePostgres },
   size: { run: compareSizes },
   import: { run: compareImport },
@@ -67,23 +73,34 @@ const GROUPS: Readonly<Record<string, Group<WriteSettings>>> = {
 await runTool(
   {
     name: 'bench -- store',
-    about: 'Compares listings, restarts, durable writes, bulk transfers and idle CPU usage with Redis and etcd.',
+    about: 'Compares requests, merges, listings, restarts, bulk transfers and idle CPU usage with Redis and etcd.',
     options: {
       groups: someOf('the measurements to run', Object.keys(GROUPS)),
-      keys: integer('the number of keys; page, durable and size also use a tenth of it', 1_000_000, 1000, 10_000_000),
+      keys: integer(
+        'the number of keys; page and size also use a tenth of it, and start makes half as many calls',
+        1_000_000,
+        1000,
+        10_000_000,
+      ),
       rounds: integer('the number of rounds', 5),
       seconds: decimal('the duration of a round of repeated requests', 2, 600),
-      warmUp: decimal(
-        'the seconds of load before puts on SQLite are measured, so that its merges are included',
+      warmUp: decimal('the seconds of load before puts are measured; backups store their first after 5 s', 5, 600),
+      rates: integers('the fixed rates, in calls per second', [300, 3000], 100_000),
+      window: decimal(
+        'the seconds of a round at a fixed rate in steady and small; stores defer writes for up to 30',
         30,
-        600,
       ),
-      mergeDelay: integer('the setting store-merge in seconds for the larger cluster of size', 30, 1, 300),
+      wholeCycles: flag(
+        'extend those rounds of steady to a merge cycle, instead of charging for the growth of the log',
+      ),
+      skipAging: flag('in size and recovery, use the first merge cycle after the import instead of the second'),
+      cycleLimit: decimal('the seconds after which a merge cycle is abandoned and reported as incomplete', 7200),
+      against: text('another checkout, which provides the default merging in steady, recovery and start', null),
       folder: text('where to create temporary files; its disk determines the durable writes', tmpdir()),
       port: integer('the first port to try', 26_950, 1, 65_000),
     },
   },
-  async ({ groups, keys, rounds, seconds, warmUp, mergeDelay, folder: parentFolder, port }) => {
+  async ({ groups, keys, rounds, seconds, warmUp, against, folder: parentFolder, port, ...options }) => {
     const folder = prepareRun(parentFolder);
 
     const settings: WriteSettings = {
@@ -93,7 +110,14 @@ await runTool(
       rounds,
       roundMs: seconds * 1000,
       warmUpMs: warmUp * 1000,
-      mergeDelayMs: mergeDelay * 1000,
+      ...options,
+      windowMs: options.window * 1000,
+      cycleLimitMs: options.cycleLimit * 1000,
+      baseline: {
+        name: against ?? 'default merging',
+        store: 'behind',
+        entry: against === null ? builtEntry() : await buildEntry(against),
+      },
     };
     const title = `${keys.toLocaleString('en')} keys. Medians of ${rounds} rounds; ratios are followed by their range.`;
     await measureGroups(GROUPS, groups, settings, title);

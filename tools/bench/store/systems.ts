@@ -3,20 +3,25 @@
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from 'node:fs';
+import { open as openFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Client } from '../../../src/client.ts';
 import { freeAddresses } from '../../cluster/addresses.ts';
 import { builtEntry, root } from '../../cluster/checkout.ts';
 import { type ClusterOptions, ProcessCluster } from '../../cluster/cluster.ts';
-import { TestStore } from '../../cluster/store.ts';
+import { type ChangeLogState, TestStore } from '../../cluster/store.ts';
 import { ETCD_BATCH_OPERATIONS, type EtcdCluster } from '../../etcd.ts';
+import type { Step } from '../../load.ts';
 import { usage } from '../../options.ts';
 import { untilIdle } from '../../proc.ts';
 import type { RedisServer } from '../../redis.ts';
 import type { Settings } from './comparison.ts';
 import { DataSet, valueFor } from './data-set.ts';
+import { onRandomKey } from './puts.ts';
 
+/** The sizes of the files `lock-reserve-*` in a state directory. */
+const RESERVE_MIB = { 1: 1, 2: 1, 3: 1, 4: 1, rescue: 64 };
 const STOP_GRACE_MS = 120_000;
 const REQUEST_TIMEOUT_MS = 300_000;
 
@@ -46,29 +51,48 @@ export interface KeyvalOptions {
   readonly database?: 'sqlite' | 'postgres';
   /** Command-line options for the Node.js executable that runs each keyval node. */
   readonly execArgv?: readonly string[];
+  readonly mergeBySize?: boolean;
+  /** The node program. The default is this checkout's build. */
+  readonly entry?: string;
 }
+
+export type Configuration = Omit<KeyvalOptions, 'nodes' | 'folder' | 'port'>;
+
+export const RECOMMENDED: Configuration = { store: 'behind', mergeBySize: true };
 
 /** A cluster that runs the compiled code, with the operations that the store benchmarks need. */
 export class KeyvalCluster extends ProcessCluster {
   readonly #store: TestStore;
+  #mergeBySize = false;
 
   /** Resolves when all nodes are ready. */
   static async open(options: KeyvalOptions): Promise<KeyvalCluster> {
-    const { nodes, store, folder, port, database = 'sqlite', execArgv = [] } = options;
+    const { nodes, store, folder, port, database = 'sqlite', execArgv = [], mergeBySize = false } = options;
     const hasState = store !== 'none';
-    const prepared = await TestStore.prepare(hasState ? { store: database, mode: store } : { store, mode: 'behind' }, {
-      syncs: true,
-    });
+    const prepared = await TestStore.prepare(
+      hasState ? { store: database, mode: store, mergeBySize } : { store, mode: 'behind' },
+      {
+        syncs: true,
+      },
+    );
     const cluster = new KeyvalCluster(prepared, {
       addresses: await freeAddresses(nodes, port),
       folder: mkdtempSync(join(folder, 'keyval-')),
-      entry: builtEntry(),
+      entry: options.entry ?? builtEntry(),
       ownArgs: prepared.argsOf,
       execArgv,
       hasState,
       isNew: !hasState,
     });
+    cluster.#mergeBySize = mergeBySize;
     await cluster.start();
+    // A new node would fill its disk reserve during its first five minutes, which would count as the cost of requests.
+    for (const { directory } of hasState ? cluster.nodes : []) {
+      for (const [name, mib] of Object.entries(RESERVE_MIB)) {
+        await using reserve = await openFile(join(directory, `lock-reserve-${name}`), 'a', 0o600);
+        await reserve.truncate(mib * 1024 * 1024);
+      }
+    }
     return cluster;
   }
 
@@ -79,6 +103,16 @@ export class KeyvalCluster extends ProcessCluster {
 
   get pids(): number[] {
     return this.nodes.map(({ pid }) => pid);
+  }
+
+  changeLogs(): (ChangeLogState | null)[] {
+    return this.#store.changeLogs(this);
+  }
+
+  logBytes(): number {
+    return this.changeLogs()
+      .flatMap((log) => log?.sizes ?? [])
+      .reduce((sum, bytes) => sum + bytes, 0);
   }
 
   override stop(): Promise<void> {
@@ -106,7 +140,7 @@ export class KeyvalCluster extends ProcessCluster {
     await using client = await this.connect();
     do await untilIdle(this.pids);
     while (
-      this.#store.hasChangeLog(this) ||
+      (!this.#mergeBySize && this.#store.hasChangeLog(this)) ||
       (await client.status()).nodes.some((node) => node.state !== 'up' || node.store?.lagMs || node.store?.backupLagMs)
     );
   }
@@ -127,23 +161,34 @@ export class KeyvalCluster extends ProcessCluster {
   }
 }
 
-/** A three-node in-memory cluster that is loaded with the benchmark's keys, and a client connected to it. */
+/** A three-node cluster that is loaded with the benchmark's keys, and a client connected to it. */
 export interface FilledCluster {
   readonly cluster: KeyvalCluster;
   readonly client: Client;
   readonly size: number;
+  /** Overwrites a random key. */
+  readonly put: Step;
+}
+
+export async function openFilled(
+  stack: AsyncDisposableStack,
+  { data, folder, port }: Settings,
+  configuration: Configuration,
+): Promise<FilledCluster> {
+  const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, folder, port, ...configuration }));
+  await cluster.fill(data);
+  const client = stack.use(await cluster.connect());
+  return { cluster, client, size: data.size, put: onRandomKey(data, (key, value) => client.put(key, value)) };
 }
 
 /** Starts one cluster with the data set and one with a tenth of it, to show how timings depend on the key count. */
 export async function openLargeAndSmall(
   stack: AsyncDisposableStack,
-  { data, folder, port }: Settings,
+  settings: Settings,
 ): Promise<[large: FilledCluster, small: FilledCluster]> {
-  const open = async (keys: DataSet): Promise<FilledCluster> => {
-    const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port }));
-    await cluster.fill(keys);
-    return { cluster, client: stack.use(await cluster.connect()), size: keys.size };
-  };
+  const { data, folder } = settings;
+  const open = (keys: DataSet): Promise<FilledCluster> =>
+    openFilled(stack, { ...settings, data: keys }, { store: 'none' });
   return [await open(data), await open(new DataSet(Math.floor(data.size / 10), folder))];
 }
 
