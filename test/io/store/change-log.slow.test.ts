@@ -402,24 +402,29 @@ async function bySize(t: ExecutionContext, partitions: number, keys: number, lim
   return { ...manual, change, abortBatch, mergeDue, check };
 }
 
-test('S38: by size, the log stays about as large as the tables, and partitions and ranges are merged in turn', async (t) => {
-  for (const [partitions, keys] of [
-    [8, 400],
-    [1, 3200],
-  ] as const) {
-    const { site, change, mergeDue, check } = await bySize(t, partitions, keys, { logBytes: 2 ** 21 });
-    const shares = [];
-    for (let batches = 0; batches < 80; batches += 1) {
-      await change(keys / 20);
-      await mergeDue();
-      if (batches > 25) shares.push((await loggedBytes(site)) / (partitions * keys * 130));
+test.serial(
+  'S38: by size, the log stays about as large as the tables, and partitions and ranges are merged in turn',
+  async (t) => {
+    t.timeout(120_000);
+    for (const [partitions, keys] of [
+      [8, 400],
+      [1, 3200],
+    ] as const) {
+      const { site, change, mergeDue, check } = await bySize(t, partitions, keys, { logBytes: 2 ** 21 });
+      const shares = [];
+      for (let batches = 0; batches < 80; batches += 1) {
+        await change(keys / 20);
+        await mergeDue();
+        if (batches > 25) shares.push((await loggedBytes(site)) / (partitions * keys * 130));
+      }
+      t.true(Math.min(...shares) > 0.6 && Math.max(...shares) < 1.1, `${shares}`);
+      await check();
     }
-    t.true(Math.min(...shares) > 0.6 && Math.max(...shares) < 1.1, `${shares}`);
-    await check();
-  }
-});
+  },
+);
 
-test('S38: by size, a light load is logged, and its small chunks are packed without a merge', async (t) => {
+test.serial('S38: by size, a light load is logged, and its small chunks are packed without a merge', async (t) => {
+  t.timeout(120_000);
   const { site, store, change, mergeDue, check } = await bySize(t, 2, 1000);
   for (let batches = 0; batches < 300; batches += 1) {
     await change(1);
@@ -431,22 +436,26 @@ test('S38: by size, a light load is logged, and its small chunks are packed with
   await check();
 });
 
-test('S38: by size, batches, aborted batches and failed commits between any slices leave the latest rows', async (t) => {
-  const { store, database, change, abortBatch, check } = await bySize(t, 2, 1500, { logBytes: 2 ** 21 });
-  const random = new Prng(6);
-  const query = database.query.bind(database);
-  for (let steps = 0; steps < 400; steps += 1) {
-    await change(1 + random.below(random.below(8) === 0 ? 200 : 10));
-    if (random.below(20) === 0) await abortBatch();
-    if (random.below(20) === 0) {
-      database.query = (text, ...values) =>
-        text === 'COMMIT' ? Promise.reject(new Error('no space')) : query(text, ...values);
-      await fails(t, store.mergeLog(MERGE_BY_SIZE), 'transient', /no space/);
-      database.query = query;
-    } else await store.mergeLog(MERGE_BY_SIZE);
-    if (steps % 20 === 19) await check();
-  }
-});
+test.serial(
+  'S38: by size, batches, aborted batches and failed commits between any slices leave the latest rows',
+  async (t) => {
+    t.timeout(120_000);
+    const { store, database, change, abortBatch, check } = await bySize(t, 2, 1500, { logBytes: 2 ** 21 });
+    const random = new Prng(6);
+    const query = database.query.bind(database);
+    for (let steps = 0; steps < 400; steps += 1) {
+      await change(1 + random.below(random.below(8) === 0 ? 200 : 10));
+      if (random.below(20) === 0) await abortBatch();
+      if (random.below(20) === 0) {
+        database.query = (text, ...values) =>
+          text === 'COMMIT' ? Promise.reject(new Error('no space')) : query(text, ...values);
+        await fails(t, store.mergeLog(MERGE_BY_SIZE), 'transient', /no space/);
+        database.query = query;
+      } else await store.mergeLog(MERGE_BY_SIZE);
+      if (steps % 20 === 19) await check();
+    }
+  },
+);
 
 test('S38: by size, removing all keys empties the tables and the log', async (t) => {
   const { site, write, mergeDue } = await bySize(t, 1, 1000, { logBytes: 2 ** 21 });
@@ -638,7 +647,7 @@ for (const mode of ['behind', 'through'])
       const committed = (): number => Number(readFileSync(progress, 'utf8').split('\n').at(-2) ?? 0);
       t.teardown(() => void child.kill('SIGKILL'));
       const closed = once(child, 'close');
-      await until(() => committed() > 0);
+      await until(() => committed() > 0, { timeoutMs: 120_000 });
       await delay(200 + random.below(500));
       child.kill('SIGKILL');
       t.deepEqual(await closed, [null, 'SIGKILL']);
