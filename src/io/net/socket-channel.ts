@@ -24,6 +24,7 @@ const READ_BUFFER: Uint8Array = new Uint8Array(64 * 1024);
  */
 export const BURST_BYTES_MAX: number = 512 * 1024;
 const LARGE_WRITE_BYTES: number = 64 * 1024;
+const NO_BYTES: Uint8Array = new Uint8Array(0);
 
 /** The undocumented internal fields of a Node.js socket that keyval uses. */
 export interface SocketParts {
@@ -117,17 +118,21 @@ export class SocketChannel implements Channel {
     if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
     // Node.js writes synchronously if it can, so `writableLength` excludes what the kernel accepted. With TLS, the
     // bytes are counted until the end of the event-loop turn.
-    if (this.#canWriteMore) return true;
+    if (this.#canWriteMore()) return true;
     this.#waiting = true;
     return false;
   }
 
   /** Writes `bytes` to the socket. An override must pass `onWritten` as the callback of its last write. */
   protected send(bytes: Uint8Array): void {
-    this.#socket.write(bytes, this.onWritten);
+    const socket = this.#socket;
+    if (this.isTls) return void socket.write(bytes, this.onWritten);
+    // A callback costs a `process.nextTick`, so request one only if the kernel has not accepted all of the bytes.
+    socket.write(bytes);
+    if (socket.writableLength > 0) socket.write(NO_BYTES, this.onWritten);
   }
 
-  get #canWriteMore(): boolean {
+  #canWriteMore(): boolean {
     return this.#socket.writableLength === 0 && this.#burstBytes < BURST_BYTES_MAX;
   }
 
@@ -142,7 +147,7 @@ export class SocketChannel implements Channel {
   }
 
   #afterWrite(): void {
-    if (!this.#waiting || !this.#canWriteMore || this.#socket.destroyed) return;
+    if (!this.#waiting || !this.#canWriteMore() || this.#socket.destroyed) return;
     this.#waiting = false;
     this.handler.drained();
   }
