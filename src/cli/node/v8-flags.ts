@@ -1,12 +1,12 @@
 /**
- * Tunes the garbage collector of a `keyval-node` process. A program that embeds a node is not affected.
+ * Tunes the garbage collector and the compilers of a `keyval-node` process. A program that embeds a node is not affected.
  *
  * The V8 version in Node.js 24 lets up to 128 MiB of short-lived buffers (large values, TLS, HTTP bodies) accumulate
  * before a scavenge. It counts them against the old generation, whose limit grows by only about 10 MiB at a time, so it
  * marks the entire heap several times per second.
  *
  * This V8 version rereads these flags whenever it uses them, so they are safe to change at run time. Other versions are
- * not tuned. The limits for inlining keep their defaults: with higher ones, each new kind of request costs so much
+ * not tuned. The limits for inlining are not raised: with higher ones, each new kind of request costs so much
  * compilation that it delays other clients.
  */
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
@@ -14,7 +14,7 @@ import { systemTimers } from '../../io/process/clock.ts';
 
 const AFFECTED_V8 = '13.6.';
 
-const FLAGS: Readonly<Record<string, number>> = {
+const GC_FLAGS: Readonly<Record<string, number>> = {
   // V8 derives its limit for new buffers from this value, so 4 triggers a scavenge after 16 MiB of them. The young
   // generation of this thread already exists and keeps its size.
   '--scavenger-max-new-space-capacity-mb': 4,
@@ -22,11 +22,21 @@ const FLAGS: Readonly<Record<string, number>> = {
   '--heap-growing-percent': 100,
 };
 
+/** With V8's defaults, compiling takes up to a third of a node's CPU time in its first minute at a moderate load. */
+const FLAGS: Readonly<Record<string, number>> = {
+  ...GC_FLAGS,
+  // TurboFan's work pays off only after far more than the default 3,000 calls. V8 multiplies this value by the size of
+  // a function, up to 60 KiB, and the product must fit into 31 bits.
+  '--invocation-count-for-turbofan': 30_000,
+  // Maglev would otherwise compile functions of up to 460 bytes again for each of their callers.
+  '--max-maglev-inlined-bytecode-size': 100,
+};
+
 /**
  * V8 also counts the growing key table against the old generation. While a node loads its keys, the heap may therefore
  * grow further, which saves a full collection for about every 20 MiB of keys.
  */
-const LOADING_FLAGS: Readonly<Record<string, number>> = { ...FLAGS, '--heap-growing-percent': 400 };
+const LOADING_FLAGS: Readonly<Record<string, number>> = { ...GC_FLAGS, '--heap-growing-percent': 400 };
 /** A node that is not ready yet is loading keys if it has this much memory outside the JavaScript heap. */
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;

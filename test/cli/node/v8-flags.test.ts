@@ -6,7 +6,15 @@ const source = new URL('../../../src/cli/node/v8-flags.ts', import.meta.url);
 
 test('v8Flags returns tuning flags only for the supported V8 version, and omits those that the user has set', (t) => {
   for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(v8Flags(version, []), []);
-  t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0']), ['--scavenger-max-new-space-capacity-mb=4']);
+  t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0']), [
+    '--scavenger-max-new-space-capacity-mb=4',
+    '--invocation-count-for-turbofan=30000',
+    '--max-maglev-inlined-bytecode-size=100',
+  ]);
+});
+
+test('v8Flags does not delay optimization while a node loads its keys', (t) => {
+  t.notRegex(v8Flags('13.6.233.17', [], true).join(), /turbofan|maglev/);
 });
 
 const whereSet = v8Flags(process.versions.v8, []).length > 0 ? test : test.skip;
