@@ -1,4 +1,5 @@
 /** Writes to a channel whose socket is full or reset. */
+import { createHook } from 'node:async_hooks';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -55,4 +56,14 @@ test('a write after a TCP reset closes the connection with an error', async (t) 
   while (channel.write(new Uint8Array(1))) await nextTurn();
   t.regex(((await ended) as NodeJS.ErrnoException).code ?? '', /^(?:ECONNRESET|EPIPE)$/);
   t.false(channel.write(new Uint8Array(1)));
+});
+
+test('a write that the kernel accepts immediately schedules no tick', async (t) => {
+  const { channel } = await connectedPair(t);
+  const created: string[] = [];
+  const hook = createHook({ init: (_id, type) => void created.push(type) }).enable();
+  const isAccepted = channel.write(new Uint8Array(100));
+  hook.disable();
+  t.true(isAccepted);
+  t.false(created.includes('TickObject'));
 });
