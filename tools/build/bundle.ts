@@ -8,6 +8,7 @@ import { basename, join, posix, relative, sep } from 'node:path';
 import type { Plugin } from 'rolldown';
 import { bindConstants } from './constants.ts';
 import { listFiles } from './files.ts';
+import { replacePrivateNames } from './private-names.ts';
 
 /** The package's entry points, its executables, and the scripts of its child processes and worker threads. */
 const ENTRIES: readonly RegExp[] = [
@@ -50,7 +51,7 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
     preserveEntrySignatures: 'strict',
     experimental: { attachDebugInfo: 'none' },
     checks: { pluginTimings: false },
-    plugins: [constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
+    plugins: [plainNames(compiled), constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
     onwarn: (warning) => {
       throw new Error(`cannot bundle the build: ${warning.message}`);
     },
@@ -77,6 +78,17 @@ type LocatedAmong = (moduleIds: readonly string[]) => string[];
 function usesOwnUrl(file: string): boolean {
   const code = readFileSync(file, 'utf8');
   return code.includes('import.meta') && /^(?!\s*(?:\/\/|\/?\*)).*\bimport\.meta\b/m.test(code);
+}
+
+/** The folders on a request's path through a node. They have no public class, so no application sees their members. */
+const REQUEST_PATH = /^(base|io\/net|keyspace|lock|node|protocol|replication|state)\//;
+
+function plainNames(compiled: string): Plugin {
+  return {
+    name: 'plain-names',
+    transform: (code, id) =>
+      REQUEST_PATH.test(relative(compiled, id).replaceAll(sep, '/')) ? replacePrivateNames(code) : null,
+  };
 }
 
 const constants: Plugin = {
