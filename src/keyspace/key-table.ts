@@ -229,9 +229,9 @@ export class KeyTable {
     }
     const slot = this.#findOrInsert(key, keyStart, keyEnd, ENTRY_HEADER_BYTES);
     writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, value.length);
-    this.#onWritten(slot, deadlineMs);
     this.#largeValues.set(slot, value);
     this.#largeBytes += largeValueBytes(value.length);
+    this.#onWritten(slot, deadlineMs);
     return slot;
   }
 
@@ -469,7 +469,7 @@ export class KeyTable {
   }
 
   #isLarge(slot: number): boolean {
-    return !valueFitsBlock(this.#index.keyLength(slot), this.valueLength(slot));
+    return this.#largeBytes > 0 && !valueFitsBlock(this.#index.keyLength(slot), this.valueLength(slot));
   }
 
   #dropLargeValue(slot: number): void {

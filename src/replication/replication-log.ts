@@ -75,6 +75,16 @@ class Segment {
   }
 }
 
+/** A log entry's revision and its bytes, `data[start, end)`. */
+interface EntryLocation {
+  data: Uint8Array;
+  view: DataView;
+  start: number;
+  end: number;
+  epoch: number;
+  operation: number;
+}
+
 export class ReplicationLog {
   /** The position of the oldest retained entry. */
   first = 0;
@@ -267,6 +277,18 @@ export class ReplicationLog {
   /** Returns a view of `data(position)`. */
   view(position: number): DataView {
     return (position >= this.#last.start ? this.#last : this.#earlierSegmentOf(position)).view;
+  }
+
+  /** Fills `entry` with the location and revision of the entry at `position`, which is cheaper than a call per field. */
+  locate(position: number, entry: EntryLocation): void {
+    const { data, view, rows, mask } = this.#segmentOf(position);
+    const row = (position & mask) * COLUMNS;
+    entry.data = data;
+    entry.view = view;
+    entry.start = rows[row + OFFSET] as number;
+    entry.end = entry.start + (rows[row + LENGTH] as number);
+    entry.epoch = (rows[row + EPOCH] as number) >>> 0;
+    entry.operation = rows[row + OPERATION] as number;
   }
 
   /** Returns the offset in `data(position)` at which the entry starts. */

@@ -8,7 +8,9 @@ import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../replication/replicatio
 
 export class EntryView {
   data: Uint8Array = new Uint8Array(0);
-  #view: DataView = viewOf(this.data);
+  view: DataView = viewOf(this.data);
+  /** The offset in `data` at which the entry starts, with its kind and its timestamp. */
+  start = 0;
   /** The offset in `data` at which the entry's body starts. */
   body = 0;
   /** The base offset in `data` for reading the fields of the client's request (see entry-layout.ts). */
@@ -20,15 +22,10 @@ export class EntryView {
   timeMs = 0;
 
   read(log: ReplicationLog, position: number): void {
-    const offset = log.offset(position);
-    this.data = log.data(position);
-    this.#view = log.view(position);
-    this.request = offset + ENTRY_REQUEST;
-    this.body = offset + ENTRY_HEAD_BYTES;
-    this.end = offset + log.length(position);
-    this.epoch = log.epoch(position);
-    this.operation = log.operation(position);
-    this.timeMs = log.timeMs(position);
+    log.locate(position, this);
+    this.request = this.start + ENTRY_REQUEST;
+    this.body = this.start + ENTRY_HEAD_BYTES;
+    this.timeMs = readU48(this.data, this.start + 1);
   }
 
   // ---- fields of a client write
@@ -38,19 +35,19 @@ export class EntryView {
   }
 
   get attachEpoch(): number {
-    return this.#view.getUint32(this.request + write.WRITE_ATTACH_EPOCH);
+    return this.view.getUint32(this.request + write.WRITE_ATTACH_EPOCH);
   }
 
   get attachOperation(): number {
-    return this.#view.getInt32(this.request + write.WRITE_ATTACH_OPERATION);
+    return this.view.getInt32(this.request + write.WRITE_ATTACH_OPERATION);
   }
 
   get sequence(): number {
-    return this.#view.getInt32(this.request + write.WRITE_SEQUENCE);
+    return this.view.getInt32(this.request + write.WRITE_SEQUENCE);
   }
 
   get lowestUnanswered(): number {
-    return this.#view.getInt32(this.request + write.WRITE_LOWEST_UNANSWERED);
+    return this.view.getInt32(this.request + write.WRITE_LOWEST_UNANSWERED);
   }
 
   get span(): number {
@@ -59,11 +56,11 @@ export class EntryView {
 
   /** The epoch part of the request's expected revision or fencing token. */
   get namedEpoch(): number {
-    return this.#view.getUint32(this.request + write.WRITE_EPOCH);
+    return this.view.getUint32(this.request + write.WRITE_EPOCH);
   }
 
   get namedOperation(): number {
-    return this.#view.getInt32(this.request + write.WRITE_OPERATION);
+    return this.view.getInt32(this.request + write.WRITE_OPERATION);
   }
 
   get keyStart(): number {
