@@ -19,14 +19,16 @@
  *   WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without a secret) | table |
  *          nodeId u48 | clusterId text8 ('' if none yet) | address text8 (of the sender) |
  *          from version 5: commander text8 ('' if unknown) | maxLeaseMs u32 (0 if unknown) |
- *          on a relayed connection, in any version: those two fields and relayedBy text8
+ *          on a relayed connection, in any version: those two fields and relayedBy text8 |
+ *          from version 7, optional: relayedBy ('' if direct) | count u16 | (partition u16 | ticket u64) × count
  *   table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
  *
  * In the table, an empty address is an unused member slot, and 0xffff as `self` or `primary` means no member.
  */
 
 import { ByteReader } from '../base/byte-reader.ts';
-import { VERSION_5 } from '../base/versions.ts';
+import { highU32, lowU32, readBigU64 } from '../base/bytes.ts';
+import { VERSION_5, VERSION_7 } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
@@ -141,6 +143,8 @@ export interface Welcome {
   readonly maxLeaseMs?: number;
   /** The address of the node that relays this connection. Absent on a direct connection. */
   readonly relayedBy?: string;
+  /** The last applied revision of each partition that accepts a pipelined first write (R31). */
+  readonly tickets?: ReadonlyMap<number, bigint>;
 }
 
 const encoder = new TextEncoder();
@@ -253,10 +257,17 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
   writer.u48(welcome.nodeId);
   writeText(writer, welcome.clusterId);
   writeText(writer, welcome.address);
-  if (welcome.relayedBy !== undefined) {
+  if (welcome.relayedBy !== undefined || welcome.tickets?.size) {
     writeText(writer, welcome.commander ?? '');
     writer.u32(welcome.maxLeaseMs ?? 0);
-    return writeText(writer, welcome.relayedBy);
+    writeText(writer, welcome.relayedBy ?? '');
+    if (welcome.tickets?.size) writer.u16(welcome.tickets.size);
+    for (const [partition, ticket] of welcome.tickets ?? []) {
+      writer.u16(partition);
+      writer.u32(highU32(ticket));
+      writer.u32(lowU32(ticket));
+    }
+    return;
   }
   if (welcome.version < VERSION_5 || welcome.commander === undefined) return;
   writeText(writer, welcome.commander);
@@ -282,8 +293,13 @@ export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome 
   if ((isOld && !mayBeRelayed) || reader.isAtEnd) return welcome;
   const commander = reader.text();
   const additions = reader.isAtEnd ? { commander } : { commander, maxLeaseMs: reader.u32() };
-  const relay = mayBeRelayed && !reader.isAtEnd ? { relayedBy: reader.text() } : {};
-  return { ...welcome, ...(isOld ? {} : additions), ...relay };
+  const mayHaveTickets = welcome.version >= VERSION_7;
+  const relayedBy = (mayBeRelayed || mayHaveTickets) && !reader.isAtEnd ? reader.text() : '';
+  const relay = mayBeRelayed && relayedBy !== '' ? { relayedBy } : {};
+  const tickets = new Map<number, bigint>();
+  for (let left = mayHaveTickets && !reader.isAtEnd ? reader.u16() : 0; left > 0; left -= 1)
+    tickets.set(reader.u16(), readBigU64(reader.bytes(8), 0));
+  return { ...welcome, ...(isOld ? {} : additions), ...relay, ...(tickets.size > 0 && { tickets }) };
 }
 
 /** Caches encoded routing tables, because a node sends the same table to all its clients. */

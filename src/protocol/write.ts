@@ -50,6 +50,9 @@ export const WRITE_OPERATION = 31;
 export const WRITE_KEY_LENGTH = 35;
 export const WRITE_KEY = 37;
 
+/** As the epoch of an attachment, refers to the ATCH request that precedes the write on its connection (R31). */
+export const PENDING_EPOCH = 0xffffffff;
+
 export const WriteFlag = {
   /** Applies the write only if the key has the given revision. Revision 0 requires that the key does not exist. */
   ifRevision: 1,

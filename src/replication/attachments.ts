@@ -394,7 +394,7 @@ export class Attachments {
 }
 
 /** Converts a hex session ID to its 16 bytes. */
-function sessionBytes(session: string): Uint8Array {
+export function sessionBytes(session: string): Uint8Array {
   const bytes = new Uint8Array(SESSION_BYTES);
   for (let at = 0; at < SESSION_BYTES; at += 1) bytes[at] = Number.parseInt(session.slice(at * 2, at * 2 + 2), 16);
   return bytes;

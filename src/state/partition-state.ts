@@ -21,7 +21,8 @@ import {
 } from '../protocol/client-codec.ts';
 import { operationOfEntry, WriteKind } from '../protocol/operations.ts';
 import { fenceEpoch, fenceLength, fenceLocksIn, fenceOperation, uploadIn, WriteFlag } from '../protocol/write.ts';
-import { type Attachment, Attachments } from '../replication/attachments.ts';
+import { type Attachment, Attachments, sessionBytes } from '../replication/attachments.ts';
+import { EndedSessions } from '../replication/ended-sessions.ts';
 import { EntryKind } from '../replication/entry-kind.ts';
 import * as layout from '../replication/entry-layout.ts';
 import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../replication/outcomes.ts';
@@ -75,6 +76,7 @@ export class PartitionState {
   keys: KeyTable;
   readonly locks: LockTable;
   readonly attachments: Attachments;
+  readonly endedSessions: EndedSessions = new EndedSessions();
   /** The recent history of locks that their holders lost, for operators to inspect (L14). */
   readonly losses: Losses;
   /** The entry that is being applied, or that was applied last. */
@@ -162,6 +164,10 @@ export class PartitionState {
     return this.entry.operation;
   }
 
+  get appliedRevision(): bigint {
+    return (BigInt(this.entry.epoch) << 32n) | BigInt(this.entry.operation >>> 0);
+  }
+
   /** The timestamp of the last applied entry, on the log's clock. */
   get appliedTimeMs(): number {
     return this.entry.timeMs;
@@ -172,6 +178,7 @@ export class PartitionState {
     this.entry.epoch = epoch;
     this.entry.operation = operation;
     this.entry.timeMs = timeMs;
+    this.endedSessions.forgetBefore(this.appliedRevision);
   }
 
   #dispatch(kind: number): void {
@@ -346,6 +353,7 @@ export class PartitionState {
   #detach(): void {
     const attachment = this.#referencedAttachment();
     if (attachment === null) return;
+    this.endedSessions.add(sessionBytes(attachment.session), this.appliedRevision);
     this.lockEntries.detach(attachment);
     this.attachments.remove(attachment.slot);
   }

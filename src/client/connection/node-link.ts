@@ -67,6 +67,9 @@ export class NodeLink implements ConnectionReader {
    * the node is too old to report one.
    */
   commanderAtLogin: string | undefined = undefined;
+  /** The tickets for first writes (R31), and the monotonic time of the login that brought them. */
+  tickets: Welcome['tickets'] = undefined;
+  welcomedAtMs = 0;
   /** The node that relays the current connection, or null if it is direct. */
   relayedBy: string | null = null;
   /** The monotonic time at which data was last received from the node, in milliseconds. */
@@ -217,6 +220,8 @@ export class NodeLink implements ConnectionReader {
     this.#retryBackoff.reset();
     this.#directBackoff.reset();
     this.onData();
+    this.tickets = welcome.tickets;
+    this.welcomedAtMs = this.lastReceivedAtMs;
     this.#tryDirectLater();
     if (previous !== null) this.#owner.linkReplaced(this, this.pending.drain());
     this.#owner.linkUp(this, welcome.table);

@@ -229,7 +229,7 @@ export class KeepAlive {
       await delay(ports.timers, URGENT_RETRY_MS);
       await Promise.all(router.links.map((next) => close(open, next, retries - 1)));
     };
-    const attached = session.attached();
+    const attached = session.attached(true);
     await Promise.all(router.links.map((link) => close(attached, link, CLOSE_RETRIES_MAX)));
   }
 }

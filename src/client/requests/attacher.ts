@@ -1,13 +1,16 @@
 /**
- * Attaches the client's session to a partition, which is required before the first write to that partition (R22). At
+ * Attaches the client's session to a partition, before or together with its first write there (R22, R31). At
  * most one attach request (ATCH) per partition is in flight.
  */
-import { writeU16, writeU32 } from '../../base/bytes.ts';
+
+import { concatBytes, viewOf, writeU16, writeU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
+import { VERSION_7 } from '../../base/versions.ts';
 import { KeyvalError, reasonOf } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { NAME_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATCH, CLOS } from '../../protocol/opcode.ts';
+import { PENDING_EPOCH } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { Operation } from './operation.ts';
@@ -15,6 +18,9 @@ import type { Session } from './session.ts';
 
 /** The minimum timeout of an attach request. If the session's lease is longer, the lease is used as the timeout. */
 const ATTACH_TIMEOUT_MS = 5000;
+
+/** Replicas remember a limited number of ended sessions, so an old ticket could leave a first write in doubt. */
+const TICKET_AGE_MS_MAX = 60_000;
 
 export interface AttachListener {
   attached(): void;
@@ -41,14 +47,38 @@ export class Attacher {
     this.#clock = clock;
   }
 
+  /** Makes `write` the partition's first write and returns true, if it may directly follow the attach request. */
+  tryPipeline(write: Operation, { tickets, welcomedAtMs, clusterId }: NodeLink, nowMs: number): boolean {
+    const { leaseMs, leaseLimitMs, ordersAmbiguousWrites, pauses } = this.#session;
+    const attachment = this.#session.at(write.partition);
+    const ticket = tickets?.get(write.partition);
+    if (ticket === undefined || nowMs - welcomedAtMs > TICKET_AGE_MS_MAX || pauses.resumedAtMs > welcomedAtMs)
+      return false;
+    if (attachment.hasRequested || write.isLarge || leaseMs > leaseLimitMs || ordersAmbiguousWrites) return false;
+    attachment.first = { write, clusterId, ticket, mayBeAppended: true };
+    write.attachEpoch = PENDING_EPOCH;
+    write.sequence = attachment.takeSequence();
+    return true;
+  }
+
   /** Returns the attach request to send on `link`, or null if one is already in flight for the partition. */
   begin(partition: number, link: NodeLink, listener: AttachListener): Operation | null {
     const attachment = this.#session.at(partition);
     if (attachment.attaching) return null;
     attachment.attaching = true;
+    const { first, hasRequested } = attachment;
+    attachment.hasRequested = true;
+    if (first !== null && (first.clusterId !== link.clusterId || link.version < VERSION_7)) first.ticket = null;
     const { leaseMs } = this.#session;
     const attached = (reply: unknown): void => {
       const { epoch, operation } = splitRevision(reply as bigint);
+      if (first?.ticket === null && first.mayBeAppended) {
+        // If a deposed primary rejected the ticket, this attachment may contain the first write.
+        first.mayBeAppended = false;
+        attachment.attachedAt(epoch, operation, 0);
+        attachment.lost();
+        attachment.attaching = true;
+      }
       if (attachment.isGivenUp(epoch, operation)) return listener.leave(this.#detachRequest(partition, link, ended));
       const nowMs = this.#session.pauses.observe(this.#clock);
       attachment.attachedAt(epoch, operation, request.sentAtMs + leaseMs);
@@ -61,6 +91,11 @@ export class Attacher {
     };
     const failed = (error: KeyvalError): void => {
       attachment.attaching = false;
+      if (first !== null && error.code === 'KV_NO_SESSION') {
+        first.ticket = null;
+        first.mayBeAppended = hasRequested;
+        return listener.attached();
+      }
       const reason = reasonOf(error);
       if (reason?.kind !== 'lease-limit' || reason.limitMs >= leaseMs) return listener.failed(error);
       const { limitMs } = reason;
@@ -81,6 +116,11 @@ export class Attacher {
     request.shape = Shape.revision;
     request.link = link;
     request.body = attachBody(this.#session.id, partition, leaseMs, this.#name);
+    if (first === null || first.ticket === null) return request;
+    const tail = new Uint8Array(hasRequested ? codec.ATTACH_TICKET_BYTES : codec.ATTACH_FIRST_BYTES);
+    viewOf(tail).setBigUint64(0, first.ticket);
+    if (!hasRequested) writeU32(tail, codec.ATTACH_TICKET_BYTES, this.#clock.monotonicMs() - link.welcomedAtMs);
+    request.body = concatBytes(request.body, tail);
     return request;
   }
 

@@ -419,8 +419,14 @@ export class Dispatcher implements LinkOwner {
     if (changed === null || isFirst) return changed;
     this.#missingPrimaries.clear();
     this.#waiting.failureSeen();
+    if (changed.length > 0) this.#dropTickets();
     if (changed.length > 0) this.#resendToNewPrimaries();
     return changed;
+  }
+
+  /** A replica that is rebuilt or moved cannot check earlier tickets, which could leave a first write in doubt (R31). */
+  #dropTickets(): void {
+    for (const link of this.#links) link.tickets = undefined;
   }
 
   /**
@@ -463,6 +469,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   linkDown(link: NodeLink, pendingRequests: readonly Operation[], error: KeyvalError): void {
+    this.#dropTickets();
     this.#waiting.failureSeen();
     this.#fragments.dropLink(link);
     this.availability.onRoutesChanged(link);

@@ -13,7 +13,7 @@ import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { roundTripFlags, TurnFlag } from '../../protocol/turn-codec.ts';
-import { WriteFlag } from '../../protocol/write.ts';
+import { PENDING_EPOCH, WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Fence, fenceByChanceWarning, fencePartitionError, locksOf } from '../input/fence.ts';
@@ -27,7 +27,7 @@ import { uploadValue } from './large-values.ts';
 import type { Operation, ValueSource } from './operation.ts';
 import { RequestEncoder } from './request-encoder.ts';
 import type { Retries } from './retries.ts';
-import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
+import { type Attachment, type FirstWrite, NO_SEQUENCE, type Session } from './session.ts';
 import type { Waiting } from './waiting.ts';
 
 /**
@@ -263,6 +263,7 @@ export class Sender {
   #sendWrite(operation: Operation, link: NodeLink): void {
     const attachment = this.#session.at(operation.partition);
     const { payload, sequence, attachEpoch, attachOperation } = operation;
+    if (attachEpoch === PENDING_EPOCH && attachment.first !== null) return this.#attachFirst(operation, link);
     if (operation.opcode === op.CNCL || operation.opcode === op.WANT) {
       // The session's locks and waits ended with its attachment.
       if (!attachment.is(attachEpoch, attachOperation)) return this.#endings.resolve(operation, undefined);
@@ -372,13 +373,31 @@ export class Sender {
     return true;
   }
 
-  /** Parks a write and attaches the session to the partition, which is required before the first write to it (R22). */
+  /** Gives the first write, and any cancellation of it, the attachment that has just been confirmed (R31). */
+  #bindFirstWrite(attachment: Attachment, { write, ticket }: FirstWrite): void {
+    attachment.first = null;
+    if (ticket === null) return;
+    const sequence = attachment.takeSequence();
+    for (const request of [write, ...this.#waiting.at(write.partition)]) {
+      if (request.attachEpoch !== PENDING_EPOCH) continue;
+      request.attachEpoch = attachment.epoch;
+      request.attachOperation = attachment.operation;
+    }
+    if (write.done || write.sequence !== sequence) attachment.acknowledge(sequence);
+  }
+
+  /** Attaches the session to the partition (R22). The write follows immediately if it may (R31), and otherwise waits. */
   #attachFirst(operation: Operation, link: NodeLink): void {
     const { partition } = operation;
-    this.#waiting.add(operation);
+    const attachment = this.#session.at(partition);
+    const isPipelined = this.#attacher.tryPipeline(operation, link, this.#encoder.nowMs);
+    if (!isPipelined) this.#waiting.add(operation);
     const request = this.#attacher.begin(partition, link, {
       attached: () => {
+        const { first, attached } = attachment;
+        if (first !== null && attached) this.#bindFirstWrite(attachment, first);
         this.#parts.events.attached(partition);
+        if (first !== null) this.#waiting.wake([first.write]); // It was called before the others.
         this.#waiting.wakeAt(partition);
       },
       leaseLowered: () => {
@@ -390,16 +409,22 @@ export class Sender {
         this.attempt(leaving);
       },
       failed: (error) => {
+        if (isPipelined && error.code === 'KV_DEADLINE' && link.pending.get(operation.messageId) === operation) {
+          link.pending.remove(operation); // A grant would be useless without the attachment.
+          this.#retries.interrupted(operation, error);
+        }
         // The attach request timed out. The waiting writes may have later deadlines, so let them try to attach again.
         if (error.code === 'KV_DEADLINE') return this.#waiting.wakeAt(partition);
         for (const waiting of this.#waiting.at(partition)) {
           if (waiting.row.mutates) this.#retries.failed(waiting, error);
+          else if (waiting.attachEpoch === PENDING_EPOCH) this.#waiting.retryLater(waiting);
         }
       },
     });
     if (request === null) return;
     this.#endings.active += 1;
     this.#sendBody(request, link);
+    if (isPipelined) this.#writeFrame(operation, link, operation.sequence, operation.payload);
   }
 }
 

@@ -7,12 +7,23 @@ import type { Random } from '../../base/ports.ts';
 import { SESSION_BYTES } from '../../protocol/client-codec.ts';
 import { UNANSWERED_WRITES_MAX } from '../../protocol/limits.ts';
 import type { LeaseBoard } from '../renewal/lease-board.ts';
+import type { Operation } from './operation.ts';
 import { PauseDetector } from './pause-detector.ts';
 
 /** Marks a request that has no sequence number. Sequence numbers wrap around at 32 bits and skip this value. */
 export const NO_SEQUENCE = 0;
 
 type PartitionListener = (partition: number) => void;
+
+/** A write that was sent directly after the session's first attach request, before the attachment was known (R31). */
+export interface FirstWrite {
+  readonly write: Operation;
+  readonly clusterId: string;
+  /** Null once a primary has rejected the ticket, so that the write does not belong to the next attachment. */
+  ticket: bigint | null;
+  /** False if the primary has rejected the attach request that preceded the write. */
+  mayBeAppended: boolean;
+}
 
 /** The state of a session in one partition: whether it is attached, its lease and its write sequence numbers. */
 export class Attachment {
@@ -21,6 +32,10 @@ export class Attachment {
   attached = false;
   /** True while an attach request (ATCH) is in flight. */
   attaching = false;
+  /** True once an attach request has been sent. */
+  hasRequested = false;
+  /** Null except between a pipelined first write and the next successful attach request. */
+  first: FirstWrite | null = null;
   /** The next sequence number to assign to a write. */
   #next = 1;
   /** The lowest sequence number that has not been acknowledged yet. */
@@ -270,11 +285,11 @@ export class Session {
     return earliestMs;
   }
 
-  /** Returns the partitions to which the session is attached. */
-  attached(): number[] {
+  /** Returns the partitions to which the session is attached, and optionally those where a first write may attach it. */
+  attached(includesPending = false): number[] {
     const partitions: number[] = [];
     this.#attachments.forEach((attachment, partition) => {
-      if (attachment?.attached) partitions.push(partition);
+      if (attachment?.attached || (includesPending && attachment?.first)) partitions.push(partition);
     });
     return partitions;
   }

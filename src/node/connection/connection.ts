@@ -65,6 +65,14 @@ export interface FrameHandler {
   closed(connection: Connection, error: Error | null): void;
 }
 
+/** The log entry of an ATCH request whose first write has not arrived yet (R31). */
+export interface PendingAttachment {
+  readonly partition: number;
+  readonly position: number;
+  readonly epoch: number;
+  readonly operation: number;
+}
+
 export class Connection implements ChannelHandler, Sharer {
   readonly id: number;
   readonly channel: Channel;
@@ -79,6 +87,9 @@ export class Connection implements ChannelHandler, Sharer {
   version = 0;
   /** Null until the user's permissions have rejected a write. */
   forbiddenWrites: ForbiddenWrites | null = null;
+  pendingAttachment: PendingAttachment | null = null;
+  /** When the login succeeded, in monotonic milliseconds. */
+  welcomedAtMs = 0;
   /** The index of the peer if this connection is a link to another node, otherwise −1. */
   peer = -1;
   /** The name shown in connection listings. */

@@ -70,12 +70,12 @@ export class LeaseBoundKeeper {
    * Returns false if the lock request (LCKK) in `bytes[start, end)` must be parked until the partition's lease bound
    * has been raised.
    */
-  admitsLock(primary: PartitionPrimary, bytes: Uint8Array, start: number, end: number): boolean {
+  admitsLock(primary: PartitionPrimary, bytes: Uint8Array, start: number, end: number, isFirst = false): boolean {
     const gate = this.#gates.get(primary.id) as LeaseGate;
     const attachment = attachmentIn(primary.state.attachments, bytes, start);
     // These requests need no check: the primary rejects them anyway, they convert a lock that the bound already
     // covers, or they skip the wait after a restart and promise no mutual exclusion (C22).
-    if (!primary.writable || !gate.isOpen || attachment < 0 || converts(bytes, start)) return true;
+    if (!primary.writable || !gate.isOpen || (attachment < 0 && !isFirst) || converts(bytes, start)) return true;
     const keyEnd = keyEndOf(bytes, start);
     const delayMs = keyEnd === end ? 0 : readU32(bytes, keyEnd + LOCK_DELAY);
     return this.#admits(gate, gate.neededBy(attachment, delayMs));

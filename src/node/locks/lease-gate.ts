@@ -65,12 +65,13 @@ export class LeaseGate {
 
   /**
    * Returns the lease bound that a lock with the lock-delay `delayMs` needs if it belongs to the session in slot
-   * `attachment`.
+   * `attachment`, which is negative if its attach entry is not applied yet.
    */
   neededBy(attachment: number, delayMs: number): number {
     const { state, applied } = this.primary;
     // An attach entry that is not applied yet may extend the lease of this session.
     const attachingMs = applied < this.#attachingUntil ? this.#attachingMs : 0;
+    if (attachment < 0) return attachingMs + delayMs;
     return Math.max(state.attachments.leaseMs(attachment), attachingMs) + delayMs;
   }
 

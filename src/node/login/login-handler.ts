@@ -8,7 +8,7 @@
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_7 } from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
@@ -174,8 +174,10 @@ export class LoginHandler implements FrameHandler {
     connection.version = version;
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
+    const tickets = connection.routes && version >= VERSION_7 ? { tickets: issueTickets(this.#context) } : {};
+    connection.welcomedAtMs = this.#context.nowMs;
     callee.welcome(
-      { version, incarnation, table, nodeId, clusterId, address, commander, maxLeaseMs },
+      { version, incarnation, table, nodeId, clusterId, address, commander, maxLeaseMs, ...tickets },
       connection.frames,
     );
     if (hello.peer === null) this.#welcomeClient(connection);
@@ -289,6 +291,16 @@ export class LoginHandler implements FrameHandler {
     this.#pending.delete(connection.id);
     this.#connections.unauthenticatedClosed(connection);
   }
+}
+
+/** Returns the tickets for first writes (R31). A follower that is catching up could not check one after a failover. */
+function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, bigint> {
+  const tickets = new Map<number, bigint>();
+  if ((clusterMap?.settings.clusterVersion ?? 0) < VERSION_7) return tickets;
+  for (const one of primaries)
+    if (one?.writable && one.primary.followers.every(({ mustHold }) => mustHold))
+      tickets.set(one.id, one.state.appliedRevision);
+  return tickets;
 }
 
 function nameOf({ name }: Hello, user: User | null): string {

@@ -36,6 +36,7 @@ import { isBeyondWindow } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { ApplyStatus, type PartitionState } from '../../state/partition-state.ts';
+import type { Connection } from '../connection/connection.ts';
 import { unitsOfBulk } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
@@ -55,6 +56,7 @@ import {
   limitScaleOf,
   mayWait,
   reserveOf,
+  WAITS_PER_SESSION_MAX,
 } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
@@ -341,6 +343,42 @@ export class PartitionPrimary {
     return true;
   }
 
+  /**
+   * Appends a session's first write after its unapplied attach entry (R31). Returns false, without replying, if the write
+   * is near a limit, because only `write` can apply the session's shares and reserves.
+   */
+  writeFirst(
+    row: OperationRow,
+    to: ReplyTarget,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
+    const kind = row.entryKind;
+    if (kind === null || !row.mutates || !this.writable || this.isBackedUp || this.paces.length > 0) return false;
+    const mustWait =
+      kind === WriteKind.acquire
+        ? this.state.locks.waiting >= WAITS_PER_SESSION_MAX || this.#mustWaitForGrace(bytes, start, end)
+        : hasFlag(bytes, start, WriteFlag.follows) || exceedsBatchBacklog(kind, end - start, this.log, this.applied);
+    if (
+      mustWait ||
+      readI32(bytes, start + WRITE_SEQUENCE) !== 1 ||
+      readI32(bytes, start + WRITE_LOWEST_UNANSWERED) !== 1
+    )
+      return false;
+    if (kind === WriteKind.atomic && patchedBytesIn(bytes, keyEndOf(bytes, start), end) > 0) return false;
+    const needed = ATTACHMENT_BYTES + bytesAddedBy(row, this.state.keys, bytes, start, end);
+    if (!this.#host.followers.hasMemory(needed, this)) return false;
+    if (this.#gateFor(kind, bytes, start, end)?.rejectIfStalled(to, messageId)) return true;
+    if (!this.expireDueKeys(kind, bytes, start, end)) return false;
+    if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
+    const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
+    this.log.setOwner(position, to, messageId);
+    this.changed();
+    return true;
+  }
+
   /** Returns true if no client waits for the release at `position`. An entry that is in flight may be a waiter (L6). */
   #mayDefer(position: number, bytes: Uint8Array, start: number): boolean {
     if (this.primary.followers.length === 0 || !isDeferrableRelease(bytes, start)) return false;
@@ -534,8 +572,18 @@ export class PartitionPrimary {
 
   // ---- sessions
 
-  /** Handles the request in `bytes[start, end)` to attach a session to this partition (ATCH). */
-  attach(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+  /**
+   * Handles the request in `bytes[start, end)` to attach a session to this partition (ATCH). `firstWriter` is the
+   * connection on which the session's first write follows (R31).
+   */
+  attach(
+    to: ReplyTarget,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    firstWriter?: Connection,
+  ): void {
     if (!this.writable) return void this.rejectAsUnavailable(to, messageId);
     const { size } = this.state.attachments;
     const user = codec.attachUserOf(bytes, start, end);
@@ -548,9 +596,13 @@ export class PartitionPrimary {
     // the entry is applied (L3).
     const session = bytes.subarray(start + codec.ATTACH_SESSION, start + codec.ATTACH_SESSION + codec.SESSION_BYTES);
     this.sessions.renew(session);
-    this.sessions.attaching(session);
+    this.sessions.attaching(session, firstWriter !== undefined);
     const body = start + codec.ATTACH_PARTITION;
     const position = this.primary.append(EntryKind.attach, this.logTimeMs(), bytes, body, end);
+    if (firstWriter !== undefined) {
+      const operation = this.log.operation(position);
+      firstWriter.pendingAttachment = { partition: this.id, position, epoch: this.epoch, operation };
+    }
     this.log.setOwner(position, to, messageId);
     this.changed();
   }

@@ -29,6 +29,8 @@ export class PartitionSessions {
   /** True if the primary was accepting renewals when the session clock was last advanced. */
   #wasRenewing = false;
   #nextCheckMs = 0;
+  /** The sessions whose first write follows an unapplied attach entry, and whether their client has closed them (R31). */
+  readonly #opening: Map<string, boolean> = new Map();
 
   constructor(partition: PartitionPrimary) {
     this.#attachments = partition.state.attachments;
@@ -61,6 +63,10 @@ export class PartitionSessions {
     const slot = this.#attachments.find(epoch, operation);
     if (slot !== NONE) this.#recordRenewal(slot, via);
     this.#nextCheckMs = Math.min(this.#nextCheckMs, this.#clock.nowMs + CHECK_MS);
+    if (slot === NONE || this.#opening.size === 0) return;
+    const session = this.#attachments.session(slot);
+    if (this.#opening.get(session)) this.#end(slot, false);
+    this.#opening.delete(session);
   }
 
   #recordRenewal(slot: number, via: number): void {
@@ -101,7 +107,8 @@ export class PartitionSessions {
   }
 
   /** Prepares for a session to attach. If the same session is still being ended, that is completed first. */
-  attaching(session: Uint8Array): void {
+  attaching(session: Uint8Array, hasFirstWrite = false): void {
+    if (hasFirstWrite) this.#opening.set(hexOf(session), false);
     const slot = this.#attachments.findSession(session, 0);
     if (slot !== NONE) this.#partition.sessionEnds.finish(slot);
   }
@@ -112,6 +119,12 @@ export class PartitionSessions {
    */
   leave(session: Uint8Array): boolean {
     const slot = this.#attachments.findSession(session, 0);
+    if (slot === NONE) {
+      // The attach request and the first write may be in the log, or still on another connection (R31).
+      const { state } = this.#partition;
+      state.endedSessions.add(session, state.appliedRevision);
+      if (this.#opening.has(hexOf(session))) this.#opening.set(hexOf(session), true);
+    }
     if (slot === NONE || this.#attachments.renewals.isEnding(slot)) return true;
     // A gateway releases a handle's lock by closing its session, which must not be recorded as a loss (L20).
     if (this.#attachments.hasSessionPrefix(slot, HANDLE_PREFIX)) this.#partition.sessionEnds.releaseFirst(slot);

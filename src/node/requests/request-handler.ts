@@ -51,6 +51,7 @@ import { Until } from '../partition/primary-host.ts';
 import { checkScan } from '../partition/scan-page.ts';
 import { downgradeRequest } from '../peers/forwarder.ts';
 import type { Turns } from '../turns/turns.ts';
+import { acceptsTicket, bindFirstWrite } from './first-writes.ts';
 import { handleVine } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
@@ -218,6 +219,7 @@ export class RequestHandler implements FrameHandler {
       return;
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#forwardOrRedirect(partition, opcode, from, messageId, bytes, start, end);
+    if (from.pendingAttachment !== null && this.#writeFirst(primary, row, from, messageId, bytes, start, end)) return;
     if (primary.starting) return this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
     if (this.#turns.isActive && this.#turns.delayWrite(partition, row, from, messageId, bytes, start, end)) return;
     if (entryKind === WriteKind.acquire && !this.#host.dataPlane.leaseBounds.admitsLock(primary, bytes, start, end))
@@ -227,6 +229,25 @@ export class RequestHandler implements FrameHandler {
     else if (opcode === op.CNCL) primary.locks.cancel(from, messageId, bytes, start, end);
     else if (opcode === op.WANT) primary.locks.watch(from, messageId, bytes, start, end);
     else unknownOpcode(from, messageId, opcode);
+  }
+
+  /** Appends or defers a write and returns true if its attach entry has not been applied yet (R31). */
+  #writeFirst(
+    primary: PartitionPrimary,
+    row: OperationRow,
+    from: Connection,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): boolean {
+    const pending = bindFirstWrite(from, primary.id, bytes, start);
+    if (pending?.epoch !== primary.epoch || pending.position < primary.applied) return false;
+    const { leaseBounds, parked } = this.#host.dataPlane;
+    const isWithinBound = row.opcode !== op.LCKK || leaseBounds.admitsLock(primary, bytes, start, end, true);
+    if (!isWithinBound || this.#turns.isActive || !primary.writeFirst(row, from, messageId, bytes, start, end))
+      parked.park(primary.id, pending.position, from, messageId, row.opcode, bytes.slice(start, end));
+    return true;
   }
 
   /**
@@ -300,13 +321,15 @@ export class RequestHandler implements FrameHandler {
   }
 
   #attach(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+    from.pendingAttachment = null;
     if (end - start < codec.ATTACH_NAME) return void malformed(from, messageId, 'ATCH');
     const partition = readU16(bytes, start + codec.ATTACH_PARTITION);
     const leaseMs = readU32(bytes, start + codec.ATTACH_LEASE);
     const nameLength = bytes[start + codec.ATTACH_NAME_LENGTH] as number;
     const excess = end - start - codec.ATTACH_NAME - nameLength;
+    const hasTicket = from.routes && (excess === codec.ATTACH_TICKET_BYTES || excess === codec.ATTACH_FIRST_BYTES);
     // Only a node may name the user, when it forwards the request.
-    const isComplete = excess === 0 || (from.peer >= 0 && excess === codec.ATTACH_USER_BYTES);
+    const isComplete = excess === 0 || hasTicket || (from.peer >= 0 && excess === codec.ATTACH_USER_BYTES);
     if (!isComplete) return void malformed(from, messageId, 'ATCH');
     const leaseMsMax = Math.min(LEASE_MS_MAX, this.#context.clusterMap?.settings.maxLeaseMs ?? LEASE_MS_MAX);
     if (leaseMs < LEASE_MS_MIN || leaseMs > leaseMsMax)
@@ -317,11 +340,18 @@ export class RequestHandler implements FrameHandler {
     const primary = this.#context.primaries[partition] ?? null;
     if (this.#context.elected.has(partition) || primary?.starting)
       return this.#parkUntilServing(partition, op.ATCH, from, messageId, bytes, start, end);
-    const body = withUser(this.#context, from, bytes.subarray(start, end));
+    const body = withUser(this.#context, from, bytes.subarray(start, hasTicket ? end - excess : end));
     if (primary === null) return this.#forwardOrRedirect(partition, op.ATCH, from, messageId, body, 0, body.length);
+    const ticketAt = codec.ATTACH_NAME + nameLength;
+    if (
+      hasTicket &&
+      primary.writable &&
+      !acceptsTicket(this.#context, primary, from, bytes.subarray(start, end), ticketAt)
+    )
+      return replyFail(from, messageId, 'KV_NO_SESSION', 'the ticket is out of date; attach without it');
     if (!this.#host.dataPlane.leaseBounds.admitsAttach(primary, leaseMs, bytes, start))
       return this.#waitForBound(partition, op.ATCH, from, messageId, bytes.slice(start, end));
-    primary.attach(from, messageId, body, 0, body.length);
+    primary.attach(from, messageId, body, 0, body.length, excess === codec.ATTACH_FIRST_BYTES ? from : undefined);
   }
 
   #waitForBound(partition: number, opcode: number, from: Connection, messageId: number, body: Uint8Array): void {

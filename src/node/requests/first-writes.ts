@@ -1,0 +1,45 @@
+/** Checks the tickets with which a client sends its first write directly after its ATCH request (R31). */
+import { highU32, readBigU64, readU32, writeU32 } from '../../base/bytes.ts';
+import * as codec from '../../protocol/client-codec.ts';
+import { PENDING_EPOCH, WRITE_ATTACH_EPOCH, WRITE_ATTACH_OPERATION } from '../../protocol/write.ts';
+import type { Connection, PendingAttachment } from '../connection/connection.ts';
+import type { NodeContext } from '../context.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+
+/** Returns whether the primary may append the ATCH request `body`, whose ticket starts at offset `at`. */
+export function acceptsTicket(
+  { clusterMap, nowMs }: NodeContext,
+  { id, epoch, state }: PartitionPrimary,
+  from: Connection,
+  body: Uint8Array,
+  at: number,
+): boolean {
+  const ticket = readBigU64(body, at);
+  const session = body.subarray(codec.ATTACH_SESSION);
+  const slot = state.attachments.findSession(session, 0);
+  if (body.length - at === codec.ATTACH_FIRST_BYTES) {
+    const delayMs = nowMs - from.welcomedAtMs - readU32(body, at + codec.ATTACH_TICKET_BYTES);
+    if (slot >= 0 || highU32(ticket) !== epoch || delayMs > readU32(body, codec.ATTACH_LEASE)) return false;
+  }
+  if (slot >= 0) return !state.attachments.renewals.isEnding(slot);
+  const isInHistory = highU32(ticket) >= (clusterMap?.partitions[id]?.firstEpoch ?? 0) && highU32(ticket) <= epoch;
+  return isInHistory && !state.endedSessions.mayHaveEnded(session, ticket);
+}
+
+/**
+ * If the write at `bytes[start]` refers to the connection's pending attachment, stores that attachment's revision in the
+ * write and returns it. From then on, R22 protects the write like any other.
+ */
+export function bindFirstWrite(
+  from: Connection,
+  partition: number,
+  bytes: Uint8Array,
+  start: number,
+): PendingAttachment | null {
+  const pending = from.pendingAttachment;
+  if (pending?.partition !== partition || readU32(bytes, start + WRITE_ATTACH_EPOCH) !== PENDING_EPOCH) return null;
+  from.pendingAttachment = null;
+  writeU32(bytes, start + WRITE_ATTACH_EPOCH, pending.epoch);
+  writeU32(bytes, start + WRITE_ATTACH_OPERATION, pending.operation);
+  return pending;
+}

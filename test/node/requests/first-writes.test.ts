@@ -1,0 +1,142 @@
+/** R22, R31: a session's first write is pipelined after its attach request. */
+import { ENDED_SESSIONS_MIN } from '../../../src/replication/ended-sessions.ts';
+import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import { timed } from '../../client/support/outages.ts';
+import { ROUND_TRIP_10_MS } from '../support/conditions.ts';
+import { handOver, rebuild, stateOf } from '../support/coordination.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+const AMBIGUOUS = { code: 'KV_AMBIGUOUS' };
+const FAR = { ...ROUND_TRIP_10_MS, secret: Uint8Array.of(1, 2, 3, 4) };
+
+async function connected(c: StoredCluster, leaseMs = 10_000, relay?: string): Promise<SimClient> {
+  const options = { leaseMs, timeoutMs: 60_000, directRouting: relay === undefined };
+  const added = c.sim.addClient(options, undefined, relay === undefined ? undefined : [relay]);
+  await c.sleep(200);
+  return added;
+}
+
+/** Breaks the connection on which the client sends next, and delivers those bytes after `ms`. */
+function delayNextBytes({ sim: { network } }: StoredCluster, { process }: SimClient, ms: number): void {
+  const { delayOf } = network;
+  network.delayOf = (end): number => {
+    if (end.process !== process) return 0;
+    network.delayOf = delayOf;
+    return ms;
+  };
+}
+
+/** Keeps all replies from the client until the returned function breaks its connections. */
+function loseReplies({ seats, sim: { network } }: StoredCluster, { process }: SimClient): () => void {
+  for (const end of network.ends) if (end.other?.process === process) end.deliver = (): boolean => true;
+  process.timers.after(1, () => process.pause());
+  return () => {
+    for (const { host } of seats) network.reset(host, process.host);
+    process.resume(true);
+  };
+}
+
+function forgetEndedSessions(c: StoredCluster): void {
+  const { endedSessions, appliedRevision } = stateOf(c.primary);
+  for (let count = 0; count < 2 * ENDED_SESSIONS_MIN; count += 1) endedSessions.add(new Uint8Array(16), appliedRevision);
+}
+
+scenario('a new client needs 5 round trips for a put or lock, 2 for each further partition and 1 to close', { ...FAR, partitions: 4 }, async (t, c) => {
+  const roundTrips = async (call: () => Promise<unknown>): Promise<number> => {
+    const { code, ms } = await timed(c, call);
+    t.is(code, 'ok');
+    return Math.round(ms / 10);
+  };
+  await c.client.lock('raises the lease bound');
+  t.is(await roundTrips(() => c.sim.addClient().client.lock('job')), 5);
+  const { client } = c.sim.addClient();
+  t.is(await roundTrips(() => client.put('a', '1')), 5);
+  for (const key of 'bcdefgh') t.is(await roundTrips(() => client.put(key, '1')), 2);
+  t.is(client.dispatcher.session.attached().length, 4);
+  t.is(await roundTrips(() => client.close()), 1);
+});
+
+scenario('a delayed first write has no second effect, whatever has happened to its session', {}, async (t, c) => {
+  const events: Record<string, (sender: SimClient) => Promise<unknown>> = {
+    nothing: async () => undefined,
+    closed: ({ client }) => client.close(),
+    forgotten: ({ client }) => client.close().then(() => c.sleep(50)).then(() => forgetEndedSessions(c)),
+    moved: ({ client }) => handOver(c, c.backups[0]).then(() => client.close()),
+  };
+  for (const isRelayed of [false, true])
+    for (const [name, event] of Object.entries(events)) {
+      const sender = await connected(c, 10_000, isRelayed ? c.backups[0].address : undefined);
+      const key = `${name} ${isRelayed}`;
+      delayNextBytes(c, sender, 1000);
+      const write = sender.client.incr(key);
+      t.not(sender.client.dispatcher.session.at(0).first, null, key);
+      await write;
+      await event(sender);
+      await c.sleep(1200);
+      t.is(await c.client.get(key), '1', key);
+    }
+});
+
+scenario('a delayed first write has no effect after its client has closed, or a lease later', {}, async (t, c) => {
+  for (const [leaseMs, closes] of [[10_000, true], [500, false]] as const) {
+    const sender = await connected(c, leaseMs);
+    const abort = new AbortController();
+    delayNextBytes(c, sender, 1000);
+    const failed = t.throwsAsync(sender.client.put('a', '1', { signal: abort.signal }), AMBIGUOUS);
+    await c.sleep(2);
+    abort.abort();
+    await Promise.all([failed, c.sleep(300)]);
+    if (closes) await sender.client.close();
+    await c.sleep(1000);
+    t.is(await c.client.get('a'), null);
+  }
+});
+
+scenario('a first write whose reply is lost takes effect once, and is in doubt only if its session has ended', { stores: [LOCAL_THROUGH] }, async (t, c) => {
+  const expireAndRebuild = async (): Promise<void> => {
+    const [successor] = c.backups;
+    await c.sleep(1000);
+    await rebuild(c, successor);
+    await handOver(c, successor);
+  };
+  for (const [key, leaseMs, event, code] of [
+    ['failover', 20_000, () => rebuild(c, c.primary), 'ok'],
+    ['expiry', 500, () => c.sleep(1000), 'KV_AMBIGUOUS'],
+    ['snapshot', 500, expireAndRebuild, 'KV_AMBIGUOUS'],
+    ['restart', 20_000, () => c.killAndStart(), 'KV_AMBIGUOUS'],
+  ] as const) {
+    await c.stored();
+    const sender = await connected(c, leaseMs);
+    const resume = loseReplies(c, sender);
+    const outcome = timed(c, () => sender.client.incr(key));
+    await c.sleep(300);
+    await event();
+    resume();
+    t.is((await outcome).code, code, key);
+    t.is(Number(await sender.client.incr(key)), 2, key);
+  }
+});
+
+scenario('first writes succeed in the order of their calls if the ticket is rejected or the primary is dead', {}, async (t, c) => {
+  for (const event of [() => undefined, () => forgetEndedSessions(c), () => c.sim.crashNode(c.primary, true)]) {
+    const { client } = await connected(c);
+    event();
+    const revisions = await Promise.all([...'abab'].map((key) => client.put(key, '1')));
+    t.deepEqual(revisions, revisions.toSorted((one, other) => Number(one - other)));
+  }
+});
+
+scenario('a first lock is free after an abort or a close that precedes its grant', FAR, async (t, c) => {
+  await c.client.lock('raises the lease bound');
+  for (const key of ['aborted', 'delayed', 'closed']) {
+    const sender = await connected(c);
+    const abort = new AbortController();
+    if (key === 'delayed') delayNextBytes(c, sender, 300);
+    const failed = t.throwsAsync(sender.client.lock(key, { signal: abort.signal }));
+    await c.sleep(2);
+    if (key === 'closed') await sender.client.destroy();
+    else abort.abort();
+    await Promise.all([failed, c.sleep(500)]);
+    await t.notThrowsAsync(c.client.lock(key, { waitMs: 0 }), key);
+  }
+});
