@@ -1,4 +1,20 @@
-/** Checks the tickets with which a client sends its first write directly after its ATCH request (R31). */
+/**
+ * Lets a client send its first write directly after its ATCH request, so that both entries commit together (R31).
+ *
+ * A delayed ATCH must not revive an ended session for that write, and a retry must not move the write to a second
+ * attachment. Until the client knows its attachment, each ATCH therefore has a *ticket*, which is a revision from before
+ * the first attempt. A primary attaches the session only if it has applied every later entry, and none has ended the
+ * session. All attempts thus share one attachment, where R22 deduplicates them. This relies on no clock.
+ *
+ *   - After an expiry, a close, a later snapshot or a restart from the store, the ticket is rejected. The client treats
+ *     that as a lost session (R24).
+ *   - Only the ticket's issuer accepts the pipelined attempt, because only it remembers a CLOS that overtook the ATCH.
+ *     It also rejects an attempt that was delayed by more than the lease, which no attachment would have survived.
+ *   - If the ATCH is rejected, the write refers to no attachment and fails without an entry.
+ *   - A relay preserves the order of a connection, and the requests of a client with tickets are never forwarded.
+ *   - The reply to the ATCH precedes any grant, so a lease still counts from the ATCH (L4). The client's later writes
+ *     and cancellations wait for that reply (R29, L5).
+ */
 import { highU32, readBigU64, readU32, writeU32 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { PENDING_EPOCH, WRITE_ATTACH_EPOCH, WRITE_ATTACH_OPERATION } from '../../protocol/write.ts';

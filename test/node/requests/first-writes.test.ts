@@ -2,12 +2,18 @@
 import { ENDED_SESSIONS_MIN } from '../../../src/replication/ended-sessions.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { timed } from '../../client/support/outages.ts';
-import { ROUND_TRIP_10_MS } from '../support/conditions.ts';
 import { handOver, rebuild, stateOf } from '../support/coordination.ts';
-import { LOCAL_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+import { LOCAL_THROUGH, type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const AMBIGUOUS = { code: 'KV_AMBIGUOUS' };
-const FAR = { ...ROUND_TRIP_10_MS, secret: Uint8Array.of(1, 2, 3, 4) };
+/** Every link has a round trip of exactly 10 ms. */
+const FAR: Setup = {
+  secret: Uint8Array.of(1, 2, 3, 4),
+  prepare: ({ sim: { network } }) => {
+    const link = network.link.bind(network);
+    network.link = (from, to) => Object.assign(link(from, to), { latencyMs: () => 5 });
+  },
+};
 
 async function connected(c: StoredCluster, leaseMs = 10_000, relay?: string): Promise<SimClient> {
   const options = { leaseMs, timeoutMs: 60_000, directRouting: relay === undefined };
@@ -38,33 +44,43 @@ function loseReplies({ seats, sim: { network } }: StoredCluster, { process }: Si
 
 function forgetEndedSessions(c: StoredCluster): void {
   const { endedSessions, appliedRevision } = stateOf(c.primary);
-  for (let count = 0; count < 2 * ENDED_SESSIONS_MIN; count += 1) endedSessions.add(new Uint8Array(16), appliedRevision);
+  for (let count = 0; count < 2 * ENDED_SESSIONS_MIN; count += 1)
+    endedSessions.add(new Uint8Array(16), appliedRevision);
 }
 
-scenario('a new client needs 5 round trips for a put or lock, 2 for each further partition and 1 to close', { ...FAR, partitions: 4 }, async (t, c) => {
-  const roundTrips = async (call: () => Promise<unknown>): Promise<number> => {
-    const { code, ms } = await timed(c, call);
-    t.is(code, 'ok');
-    return Math.round(ms / 10);
-  };
-  await c.client.lock('raises the lease bound');
-  t.is(await roundTrips(() => c.sim.addClient().client.lock('job')), 5);
-  const { client } = c.sim.addClient();
-  t.is(await roundTrips(() => client.put('a', '1')), 5);
-  for (const key of 'bcdefgh') t.is(await roundTrips(() => client.put(key, '1')), 2);
-  t.is(client.dispatcher.session.attached().length, 4);
-  t.is(await roundTrips(() => client.close()), 1);
-});
+scenario(
+  'a new client needs 5 round trips for a put or lock, 2 for each further partition and 1 to close',
+  { ...FAR, partitions: 4 },
+  async (t, c) => {
+    const roundTrips = async (call: () => Promise<unknown>): Promise<number> => {
+      const { code, ms } = await timed(c, call);
+      t.is(code, 'ok');
+      return Math.round(ms / 10);
+    };
+    await c.client.lock('raises the lease bound');
+    t.is(await roundTrips(() => c.sim.addClient().client.lock('job')), 5);
+    const { client } = c.sim.addClient();
+    t.is(await roundTrips(() => client.put('a', '1')), 5);
+    for (const key of 'bcdefgh') t.is(await roundTrips(() => client.put(key, '1')), 2);
+    t.is(client.dispatcher.session.attached().length, 4);
+    t.is(await roundTrips(() => client.close()), 1);
+  },
+);
 
 scenario('a delayed first write has no second effect, whatever has happened to its session', {}, async (t, c) => {
   const events: Record<string, (sender: SimClient) => Promise<unknown>> = {
     nothing: async () => undefined,
     closed: ({ client }) => client.close(),
-    forgotten: ({ client }) => client.close().then(() => c.sleep(50)).then(() => forgetEndedSessions(c)),
+    forgotten: ({ client }) =>
+      client
+        .close()
+        .then(() => c.sleep(50))
+        .then(() => forgetEndedSessions(c)),
     moved: ({ client }) => handOver(c, c.backups[0]).then(() => client.close()),
   };
   for (const isRelayed of [false, true])
     for (const [name, event] of Object.entries(events)) {
+      await c.client.put('advances the revision', '');
       const sender = await connected(c, 10_000, isRelayed ? c.backups[0].address : undefined);
       const key = `${name} ${isRelayed}`;
       delayNextBytes(c, sender, 1000);
@@ -78,7 +94,10 @@ scenario('a delayed first write has no second effect, whatever has happened to i
 });
 
 scenario('a delayed first write has no effect after its client has closed, or a lease later', {}, async (t, c) => {
-  for (const [leaseMs, closes] of [[10_000, true], [500, false]] as const) {
+  for (const [leaseMs, closes] of [
+    [10_000, true],
+    [500, false],
+  ] as const) {
     const sender = await connected(c, leaseMs);
     const abort = new AbortController();
     delayNextBytes(c, sender, 1000);
@@ -92,39 +111,50 @@ scenario('a delayed first write has no effect after its client has closed, or a 
   }
 });
 
-scenario('a first write whose reply is lost takes effect once, and is in doubt only if its session has ended', { stores: [LOCAL_THROUGH] }, async (t, c) => {
-  const expireAndRebuild = async (): Promise<void> => {
-    const [successor] = c.backups;
-    await c.sleep(1000);
-    await rebuild(c, successor);
-    await handOver(c, successor);
-  };
-  for (const [key, leaseMs, event, code] of [
-    ['failover', 20_000, () => rebuild(c, c.primary), 'ok'],
-    ['expiry', 500, () => c.sleep(1000), 'KV_AMBIGUOUS'],
-    ['snapshot', 500, expireAndRebuild, 'KV_AMBIGUOUS'],
-    ['restart', 20_000, () => c.killAndStart(), 'KV_AMBIGUOUS'],
-  ] as const) {
-    await c.stored();
-    const sender = await connected(c, leaseMs);
-    const resume = loseReplies(c, sender);
-    const outcome = timed(c, () => sender.client.incr(key));
-    await c.sleep(300);
-    await event();
-    resume();
-    t.is((await outcome).code, code, key);
-    t.is(Number(await sender.client.incr(key)), 2, key);
-  }
-});
+scenario(
+  'a first write whose reply is lost takes effect once, and is in doubt only if its session has ended',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    const expireAndRebuild = async (): Promise<void> => {
+      const [successor] = c.backups;
+      await c.sleep(1000);
+      await rebuild(c, successor);
+      await handOver(c, successor);
+    };
+    for (const [key, leaseMs, event, code] of [
+      ['failover', 10_000, () => rebuild(c, c.primary), 'ok'],
+      ['expiry', 500, () => c.sleep(1000), 'KV_AMBIGUOUS'],
+      ['snapshot', 500, expireAndRebuild, 'KV_AMBIGUOUS'],
+      ['restart', 10_000, () => c.killAndStart(), 'KV_AMBIGUOUS'],
+    ] as const) {
+      await c.stored();
+      const sender = await connected(c, leaseMs);
+      const resume = loseReplies(c, sender);
+      const outcome = timed(c, () => sender.client.incr(key));
+      await c.sleep(300);
+      await event();
+      resume();
+      t.is((await outcome).code, code, key);
+      t.is(Number(await sender.client.incr(key)), 2, key);
+    }
+  },
+);
 
-scenario('first writes succeed in the order of their calls if the ticket is rejected or the primary is dead', {}, async (t, c) => {
-  for (const event of [() => undefined, () => forgetEndedSessions(c), () => c.sim.crashNode(c.primary, true)]) {
-    const { client } = await connected(c);
-    event();
-    const revisions = await Promise.all([...'abab'].map((key) => client.put(key, '1')));
-    t.deepEqual(revisions, revisions.toSorted((one, other) => Number(one - other)));
-  }
-});
+scenario(
+  'first writes succeed in the order of their calls if the ticket is rejected or the primary is dead',
+  {},
+  async (t, c) => {
+    for (const event of [() => undefined, () => forgetEndedSessions(c), () => c.sim.crashNode(c.primary, true)]) {
+      const { client } = await connected(c);
+      event();
+      const revisions = await Promise.all([...'abab'].map((key) => client.put(key, '1')));
+      t.deepEqual(
+        revisions,
+        revisions.toSorted((one, other) => Number(one - other)),
+      );
+    }
+  },
+);
 
 scenario('a first lock is free after an abort or a close that precedes its grant', FAR, async (t, c) => {
   await c.client.lock('raises the lease bound');
