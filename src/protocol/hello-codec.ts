@@ -294,8 +294,8 @@ export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome 
   const commander = reader.text();
   const additions = reader.isAtEnd ? { commander } : { commander, maxLeaseMs: reader.u32() };
   const mayHaveTickets = welcome.version >= VERSION_7;
-  const relayedBy = (mayBeRelayed || mayHaveTickets) && !reader.isAtEnd ? reader.text() : '';
-  const relay = mayBeRelayed && relayedBy !== '' ? { relayedBy } : {};
+  const relayedBy = (mayBeRelayed || mayHaveTickets) && !reader.isAtEnd ? reader.text() : null;
+  const relay = mayBeRelayed && relayedBy !== null && (relayedBy !== '' || reader.isAtEnd) ? { relayedBy } : {};
   const tickets = new Map<number, bigint>();
   for (let left = mayHaveTickets && !reader.isAtEnd ? reader.u16() : 0; left > 0; left -= 1)
     tickets.set(reader.u16(), readBigU64(reader.bytes(8), 0));

@@ -11,6 +11,7 @@
 
 import { hasReason, hasTrait, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
+import { PENDING_EPOCH } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { RequestParts } from './dispatcher.ts';
 import { retried } from './error-classification.ts';
@@ -130,7 +131,7 @@ export class Retries {
     const { partition } = operation;
     if (session.at(partition).is(operation.attachEpoch, operation.attachOperation))
       this.#parts.attachmentLost(partition, error.message);
-    operation.lastError = error;
+    if (operation.attachEpoch !== PENDING_EPOCH) operation.lastError = error;
     if (operation.opcode === op.CNCL || operation.opcode === op.WANT || this.startOver(operation))
       this.#retryLater(operation);
   }

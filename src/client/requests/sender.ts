@@ -373,6 +373,14 @@ export class Sender {
     return true;
   }
 
+  /** Ignores the reply to a first write that is in flight, and parks the write for a retry. */
+  #recall(write: Operation, link: NodeLink): void {
+    if (link.pending.get(write.messageId) !== write) return;
+    link.pending.remove(write);
+    write.unknown = true;
+    this.#waiting.add(write);
+  }
+
   /** Gives the first write, and any cancellation of it, the attachment that has just been confirmed (R31). */
   #bindFirstWrite(attachment: Attachment, { write, ticket }: FirstWrite): void {
     attachment.first = null;
@@ -396,6 +404,9 @@ export class Sender {
       attached: () => {
         const { first, attached } = attachment;
         if (first !== null && attached) this.#bindFirstWrite(attachment, first);
+        // After a slow attach, the grant must follow a renewal, or too little of its lease would be left (L4).
+        const isLate = attached && attachment.leaseUntilMs - link.lastReceivedAtMs < 0.75 * this.#session.leaseMs;
+        if (isPipelined && isLate && operation.opcode === op.LCKK) this.#recall(operation, link);
         this.#parts.events.attached(partition);
         if (first !== null) this.#waiting.wake([first.write]); // It was called before the others.
         this.#waiting.wakeAt(partition);
@@ -409,10 +420,7 @@ export class Sender {
         this.attempt(leaving);
       },
       failed: (error) => {
-        if (isPipelined && error.code === 'KV_DEADLINE' && link.pending.get(operation.messageId) === operation) {
-          link.pending.remove(operation); // A grant would be useless without the attachment.
-          this.#retries.interrupted(operation, error);
-        }
+        if (isPipelined && error.code === 'KV_DEADLINE') this.#recall(operation, link);
         // The attach request timed out. The waiting writes may have later deadlines, so let them try to attach again.
         if (error.code === 'KV_DEADLINE') return this.#waiting.wakeAt(partition);
         for (const waiting of this.#waiting.at(partition)) {

@@ -12,8 +12,8 @@
  *     It also rejects an attempt that was delayed by more than the lease, which no attachment would have survived.
  *   - If the ATCH is rejected, the write refers to no attachment and fails without an entry.
  *   - A relay preserves the order of a connection, and the requests of a client with tickets are never forwarded.
- *   - The reply to the ATCH precedes any grant, so a lease still counts from the ATCH (L4). The client's later writes
- *     and cancellations wait for that reply (R29, L5).
+ *   - The reply to the ATCH precedes any grant, so a lease still counts from the ATCH (L4). If that reply is late, the
+ *     client renews and requests the grant again. Later writes and cancellations wait for the reply (R29, L5).
  */
 import { highU32, readBigU64, readU32, writeU32 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -21,11 +21,12 @@ import { PENDING_EPOCH, WRITE_ATTACH_EPOCH, WRITE_ATTACH_OPERATION } from '../..
 import type { Connection, PendingAttachment } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { lacksFollower } from './session-requests.ts';
 
 /** Returns whether the primary may append the ATCH request `body`, whose ticket starts at offset `at`. */
 export function acceptsTicket(
-  { clusterMap, nowMs }: NodeContext,
-  { id, epoch, state }: PartitionPrimary,
+  { clusterMap, members, nowMs }: NodeContext,
+  { id, epoch, state, lease, primary }: PartitionPrimary,
   from: Connection,
   body: Uint8Array,
   at: number,
@@ -34,6 +35,8 @@ export function acceptsTicket(
   const session = body.subarray(codec.ATTACH_SESSION);
   const slot = state.attachments.findSession(session, 0);
   if (body.length - at === codec.ATTACH_FIRST_BYTES) {
+    // A write that is unlikely to commit stays out of the log, so that its failure is definite.
+    if (!lease.holds || lacksFollower(members, primary)) return false;
     const delayMs = nowMs - from.welcomedAtMs - readU32(body, at + codec.ATTACH_TICKET_BYTES);
     if (slot >= 0 || highU32(ticket) !== epoch || delayMs > readU32(body, codec.ATTACH_LEASE)) return false;
   }

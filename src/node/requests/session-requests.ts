@@ -8,7 +8,7 @@ import { NumberSet } from '../../base/number-set.ts';
 import { NO_USER } from '../../base/shares.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import type { Follower } from '../../replication/follower.ts';
+import type { Primary } from '../../replication/primary.ts';
 import type { Connection } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import { rejectIfForeignSession } from '../connection/session-ownership.ts';
@@ -84,6 +84,11 @@ function forgetSession(from: Connection, session: string, partition: number): vo
   if (partitions?.delete(partition) && partitions.size === 0) from.sessions?.delete(session);
 }
 
+/** Returns true if a follower that must acknowledge every write is not connected. */
+export function lacksFollower(members: NodeContext['members'], { followers }: Primary): boolean {
+  return followers.some(({ member, mustHold }) => mustHold && members.anyPeerOf(member)?.state !== 'up');
+}
+
 type Primaries = readonly (PartitionPrimary | null)[];
 
 /**
@@ -104,9 +109,8 @@ export function keepAlive(
   end: number,
 ): void {
   const serves = (primary: PartitionPrimary): boolean => primary.acceptsRenewals && primary.lease.isInContact;
-  const isMissing = ({ member, mustHold }: Follower): boolean => mustHold && members.anyPeerOf(member)?.state !== 'up';
   const commits = (primary: PartitionPrimary): boolean =>
-    primary.writable && !stopping && !primary.primary.followers.some(isMissing);
+    primary.writable && !stopping && !lacksFollower(members, primary.primary);
   const unconfirmed: PartitionPrimary[] = [];
   let leaseMs = 0;
   const reply = actPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id) => {

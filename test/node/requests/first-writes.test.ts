@@ -170,3 +170,18 @@ scenario('a first lock is free after an abort or a close that precedes its grant
     await t.notThrowsAsync(c.client.lock(key, { waitMs: 0 }), key);
   }
 });
+
+scenario('a first lock is held although its commit took longer than its lease', {}, async (t, c) => {
+  await c.client.lock('raises the lease bound');
+  const { client } = await connected(c, 200);
+  const [{ process }] = c.backups;
+  process?.pause();
+  const [lock] = await Promise.all([client.lock('job'), c.sleep(250).then(() => process?.resume(true))]);
+  await c.sleep(500);
+  t.true(lock.held);
+});
+
+scenario('a first write fails definitely if the primary has lost its backups', {}, async (t, c) => {
+  c.kill(c.backups);
+  await t.throwsAsync(c.sim.addClient({ timeoutMs: 500 }).client.put('a', '1'), { code: 'KV_NO_QUORUM' });
+});
