@@ -58,7 +58,7 @@ export const proof: BodyCodec = {
 
 export const welcome: BodyCodec = {
   read: (body) => {
-    const { table: routes, incarnation, proof: own, ...others } = login.decodeWelcome(body);
+    const { table: routes, incarnation, proof: own, tickets: _, ...others } = login.decodeWelcome(body);
     return { ...others, incarnation: hex(incarnation), proof: hex(own), ...shownTable(routes) };
   },
   write: (writer, fields) =>
