@@ -199,7 +199,8 @@ scenario(
       const next = waiter.lock('k');
       await c.sleep(50);
       const controller = new AbortController();
-      const stealing = steal(thief, { signal: controller.signal }).then(
+      // A client that is still connecting has not sent its request.
+      const stealing = steal(step === 0 ? newClient(c) : thief, { signal: controller.signal }).then(
         (lock) => lock.release().then(() => 'granted'),
         ({ code }) => code,
       );
