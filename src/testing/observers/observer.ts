@@ -158,6 +158,12 @@ export class Observer {
       this.#countRetry(partition, bytes, start);
       return write(kind, to, messageId, bytes, start, end);
     };
+    const writeFirst = partition.writeFirst.bind(partition);
+    partition.writeFirst = (row, to, messageId, bytes, start, end): boolean => {
+      const isHandled = writeFirst(row, to, messageId, bytes, start, end);
+      if (isHandled) this.#countRetry(partition, bytes, start);
+      return isHandled;
+    };
     const end = partition.end.bind(partition);
     partition.end = (): void => {
       if (partition.applied < partition.log.next) this.#counters.count('deposedUnknown');
