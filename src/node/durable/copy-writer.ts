@@ -4,6 +4,7 @@
  * copy can be deleted (S19).
  */
 
+import { smallestOf } from '../../base/arrays.ts';
 import { deferMsOf } from '../../base/merge-delay.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import { VERSION_5 } from '../../base/versions.ts';
@@ -75,6 +76,9 @@ export class CopyWriter {
   /** The partitions whose last batch ran out of memory even though it contained no other partition. */
   readonly #oversized: Set<number> = new Set();
   #isWriting = false;
+  /** When the next batch is due under the cluster map `#plannedFor`, which is null unless batches are grouped. */
+  #nextDueMs = 0;
+  #plannedFor: ClusterMap | null = null;
 
   constructor(context: NodeContext, session: StoreSession) {
     this.#context = context;
@@ -195,7 +199,8 @@ export class CopyWriter {
       if (this.#mayWrite(partition)) (this.needsComparison(partition) ? comparisons : current).push(partition);
     // Skip the write-behind delay if waiting could push the record of changed keys over its memory budget (S4).
     const isUrgent = comparisons.length > 0 || notedBytesOf(current) > this.#notesBudget / 2;
-    const isGrouped = this.#clusterMap.settings.storeMergeMs === 'size' && changedBytesOf(current) < GROUPED_BYTES_MAX;
+    const mergesBySize = this.#session.store.kind === 'local' && this.#clusterMap.settings.storeMergeMs === 'size';
+    const isGrouped = mergesBySize && changedBytesOf(current) < GROUPED_BYTES_MAX;
     const isDue = (partition: DurablePartition): boolean => {
       const mark = this.markOf(partition) as Watermark;
       return (isUrgent && mark.position < partition.notes.lastChange) || this.#isDue(partition, mark, !isGrouped);
@@ -204,7 +209,25 @@ export class CopyWriter {
     if (isGrouped && differences.length > 0)
       differences = current.filter((partition) => this.#isDueSoon(partition) || isDue(partition));
     this.hasBacklog = comparisons.length > 0 || !this.#planner.allows(differences.length);
+    const isSteady = isGrouped && current.length === partitions.length && differences.length === 0;
+    this.#plannedFor = isSteady ? this.#clusterMap : null;
+    if (isSteady) {
+      const waitsMs = current.map((partition) => this.#delayMs(partition) - this.unstoredMs(partition));
+      this.#nextDueMs = this.#context.nowMs + smallestOf(waitsMs);
+    }
     return this.#planner.next(differences, comparisons);
+  }
+
+  /**
+   * Returns true if batches are grouped, and no change can be due yet in write-behind mode (S10). `plannedAtMs` is the
+   * time of the last tick that looked for a job.
+   */
+  canWait(partitions: readonly DurablePartition[], plannedAtMs: number): boolean {
+    const { nowMs, stopping } = this.#context;
+    if (this.#plannedFor !== this.#clusterMap || stopping || this.#session.failure !== null) return false;
+    if (nowMs >= Math.min(this.#nextDueMs, plannedAtMs + PRIMARY_DELAY_MS)) return false;
+    const isAnyLeaving = this.#clusterMap.members.some((member) => member?.health === 'leaving');
+    return !isAnyLeaving && notedBytesOf(partitions) <= this.#notesBudget / 2;
   }
 
   /**

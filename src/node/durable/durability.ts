@@ -73,6 +73,9 @@ export class Durability implements Flushable {
    */
   #isOfferDeferred = false;
   #ticks = 0;
+  #isRoundDue = false;
+  /** The time of the last tick that did more than record the partitions' progress. */
+  #scannedAtMs = 0;
   #hurriesUntilMs = 0;
   /** True while the node is idle and its store has nothing to do, so that only maintenance ticks run. */
   #isIdle = false;
@@ -357,8 +360,15 @@ export class Durability implements Flushable {
     else if (idle.isMaintenanceDue) this.#isIdle = this.#isAllStored(clusterMap);
     if (this.#isIdle && !idle.isMaintenanceDue) return;
     this.#ticks += 1;
-    const isRound = this.#isIdle || this.#ticks % TICKS_PER_ROUND === 0 || nowMs < this.#hurriesUntilMs;
+    this.#isRoundDue ||= this.#isIdle || this.#ticks % TICKS_PER_ROUND === 0;
     for (const { times, notes } of this.durablePartitions) times.record(notes.lastChange, nowMs);
+    const isHurried = nowMs < this.#hurriesUntilMs;
+    // Between grouped batches no watermark changes, so the scans below can wait for the next one.
+    if (!this.isThrough && !isHurried && this.#own?.writer.canWait(this.durablePartitions, this.#scannedAtMs))
+      return void this.#own.noteProgress();
+    const isRound = this.#isRoundDue || isHurried;
+    this.#isRoundDue = false;
+    this.#scannedAtMs = nowMs;
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
     if (clusterMap.store === undefined) return;

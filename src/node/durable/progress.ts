@@ -10,8 +10,7 @@
 import { crc32 } from 'node:zlib';
 import * as v from 'valibot';
 import { ByteReader } from '../../base/byte-reader.ts';
-import { ByteWriter } from '../../base/byte-writer.ts';
-import { concatBytes, readU16, readU32, writeU32 } from '../../base/bytes.ts';
+import { concatBytes, readU16, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { Reached } from '../../cluster/load-choice.ts';
 import type { LogEnd } from '../../cluster/stop-reports.ts';
@@ -74,18 +73,20 @@ export class Progress {
   }
 
   #encode(): Uint8Array {
-    const writer = new ByteWriter();
-    writer.u16(this.#reached.size);
-    for (const [partition, { epoch, operation, position, logMs, unixMs }] of this.#reached) {
-      writer.u16(partition);
-      writer.u32(epoch);
-      writer.u32(operation);
-      writer.u48(position);
-      writer.u48(logMs);
-      writer.u48(unixMs);
-    }
-    writer.u32(crc32(writer.finish()));
-    return writer.finish();
+    const bytes = new Uint8Array(2 + this.#reached.size * ROW_BYTES + 4);
+    writeU16(bytes, 0, this.#reached.size);
+    let at = 2;
+    this.#reached.forEach(({ epoch, operation, position, logMs, unixMs }, partition) => {
+      writeU16(bytes, at, partition);
+      writeU32(bytes, at + 2, epoch);
+      writeU32(bytes, at + 6, operation);
+      writeU48(bytes, at + 10, position);
+      writeU48(bytes, at + 16, logMs);
+      writeU48(bytes, at + 22, unixMs);
+      at += ROW_BYTES;
+    });
+    writeU32(bytes, at, crc32(bytes.subarray(0, at)));
+    return bytes;
   }
 }
 
