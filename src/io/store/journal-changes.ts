@@ -23,6 +23,7 @@ export class JournalChanges {
 
   /** Adds the next record. As in any batch, a part counts only if it starts at its partition's watermark (S6). */
   add({ parts, rows }: JournalRecord): void {
+    if (!parts.some(({ partition }) => this.#partitions.has(partition))) return;
     const runs = splitByPartition(rows).reverse();
     for (const { partition, from, to } of parts) {
       const run = runs.at(-1)?.partition === partition ? runs.pop() : undefined;

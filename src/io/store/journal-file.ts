@@ -9,6 +9,7 @@ import { closeSync, fdatasyncSync, openSync, readFileSync, renameSync, rmSync, s
 import { type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { syncFolderOf } from '../fs/long-files.ts';
+import { attempt } from '../process/proc-files.ts';
 import type { ChangeLog } from './change-log.ts';
 import type { Database } from './database.ts';
 import { JournalChanges } from './journal-changes.ts';
@@ -22,6 +23,8 @@ const ID_MAX = 2 ** 48 - 1;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 /** The file is filled in small writes, so that the kernel caches it in small pages, which it writes back one by one. */
 const FILL_BYTES = 4096;
+/** File times may be this coarse, so a more recent one can hide a further write. */
+const FILE_TIME_STEP_MS = 1100;
 
 /** A new, empty journal, and the copies in the tables from which it continues. */
 export interface StartedJournal {
@@ -37,6 +40,9 @@ export class JournalFile {
   readonly #isReadOnly: boolean;
   /** The inode of the journal that this thread has created. */
   #inode: number | null = null;
+  /** What `loadCached` has read, and the generations that were decoded from it. Every `load` discards them. */
+  #cached: { readonly stamp: string; readonly contents: Buffer | null } | null = null;
+  readonly #decoded: Map<string, ReturnType<typeof decodeRecords>> = new Map();
 
   constructor(file: SqliteFile, database: Database, log: ChangeLog, isReadOnly: boolean) {
     this.#log = log;
@@ -50,6 +56,8 @@ export class JournalFile {
    * a running node may overwrite records as soon as they are in the tables.
    */
   load(): Buffer | null {
+    this.#cached = null;
+    this.#decoded.clear();
     const path = this.#file.journalPath;
     let descriptor: number | null = null;
     try {
@@ -63,6 +71,23 @@ export class JournalFile {
     } finally {
       if (descriptor !== null) closeSync(descriptor);
     }
+  }
+
+  /** Like `load`, but reads an unchanged file only once, because a restart needs it for every partition. */
+  loadCached(): Buffer | null {
+    const stats = attempt(() => statSync(this.#file.journalPath));
+    if (stats === null || Date.now() - stats.ctimeMs < FILE_TIME_STEP_MS) return this.load();
+    const stamp = `${stats.ino} ${stats.ctimeMs}`;
+    if (this.#cached?.stamp !== stamp) this.#cached = { stamp, contents: this.load() };
+    return this.#cached.contents;
+  }
+
+  #recordsOf(file: Buffer, generation: Generation): ReturnType<typeof decodeRecords> {
+    if (file !== this.#cached?.contents) return decodeRecords(file, generation);
+    const name = `${generation.id} ${generation.generation}`;
+    const decoded = this.#decoded.get(name) ?? decodeRecords(file, generation);
+    this.#decoded.set(name, decoded);
+    return decoded;
   }
 
   /** Returns false if the database or the journal may have been removed or replaced. It reads neither. */
@@ -99,7 +124,7 @@ export class JournalFile {
     let isIntact = hasLabel(file, merged.id);
     let previousBytes: number | null = null;
     for (let next = 1; next <= count; next += 1) {
-      const { records, isCorrupt } = decodeRecords(file, { id: merged.id, generation: merged.generation + next });
+      const { records, isCorrupt } = this.#recordsOf(file, { id: merged.id, generation: merged.generation + next });
       for (const record of records) changes.add(record);
       // A generation starts only after the last record of the previous one has been synced.
       const followsAll = previousBytes === null || (records[0]?.previousBytes ?? previousBytes) === previousBytes;

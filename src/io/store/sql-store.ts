@@ -271,7 +271,7 @@ export class SqlStore {
   read(partition: number, take: (rows: Uint8Array) => Promise<void>): Promise<ReadResult> {
     return this.#call(async (database) => {
       await database.begin('read');
-      const journal = this.#journal?.load() ?? null;
+      const journal = this.#journal?.loadCached() ?? null;
       this.#checkOwner(await this.#owner());
       const copies = (await database.query(`${SELECT_COPIES} WHERE partition = ?`, partition)).map(copyOf);
       const changes = await this.#journal?.changes(journal, copies);

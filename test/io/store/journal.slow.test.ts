@@ -229,6 +229,15 @@ for (const [name, suffix] of Object.entries({ database: '', journal: '.journal' 
   });
 }
 
+test('S34: repeated reads of an old journal return the same rows, and then include a later record', async (t) => {
+  const { store } = await withRecords(t);
+  await setTimeout(1200);
+  for (const _ of [1, 2]) await holds(t, store, [B, C]);
+  await store.write(journaled(step(3, [A], { keys: 3 })));
+  await setTimeout(1200);
+  await holds(t, store, [A, B, C]);
+});
+
 test('S8: a write fails if another program modified the SQLite tables while the journal had unmerged writes', async (t) => {
   const { site, store } = await withRecords(t);
   await site.sql('UPDATE keyval_partitions SET operation = 9');
