@@ -37,7 +37,7 @@ const URGENT_SHARE = 0.75;
 const CYCLE_SHARE = 29 / 30;
 /** Merging a short log writes about this multiple of its size, because each row changes another page. */
 const SPARSE_MERGE_FACTOR = 32;
-/** A stopping node checks its logs for at most this long, because their size grows with that of the store. */
+/** Logs that are merged by size are checked for at most this long, because they grow with the store. */
 const VERIFY_MS = 10_000;
 
 /** A merge of one key range of a partition's log, which can span transactions. */
@@ -117,13 +117,15 @@ export class ChangeLog {
   /** Must be called when a transaction has failed, because it may have contained a slice of the running pass. */
   onFailure(): void {
     this.#pass = null;
+    for (const index of this.#indexes.values()) index.isSuspect = true;
   }
 
   /** A table's rows count as no larger than the logged ones, so the log has at most about one row for each key. */
   async #measureTables(): Promise<void> {
     let [bytes, count] = [ROW_BYTES_MAX, 1];
     for (const index of this.#indexes.values()) [bytes, count] = [bytes + index.bytes, count + index.rowCount];
-    this.#policy.setTables(await this.#table.tableSizes(this.#totalBytes, bytes / count));
+    const { usedBytes, keyCounts } = await this.#table.usage();
+    this.#policy.setTables(keyCounts, Math.max(1, usedBytes - this.#totalBytes), bytes / count);
   }
 
   get #isBySize(): boolean {
@@ -153,7 +155,8 @@ export class ChangeLog {
     const isWorthLogging = this.#isDeferring && bytes <= count * ROW_BYTES_MAX;
     // Other rows lower the ceiling, so that the log ends even if they arrive faster than the background merges run.
     const previous = Math.min(this.#ceilings.get(partition) ?? Infinity, this.#bytesOf(partition) + this.#rangeBytes);
-    const ceiling = previous + (isWorthLogging ? bytes : -bytes);
+    // By size, small rows raise it by the cost of merging them early, so that a mixed load forces no merges.
+    const ceiling = previous + (isWorthLogging ? bytes * (this.#isBySize ? SPARSE_MERGE_FACTOR : 1) : -bytes);
     this.#ceilings.set(partition, ceiling);
     const isMergeCheaper = this.#isBySize && bytes > this.#bytesOf(partition) * SPARSE_MERGE_FACTOR;
     const drainedMax = isMergeCheaper ? 0 : ceiling;
@@ -223,7 +226,6 @@ export class ChangeLog {
     for (const chunk of chunks) await this.#remove(partition, chunk);
     index.remove(chunks);
     const count = index.chunks.length;
-    // If only the IDs changed, the sums would not reveal a rollback, so the IDs are reused.
     for (const rows of changes.chunks(isRun ? this.#rangeBytes / CHUNKS_PER_RANGE : Infinity))
       await this.#insert(partition, rows, Infinity, chunks.shift()?.id);
     if (!isRun) pushAll(index.loose, index.chunks.slice(count));
@@ -274,7 +276,7 @@ export class ChangeLog {
    * @throws StoreError if the log's table or columns were dropped.
    */
   async verify(): Promise<void> {
-    const untilMs = performance.now() + VERIFY_MS;
+    const untilMs = performance.now() + (this.#isBySize ? VERIFY_MS : Infinity);
     for (const partition of (await this.#table.sizes())?.keys() ?? []) {
       if (performance.now() > untilMs) return;
       if (!this.damaged.has(partition) && (await this.#table.scan(partition)) !== null) this.damaged.add(partition);

@@ -49,6 +49,8 @@ export class LogIndex {
   chunks: IndexedChunk[] = [];
   /** The latest chunks, oldest first, if they are waiting to be packed into larger, sorted ones. */
   loose: IndexedChunk[] = [];
+  /** True after a failed transaction. If it only moved rows between chunk IDs, the sums do not reveal its rollback. */
+  isSuspect = false;
   readonly #rangeBytes: number;
 
   constructor(rangeBytes: number) {

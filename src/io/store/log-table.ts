@@ -68,13 +68,11 @@ export class LogTable {
     return new Map(rows as [number, number][]);
   }
 
-  /** Estimates the size of each partition's table from its number of keys, and the pages that the log does not use. */
-  async tableSizes(logBytes: number, rowBytesMax: number): Promise<Map<number, number>> {
+  /** Returns the size of the database without its free pages, and each partition's number of keys. */
+  async usage(): Promise<{ usedBytes: number; keyCounts: [partition: number, keys: number][] }> {
     const [[usedBytes] = []] = await this.#database.query(SELECT_USED_BYTES);
-    const counts = (await this.#database.query('SELECT partition, keys FROM keyval_partitions')) as [number, number][];
-    const total = counts.reduce((sum, [, keys]) => sum + keys, 0);
-    const rowBytes = Math.min(rowBytesMax, Math.max(1, (usedBytes as number) - logBytes) / total);
-    return new Map(counts.map(([partition, keys]) => [partition, keys * rowBytes]));
+    const keyCounts = await this.#database.query('SELECT partition, keys FROM keyval_partitions');
+    return { usedBytes: usedBytes as number, keyCounts: keyCounts as [number, number][] };
   }
 
   async create(): Promise<void> {
@@ -142,7 +140,7 @@ export class LogTable {
    */
   async reconcile(partition: number, index: LogIndex): Promise<void> {
     const [[count] = []] = await this.#database.query('SELECT count(*) FROM keyval_log WHERE partition = ?', partition);
-    if (count === index.chunks.length && (await this.#hasSums(partition, index))) return;
+    if (!index.isSuspect && count === index.chunks.length && (await this.#hasSums(partition, index))) return;
     index.loose = [];
     const unknown = new Map((await this.#database.query(SELECT_CHECKSUMS, partition)) as [number, number][]);
     index.remove(index.chunks.filter(({ id, checksum }) => !(unknown.get(id) === checksum && unknown.delete(id))));
@@ -152,6 +150,7 @@ export class LogTable {
       else await this.#database.query('DELETE FROM keyval_log WHERE id = ?', id);
     }
     if (!(await this.#hasSums(partition, index))) throw new DamagedLog(partition);
+    index.isSuspect = false;
   }
 
   /** @throws DamagedLog if the chunk is missing or has changed. */

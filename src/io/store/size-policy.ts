@@ -9,7 +9,7 @@ import type { IndexedChunk, LogIndex } from './log-index.ts';
 
 /** A log with this multiple of its table is merged even if the other logs are short. */
 const OWN_SHARE_MAX = 3;
-/** The following sizes are shares of a key range. A shorter log than this (256 KiB) is not merged. */
+/** The following sizes are shares of a key range. A merge needs a log or tables of this size (256 KiB). */
 const LOG_SHARE_MIN = 1 / 64;
 /** Smaller chunks (16 KiB) share pages with those of other partitions, which deleting them would rewrite. */
 const SMALL_SHARE = 1 / 1024;
@@ -22,6 +22,8 @@ export class SizePolicy {
   /** The estimated size of all tables. */
   totalBytes = 0;
   #tables: ReadonlyMap<number, number> = new Map();
+  /** The average size of a table in the file, including the rows that its log deletes. */
+  #pageBytes = 0;
   readonly #rangeBytes: number;
   readonly #rangesMax: number;
   /** The share of the tables at which merges start. It varies, so that the replicas do not merge simultaneously. */
@@ -32,10 +34,13 @@ export class SizePolicy {
     this.#rangesMax = rangesMax;
   }
 
-  /** Sets the estimated size of each partition's table. */
-  setTables(tables: ReadonlyMap<number, number>): void {
-    this.#tables = tables;
-    this.totalBytes = tables.values().reduce((sum, bytes) => sum + bytes, 0);
+  /** Estimates the size of each partition's table from its number of keys, and from the size of all tables' pages. */
+  setTables(keyCounts: readonly [partition: number, keys: number][], pageBytes: number, rowBytesMax: number): void {
+    const total = keyCounts.reduce((sum, [, keys]) => sum + keys, 0);
+    const rowBytes = Math.min(rowBytesMax, pageBytes / total);
+    this.#tables = new Map(keyCounts.map(([partition, keys]) => [partition, keys * rowBytes]));
+    this.totalBytes = total * rowBytes;
+    this.#pageBytes = pageBytes / keyCounts.length;
   }
 
   /** Returns the size of a partition's log as a multiple of its table. */
@@ -45,7 +50,9 @@ export class SizePolicy {
 
   isDue(partition: number, logBytes: number, allLogsBytes: number): boolean {
     const share = allLogsBytes >= this.totalBytes * this.#share ? 1 : OWN_SHARE_MAX * this.#share;
-    return logBytes >= this.#rangeBytes * LOG_SHARE_MIN && this.shareOf(partition, logBytes) >= share;
+    // A short log can delete many large values.
+    const isSizable = Math.max(logBytes, this.#pageBytes) >= this.#rangeBytes * LOG_SHARE_MIN;
+    return isSizable && this.shareOf(partition, logBytes) >= share;
   }
 
   /** Returns the number of key ranges in which a partition is expected to be merged. */

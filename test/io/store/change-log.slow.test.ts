@@ -477,6 +477,41 @@ test('S38: by size, a short log does not make large rows pass through the log', 
   t.is(await loggedBytes(site), 0);
 });
 
+test('S38: by size, large rows among as many bytes of small rows force no merge', async (t) => {
+  const { site, write } = await bySize(t, 1, 5000, { logBytes: 2 ** 21 });
+  for (let from = 1; from <= 24; from += 1) {
+    const rows = from % 2 === 1 ? manyRows(80, 100) : manyRows(1, 10_000);
+    const changed = rows.map(([key, value]): Row => [key, value, from + 1]);
+    await write(step(from, changed, { keys: 5000 }));
+  }
+  t.deepEqual(await site.sql('SELECT max(operation) FROM keyval_keys'), ['1']);
+});
+
+test('S38: by size, removing a few large values frees their pages, although the log is short', async (t) => {
+  const { site, write, mergeDue } = await bySize(t, 1, 10);
+  const removals = manyRows(9, 0).map(([key]): Row => [key, '', 0]);
+  await write(step(1, manyRows(10, 100_000), { keys: 10 }));
+  await write(step(2, removals, { keys: 1 }));
+  await mergeDue();
+  t.deepEqual(await site.sql('SELECT count(*) FROM keyval_pieces'), ['1']);
+});
+
+test('S38: by size, a failed commit that only reordered chunks does not make the log count as damaged', async (t) => {
+  const { site, store, database, write, mergeSlice } = await bySize(t, 1, 1000, { logBytes: 2 ** 21 });
+  for (const [index, row] of manyRows(12, 500).reverse().entries()) {
+    await write(step(index + 1, [row], { keys: 1000 }));
+    // The store measures its tables in a slice.
+    if (index === 0) await store.mergeLog(MERGE_BY_SIZE);
+  }
+  const query = database.query.bind(database);
+  database.query = (text, ...values) =>
+    text === 'COMMIT' ? Promise.reject(new Error('no space')) : query(text, ...values);
+  await fails(t, store.mergeLog(MERGE_BY_SIZE), 'transient', /no space/);
+  database.query = query;
+  while ((await mergeSlice()) === 'more');
+  t.deepEqual(await site.sql('SELECT count(*) FROM keyval_keys WHERE length = 500'), ['12']);
+});
+
 test('S38: by size, the log outlasts restarts, and another setting drains it without a write', async (t) => {
   const { site, store } = await withLog(t, MERGE_BY_SIZE);
   const restart = async (previous: StorePort & { close(): Promise<void> }) => {
@@ -634,7 +669,7 @@ test('S1: the store agrees with a Map while random batches use the journal, the 
 });
 
 for (const mode of ['behind', 'through'])
-  test(`S38: killing a process that appends and merges in ${mode} mode loses no committed batch`, async (t) => {
+  test.serial(`S38: killing a process that appends and merges in ${mode} mode loses no committed batch`, async (t) => {
     t.timeout(600_000);
     const [site, random] = [sqliteSiteOf(t), new Prng(3)];
     for (const deferMs of [150, 150, MERGE_BY_SIZE, MERGE_BY_SIZE, 150, MERGE_BY_SIZE, 150]) {
