@@ -12,6 +12,7 @@ import { REPT, WISH } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { hasUnnoticedSilence } from '../peers/dormancy.ts';
 import type { HealthReports } from '../peers/health-reports.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
@@ -80,7 +81,7 @@ export class CommanderDuties {
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);
     // The next commander completes the removal of this node once it holds no more data (H10).
     const isRemovable = clusterMap.members[known.self]?.drainTo != null && isDrained(clusterMap, known.self);
-    if (isRemovable || this.#policy.shouldStepDown) this.#stepDown();
+    if ((isRemovable && !hasUnnoticedSilence(this.#context)) || this.#policy.shouldStepDown) this.#stepDown();
   }
 
   #stepDown(): void {

@@ -13,11 +13,27 @@ import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
 
 /** A peer or commander that is silent for this long may have failed. It leaves time to wake links before an election. */
 const LATE_MS = 250;
+/** A link stays awake for this long after a forwarded request, so that later ones are rejected if it has failed. */
+const FORWARDING_MS = 60_000;
 
 /** Returns true if the peer is a neighbor, or if the cluster map does not allow the link to be dormant. */
 export function isAlwaysWatched({ clusterMap, members }: NodeContext, peer: Peer): boolean {
   if (clusterMap === null || members.self === NO_MEMBER || !peer.isNamed) return true;
   return areNeighbors(clusterMap, members.self, peer.slot) || clusterMap.settings.clusterVersion < VERSION_7;
+}
+
+/**
+ * Returns true if a member has missed a heartbeat, and some members may not have noticed. A commander should then
+ * postpone a planned transfer, because its successor would restart that member's timeout.
+ */
+export function hasUnnoticedSilence({ clusterMap, peers, nowMs }: NodeContext): boolean {
+  if (clusterMap === null) return false;
+  return peers.some(
+    ({ slot, heardAtMs }) =>
+      clusterMap.members[slot]?.health === 'up' &&
+      nowMs - heardAtMs > 1.5 * HEARTBEAT_MS &&
+      clusterMap.members.some((other) => other !== null && !areNeighbors(clusterMap, other.slot, slot)),
+  );
 }
 
 /** Wakes the link that has been dormant the longest, which verifies its connections and measures its round trip. */
@@ -54,6 +70,7 @@ export function updateDormancy(context: NodeContext, peer: Peer): void {
 function isNeededNow({ clusterMap, control, memory, nowMs }: NodeContext, peer: Peer): boolean {
   if (peer.isInUse || peer.control === null || peer.sentMemoryFull !== memory.full) return true;
   if (clusterMap?.members[peer.slot]?.health !== 'up' || nowMs - control.commanderHeardMs >= LATE_MS) return true;
+  if (nowMs - peer.forwardedAtMs < FORWARDING_MS) return true;
   if (control.isLeader || control.commanderAddress === peer.name) return true;
   return control.isVoter(control.nodeId) && control.isVoter(peer.nodeId);
 }

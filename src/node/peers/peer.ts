@@ -99,6 +99,8 @@ export class Peer {
   wokeAtMs: number = Number.NEGATIVE_INFINITY;
   /** Set it when relying on `state`. The next tick then wakes a dormant link until the peer has replied. */
   isInUse = false;
+  /** The monotonic time at which this node last had a client's request to forward to the peer. */
+  forwardedAtMs: number = Number.NEGATIVE_INFINITY;
   /** True if this node needs the peer's heartbeats. */
   isNeeded = true;
   // The flags of the latest heartbeats on the current control connection.

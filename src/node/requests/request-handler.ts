@@ -449,7 +449,7 @@ export class RequestHandler implements FrameHandler {
     if (from.routes || from.peer >= 0 || row.forwarding === 'never') return this.#redirect(partition, from, messageId);
     const peer = members.anyPeerOf(slot);
     if (peer === null) return this.#redirect(partition, from, messageId);
-    peer.isInUse = true;
+    peer.forwardedAtMs = this.#context.nowMs;
     if (!peer.healthy || peer.control === null) {
       const text = `partition ${partition}: its primary ${peer.name} is unreachable: ${peer.reason}`;
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);

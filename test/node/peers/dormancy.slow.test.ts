@@ -1,9 +1,13 @@
 /** Dormant links (H32) in large, idle simulated clusters. */
 import { memberAt } from '../../../src/cluster/electorate.ts';
+import type { Connection } from '../../../src/node/connection/connection.ts';
+import type { Node } from '../../../src/node/node.ts';
 import type { Peer } from '../../../src/node/peers/peer.ts';
+import { GETK } from '../../../src/protocol/opcode.ts';
 import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../../tools/simulate/scenario/wholeness.ts';
+import { Caller } from '../support/caller.ts';
 import { StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const LARGE = { nodes: 12, partitions: 8 };
@@ -67,6 +71,40 @@ scenario('a new commander immediately marks down a member that failed with its p
   t.deepEqual(suspectsOf(c).sort(), failed.map(({ address }) => address).sort());
 });
 
+scenario('a commander that stops does not delay the detection of members that have failed', LARGE, async (t, c) => {
+  await c.sleep(WARM_UP_MS);
+  const commander = commanderOf(c.sim) as Seat;
+  const voters = commander.node?.controlStatus().voters ?? [];
+  const partners = c.map.partitions.flatMap(({ isr }) =>
+    isr.some((slot) => c.map.members[slot]?.address === commander.address) ? isr : [],
+  );
+  const failed = c.seats.filter(
+    ({ address, node }) => !voters.includes(address) && !partners.includes(node?.context.members.self as number),
+  );
+  for (const { process } of failed) process?.pause();
+  await c.sleep(350);
+  c.sim.stopNode(commander);
+  await c.sleep(450);
+  t.deepEqual(new Set(failed.map(({ address }) => memberAt(c.map, address)?.health)), new Set(['down']));
+  t.not(commanderOf(c.sim) ?? commander, commander);
+});
+
+scenario(
+  'links become dormant only after a rolling upgrade',
+  { ...LARGE, nodes: 9, isUpgraded: true },
+  async (t, c) => {
+    const isAnyDormant = () => c.seats.flatMap(peersOf).some(({ isDormant }) => isDormant);
+    for (const seat of c.seats) {
+      t.false(isAnyDormant());
+      await c.stop([seat]);
+      await c.start([seat]);
+      await c.sleep(1000);
+    }
+    await c.until(isAnyDormant);
+    t.deepEqual([...c.logged('peer silent'), ...suspectsOf(c)], []);
+  },
+);
+
 scenario('a new commander marks no healthy member as down on slow links', LARGE, async (t, cluster) => {
   await cluster.sleep(WARM_UP_MS);
   impair(cluster.sim.network, hostPairsOf(cluster.sim), { roundTripMs: 300 });
@@ -97,6 +135,26 @@ scenario('a one-way fault of a dormant link is detected within a timeout of its 
   await cluster.sleep(850);
   t.is(peer.state, 'silent');
   t.deepEqual(suspectsOf(cluster), []);
+});
+
+scenario('a link stays awake between forwarded requests', { ...LARGE, partitions: 1 }, async (t, cluster) => {
+  const linkOf = (seat: Seat) => peersOf(seat).find(({ name }) => name === cluster.primary.address);
+  const commander = commanderOf(cluster.sim);
+  if (commander === cluster.primary) commander.node?.context.control.transferLeadership();
+  await cluster.sleep(WARM_UP_MS);
+  const seat = cluster.seats.find((one) => linkOf(one)?.isDormant) as Seat;
+  await cluster.sim.addClient({}, 0, [seat.address]).client.get('k');
+  const { connections } = seat.node as Node;
+  const connection = connections.of(connections.list().find(({ role }) => role === 'client')?.id ?? 0) as Connection;
+  connection.routes = false;
+  const { frames } = new Caller();
+  frames.write(GETK, 0xffff, Uint8Array.of(0, 0, 4, 0, 0, 0, 1, 107));
+  connection.received(frames.buffer.slice(0, frames.length));
+  t.is(connection.forwards, 1);
+  for (let step = 0; step < 10; step += 1) {
+    await cluster.sleep(200);
+    t.false(linkOf(seat)?.isDormant);
+  }
 });
 
 scenario('dormant connections that a firewall has forgotten are replaced', LARGE, async (t, cluster) => {
