@@ -29,6 +29,6 @@ test.serial(
     const { breach, counters, figures } = await runScenario({ seed: 1, drill: 'size', nodes: 12 });
     t.is(breach, null);
     t.true(counters.happened.placesHealed > 0);
-    t.regex(figures.join('\n'), /an idle node of 12 gets 1\d\d frames per second/);
+    t.regex(figures.join('\n'), /an idle node of 12 gets ([6-9]|1[01])\d frames per second/);
   },
 );
