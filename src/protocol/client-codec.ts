@@ -71,9 +71,10 @@ export const ATTACH_LEASE = 22;
 export const ATTACH_NAME_LENGTH = 26;
 export const ATTACH_NAME = 27;
 export const ATTACH_USER_BYTES = 4;
-/** A client may append a ticket (u64) and, if its first write follows, the milliseconds since its login (u32). */
-export const ATTACH_TICKET_BYTES = 8;
-export const ATTACH_FIRST_BYTES = 12;
+/** A client may append a ticket (epoch u32, time u48) and, if its first write follows, the ticket's age (u32). */
+export const ATTACH_TICKET_TIME = 4;
+export const ATTACH_TICKET_BYTES = 10;
+export const ATTACH_FIRST_BYTES = 14;
 export const SESSION_BYTES = 16;
 
 /** Returns the ID of the user that a node has appended to the ATCH request in `bytes[start, end)`, or NO_USER. */

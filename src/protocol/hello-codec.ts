@@ -20,14 +20,13 @@
  *          nodeId u48 | clusterId text8 ('' if none yet) | address text8 (of the sender) |
  *          from version 5: commander text8 ('' if unknown) | maxLeaseMs u32 (0 if unknown) |
  *          on a relayed connection, in any version: those two fields and relayedBy text8 |
- *          from version 7, optional: relayedBy ('' if direct) | count u16 | (partition u16 | ticket u64) × count
+ *          from version 7, optional: relayedBy ('' if direct) | count u16 | (partition u16 | epoch u32 | time u48) × count
  *   table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
  *
  * In the table, an empty address is an unused member slot, and 0xffff as `self` or `primary` means no member.
  */
 
 import { ByteReader } from '../base/byte-reader.ts';
-import { highU32, lowU32, readBigU64 } from '../base/bytes.ts';
 import { VERSION_5, VERSION_7 } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
@@ -144,7 +143,7 @@ export interface Welcome {
   /** The address of the node that relays this connection. Absent on a direct connection. */
   readonly relayedBy?: string;
   /** The last applied revision of each partition that accepts a pipelined first write (R31). */
-  readonly tickets?: ReadonlyMap<number, bigint>;
+  readonly tickets?: ReadonlyMap<number, Ticket>;
 }
 
 const encoder = new TextEncoder();
@@ -249,6 +248,12 @@ export function decodeProof(bytes: Uint8Array): Proof | null {
   return { proof, called: lenient.decode(bytes.subarray(PROOF_BYTES + 1)) };
 }
 
+/** A primary's epoch and log time, from before a session's first write (R31). */
+export interface Ticket {
+  readonly epoch: number;
+  readonly timeMs: number;
+}
+
 export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
   writer.u16(welcome.version);
   writer.bytes(welcome.incarnation, 0, INCARNATION_BYTES);
@@ -264,8 +269,8 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
     if (welcome.tickets?.size) writer.u16(welcome.tickets.size);
     for (const [partition, ticket] of welcome.tickets ?? []) {
       writer.u16(partition);
-      writer.u32(highU32(ticket));
-      writer.u32(lowU32(ticket));
+      writer.u32(ticket.epoch);
+      writer.u48(ticket.timeMs);
     }
     return;
   }
@@ -296,9 +301,9 @@ export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome 
   const mayHaveTickets = welcome.version >= VERSION_7;
   const relayedBy = (mayBeRelayed || mayHaveTickets) && !reader.isAtEnd ? reader.text() : null;
   const relay = mayBeRelayed && relayedBy !== null && (relayedBy !== '' || reader.isAtEnd) ? { relayedBy } : {};
-  const tickets = new Map<number, bigint>();
+  const tickets = new Map<number, Ticket>();
   for (let left = mayHaveTickets && !reader.isAtEnd ? reader.u16() : 0; left > 0; left -= 1)
-    tickets.set(reader.u16(), readBigU64(reader.bytes(8), 0));
+    tickets.set(reader.u16(), { epoch: reader.u32(), timeMs: reader.u48() });
   return { ...welcome, ...(isOld ? {} : additions), ...relay, ...(tickets.size > 0 && { tickets }) };
 }
 

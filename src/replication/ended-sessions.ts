@@ -11,25 +11,27 @@ export const ENDED_SESSIONS_MIN = 1024;
 export class EndedSessions {
   #newer: number[] = [];
   #older: number[] = [];
-  #olderUntil = 0n;
-  #completeFrom = 0n;
+  #latestMs = -1;
+  #olderUntilMs = -1;
+  #forgottenUntilMs = -1;
 
-  /** Records the end of a session while `applied` is the revision of the last applied entry. */
-  add(session: Uint8Array, applied: bigint): void {
+  /** Records the end of a session at the log time `timeMs`. */
+  add(session: Uint8Array, timeMs: number): void {
+    this.#latestMs = Math.max(this.#latestMs, timeMs);
     if (this.#newer.push(hashBytes(session, 0, SESSION_BYTES)) < ENDED_SESSIONS_MIN) return;
-    this.forgetBefore(this.#olderUntil);
+    this.forgetUntil(this.#olderUntilMs);
     this.#older = this.#newer;
-    this.#olderUntil = applied + 1n;
+    this.#olderUntilMs = this.#latestMs;
     this.#newer = [];
   }
 
-  forgetBefore(revision: bigint): void {
-    if (revision > this.#completeFrom) this.#completeFrom = revision;
+  forgetUntil(timeMs: number): void {
+    this.#forgottenUntilMs = Math.max(this.#forgottenUntilMs, timeMs);
   }
 
-  /** Returns false only if the session has certainly not ended after `revision`. */
-  mayHaveEnded(session: Uint8Array, revision: bigint): boolean {
+  /** Returns false only if the session has certainly not ended at the log time `sinceMs` or later. */
+  mayHaveEnded(session: Uint8Array, sinceMs: number): boolean {
     const hash = hashBytes(session, 0, SESSION_BYTES);
-    return revision < this.#completeFrom || this.#newer.includes(hash) || this.#older.includes(hash);
+    return sinceMs <= this.#forgottenUntilMs || this.#newer.includes(hash) || this.#older.includes(hash);
   }
 }

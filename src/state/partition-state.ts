@@ -178,7 +178,7 @@ export class PartitionState {
     this.entry.epoch = epoch;
     this.entry.operation = operation;
     this.entry.timeMs = timeMs;
-    this.endedSessions.forgetBefore(this.appliedRevision);
+    this.endedSessions.forgetUntil(timeMs);
   }
 
   #dispatch(kind: number): void {
@@ -353,7 +353,7 @@ export class PartitionState {
   #detach(): void {
     const attachment = this.#referencedAttachment();
     if (attachment === null) return;
-    this.endedSessions.add(sessionBytes(attachment.session), this.appliedRevision);
+    this.endedSessions.add(sessionBytes(attachment.session), this.appliedTimeMs);
     this.lockEntries.detach(attachment);
     this.attachments.remove(attachment.slot);
   }

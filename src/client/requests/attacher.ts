@@ -3,7 +3,8 @@
  * most one attach request (ATCH) per partition is in flight.
  */
 
-import { concatBytes, viewOf, writeU16, writeU32 } from '../../base/bytes.ts';
+import { concatBytes, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { CLOCK_DRIFT } from '../../base/clock-drift.ts';
 import type { Clock } from '../../base/ports.ts';
 import { VERSION_7 } from '../../base/versions.ts';
 import { KeyvalError, reasonOf } from '../../errors.ts';
@@ -18,9 +19,6 @@ import type { Session } from './session.ts';
 
 /** The minimum timeout of an attach request. If the session's lease is longer, the lease is used as the timeout. */
 const ATTACH_TIMEOUT_MS = 5000;
-
-/** Replicas remember a limited number of ended sessions, so an old ticket could leave a first write in doubt. */
-const TICKET_AGE_MS_MAX = 60_000;
 
 export interface AttachListener {
   attached(): void;
@@ -48,13 +46,24 @@ export class Attacher {
   }
 
   /** Makes `write` the partition's first write and returns true, if it may directly follow the attach request. */
-  tryPipeline(write: Operation, { tickets, welcomedAtMs, clusterId }: NodeLink, nowMs: number): boolean {
+  tryPipeline(
+    write: Operation,
+    { tickets, welcomedAtMs, lastReceivedAtMs, clusterId }: NodeLink,
+    nowMs: number,
+  ): boolean {
     const { leaseMs, leaseLimitMs, ordersAmbiguousWrites, pauses } = this.#session;
     const attachment = this.#session.at(write.partition);
-    const ticket = tickets?.get(write.partition);
-    if (ticket === undefined || nowMs - welcomedAtMs > TICKET_AGE_MS_MAX || pauses.resumedAtMs > welcomedAtMs)
-      return false;
+    const issued = tickets?.get(write.partition);
+    // Like any write, it is not risked on a connection that may have died during a pause or a lease of silence (R22).
+    if (issued === undefined || nowMs - lastReceivedAtMs > leaseMs || pauses.resumedAtMs > welcomedAtMs) return false;
     if (attachment.hasRequested || write.isLarge || leaseMs > leaseLimitMs || ordersAmbiguousWrites) return false;
+    const elapsedMs = Math.max(0, nowMs - welcomedAtMs);
+    // The primary accepts a time from the last lease, but none in its future.
+    const ageMs = (elapsedMs - Math.min(elapsedMs * CLOCK_DRIFT, leaseMs / 2)) >>> 0;
+    const ticket = new Uint8Array(codec.ATTACH_FIRST_BYTES);
+    writeU32(ticket, 0, issued.epoch);
+    writeU48(ticket, codec.ATTACH_TICKET_TIME, issued.timeMs + ageMs);
+    writeU32(ticket, codec.ATTACH_TICKET_BYTES, ageMs);
     attachment.first = { write, clusterId, ticket, mayBeAppended: true };
     write.attachEpoch = PENDING_EPOCH;
     write.sequence = attachment.takeSequence();
@@ -94,6 +103,7 @@ export class Attacher {
       if (first !== null && error.code === 'KV_NO_SESSION') {
         first.ticket = null;
         first.mayBeAppended = hasRequested;
+        link.tickets = undefined; // Each further rejection would cost a round trip.
         return listener.attached();
       }
       const reason = reasonOf(error);
@@ -116,11 +126,8 @@ export class Attacher {
     request.shape = Shape.revision;
     request.link = link;
     request.body = attachBody(this.#session.id, partition, leaseMs, this.#name);
-    if (first === null || first.ticket === null) return request;
-    const tail = new Uint8Array(hasRequested ? codec.ATTACH_TICKET_BYTES : codec.ATTACH_FIRST_BYTES);
-    viewOf(tail).setBigUint64(0, first.ticket);
-    if (!hasRequested) writeU32(tail, codec.ATTACH_TICKET_BYTES, this.#clock.monotonicMs() - link.welcomedAtMs);
-    request.body = concatBytes(request.body, tail);
+    const ticket = hasRequested ? first?.ticket?.subarray(0, codec.ATTACH_TICKET_BYTES) : first?.ticket;
+    if (ticket) request.body = concatBytes(request.body, ticket);
     return request;
   }
 

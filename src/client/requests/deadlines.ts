@@ -4,7 +4,7 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError } from '../../errors.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { OUTAGE_MS } from './availability.ts';
 import type { RequestParts } from './dispatcher.ts';
@@ -231,6 +231,8 @@ export class Deadlines {
     const { endings } = this.#parts;
     if (operation.row.mutates) return endings.rejectUnknown(operation, why);
     const { lastError } = operation;
+    // A stalled store has the same error whether or not a retry happens to be in flight.
+    if (lastError !== null && hasReason(lastError, 'store-stall')) return endings.reject(operation, lastError);
     const before = lastError === null ? '' : `; previous error: ${lastError.code}, ${lastError.message}`;
     endings.reject(operation, new KeyvalError('KV_DEADLINE', `${why}${before}`, { cause: lastError }));
   }

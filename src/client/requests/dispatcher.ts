@@ -424,7 +424,7 @@ export class Dispatcher implements LinkOwner {
     return changed;
   }
 
-  /** A replica that is rebuilt or moved cannot check earlier tickets, which could leave a first write in doubt (R31). */
+  /** After a failure, first writes wait for their attachment, so that they fail definitely in an outage (R31). */
   #dropTickets(): void {
     for (const link of this.#links) link.tickets = undefined;
   }

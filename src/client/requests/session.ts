@@ -20,7 +20,7 @@ export interface FirstWrite {
   readonly write: Operation;
   readonly clusterId: string;
   /** Null once a primary has rejected the ticket, so that the write does not belong to the next attachment. */
-  ticket: bigint | null;
+  ticket: Uint8Array | null;
   /** False if the primary has rejected the attach request that preceded the write. */
   mayBeAppended: boolean;
 }

@@ -88,8 +88,6 @@ export class Connection implements ChannelHandler, Sharer {
   /** Null until the user's permissions have rejected a write. */
   forbiddenWrites: ForbiddenWrites | null = null;
   pendingAttachment: PendingAttachment | null = null;
-  /** When the login succeeded, in monotonic milliseconds. */
-  welcomedAtMs = 0;
   /** The index of the peer if this connection is a link to another node, otherwise −1. */
   peer = -1;
   /** The name shown in connection listings. */

@@ -11,7 +11,7 @@ import { IN_PROCESS } from '../../base/ports.ts';
 import { VERSION_5, VERSION_7 } from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
-import { decodeHello, type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
+import { decodeHello, type Hello, HelloFlag, Role, type Ticket, type Welcome } from '../../protocol/hello-codec.ts';
 import {
   CLIENT_FRAME_LENGTH_MAX,
   LOGIN_FRAME_LENGTH_MAX,
@@ -175,7 +175,6 @@ export class LoginHandler implements FrameHandler {
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
     const tickets = connection.routes && version >= VERSION_7 ? { tickets: issueTickets(this.#context) } : {};
-    connection.welcomedAtMs = this.#context.nowMs;
     callee.welcome(
       { version, incarnation, table, nodeId, clusterId, address, commander, maxLeaseMs, ...tickets },
       connection.frames,
@@ -293,13 +292,18 @@ export class LoginHandler implements FrameHandler {
   }
 }
 
+/** Limits the cost of a login to a node with very many partitions. */
+const TICKETS_MAX = 256;
+
 /** Returns the tickets for first writes (R31). A follower that is catching up could not check one after a failover. */
-function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, bigint> {
-  const tickets = new Map<number, bigint>();
+function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, Ticket> {
+  const tickets = new Map<number, Ticket>();
   if ((clusterMap?.settings.clusterVersion ?? 0) < VERSION_7) return tickets;
-  for (const one of primaries)
+  for (const one of primaries) {
     if (one?.writable && one.primary.followers.every(({ mustHold }) => mustHold))
-      tickets.set(one.id, one.state.appliedRevision);
+      tickets.set(one.id, { epoch: one.epoch, timeMs: one.logTimeMs() });
+    if (tickets.size === TICKETS_MAX) break;
+  }
   return tickets;
 }
 

@@ -121,8 +121,7 @@ export class PartitionSessions {
     const slot = this.#attachments.findSession(session, 0);
     if (slot === NONE) {
       // The attach request and the first write may be in the log, or still on another connection (R31).
-      const { state } = this.#partition;
-      state.endedSessions.add(session, state.appliedRevision);
+      this.#partition.state.endedSessions.add(session, this.#partition.logTimeMs());
       if (this.#opening.has(hexOf(session))) this.#opening.set(hexOf(session), true);
     }
     if (slot === NONE || this.#attachments.renewals.isEnding(slot)) return true;

@@ -2,9 +2,12 @@
  * Lets a client send its first write directly after its ATCH request, so that both entries commit together (R31).
  *
  * A delayed ATCH must not revive an ended session for that write, and a retry must not move the write to a second
- * attachment. Until the client knows its attachment, each ATCH therefore has a *ticket*, which is a revision from before
+ * attachment. Until the client knows its attachment, each ATCH therefore has a *ticket*, which is a log time from before
  * the first attempt. A primary attaches the session only if it has applied every later entry, and none has ended the
- * session. All attempts thus share one attachment, where R22 deduplicates them. This relies on no clock.
+ * session. All attempts thus share one attachment, where R22 deduplicates them.
+ *
+ * The client adds the time since its login to the ticket, so that a retry does not depend on what happened before the
+ * write. Safety relies on no clock, because the issuer rejects a pipelined attempt whose ticket is in its future.
  *
  *   - After an expiry, a close, a later snapshot or a restart from the store, the ticket is rejected. The client treats
  *     that as a lost session (R24).
@@ -15,7 +18,7 @@
  *   - The reply to the ATCH precedes any grant, so a lease still counts from the ATCH (L4). If that reply is late, the
  *     client renews and requests the grant again. Later writes and cancellations wait for the reply (R29, L5).
  */
-import { highU32, readBigU64, readU32, writeU32 } from '../../base/bytes.ts';
+import { readU32, readU48, writeU32 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { PENDING_EPOCH, WRITE_ATTACH_EPOCH, WRITE_ATTACH_OPERATION } from '../../protocol/write.ts';
 import type { Connection, PendingAttachment } from '../connection/connection.ts';
@@ -25,24 +28,27 @@ import { lacksFollower } from './session-requests.ts';
 
 /** Returns whether the primary may append the ATCH request `body`, whose ticket starts at offset `at`. */
 export function acceptsTicket(
-  { clusterMap, members, nowMs }: NodeContext,
-  { id, epoch, state, lease, primary }: PartitionPrimary,
-  from: Connection,
+  { clusterMap, members }: NodeContext,
+  partition: PartitionPrimary,
   body: Uint8Array,
   at: number,
 ): boolean {
-  const ticket = readBigU64(body, at);
+  const { id, epoch, state, lease, primary } = partition;
+  const ticketEpoch = readU32(body, at);
+  let sinceMs = readU48(body, at + codec.ATTACH_TICKET_TIME);
   const session = body.subarray(codec.ATTACH_SESSION);
   const slot = state.attachments.findSession(session, 0);
   if (body.length - at === codec.ATTACH_FIRST_BYTES) {
     // A write that is unlikely to commit stays out of the log, so that its failure is definite.
     if (!lease.holds || lacksFollower(members, primary)) return false;
-    const delayMs = nowMs - from.welcomedAtMs - readU32(body, at + codec.ATTACH_TICKET_BYTES);
-    if (slot >= 0 || highU32(ticket) !== epoch || delayMs > readU32(body, codec.ATTACH_LEASE)) return false;
+    const delayMs = partition.logTimeMs() - sinceMs;
+    if (slot >= 0 || ticketEpoch !== epoch || delayMs < 0 || delayMs > readU32(body, codec.ATTACH_LEASE)) return false;
+    // If the client's clock is fast, a retry may have overtaken this attempt at any time since the login.
+    sinceMs -= readU32(body, at + codec.ATTACH_TICKET_BYTES);
   }
   if (slot >= 0) return !state.attachments.renewals.isEnding(slot);
-  const isInHistory = highU32(ticket) >= (clusterMap?.partitions[id]?.firstEpoch ?? 0) && highU32(ticket) <= epoch;
-  return isInHistory && !state.endedSessions.mayHaveEnded(session, ticket);
+  const isInHistory = ticketEpoch >= (clusterMap?.partitions[id]?.firstEpoch ?? 0) && ticketEpoch <= epoch;
+  return isInHistory && !state.endedSessions.mayHaveEnded(session, sinceMs);
 }
 
 /**

@@ -343,11 +343,7 @@ export class RequestHandler implements FrameHandler {
     const body = withUser(this.#context, from, bytes.subarray(start, hasTicket ? end - excess : end));
     if (primary === null) return this.#forwardOrRedirect(partition, op.ATCH, from, messageId, body, 0, body.length);
     const ticketAt = codec.ATTACH_NAME + nameLength;
-    if (
-      hasTicket &&
-      primary.writable &&
-      !acceptsTicket(this.#context, primary, from, bytes.subarray(start, end), ticketAt)
-    )
+    if (hasTicket && primary.writable && !acceptsTicket(this.#context, primary, bytes.subarray(start, end), ticketAt))
       return replyFail(from, messageId, 'KV_NO_SESSION', 'the ticket is out of date; attach without it');
     if (!this.#host.dataPlane.leaseBounds.admitsAttach(primary, leaseMs, bytes, start))
       return this.#waitForBound(partition, op.ATCH, from, messageId, bytes.slice(start, end));

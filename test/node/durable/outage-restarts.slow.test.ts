@@ -20,7 +20,7 @@ async function checkReads(t: ExecutionContext, { client }: StoredCluster): Promi
   t.is(await client.get('unchanged'), 'old');
   t.is(await client.get('never written'), null);
   t.is(await client.withLock('unchanged', ({ value }) => value), 'old');
-  for (const key of CHANGED_KEYS) await t.throwsAsync(client.get(key, { timeoutMs: 2000 }), STALLED, key);
+  for (const key of CHANGED_KEYS) await t.throwsAsync(client.get(key, { timeoutMs: 500 }), STALLED, key);
 }
 
 scenario(

@@ -23,7 +23,7 @@ async function connected(c: StoredCluster, leaseMs = 10_000, relay?: string): Pr
 }
 
 /** Breaks the connection on which the client sends next, and delivers those bytes after `ms`. */
-function delayNextBytes({ sim: { network } }: StoredCluster, { process }: SimClient, ms: number): void {
+function delayNextBytes({ sim: { network } }: StoredCluster, { process }: SimClient, ms: number): undefined {
   const { delayOf } = network;
   network.delayOf = (end): number => {
     if (end.process !== process) return 0;
@@ -42,25 +42,25 @@ function loseReplies({ seats, sim: { network } }: StoredCluster, { process }: Si
   };
 }
 
-function forgetEndedSessions(c: StoredCluster): void {
-  const { endedSessions, appliedRevision } = stateOf(c.primary);
-  for (let count = 0; count < 2 * ENDED_SESSIONS_MIN; count += 1)
-    endedSessions.add(new Uint8Array(16), appliedRevision);
+function forgetEndedSessions(c: StoredCluster, seat = c.primary): void {
+  const { endedSessions, appliedTimeMs } = stateOf(seat);
+  for (let count = 0; count < 2 * ENDED_SESSIONS_MIN; count += 1) endedSessions.add(new Uint8Array(16), appliedTimeMs);
 }
 
 scenario(
   'a new client needs 5 round trips for a put or lock, 2 for each further partition and 1 to close',
-  { ...FAR, partitions: 4 },
+  { ...FAR, partitions: 4, hasExactClocks: true },
   async (t, c) => {
     const roundTrips = async (call: () => Promise<unknown>): Promise<number> => {
       const { code, ms } = await timed(c, call);
       t.is(code, 'ok');
       return Math.round(ms / 10);
     };
-    await c.client.lock('raises the lease bound');
+    t.true((await roundTrips(() => c.sim.addClient().client.lock('raises the lease bound'))) <= 7);
     t.is(await roundTrips(() => c.sim.addClient().client.lock('job')), 5);
     const { client } = c.sim.addClient();
     t.is(await roundTrips(() => client.put('a', '1')), 5);
+    await c.sleep(61_000);
     for (const key of 'bcdefgh') t.is(await roundTrips(() => client.put(key, '1')), 2);
     t.is(client.dispatcher.session.attached().length, 4);
     t.is(await roundTrips(() => client.close()), 1);
@@ -80,7 +80,6 @@ scenario('a delayed first write has no second effect, whatever has happened to i
   };
   for (const isRelayed of [false, true])
     for (const [name, event] of Object.entries(events)) {
-      await c.client.put('advances the revision', '');
       const sender = await connected(c, 10_000, isRelayed ? c.backups[0].address : undefined);
       const key = `${name} ${isRelayed}`;
       delayNextBytes(c, sender, 1000);
@@ -146,6 +145,7 @@ scenario(
   async (t, c) => {
     for (const event of [() => undefined, () => forgetEndedSessions(c), () => c.sim.crashNode(c.primary, true)]) {
       const { client } = await connected(c);
+      await c.client.put('advances the log time', '');
       event();
       const revisions = await Promise.all([...'abab'].map((key) => client.put(key, '1')));
       t.deepEqual(
@@ -155,6 +155,45 @@ scenario(
     }
   },
 );
+
+scenario(
+  'a first write survives a failover to replicas that have forgotten the time of the login',
+  {},
+  async (t, c) => {
+    const { client } = await connected(c);
+    await c.client.put('advances the log time', '');
+    await c.sleep(500);
+    for (const seat of c.backups) forgetEndedSessions(c, seat);
+    c.sim.crashNode(c.primary, true);
+    const write = client.incr('a');
+    t.not(client.dispatcher.session.at(0).first, null);
+    t.is(Number(await write), 1);
+  },
+);
+
+scenario(
+  "a first write takes effect once if the client's clock is fast and its session is forgotten",
+  {},
+  async (t, c) => {
+    for (const key of ['lost reply', 'delayed']) {
+      const sender = await connected(c, 1000);
+      for (const link of sender.client.dispatcher.router.links) link.welcomedAtMs -= 3000;
+      const resume = key === 'delayed' ? delayNextBytes(c, sender, 3200) : loseReplies(c, sender);
+      const write = sender.client.incr(key).then(() => sender.client.close());
+      t.not(sender.client.dispatcher.session.at(0).first, null, key);
+      await c.sleep(2000);
+      forgetEndedSessions(c);
+      resume?.();
+      await Promise.all([write, c.sleep(1500)]);
+      t.is(await c.client.get(key), '1', key);
+    }
+  },
+);
+
+scenario('a login reply has at most 256 tickets', { nodes: 1, partitions: 512 }, async (t, c) => {
+  const { client } = await connected(c);
+  t.is(client.dispatcher.router.links[0]?.tickets?.size, 256);
+});
 
 scenario('a first lock is free after an abort or a close that precedes its grant', FAR, async (t, c) => {
   await c.client.lock('raises the lease bound');

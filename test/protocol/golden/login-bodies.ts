@@ -58,8 +58,9 @@ export const proof: BodyCodec = {
 
 export const welcome: BodyCodec = {
   read: (body) => {
-    const { table: routes, incarnation, proof: own, tickets: _, ...others } = login.decodeWelcome(body);
-    return { ...others, incarnation: hex(incarnation), proof: hex(own), ...shownTable(routes) };
+    const { table: routes, incarnation, proof: own, tickets, ...others } = login.decodeWelcome(body);
+    const shown = tickets && { tickets: JSON.stringify([...tickets]) };
+    return { ...others, incarnation: hex(incarnation), proof: hex(own), ...shownTable(routes), ...shown };
   },
   write: (writer, fields) =>
     login.encodeWelcome(writer, {
@@ -72,6 +73,7 @@ export const welcome: BodyCodec = {
       address: textOf(fields, 'address'),
       ...(fields.commander === undefined ? {} : { commander: textOf(fields, 'commander') }),
       ...(fields.maxLeaseMs === undefined ? {} : { maxLeaseMs: numberOf(fields, 'maxLeaseMs') }),
+      ...(fields.tickets === undefined ? {} : { tickets: new Map(JSON.parse(textOf(fields, 'tickets'))) }),
     }),
 };
 
