@@ -13,6 +13,8 @@ import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
 
 /** A peer or commander that is silent for this long may have failed. It leaves time to wake links before an election. */
 const LATE_MS = 250;
+/** A silence of this length means that one heartbeat is missing. */
+const MISSED_MS: number = 1.5 * HEARTBEAT_MS;
 /** A link stays awake for this long after a forwarded request, so that later ones are rejected if it has failed. */
 const FORWARDING_MS = 60_000;
 
@@ -31,7 +33,7 @@ export function hasUnnoticedSilence({ clusterMap, peers, nowMs }: NodeContext): 
   return peers.some(
     ({ slot, heardAtMs }) =>
       clusterMap.members[slot]?.health === 'up' &&
-      nowMs - heardAtMs > 1.5 * HEARTBEAT_MS &&
+      nowMs - heardAtMs > MISSED_MS &&
       clusterMap.members.some((other) => other !== null && !areNeighbors(clusterMap, other.slot, slot)),
   );
 }
@@ -69,10 +71,19 @@ export function updateDormancy(context: NodeContext, peer: Peer): void {
 
 function isNeededNow({ clusterMap, control, memory, nowMs }: NodeContext, peer: Peer): boolean {
   if (peer.isInUse || peer.control === null || peer.sentMemoryFull !== memory.full) return true;
-  if (clusterMap?.members[peer.slot]?.health !== 'up' || nowMs - control.commanderHeardMs >= LATE_MS) return true;
+  if (clusterMap?.members[peer.slot]?.health !== 'up') return true;
+  if (nowMs - control.commanderHeardMs >= wakeAfterMs(control, peer)) return true;
   if (nowMs - peer.forwardedAtMs < FORWARDING_MS) return true;
   if (control.isLeader || control.commanderAddress === peer.name) return true;
   return control.isVoter(control.nodeId) && control.isVoter(peer.nodeId);
+}
+
+/**
+ * Returns the commander's silence that wakes the link. Its possible successors start sooner, because they cannot
+ * distinguish a member that pauses before the link wakes from one that has failed with the commander.
+ */
+function wakeAfterMs(control: NodeContext['control'], peer: Peer): number {
+  return control.isVoter(control.nodeId) || control.isVoter(peer.nodeId) ? MISSED_MS : LATE_MS;
 }
 
 /** Returns true if both connections have worked since the link was last dormant, and its round trip is known. */
@@ -90,5 +101,6 @@ function timeoutStartMs({ control, peers, nowMs }: NodeContext, peer: Peer): num
   const commander = peers.find(({ name }) => name === control.commanderAddress);
   const roundTripMs = Math.max(peer.roundTrips.typicalMs, commander?.roundTrips.typicalMs ?? 0);
   const silentMs = nowMs - control.commanderHeardMs;
-  return nowMs + roundTripMs - (silentMs < LATE_MS ? 0 : Math.min(silentMs, LATE_MS + HEARTBEAT_MS));
+  const lateMs = wakeAfterMs(control, peer);
+  return nowMs + roundTripMs - (silentMs < lateMs ? 0 : Math.min(silentMs, lateMs + HEARTBEAT_MS));
 }

@@ -71,6 +71,23 @@ scenario('a new commander immediately marks down a member that failed with its p
   t.deepEqual(suspectsOf(c).sort(), failed.map(({ address }) => address).sort());
 });
 
+scenario('a new commander does not mark down members that pause during its election', LARGE, async (t, c) => {
+  await c.sleep(WARM_UP_MS);
+  const commander = commanderOf(c.sim) as Seat;
+  const voters = commander.node?.controlStatus().voters ?? [];
+  const paused = c.seats.filter(({ address }) => !voters.includes(address));
+  const { control } = ((paused[0] as Seat).node as Node).context;
+  const { commanderHeardMs } = control;
+  while (control.commanderHeardMs === commanderHeardMs) await c.sleep(1);
+  commander.process?.pause();
+  await c.sleep(260);
+  for (const { process } of paused) process?.pause();
+  await c.sleep(470);
+  for (const { process } of paused) process?.resume(true);
+  await c.sleep(1000);
+  t.deepEqual(new Set(c.logged('member down').map(({ address }) => address)), new Set([commander.address]));
+});
+
 scenario('a commander that stops does not delay the detection of members that have failed', LARGE, async (t, c) => {
   await c.sleep(WARM_UP_MS);
   const commander = commanderOf(c.sim) as Seat;
