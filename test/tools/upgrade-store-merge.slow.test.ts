@@ -56,7 +56,7 @@ needs('git-history')(
     await cluster.kill();
     await cluster.start();
     await using afterKill = await cluster.connect(PATIENT);
-    t.deepEqual(await read(afterKill, KEYS), expected);
+    t.deepEqual(Object.fromEntries(await read(afterKill, KEYS)), Object.fromEntries(expected));
     await afterKill.put(keyOf(1), 'last');
     expected.set(keyOf(1), 'last');
     await afterKill.close();
@@ -71,11 +71,11 @@ needs('git-history')(
     const target = await readyNode(t);
     await runKeyval(['restore', file], [target.address]);
     await using restored = await target.client({ timeoutMs: WAIT.timeoutMs });
-    t.deepEqual(await read(restored, KEYS), expected);
+    t.deepEqual(Object.fromEntries(await read(restored, KEYS)), Object.fromEntries(expected));
 
     await cluster.start();
     await using afterStop = await cluster.connect(PATIENT);
-    t.deepEqual(await read(afterStop, KEYS), expected);
+    t.deepEqual(Object.fromEntries(await read(afterStop, KEYS)), Object.fromEntries(expected));
     // SQL readers get current tables back without a further write.
     await afterStop.admin().changeSettings({ storeMergeMs: 0 });
     await until(() => !store.hasChangeLog(cluster), { ...WAIT, goal: 'the logs are merged' });
