@@ -22,11 +22,11 @@ import {
 import { operationOfEntry, WriteKind } from '../protocol/operations.ts';
 import { fenceEpoch, fenceLength, fenceLocksIn, fenceOperation, uploadIn, WriteFlag } from '../protocol/write.ts';
 import { type Attachment, Attachments, sessionBytes } from '../replication/attachments.ts';
-import { EndedSessions } from '../replication/ended-sessions.ts';
 import { EntryKind } from '../replication/entry-kind.ts';
 import * as layout from '../replication/entry-layout.ts';
 import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../replication/outcomes.ts';
 import type { ReplicationLog } from '../replication/replication-log.ts';
+import { EndedSessions } from './ended-sessions.ts';
 import { EntryView } from './entry-view.ts';
 import { FeedBudget } from './feeds/feed-budget.ts';
 import { FeedTable } from './feeds/feed-table.ts';

@@ -1,5 +1,5 @@
 /** R22, R31: a session's first write is pipelined after its attach request. */
-import { ENDED_SESSIONS_MIN } from '../../../src/replication/ended-sessions.ts';
+import { ENDED_SESSIONS_MIN } from '../../../src/state/ended-sessions.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { timed } from '../../client/support/outages.ts';
 import { handOver, rebuild, stateOf } from '../support/coordination.ts';
