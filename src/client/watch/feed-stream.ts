@@ -81,6 +81,8 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     const { timeoutMs = parts.timeoutMs, signal } = options;
     if (!(timeoutMs > 0)) throw usage(`timeoutMs must be greater than 0, got ${timeoutMs}`);
     this.parts = parts;
+    // Logging a stream must not print the client's internals, which include its session ID.
+    Object.defineProperties(this, { parts: { enumerable: false }, poller: { enumerable: false } });
     this.#backoff = new Backoff(RETRY_BACKOFF, parts.dispatcher.ports.random);
     this.#words = parts.range.isChannel ? WORDS.channels : WORDS.keys;
     this.#startTimeoutMs = timeoutMs;

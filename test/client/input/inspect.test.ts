@@ -1,4 +1,4 @@
-// What `console.log` shows of locks.
+// What `console.log` shows of locks and streams.
 import { inspect } from 'node:util';
 import test from 'ava';
 import type { Client } from '../../../src/index.ts';
@@ -25,4 +25,12 @@ test('inspecting a lock group shows each of its locks', async (t) => {
   await using group = await kv.lock(['one', 'two']);
   const texts = group.locks.map((lock) => inspect(lock, oneLine));
   t.is(inspect(group, { ...oneLine, compact: 9 }), `LockGroup { held: true, locks: [ ${texts.join(', ')} ] }`);
+});
+
+test("inspecting or serializing a watch or a subscription omits the client's internals", async (t) => {
+  await using watch = kv.watch({ prefix: 'shown/' });
+  await using subscription = await kv.subscribe('shown');
+  await watch[Symbol.asyncIterator]().next();
+  for (const stream of [watch, subscription])
+    t.notRegex(inspect(stream, { depth: 12 }) + JSON.stringify(stream), /dispatcher|session/i);
 });
