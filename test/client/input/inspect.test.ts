@@ -29,7 +29,7 @@ test('inspecting a lock group shows each of its locks', async (t) => {
 
 test("inspecting or serializing a watch or a subscription omits the client's internals", async (t) => {
   await using watch = kv.watch({ prefix: 'shown/' });
-  await using subscription = await kv.subscribe('shown');
+  await using subscription = await kv.subscribe({ channel: 'shown' });
   await watch[Symbol.asyncIterator]().next();
   for (const stream of [watch, subscription])
     t.notRegex(inspect(stream, { depth: 12 }) + JSON.stringify(stream), /dispatcher|session/i);
