@@ -142,7 +142,7 @@ export interface Welcome {
   readonly maxLeaseMs?: number;
   /** The address of the node that relays this connection. Absent on a direct connection. */
   readonly relayedBy?: string;
-  /** The last applied revision of each partition that accepts a pipelined first write (R31). */
+  /** The ticket of each partition that accepts a pipelined first write (R31). */
   readonly tickets?: ReadonlyMap<number, Ticket>;
 }
 

@@ -131,9 +131,12 @@ export class Retries {
     const { partition } = operation;
     if (session.at(partition).is(operation.attachEpoch, operation.attachOperation))
       this.#parts.attachmentLost(partition, error.message);
-    if (operation.attachEpoch !== PENDING_EPOCH) operation.lastError = error;
-    if (operation.opcode === op.CNCL || operation.opcode === op.WANT || this.startOver(operation))
-      this.#retryLater(operation);
+    const isFirstWrite = operation.attachEpoch === PENDING_EPOCH;
+    if (!isFirstWrite) operation.lastError = error;
+    if (operation.opcode !== op.CNCL && operation.opcode !== op.WANT && !this.startOver(operation)) return;
+    this.#retryLater(operation);
+    // A rejected ticket needs no backoff, because the write is pipelined only once (R31).
+    if (isFirstWrite) this.#parts.waiting.wake([operation]);
   }
 
   /**
