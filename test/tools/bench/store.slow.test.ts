@@ -39,7 +39,9 @@ needs(
   t.notRegex(stdout, /NaN|∞/);
   const rows = rowsOf('measure');
   t.is(rows.length, 39);
-  for (const row of rows) t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/, stdout);
+  // These rounds can end before a store writes, and there is no ratio to zero bytes.
+  for (const row of rows.filter((one) => !/ bytes .*\| +0\.000 \| +none \|$/.test(one)))
+    t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/, stdout);
 });
 
 needs('linux')('the store benchmark reports which required programs are missing', async (t) => {

@@ -101,6 +101,7 @@ function whyMissing(requirement: Requirement): string | null {
 
 /** Formats a row: the medians of keyval and of the other system, and the median and range of their ratios. */
 function cellsOf([measure, keyval, reference, referenceFigures]: Comparison): string[] {
-  const ratios = spreadText(spreadOf(ratiosOf(keyval, referenceFigures)));
+  // A round that is shorter than the stores' delay may write no bytes.
+  const ratios = referenceFigures.includes(0) ? 'none' : spreadText(spreadOf(ratiosOf(keyval, referenceFigures)));
   return [measure, digits(medianOf(keyval)), reference, digits(medianOf(referenceFigures)), ratios];
 }

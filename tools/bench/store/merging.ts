@@ -2,7 +2,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import { runLoops } from '../../load.ts';
-import { diskBytesWritten, processCpuMs } from '../../proc.ts';
+import { processCpuMs } from '../../proc.ts';
 import { alternate } from '../sampling.ts';
 import type { Comparison, Measurement, Row } from './comparison.ts';
 import { chargeForGrowth, estimateMergeCost, type FullCost, measureCycle, watchCycle } from './cycles.ts';
@@ -103,32 +103,22 @@ export async function compareSizes(settings: WriteSettings): Promise<Row[]> {
   ];
 }
 
-/** Compares the merge settings where a log gains least. The bytes include a graceful stop, which merges the entire log. */
+/** Compares the merge settings where a log gains least: on few keys, and on large values. */
 export async function compareSmallStores({ folder, port, rounds, rates, windowMs }: WriteSettings): Promise<Row[]> {
   const data = new DataSet(1000, folder);
   await using own = await KeyvalCluster.open({ nodes: 3, folder, port, ...RECOMMENDED });
   await using other = await KeyvalCluster.open({ nodes: 3, folder, port, store: 'behind' });
   const rows: Row[] = [];
   for (const [rate, valueBytes] of [...rates.map((rate) => [rate, 64] as const), [50, 100_000] as const]) {
-    const load = async (cluster: KeyvalCluster): Promise<() => Promise<number>> => {
-      if (cluster.up.length === 0) await cluster.start();
+    const measure = async (cluster: KeyvalCluster): Promise<number[]> => {
       await using client = await cluster.connect();
-      const before = diskBytesWritten(cluster.pids);
       const put = onRandomKey(data, (key, value) => client.put(key, value.padEnd(valueBytes, value)));
-      const { calls } = await measurePaced(put, [], rate, delay(windowMs), BURST_MS);
-      // Linux adds the bytes of a process that has ended to those of its parent.
-      return async () => {
-        const ofParent = diskBytesWritten([process.pid]);
-        await cluster.stop();
-        return (diskBytesWritten([process.pid]) - ofParent - before) / calls;
-      };
+      const costs: Cost[] = [];
+      while (costs.length <= rounds) costs.push(await measurePaced(put, cluster.pids, rate, delay(windowMs), BURST_MS));
+      // The first round creates the journal and the keys.
+      return column(costs.slice(1), 'bytes');
     };
-    const [owns, others]: [number[], number[]] = [[], []];
-    while (owns.length < rounds) {
-      const [stopOwn, stopOther] = await Promise.all([load(own), load(other)]);
-      owns.push(await stopOwn());
-      others.push(await stopOther());
-    }
+    const [owns, others] = await Promise.all([measure(own), measure(other)]);
     rows.push([
       `with 1,000 keys of ${valueBytes} bytes at ${rate}/s: disk bytes per put`,
       owns,
