@@ -48,6 +48,7 @@ export interface Mix extends SickMix {
    */
   readonly combine: string;
   readonly coordination: 'some' | 'all' | 'none';
+  readonly merge: 'auto' | 'size';
   readonly routing: 'direct' | 'balancer';
 }
 
@@ -59,6 +60,7 @@ export const DEFAULT_MIX: Mix = {
   store: 'some',
   combine: 'some',
   coordination: 'some',
+  merge: 'auto',
   routing: 'direct',
   sick: 'none',
   size: null,
@@ -74,6 +76,7 @@ const NOT_SICK: readonly (keyof Mix)[] = ['seconds', 'load', 'drill', 'combine',
 
 /** Returns the simulation options for `seed`. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
+  if (mix.merge === 'size') return { ...runOptions(seed, { ...mix, merge: 'auto' }), mergesBySize: true };
   const ignored = changedOptions(mix).find((name) => (mix.sick === 'none' ? SICK_ONLY : NOT_SICK).includes(name));
   if (ignored !== undefined)
     throw usage(`--${ignored} cannot be used ${mix.sick === 'none' ? 'without' : 'with'} --sick; leave it out`);

@@ -44,6 +44,7 @@ const OPTIONS = {
     ['some', 'all', 'none', ...STORE_NAMES],
     'some',
   ),
+  merge: oneOf('the setting store-merge of the seeds that have a store', ['auto', 'size'], 'auto'),
   combine: text(
     `seeds that combine several recovery conditions: some (four in ten), all, none, or a list of ${ingredients.join(',')} for all seeds`,
     DEFAULT_MIX.combine,

@@ -78,6 +78,8 @@ export interface RunOptions {
    * `ingredients` is set, in which case the seed decides.
    */
   readonly store?: StoreChoice | null;
+  /** Sets `store-merge=size`, with which partitions share their batches (S10). */
+  readonly mergesBySize?: boolean;
   /**
    * The adverse conditions, such as full memory or store outages, from which the seed picks a subset
    * (combined/plan.ts). Cannot be used with `drill`.
@@ -208,7 +210,7 @@ class Scenario {
     const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
     const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
     const store = this.#storeChoice(options);
-    const settings = store === null ? chosen : withStore(chosen, store);
+    const settings = store === null ? chosen : withStore(chosen, store, options.mergesBySize);
     const kinds = options.kinds ?? this.#drill?.kinds ?? faultKinds;
     const { faults, untilMs } =
       this.#ingredients === null

@@ -38,13 +38,16 @@ const DAMAGE_ERRORS = /^(copy is damaged|copy has gone back|store was restored|s
  * Adapts the cluster settings for a run with a durable store. All nodes run the current protocol version, and a
  * partition that loses all replicas is reloaded from the store instead of restarting empty.
  */
-export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterSettings {
+export function withStore(chosen: ClusterSettings, store: StoreChoice, mergesBySize = false): ClusterSettings {
   const { clusterMap } = chosen;
   return {
     ...chosen,
     store,
     isUpgraded: false,
-    clusterMap: { ...clusterMap, own: { ...clusterMap.own, onLoss: null } },
+    clusterMap: {
+      ...clusterMap,
+      own: { ...clusterMap.own, onLoss: null, ...(mergesBySize && { storeMergeMs: 'size' }) },
+    },
   };
 }
 

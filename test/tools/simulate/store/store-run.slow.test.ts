@@ -1,0 +1,10 @@
+import test from 'ava';
+import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
+import { DEFAULT_MIX, runOptions } from '../../../../tools/simulate/seed-mix.ts';
+
+test('a simulation with a write-behind store that merges by size passes, and differs from the default', async (t) => {
+  const mix = { ...DEFAULT_MIX, seconds: 10, nodes: 3, store: 'local-behind' } as const;
+  const bySize = await runSeed(runOptions(4, { ...mix, merge: 'size' }), false);
+  t.is(bySize.breach, null);
+  t.notDeepEqual(bySize.counters.happened, (await runSeed(runOptions(4, mix), false)).counters.happened);
+});
