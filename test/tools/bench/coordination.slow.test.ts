@@ -24,7 +24,7 @@ needs(
   t.teardown(() => rmSync(folder, { recursive: true }));
   const args = [...SIZES.split(' '), '--folder', folder, '--etcd-folder', folder, '--port', `${await reservePort()}`];
   const { stdout } = await promisify(execFile)(process.execPath, [program, 'coordination', ...args]);
-  const rows = stdout.split('\n').filter((line) => /^\| (?!measure|---)/.test(line));
+  const rows = stdout.split('\n').filter((line) => /^\| (?! *measure|---)/.test(line));
   t.is(rows.length, 15 + 15 + 10);
   for (const row of rows) t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/);
   t.deepEqual(readdirSync(folder), [], 'the benchmark deletes its files');

@@ -10,7 +10,7 @@ needs('linux')('the partition benchmark prints a figure of both layouts for ever
   t.timeout(300_000, 'the benchmark starts nine clusters');
   const args = 'partition --keys 1000 --rounds 1 --seconds 0.02 --restarts 1 --cycle 0.2 --port 23270'.split(' ');
   const { stdout } = await promisify(execFile)(process.execPath, [program, ...args]);
-  const rows = stdout.split('\n').filter((line) => /^\| (?!measure|-)/.test(line));
+  const rows = stdout.split('\n').filter((line) => /^\| (?! *measure|-)/.test(line));
   t.is(rows.length, 25);
   for (const row of rows) t.regex(row, /\| +[\d.,]+ \| spread keys +\| +[\d.,]+ \|/, stdout);
 });
