@@ -299,6 +299,9 @@ scenario(
       nodeOf(seat).context.access.replace({ users: [{ name: 'reader', passwordHash, read: ['key'] }] });
     const { client } = c.sim.addClient({ user: 'reader', password: 'password' });
     await c.client.put('key', 'x'.repeat(16_000));
+    // A first write is rejected before its session is attached, so a read after it would not be logged (R31).
+    await t.throwsAsync(client.touch('key'), { code: 'KV_FORBIDDEN' });
+    await c.sleep(100);
     await Promise.all([t.throwsAsync(client.touch('key'), { code: 'KV_FORBIDDEN' }), client.get('key')]);
     t.true(retainedBytes(c.primary) > 16_000);
     await c.sleep(2000);
