@@ -183,10 +183,11 @@ function minOf(min: number | undefined, replicas: number): number {
 }
 
 function storeOf(options: NodeOptions): CheckedNodeOptions['store'] {
-  const { store, storeMode, storeAdopt, onLoss, witness } = options;
+  const { store, storeMode, storeMerge, storeAdopt, onLoss, witness } = options;
   if (store === undefined) {
     const needs = (what: string): Error => usage(`${what} needs a store; specify one with --store`);
     if (storeMode !== undefined) throw needs('--store-mode');
+    if (storeMerge !== undefined) throw needs('--store-merge');
     if (storeAdopt !== undefined) throw needs('--store-adopt');
     if (onLoss === 'load') throw needs('--on-loss load');
     return null;

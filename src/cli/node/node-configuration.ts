@@ -100,7 +100,7 @@ export async function nodeConfiguration(
 function withoutInheritedStore(found: FoundByName): FoundByName {
   if (found.get('witness')?.value !== true) return found;
   const result = new Map(found);
-  for (const name of ['store', 'store-mode', 'store-adopt']) {
+  for (const name of ['store', 'store-mode', 'store-merge', 'store-adopt']) {
     const { option, source } = found.get(name) as ResolvedOption;
     if (source.from === 'environment')
       result.set(name, { option, value: option.defaultValue, source: { from: 'default' } });

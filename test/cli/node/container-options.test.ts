@@ -4,7 +4,7 @@ import test from 'ava';
 import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
 
 const PAIR = { peers: '127.0.0.1,127.0.0.2', listen: '127.0.0.1' };
-const IMAGE = { KEYVAL_STORE: 'sqlite:/data/keys.sqlite', KEYVAL_STORE_MODE: 'through' };
+const IMAGE = { KEYVAL_STORE: 'sqlite:/data/keys.sqlite', KEYVAL_STORE_MODE: 'through', KEYVAL_STORE_MERGE: 'size' };
 
 function configure(flags: Record<string, unknown>, environment: Record<string, string> = {}) {
   return nodeConfiguration({ _: [], ...flags }, environment, { tryAddress: false });

@@ -32,6 +32,7 @@ test('invalid and conflicting store options are rejected with a message that nam
   const refuses = (options: NodeOptions, message: RegExp) =>
     t.throws(() => checkNodeOptions(options, ''), { code: 'KV_USAGE', message });
   refuses({ storeMode: 'through' }, /^--store-mode needs a store/);
+  refuses({ storeMerge: 'size' }, /^--store-merge needs a store/);
   refuses({ storeAdopt: 'aa' }, /^--store-adopt needs a store/);
   refuses({ onLoss: 'load' }, /^--on-loss load needs a store/);
   refuses({ store, witness: true }, /remove --store/);
