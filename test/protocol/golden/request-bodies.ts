@@ -65,13 +65,24 @@ export const poll: BodyCodec = ofLayout([
   ['positions', 'rest'],
 ]);
 
-export const attach: BodyCodec = ofLayout([
+const plainAttach: Layout = [
   ['timeLeftMs', 'u32', 0],
   ['partition', 'u16', codec.ATTACH_PARTITION],
   ['session', codec.SESSION_BYTES, codec.ATTACH_SESSION],
   ['leaseMs', 'u32', codec.ATTACH_LEASE],
   ['name', 'bytes8', codec.ATTACH_NAME_LENGTH],
-]);
+];
+const retriedAttach: Layout = [...plainAttach, ['ticketEpoch', 'u32'], ['ticketTimeMs', 'u48']];
+const firstAttach: Layout = [...retriedAttach, ['ticketAgeMs', 'u32']];
+
+export const attach: BodyCodec = {
+  read: (body) => {
+    const excess = body.length - readFields(plainAttach, body).end;
+    if (excess === codec.ATTACH_FIRST_BYTES) return ofLayout(firstAttach).read(body);
+    return ofLayout(excess === codec.ATTACH_TICKET_BYTES ? retriedAttach : plainAttach).read(body);
+  },
+  write: (writer, fields) => ofLayout(firstAttach.filter(([name]) => name in fields)).write(writer, fields),
+};
 
 export const scan: BodyCodec = ofLayout([
   ['timeLeftMs', 'u32', 0],
