@@ -287,13 +287,14 @@ export class ClusterAdmin {
     if (Number.isInteger(replicas) && replicas > 1 && !options.force)
       requireCapacity(await this.memoryInfo(), { replicas });
     const isBySize = change.storeMergeMs === 'size';
+    const needed = isBySize ? VERSION_7 : VERSION_6;
     const { ttlDowntime, eviction, storeMergeMs, slowNodes } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',
     ).catch(async (error: KeyvalError) => {
       // A node that is too old for one of these values rejects the request as malformed.
       if (error.code !== 'KV_BAD_REQUEST' || !(isBySize || change.eviction === 'lru')) throw error;
-      const [setting, needed] = isBySize ? ['store-merge=size', VERSION_7] : ['eviction=lru', VERSION_6];
+      const setting = isBySize ? 'store-merge=size' : 'eviction=lru';
       const version =
         (await this.#request<StatusAnswer>(this.#anyLink(), { command: 'status' })).cluster?.clusterVersion ?? 1;
       if (version >= needed) throw error;
@@ -304,7 +305,6 @@ export class ClusterAdmin {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
     }
     if (storeMergeMs !== change.storeMergeMs) {
-      const needed = isBySize ? VERSION_7 : VERSION_6;
       throw new KeyvalError('KV_VERSION', `store-merge requires cluster version ${needed}; upgrade all nodes first`);
     }
     if (slowNodes !== change.slowNodes) {

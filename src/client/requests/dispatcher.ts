@@ -69,7 +69,7 @@ export interface DispatcherEvents {
   lockBroken(partition: number): void;
 }
 
-/** What a dispatcher shares with the objects that send its requests, handle their replies, retry them and time them out. */
+/** The dependencies shared by the objects that send, complete, retry and time out a dispatcher's requests. */
 export interface RequestParts extends Pick<ClientPorts, 'clock' | 'timers' | 'random'> {
   readonly router: Router;
   readonly links: LinkSet;

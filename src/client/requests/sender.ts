@@ -35,6 +35,8 @@ import type { Waiting } from './waiting.ts';
  * that pauses during every round trip would never send the write.
  */
 const VERIFICATIONS_MAX = 3;
+/** The share of the lease that must be left after attaching for the client to accept the grant of a pipelined lock. */
+const LEASE_SHARE_MIN = 0.75;
 
 export class Sender {
   readonly #parts: RequestParts;
@@ -405,7 +407,8 @@ export class Sender {
         const { first, attached } = attachment;
         if (first !== null && attached) this.#bindFirstWrite(attachment, first);
         // After a slow attach, the grant must follow a renewal, or too little of its lease would be left (L4).
-        const isLate = attached && attachment.leaseUntilMs - link.lastReceivedAtMs < 0.75 * this.#session.leaseMs;
+        const leftMs = attachment.leaseUntilMs - link.lastReceivedAtMs;
+        const isLate = attached && leftMs < LEASE_SHARE_MIN * this.#session.leaseMs;
         if (isPipelined && isLate && operation.opcode === op.LCKK) this.#recall(operation, link);
         this.#parts.events.attached(partition);
         if (first !== null) this.#waiting.wake([first.write]); // It was called before the others.
