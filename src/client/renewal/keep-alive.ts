@@ -216,6 +216,7 @@ export class KeepAlive {
     // would overtake them.
     session.pauses.observe(ports.clock);
     session.trustAll();
+    session.discardTickets();
     const untilMs = ports.clock.monotonicMs() + timeoutMs;
     const close = async (attached: readonly number[], link: NodeLink, retries: number): Promise<void> => {
       const partitions = router.ownedBy(link, attached);

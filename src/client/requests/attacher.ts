@@ -19,6 +19,8 @@ import type { Session } from './session.ts';
 
 /** The minimum timeout of an attach request. If the session's lease is longer, the lease is used as the timeout. */
 const ATTACH_TIMEOUT_MS = 5000;
+/** The greatest age that an attach request can encode, about 49 days. */
+const TICKET_AGE_MS_MAX = 0xffff_ffff;
 
 export interface AttachListener {
   attached(): void;
@@ -59,7 +61,8 @@ export class Attacher {
     if (attachment.hasRequested || write.isLarge || leaseMs > leaseLimitMs || ordersAmbiguousWrites) return false;
     const elapsedMs = Math.max(0, nowMs - welcomedAtMs);
     // The primary accepts a time from the last lease, but none in its future.
-    const ageMs = (elapsedMs - Math.min(elapsedMs * CLOCK_DRIFT, leaseMs / 2)) >>> 0;
+    const ageMs = Math.floor(elapsedMs - Math.min(elapsedMs * CLOCK_DRIFT, leaseMs / 2));
+    if (ageMs > TICKET_AGE_MS_MAX) return false;
     const ticket = new Uint8Array(codec.ATTACH_FIRST_BYTES);
     writeU32(ticket, 0, issued.epoch);
     writeU48(ticket, codec.ATTACH_TICKET_TIME, issued.timeMs + ageMs);

@@ -19,7 +19,7 @@ type PartitionListener = (partition: number) => void;
 export interface FirstWrite {
   readonly write: Operation;
   readonly clusterId: string;
-  /** Null once a primary has rejected the ticket, so that the write does not belong to the next attachment. */
+  /** Null once the ticket is rejected or discarded, so that the write does not belong to the next attachment. */
   ticket: Uint8Array | null;
   /** False if the primary has rejected the attach request that preceded the write. */
   mayBeAppended: boolean;
@@ -253,6 +253,11 @@ export class Session {
       this.at(partition).trustedUntilMs = Number.POSITIVE_INFINITY;
       this.at(partition).endVerification();
     }
+  }
+
+  /** Prevents the retry of first writes. Call it before closing the session, which a primary may forget (R31). */
+  discardTickets(): void {
+    for (const attachment of this.#attachments) if (attachment?.first) attachment.first.ticket = null;
   }
 
   at(partition: number): Attachment {

@@ -4,7 +4,8 @@
  * the partition must wait before granting locks after it has lost its lock state.
  *
  *   - A request that needs a higher bound is parked until Raft has committed one. The node raises the bounds of all
- *     its partitions in the same proposal, so that only the first lock with a given lease pays for that round trip.
+ *     its partitions in the same proposal, so that only the first lock with a given lease pays for it: one round trip
+ *     on the commander, and two elsewhere. Raising them at login would make a cluster without locks wait after a crash.
  *   - A bound that was not needed for a minute is lowered.
  *   - While any member is stopping, bounds are lowered immediately, and that member waits for the change. Raft may
  *     lose its majority when that member exits, and the cluster restarts without a wait only if the bounds are 0.

@@ -22,6 +22,11 @@ const HANDLE_PREFIX: string = hexOf(LOCK_OWNER, 0, LOCK_OWNER.length);
 /** The time that a disconnected gateway has to renew a session whose waiting request has been granted (L21). */
 const UNDELIVERED_LEASE_MS = 1000;
 
+/** Returns the log time for which a session certainly does not expire after it has attached with `leaseMs`. */
+export function shortestLeaseMs(session: Uint8Array, leaseMs: number): number {
+  return hexOf(session, 0, LOCK_OWNER.length) === HANDLE_PREFIX ? Math.min(leaseMs, UNDELIVERED_LEASE_MS) : leaseMs;
+}
+
 export class PartitionSessions {
   readonly #attachments: Attachments;
   readonly #partition: PartitionPrimary;

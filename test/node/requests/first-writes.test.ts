@@ -1,6 +1,9 @@
 /** R22, R31: a session's first write is pipelined after its attach request. */
+import test from 'ava';
+import { shortestLeaseMs } from '../../../src/node/partition/partition-sessions.ts';
+import { LOCK_OWNER } from '../../../src/protocol/hello-codec.ts';
 import { ENDED_SESSIONS_MIN } from '../../../src/state/ended-sessions.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import { BALANCER, type SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { timed } from '../../client/support/outages.ts';
 import { handOver, rebuild, stateOf } from '../support/coordination.ts';
 import { LOCAL_THROUGH, type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
@@ -64,6 +67,22 @@ scenario(
     for (const key of 'bcdefgh') t.is(await roundTrips(() => client.put(key, '1')), 2);
     t.is(client.dispatcher.session.attached().length, 4);
     t.is(await roundTrips(() => client.close()), 1);
+  },
+);
+
+scenario(
+  'raising the lease bound adds 1 round trip to a first lock on the commander, and 2 elsewhere',
+  FAR,
+  async (t, c) => {
+    for (const [isCommander, roundTrips] of [
+      [true, 6],
+      [false, 7],
+    ] as const) {
+      const seat = c.backups.find(({ node }) => node?.context.control.isCommander === isCommander);
+      if (seat !== undefined) await handOver(c, seat);
+      const { ms } = await timed(c, () => c.sim.addClient({ leaseMs: roundTrips * 1000 }).client.lock(`${roundTrips}`));
+      t.is(Math.round(ms / 10), roundTrips);
+    }
   },
 );
 
@@ -189,6 +208,95 @@ scenario(
     }
   },
 );
+
+scenario(
+  'a lost first write is retried at a primary that has since forgotten which sessions ended',
+  {},
+  async (t, c) => {
+    const events = {
+      'many ends': async () => forgetEndedSessions(c),
+      snapshot: async () => {
+        const [successor] = c.backups;
+        await rebuild(c, successor);
+        await handOver(c, successor);
+      },
+    };
+    for (const [key, event] of Object.entries(events)) {
+      const sender = await connected(c);
+      delayNextBytes(c, sender, 5000);
+      const resume = loseReplies(c, sender);
+      const outcome = timed(c, () => sender.client.incr(key));
+      await c.sleep(100);
+      await c.client.put('advances the log time', '');
+      await event();
+      t.not(sender.client.dispatcher.session.at(0).first, null, key);
+      resume();
+      t.is((await outcome).code, 'ok', key);
+      await c.sleep(5000);
+      t.is(await c.client.get(key), '1', key);
+    }
+  },
+);
+
+scenario('a first write is not repeated if its session is forgotten as soon as it expires', {}, async (t, c) => {
+  const sender = await connected(c, 2000);
+  const resume = loseReplies(c, sender);
+  const failed = t.throwsAsync(sender.client.incr('a'), AMBIGUOUS);
+  await c.sleep(100);
+  await c.until(() => stateOf(c.primary).attachments.findSession(sender.client.dispatcher.session.id, 0) < 0);
+  forgetEndedSessions(c);
+  resume();
+  await failed;
+  t.is(await c.client.get('a'), '1');
+});
+
+scenario('a closing client discards its ticket, and its first write takes effect once', FAR, async (t, c) => {
+  const { client } = await connected(c);
+  const outcome = timed(c, () => client.incr('a'));
+  await c.sleep(7);
+  const { session } = client.dispatcher;
+  const { first } = session.at(0);
+  await Promise.all([client.destroy(), outcome, c.sleep(200)]);
+  t.is(first?.ticket, null);
+  t.is(await c.client.get('a'), '1');
+  t.is(stateOf(c.primary).attachments.findSession(session.id, 0), -1);
+});
+
+test('the session of a lock handle may expire after a second, whatever its lease', (t) => {
+  const session = new Uint8Array(16).fill(1);
+  t.is(shortestLeaseMs(session, 10_000), 10_000);
+  session.set(LOCK_OWNER);
+  t.is(shortestLeaseMs(session, 10_000), 1000);
+});
+
+scenario('a first write waits for its attachment if the login was 50 days ago', {}, async (t, c) => {
+  const { client } = await connected(c);
+  const { router, session } = client.dispatcher;
+  session.pauses.resumedAtMs = Number.NEGATIVE_INFINITY;
+  for (const link of router.links) link.welcomedAtMs -= 50 * 86_400_000;
+  const write = client.incr('a');
+  t.true(session.at(0).first === null);
+  t.is(Number(await write), 1);
+});
+
+scenario('a first write is pipelined and takes effect once through a relay or a load balancer', FAR, async (t, c) => {
+  for (const [index, endpoint] of [c.backups[0].address, BALANCER, BALANCER, BALANCER].entries()) {
+    const key = `k${index}`;
+    const { client } = await connected(c, 10_000, endpoint);
+    const isRelayed = client.dispatcher.router.linkOf(0)?.relayedBy !== null;
+    t.true(isRelayed || endpoint === BALANCER);
+    const { ms } = await timed(c, () => client.incr(key));
+    t.is(Math.round(ms / 10), isRelayed ? 3 : 2, key);
+
+    const sender = await connected(c, 10_000, endpoint);
+    const resume = loseReplies(c, sender);
+    const write = sender.client.incr(key);
+    await c.sleep(300);
+    t.is(await c.client.get(key), '2', key);
+    resume();
+    t.is(Number(await write), 2, key);
+  }
+});
 
 scenario('a login reply has at most 256 tickets', { nodes: 1, partitions: 512 }, async (t, c) => {
   const { client } = await connected(c);
