@@ -32,7 +32,7 @@ export interface Sickness {
   readonly sinceMs: number;
 }
 
-/** What the commander does about a member whose only fault is its latency. */
+/** These policies decide how the commander treats a member whose only fault is its latency. */
 export const SLOW_NODE_POLICIES = ['warn', 'set-aside', 'ignore'] as const;
 export type SlowNodePolicy = (typeof SLOW_NODE_POLICIES)[number];
 
@@ -148,8 +148,8 @@ export interface LeaseBound {
 }
 
 /**
- * What happens to a partition that has lost all its replicas: `stop` waits for an operator, and `empty` restarts it
- * without data.
+ * This policy applies to a partition that has lost all its replicas: `stop` waits for an operator, and `empty` restarts
+ * it without data.
  */
 export type LossPolicy = 'stop' | 'empty';
 
@@ -184,7 +184,7 @@ export interface MapSettings {
    */
   readonly maxLeaseMs: number;
   /**
-   * What happens to a partition that has lost all its replicas. `auto`, the default, derives the policy from the
+   * This policy applies to a partition that has lost all its replicas. `auto`, the default, derives it from the
    * membership and the store (`lossPolicyOf`).
    */
   readonly onLoss: LossPolicy | 'auto';

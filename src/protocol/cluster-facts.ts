@@ -98,8 +98,8 @@ export interface SettingsChange {
    */
   readonly storeMergeMs?: number | 'size';
   /**
-   * What the cluster does about a node whose only fault is its latency. New clusters set it aside, and upgraded ones
-   * warn. Use `ignore` if a replica is far away on purpose. It needs cluster version 7.
+   * This policy applies to a node whose only fault is its latency. New clusters set the node aside, and upgraded ones
+   * warn. Use `ignore` if a replica is far away on purpose. The setting needs cluster version 7.
    */
   readonly slowNodes?: 'set-aside' | 'warn' | 'ignore';
 }
