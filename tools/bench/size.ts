@@ -32,10 +32,11 @@ await runTool(
     },
   },
   async ({ nodes, seconds, port }) => {
+    const machine = machineText(currentMachine());
     const rows: string[][] = [];
     for (const count of nodes) rows.push(await measure(count, seconds, port));
     const columns = ['members', 'idle node, % of a core', 'idle packets/s', 'killed', 'whole again after, s'];
-    process.stdout.write(`${machineText(currentMachine())}\n\n${table(columns, rows)}\n`);
+    process.stdout.write(`${machine}\n\n${table(columns, rows)}\n`);
     return 0;
   },
 );
