@@ -82,7 +82,7 @@ export class IdleWatch {
     for (let index = 0; index < peers.length; index += 1) {
       const peer = peers[index];
       if (peer === undefined || peer.slot === NO_MEMBER) continue;
-      if (peer.control === null || !peer.isNamed || nowMs - peer.heardAtMs >= LATE_MS) return false;
+      if (peer.control === null || !peer.isNamed || nowMs - peer.silentSinceMs >= LATE_MS) return false;
     }
     return nowMs - control.commanderHeardMs < LATE_MS;
   }

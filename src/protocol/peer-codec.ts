@@ -25,13 +25,14 @@
  *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48 | capacity u48 | health
  *          health: probe u48 | busyMs u8 | syncWaitMs u16 | storeMs u16 | count u8 | link × count | sizes
  *          sizes: freeKib u32 | largestKib u32 | secondKib u32 | second u16
- *          link: slot u16 | roundTripMs u16 | latency u32 | leases u32 | flapping u8
+ *          link: slot u16 | roundTripMs u16 | latency u32 | leases u32 | flapping u8 | silentMs u16
  *
  * `health` is present with the flag of that name, from version 7 on (H27). `probe` is a `sent` of the receiver plus the
  * time for which the sender held it, or 0, so its age on arrival is a round trip. `busyMs` is how long the sender's
  * event loop worked between two recent ticks, and `syncWaitMs` is the age of its pending write to the state directory.
  * `storeMs` is the duration of its fastest recent write-through batch, or 0 if that is unknown.
- * The links are those of the sender that have a fault (`LinkFault` in cluster/blame.ts). `sizes` (`HealthReport`) is
+ * The links are those of the sender that have a fault (`LinkFault` in cluster/blame.ts), or whose peer has missed a
+ * heartbeat. `silentMs` is then the length of that silence (H32), and otherwise 0. `sizes` (`HealthReport`) is
  * present if the sender has a memory limit and the cluster has enough members to separate two partitions (H31).
  *
  * `capacity` is the memory that the sender would have free after evicting every evictable key (C35). Without eviction
@@ -112,7 +113,8 @@ export const HEALTH_SYNC_WAIT = 7;
 export const HEALTH_STORE = 9;
 export const HEALTH_COUNT = 11;
 export const HEALTH_LINKS = 12;
-export const LINK_BYTES = 13;
+export const LINK_SILENT = 13;
+export const LINK_BYTES = 15;
 export const SIZES_BYTES = 14;
 /** The maximum number of links in a heartbeat. A node with more faulty links cannot blame a single peer anyway. */
 export const LINKS_MAX = 16;

@@ -12,7 +12,6 @@ import { REPT, WISH } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import { hasUnnoticedSilence } from '../peers/dormancy.ts';
 import type { HealthReports } from '../peers/health-reports.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
@@ -81,7 +80,7 @@ export class CommanderDuties {
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);
     // The next commander completes the removal of this node once it holds no more data (H10).
     const isRemovable = clusterMap.members[known.self]?.drainTo != null && isDrained(clusterMap, known.self);
-    if ((isRemovable && !hasUnnoticedSilence(this.#context)) || this.#policy.shouldStepDown) this.#stepDown();
+    if (isRemovable || this.#policy.shouldStepDown) this.#stepDown();
   }
 
   #stepDown(): void {
@@ -94,7 +93,7 @@ export class CommanderDuties {
   #heartbeatState(slot: number, isDown: boolean): ObservedMember | null {
     const peer = this.#context.members.anyPeerOf(slot);
     if (peer === null) return null;
-    const { heardAtMs: heardMs, protocolVersion } = peer;
+    const { silentSinceMs: heardMs, protocolVersion } = peer;
     const isStalled = peer.isStalled(this.#context.nowMs);
     // After this process was paused, the peers' timeouts are reset. That must not count as a heartbeat, or a member
     // that is down would be marked up.

@@ -8,7 +8,6 @@ import { type ClusterMap, NO_MEMBER, scaledLimit } from '../../cluster/cluster-m
 import { isUpDataMember, minOf, severityOf, successorOf } from '../../cluster/electorate.ts';
 import { delay } from '../../waiting.ts';
 import type { NodeContext } from '../context.ts';
-import { hasUnnoticedSilence } from '../peers/dormancy.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
 /** The interval at which the progress of the shutdown is checked. */
@@ -37,7 +36,7 @@ export class Departure {
     const failoverDeadlineMs = Math.min(deadlineMs, startedMs + FAILOVER_MS);
     while (ports.clock.monotonicMs() < failoverDeadlineMs && this.#followsSilentPrimary(startedMs))
       await delay(this.#context.ports.timers, STEP_MS);
-    while (ports.clock.monotonicMs() < deadlineMs && this.#step(this.#context.touch(), failoverDeadlineMs)) {
+    while (ports.clock.monotonicMs() < deadlineMs && this.#step(ports.clock.monotonicMs())) {
       await delay(this.#context.ports.timers, STEP_MS);
     }
   }
@@ -58,7 +57,7 @@ export class Departure {
   }
 
   /** Starts the next hand-overs. Returns true while this node still has duties that other members can take over. */
-  #step(nowMs: number, failoverDeadlineMs: number): boolean {
+  #step(nowMs: number): boolean {
     const { clusterMap, members, control } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER || !this.#hasOthers(clusterMap)) return false;
     const { self } = members;
@@ -72,8 +71,7 @@ export class Departure {
     }
     if (nowMs - this.#askedMs > RETRY_MS) this.#proposeLeaving(clusterMap, self, nowMs);
     const leads = control.isCommander && control.status.voters.length > 1;
-    const awaitsFailover = nowMs < failoverDeadlineMs && hasUnnoticedSilence(this.#context);
-    if (!canTransfer && leads && !awaitsFailover) control.transferLeadership();
+    if (!canTransfer && leads) control.transferLeadership();
     return canTransfer || leads || this.#canLeaveInSyncSet(clusterMap, self);
   }
 

@@ -4,6 +4,9 @@
  * A link is dormant while the latest heartbeats in both directions have the flag `optional`. Either end wakes it with a
  * heartbeat without the flag, so the two need not have the same cluster map. The peer of a dormant link counts as
  * responsive, because the commander would otherwise mark it as down.
+ *
+ * A voter can become the commander at any time, and must then know how long each member has been silent. Heartbeats
+ * therefore report silent peers, and a voter adopts the reported time if the peer does not reply to it either.
  */
 import { VERSION_7 } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -15,6 +18,8 @@ import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
 const LATE_MS = 250;
 /** A silence of this length means that one heartbeat is missing. */
 const MISSED_MS: number = 1.5 * HEARTBEAT_MS;
+/** The least time that a peer gets to reply on a woken link, beyond the round trip. A reporter's own link may be faulty. */
+const REPLY_MS: number = 2.5 * HEARTBEAT_MS;
 /** A link stays awake for this long after a forwarded request, so that later ones are rejected if it has failed. */
 const FORWARDING_MS = 60_000;
 
@@ -24,18 +29,19 @@ export function isAlwaysWatched({ clusterMap, members }: NodeContext, peer: Peer
   return areNeighbors(clusterMap, members.self, peer.slot) || clusterMap.settings.clusterVersion < VERSION_7;
 }
 
-/**
- * Returns true if a member has missed a heartbeat, and some members may not have noticed. A commander should then
- * postpone a planned transfer, because its successor would restart that member's timeout.
- */
-export function hasUnnoticedSilence({ clusterMap, peers, nowMs }: NodeContext): boolean {
-  if (clusterMap === null) return false;
-  return peers.some(
-    ({ slot, heardAtMs }) =>
-      clusterMap.members[slot]?.health === 'up' &&
-      nowMs - heardAtMs > MISSED_MS &&
-      clusterMap.members.some((other) => other !== null && !areNeighbors(clusterMap, other.slot, slot)),
-  );
+/** Returns the silence that this node has observed itself and should report for the peer, or 0 if there is none. */
+export function silenceToReportMs({ clusterMap, nowMs }: NodeContext, peer: Peer): number {
+  // A peer that has set the flag `optional` may have stopped its heartbeats on purpose.
+  if (peer.receivedOptional || clusterMap?.members[peer.slot]?.health === 'down') return 0;
+  return nowMs - peer.heardAtMs > MISSED_MS ? nowMs - peer.heardAtMs : 0;
+}
+
+/** Handles another node's report that the member in `slot` has been silent for `silentMs`. */
+export function onSilenceReported({ control, members, nowMs }: NodeContext, slot: number, silentMs: number): void {
+  const peer = members.peerOf(slot);
+  if (peer === null || !control.isVoter(control.nodeId)) return;
+  peer.isInUse = true;
+  peer.reportedHeardAtMs = Math.max(peer.reportedHeardAtMs, nowMs - silentMs);
 }
 
 /** Wakes the link that has been dormant the longest, which verifies its connections and measures its round trip. */
@@ -48,25 +54,34 @@ export function wakeLongestDormant(peers: readonly Peer[]): void {
 
 /** Updates `peer.isDormant`. Call it on every tick, and then send a heartbeat unless the link is dormant. */
 export function updateDormancy(context: NodeContext, peer: Peer): void {
-  const { clusterMap, nowMs } = context;
+  const { nowMs } = context;
   const wasDormant = peer.isDormant;
   peer.isNeeded = isAlwaysWatched(context, peer) || isNeededNow(context, peer) || !(wasDormant || isSound(peer, nowMs));
   peer.isInUse = false;
   peer.isDormant = !peer.isNeeded && peer.sentOptional && peer.receivedOptional;
   if (peer.isDormant) {
     if (!wasDormant) peer.dormantFromMs = nowMs;
-    peer.heardAtMs = nowMs;
+    peer.excusedUntilMs = nowMs;
+    peer.reportedHeardAtMs = Number.NEGATIVE_INFINITY;
     // The gap must not count as a lapse of the lease or as a round trip.
     peer.lease.restart();
     peer.roundTrips.suspend();
-  } else if (wasDormant) {
-    peer.wokeAtMs = nowMs;
-    if (peer.receivedOptional) peer.heardAtMs = timeoutStartMs(context, peer);
+  } else {
+    if (wasDormant) wake(context, peer);
+    if (awaitsReply(peer)) peer.excusedUntilMs = timeoutStartMs(context, peer);
   }
-  // Until the peer replies, the commander's verdict applies. A new commander must not mark it as up without evidence.
-  const awaitsReply = peer.receivedOptional && peer.roundTrips.sampledAtMs < peer.wokeAtMs;
-  if (awaitsReply && clusterMap?.members[peer.slot]?.health === 'down')
-    peer.heardAtMs = Math.min(peer.heardAtMs, nowMs - SILENCE_MS - 1);
+}
+
+function wake({ control, peers, nowMs }: NodeContext, peer: Peer): void {
+  // The network may have become slower while the link was dormant.
+  const commander = peers.find(({ name }) => name === control.commanderAddress);
+  peer.wakeRoundTripMs = Math.max(peer.roundTrips.typicalMs, commander?.roundTrips.typicalMs ?? 0);
+  peer.wokeAtMs = nowMs;
+}
+
+/** Returns true if this node has woken the link and has received nothing since. */
+function awaitsReply(peer: Peer): boolean {
+  return peer.receivedOptional && peer.heardAtMs <= peer.wokeAtMs;
 }
 
 function isNeededNow({ clusterMap, control, memory, nowMs }: NodeContext, peer: Peer): boolean {
@@ -79,8 +94,8 @@ function isNeededNow({ clusterMap, control, memory, nowMs }: NodeContext, peer: 
 }
 
 /**
- * Returns the commander's silence that wakes the link. Its possible successors start sooner, because they cannot
- * distinguish a member that pauses before the link wakes from one that has failed with the commander.
+ * Returns the commander's silence that wakes the link. Its possible successors start sooner, so that the
+ * members' replies and reports arrive before the election.
  */
 function wakeAfterMs(control: NodeContext['control'], peer: Peer): number {
   return control.isVoter(control.nodeId) || control.isVoter(peer.nodeId) ? MISSED_MS : LATE_MS;
@@ -92,15 +107,11 @@ function isSound({ roundTrips, bulk, healthy, wokeAtMs, dormantFromMs }: Peer, n
   return healthy && isMeasured && bulk !== null && bulk.heardAtMs > dormantFromMs;
 }
 
-/**
- * Returns the time from which a peer's silence counts when this node wakes the link. A peer that has failed together
- * with the commander times out as early as if the link had been awake, apart from the round trip that a reply needs.
- */
-function timeoutStartMs({ control, peers, nowMs }: NodeContext, peer: Peer): number {
-  // The network may have become slower while the link was dormant.
-  const commander = peers.find(({ name }) => name === control.commanderAddress);
-  const roundTripMs = Math.max(peer.roundTrips.typicalMs, commander?.roundTrips.typicalMs ?? 0);
-  const silentMs = nowMs - control.commanderHeardMs;
-  const lateMs = wakeAfterMs(control, peer);
-  return nowMs + roundTripMs - (silentMs < lateMs ? 0 : Math.min(silentMs, lateMs + HEARTBEAT_MS));
+/** Returns the time from which the silence of a peer counts while this node awaits its reply. */
+function timeoutStartMs({ clusterMap }: NodeContext, peer: Peer): number {
+  // A new commander must not mark the peer as up without evidence.
+  if (clusterMap?.members[peer.slot]?.health === 'down') return peer.wokeAtMs - SILENCE_MS - 1;
+  const reachedMs = peer.wokeAtMs + peer.wakeRoundTripMs;
+  if (peer.reportedHeardAtMs === Number.NEGATIVE_INFINITY) return reachedMs;
+  return Math.max(Math.min(peer.reportedHeardAtMs, reachedMs), reachedMs + REPLY_MS - SILENCE_MS);
 }

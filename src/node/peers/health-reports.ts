@@ -9,6 +9,7 @@ import { LARGE_SHARE } from '../../cluster/large-partitions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
+import { onSilenceReported, silenceToReportMs } from './dormancy.ts';
 import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
 
 /** A peer is late if each recent round trip is `LATE_FACTOR` times that of the best peer, and `LATE_MS` longer. */
@@ -47,6 +48,7 @@ class Report {
     for (const reader = new ByteReader(this.links, 0, this.count * codec.LINK_BYTES); reader.remaining > 0; ) {
       const [slot, roundTripMs] = [reader.u16(), reader.u16()];
       links.push({ slot, roundTripMs, latency: reader.u32(), leases: reader.u32(), flapping: reader.u8() && ALWAYS });
+      reader.u16(); // `read` has handled the silence.
     }
     const report = { syncWaitMs: this.syncWaitMs, slowestSyncMs: this.#slowestSyncMs, storeMs: this.storeMs, links };
     if (!this.hasSizes) return report;
@@ -93,7 +95,7 @@ export class HealthReports {
       // After a pause of this node, it is not known yet whether the peer has been silent.
       const isUnknown = pauseMs > HEARTBEAT_MS || peer.isPresumed || peer.isStalled(nowMs);
       roundTrips.tick(delayMs, bestMs, nowMs);
-      if (!isUnknown) roundTrips.observeSilence(nowMs - peer.heardAtMs > SILENCE_MS, nowMs);
+      if (!isUnknown) roundTrips.observeSilence(nowMs - peer.silentSinceMs > SILENCE_MS, nowMs);
     }
     const lateMs = Math.max(LATE_FACTOR * bestMs, bestMs + LATE_MS);
     let count = 0;
@@ -122,13 +124,16 @@ export class HealthReports {
   }
 
   /** Writes the link to `peer` at `index` of this node's report, and returns true, if the link has a fault. */
-  #addIfFaulty({ slot, roundTrips }: Peer, lateMs: number, index: number): boolean {
+  #addIfFaulty(peer: Peer, lateMs: number, index: number): boolean {
+    const { slot, roundTrips } = peer;
     const { nowMs } = this.#context;
     const isLate = roundTrips.floorMs > lateMs;
     const stalls = roundTrips.stalls.bitsAt(nowMs);
     const lapses = roundTrips.lapses.bitsAt(nowMs);
     const isFlapping = roundTrips.isFlapping(nowMs);
-    if (!isLate && stalls === 0 && lapses === 0 && !isFlapping) return false;
+    // After a pause of this node, the peer's heartbeats may still be unread.
+    const silentMs = this.#previousPauseMs > HEARTBEAT_MS / 2 ? 0 : silenceToReportMs(this.#context, peer);
+    if (!isLate && stalls === 0 && lapses === 0 && !isFlapping && silentMs === 0) return false;
     const { links } = this.#own;
     const at = index * codec.LINK_BYTES;
     const roundTripMs = isLate || stalls === 0 ? roundTrips.typicalMs : roundTrips.stallMs;
@@ -137,6 +142,7 @@ export class HealthReports {
     writeU32(links, at + 4, isLate ? ALWAYS : stalls);
     writeU32(links, at + 8, lapses);
     links[at + 12] = Number(isFlapping);
+    writeU16(links, at + codec.LINK_SILENT, Math.min(U16_MAX, Math.ceil(silentMs)));
     return true;
   }
 
@@ -164,6 +170,10 @@ export class HealthReports {
     // An idle commander would evaluate a new fault up to a second later.
     if (count > report.count && this.#context.control.isCommander) this.#context.idle.wake();
     copyBytes(bytes, start + codec.HEALTH_LINKS, after, report.links, 0);
+    for (let at = start + codec.HEALTH_LINKS; at < after; at += codec.LINK_BYTES) {
+      const silentMs = readU16(bytes, at + codec.LINK_SILENT);
+      if (silentMs > 0) onSilenceReported(this.#context, readU16(bytes, at), silentMs + peer.roundTrips.typicalMs / 2);
+    }
     report.hasSizes = after + codec.SIZES_BYTES <= end;
     if (report.hasSizes) copyBytes(bytes, after, after + codec.SIZES_BYTES, report.sizes, 0);
     report.storeMs = readU16(bytes, start + codec.HEALTH_STORE);

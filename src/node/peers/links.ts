@@ -246,7 +246,7 @@ export class Links {
    *   one address.
    */
   #onNewIncarnation(peer: Peer, incarnation: Uint8Array): void {
-    if (peer.control !== null && this.#context.nowMs - peer.heardAtMs < SILENCE_MS) {
+    if (peer.control !== null && this.#context.nowMs - peer.silentSinceMs < SILENCE_MS) {
       peer.isInUse = true;
       throw new KeyvalError(
         'KV_CONFIG_MISMATCH',
@@ -368,7 +368,7 @@ export class Links {
       if (nowMs - peer.lostAtMs > FALLBACK_DIAL_MS) this.#dial(peer);
       return;
     }
-    const silentMs = Math.round(nowMs - peer.heardAtMs);
+    const silentMs = Math.round(nowMs - peer.silentSinceMs);
     if (silentMs > GIVE_UP_MS) return disconnect(peer);
     if (silentMs > PROBE_AFTER_MS && !this.#stopped && !this.#probed.has(peer)) void this.#replaceIfForgotten(peer);
     if (silentMs > SILENCE_MS) this.#setState(peer, 'silent', `silent for ${silentMs} ms`);
@@ -400,7 +400,7 @@ export class Links {
     const context = this.#context;
     // A large frame can take seconds on a thin link, so any byte counts.
     const isSilent = (): boolean =>
-      context.touch() - Math.max(peer.heardAtMs, peer.control?.heardAtMs ?? 0) > PROBE_AFTER_MS;
+      context.touch() - Math.max(peer.silentSinceMs, peer.control?.heardAtMs ?? 0) > PROBE_AFTER_MS;
     if (!isSilent()) return;
     this.#probed.add(peer);
     const reply = await probeAddress(peer.address, context, this.#connections).catch(() => null);

@@ -46,7 +46,7 @@ export class Peer {
   /** The connection from the peer's liveness thread, which is idle unless the peer's main thread is blocked. */
   liveness: Connection | null = null;
   incarnation: Uint8Array | null = null;
-  /** The time from which the peer's silence counts: its last frame, unless a pause or dormancy explains the gap. */
+  /** The time of the peer's last frame, or of the end of this process's own pause (`isPresumed`). */
   heardAtMs = 0;
   #presumedAtMs: number = Number.NEGATIVE_INFINITY;
   /** The monotonic time at which the control connection was last lost. */
@@ -97,6 +97,12 @@ export class Peer {
   isDormant = false;
   dormantFromMs: number = Number.NEGATIVE_INFINITY;
   wokeAtMs: number = Number.NEGATIVE_INFINITY;
+  /** The round trip that was expected when the link woke. */
+  wakeRoundTripMs = 0;
+  /** The time until which dormancy explains the peer's silence. */
+  excusedUntilMs: number = Number.NEGATIVE_INFINITY;
+  /** The latest `heardAtMs` of the nodes that have reported the peer as silent since the link was last dormant. */
+  reportedHeardAtMs: number = Number.NEGATIVE_INFINITY;
   /** Set it when relying on `state`. The next tick then wakes a dormant link until the peer has replied. */
   isInUse = false;
   /** The monotonic time at which this node last had a client's request to forward to the peer. */
@@ -144,6 +150,11 @@ export class Peer {
   /** True if the peer has sent nothing since this process resumed from a pause, so it may be dead. */
   get isPresumed(): boolean {
     return this.heardAtMs === this.#presumedAtMs;
+  }
+
+  /** The time from which the peer's heartbeat timeout counts. */
+  get silentSinceMs(): number {
+    return Math.max(this.heardAtMs, this.excusedUntilMs);
   }
 
   /** The typical round-trip time for operators, or null if the peer is not up or too old to measure it. */

@@ -168,7 +168,7 @@ export class InSyncKeeper {
     if (peer.state !== 'silent') return true;
     // A peer whose main thread is stalled gets the same extra time that the commander gives it.
     const { nowMs } = this.#context;
-    return nowMs - peer.heardAtMs < STALLED_MS && (peer.isStalled(nowMs) || this.#mayBeOwnFault(member));
+    return nowMs - peer.silentSinceMs < STALLED_MS && (peer.isStalled(nowMs) || this.#mayBeOwnFault(member));
   }
 
   /** Returns true if a silent member is not marked down, and this node's link to a healthy one has stalled. */

@@ -4,13 +4,14 @@ import type { Connection } from '../../../src/node/connection/connection.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { Peer } from '../../../src/node/peers/peer.ts';
 import { GETK } from '../../../src/protocol/opcode.ts';
-import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
+import { freeze, hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../../tools/simulate/scenario/wholeness.ts';
 import { Caller } from '../support/caller.ts';
 import { StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const LARGE = { nodes: 12, partitions: 8 };
+const EXACT = { ...LARGE, hasExactClocks: true };
 const WARM_UP_MS = 4000;
 
 const peersOf = ({ node }: Seat) => node?.context.peers ?? [];
@@ -23,6 +24,18 @@ async function dormantLink(cluster: StoredCluster): Promise<[Seat, Seat, Peer]> 
   const one = cluster.seats.findLast((seat) => peersOf(seat).some(({ isDormant }) => isDormant)) as Seat;
   const peer = peersOf(one).find(({ isDormant }) => isDormant) as Peer;
   return [one, cluster.seats.find(({ address }) => address === peer.name) as Seat, peer];
+}
+
+/** Waits until just after a heartbeat of the commander. Returns the commander and the members that do not vote. */
+async function afterHeartbeat(cluster: StoredCluster): Promise<[Seat, Seat[]]> {
+  await cluster.sleep(WARM_UP_MS);
+  const commander = commanderOf(cluster.sim) as Seat;
+  const voters = commander.node?.controlStatus().voters ?? [];
+  const learners = cluster.seats.filter(({ address }) => !voters.includes(address));
+  const { control } = ((learners[0] as Seat).node as Node).context;
+  const { commanderHeardMs } = control;
+  while (control.commanderHeardMs === commanderHeardMs) await cluster.sleep(1);
+  return [commander, learners];
 }
 
 async function countIdleWrites(cluster: StoredCluster) {
@@ -71,21 +84,47 @@ scenario('a new commander immediately marks down a member that failed with its p
   t.deepEqual(suspectsOf(c).sort(), failed.map(({ address }) => address).sort());
 });
 
-scenario('a new commander does not mark down members that pause during its election', LARGE, async (t, c) => {
-  await c.sleep(WARM_UP_MS);
-  const commander = commanderOf(c.sim) as Seat;
-  const voters = commander.node?.controlStatus().voters ?? [];
-  const paused = c.seats.filter(({ address }) => !voters.includes(address));
-  const { control } = ((paused[0] as Seat).node as Node).context;
-  const { commanderHeardMs } = control;
-  while (control.commanderHeardMs === commanderHeardMs) await c.sleep(1);
-  commander.process?.pause();
-  await c.sleep(260);
-  for (const { process } of paused) process?.pause();
-  await c.sleep(470);
-  for (const { process } of paused) process?.resume(true);
-  await c.sleep(1000);
-  t.deepEqual(new Set(c.logged('member down').map(({ address }) => address)), new Set([commander.address]));
+// With seed 5, the election ends during the pause.
+for (const [seed, afterMs, pauseMs] of [
+  [5, 190, 440],
+  [1, 260, 470],
+] as const)
+  scenario(`members that pause ${afterMs} ms after the commander fails stay up`, { ...LARGE, seed }, async (t, c) => {
+    const [commander, learners] = await afterHeartbeat(c);
+    commander.process?.pause();
+    await c.sleep(afterMs);
+    for (const { process } of learners) process?.pause();
+    await c.sleep(pauseMs);
+    for (const { process } of learners) process?.resume(true);
+    await c.sleep(1000);
+    t.deepEqual(new Set(c.logged('member down').map(({ address }) => address)), new Set([commander.address]));
+  });
+
+for (const afterMs of [120, 450])
+  scenario(`a transfer ${afterMs} ms after members have failed does not restart their timeout`, EXACT, async (t, c) => {
+    const [commander, learners] = await afterHeartbeat(c);
+    for (const { process } of learners) process?.pause();
+    await c.sleep(afterMs);
+    commander.node?.context.control.transferLeadership();
+    await c.sleep(720 - afterMs);
+    t.not(commanderOf(c.sim) ?? commander, commander);
+    t.deepEqual(suspectsOf(c).sort(), learners.map(({ address }) => address).sort());
+  });
+
+scenario('a new commander does not mark down members that only one neighbor reports as silent', EXACT, async (t, c) => {
+  const [commander, [reporter, ...others]] = await afterHeartbeat(c);
+  for (const { host } of others) c.sim.network.cut(host, (reporter as Seat).host);
+  await c.sleep(500);
+  commander.node?.context.control.transferLeadership();
+  await c.sleep(400);
+  t.deepEqual(c.logged('member down'), []);
+});
+
+scenario('a member that freezes every second is set aside after its third freeze', EXACT, async (t, c) => {
+  const sick = (await afterHeartbeat(c))[1][0] as Seat;
+  freeze(c.sim.world, sick, 300, 1000);
+  await c.sleep(2600);
+  t.deepEqual(suspectsOf(c), [sick.address]);
 });
 
 scenario('a commander that stops does not delay the detection of members that have failed', LARGE, async (t, c) => {
