@@ -23,7 +23,7 @@ export type TaskKind = keyof TaskOutputs;
  * cores. Offloading costs the main thread 20 to 30 µs at any size. Inline, parsing 16 KiB takes 95 µs, encoding 16 KiB
  * 70 µs, and hashing 64 KiB 52 µs.
  *
- * Buffers are transferred, because copying costs more from 1 MiB upwards, and shared memory would have to be reserved
+ * Large buffers are transferred, because copying costs more from 1 MiB, and shared memory would have to be reserved
  * for the outputs. Batches of requests are not offloaded: their frames must be handled one by one anyway, and hashing
  * the keys of the largest batch takes about as long as offloading it.
  */

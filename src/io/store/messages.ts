@@ -14,6 +14,7 @@ import type {
   StoreIdentity,
 } from '../../durable/store-port.ts';
 import type { StoreLocation } from '../../durable/store-url.ts';
+import { transferListOf } from '../threads/threads.ts';
 import type { Generation } from './journal-format.ts';
 import type { WriteSample } from './write-meter.ts';
 
@@ -126,7 +127,7 @@ export type FromThread =
   | ({ readonly kind: 'sample' } & WriteSample)
   | { readonly kind: 'warning'; readonly event: WarningEvent; readonly message: string };
 
-/** Returns the transfer list for `postMessage`: the buffer of the message's page of rows, if it has one. */
+/** Returns the transfer list for `postMessage`. */
 export function transferOf(message: ToThread | FromThread): ArrayBuffer[] {
-  return 'page' in message && message.page !== null ? [message.page.rows.buffer as ArrayBuffer] : [];
+  return 'page' in message && message.page !== null ? transferListOf(message.page.rows) : [];
 }

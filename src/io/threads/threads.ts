@@ -34,3 +34,13 @@ export async function inSlices<T>(steps: Iterator<void, T, void>): Promise<T> {
     await setImmediate();
   }
 }
+
+const TRANSFERRED_BYTES_MIN = 1024 * 1024;
+
+/**
+ * Returns the transfer list for a message that contains `bytes`. A small buffer is copied instead: the first transfer
+ * makes V8 discard the sending thread's optimized code, and check every later access to any typed array for detachment.
+ */
+export function transferListOf({ buffer }: Uint8Array): ArrayBuffer[] {
+  return buffer.byteLength < TRANSFERRED_BYTES_MIN ? [] : [buffer as ArrayBuffer];
+}

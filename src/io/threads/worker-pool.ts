@@ -9,7 +9,7 @@ import { runTask, type TaskKind, type TaskOutputs, WORKER_BYTES_MIN } from '../.
 import type { WorkerPool } from '../../bulk/worker-pool.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { SpreadMs, WorkerFacts } from '../../protocol/node-facts.ts';
-import { isolatedWorkerOptions, workerFileUrl } from './threads.ts';
+import { isolatedWorkerOptions, transferListOf, workerFileUrl } from './threads.ts';
 import type { WorkerJob, WorkerResult } from './worker.ts';
 
 export interface WorkerPoolOptions {
@@ -108,8 +108,7 @@ export class ThreadPool implements WorkerPool {
     try {
       this.#threads ??= this.#start();
       const threads = await this.#threads;
-      const { buffer } = task.job.input;
-      const result = (await threads.run(task.job, { transferList: [buffer as ArrayBuffer] })) as WorkerResult;
+      const result = (await threads.run(task.job, { transferList: transferListOf(task.job.input) })) as WorkerResult;
       this.#runTimes.record(result.runMs);
       this.#queueTimes.record(performance.now() - task.queuedAtMs - result.runMs);
       task.resolve(result.output);

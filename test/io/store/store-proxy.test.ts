@@ -17,3 +17,12 @@ test('a batch whose pages are mostly empty is read at one page per turn of the e
   t.is(new Set(turns).size, 200);
   t.deepEqual(await marksOf(store), [1]);
 });
+
+test('writing a page does not detach its buffer, which would slow down all typed arrays of the main thread', async (t) => {
+  const store = await opened(t, sqliteSiteOf(t));
+  const batch = batchOf(step(0, [['key', 'value', 1]], { isWhole: true }));
+  const page = batch.next();
+  await store.write({ ...batch, next: () => page });
+  t.is(page?.rows.length, 30);
+  t.deepEqual(await marksOf(store), [1]);
+});

@@ -41,12 +41,15 @@ test('a task returns the same result on a worker thread as on the calling thread
   t.true(pool.stats.runMs.max > 0 && pool.stats.queueMs.max > 0);
 });
 
-test('the input of a task is transferred to the worker thread instead of being copied', async (t) => {
+test('the input of a task is transferred to the worker thread from 1 MiB, and copied below that', async (t) => {
   const { pool } = pooled(t);
-  const given = text.slice();
-  const running = pool.run('parseRows', given);
-  await running;
-  t.is(given.length, 0);
+  const inputs = [new Uint8Array(2 ** 20 - 1), new Uint8Array(2 ** 20)];
+  for (const given of inputs) await pool.run('sha256', given);
+  t.deepEqual(
+    inputs.map(({ length }) => length),
+    [2 ** 20 - 1, 0],
+  );
+  t.is(pool.stats.tasks, 2);
 });
 
 test('small tasks, and all tasks of a pool without threads, run on the calling thread', async (t) => {
