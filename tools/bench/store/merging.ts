@@ -5,13 +5,15 @@ import { runLoops } from '../../load.ts';
 import { processCpuMs } from '../../proc.ts';
 import { alternate } from '../sampling.ts';
 import type { Comparison, Measurement, Row } from './comparison.ts';
-import { chargeForGrowth, estimateMergeCost, type FullCost, measureCycle, watchCycle } from './cycles.ts';
+import { type FullCost, measureCycle, watchBalance } from './cycles.ts';
 import { DataSet, keyAt } from './data-set.ts';
 import { type Cost, column, LOOPS, measureCost, measurePaced, onRandomKey, type WriteSettings } from './puts.ts';
 import { type Configuration, type FilledCluster, KeyvalCluster, openFilled, RECOMMENDED } from './systems.ts';
 
 /** Puts at a fixed rate are sent in bursts at this interval. */
 const BURST_MS = 5;
+/** After a change of rate, the stores may defer the previous rate's writes for this long. */
+const SETTLING_MS = 30_000;
 
 function compareCosts(title: string, own: readonly Cost[], reference: string, other: readonly Cost[]): Comparison[] {
   return [
@@ -34,7 +36,7 @@ function countCycles(title: string, rounds: readonly FullCost[]): Measurement {
 
 /** Compares puts at full load with no store. Then runs each fixed rate side by side with the baseline. */
 export async function* compareSteadyPuts(settings: WriteSettings): AsyncGenerator<Row[]> {
-  const { rounds, rates, warmUpMs, windowMs, wholeCycles, cycleLimitMs, baseline } = settings;
+  const { rounds, rates, warmUpMs, windowMs, baseline } = settings;
   await using stack = new AsyncDisposableStack();
   const own = await openFilled(stack, settings, RECOMMENDED);
   const none = await openFilled(stack, settings, { store: 'none' });
@@ -55,27 +57,26 @@ export async function* compareSteadyPuts(settings: WriteSettings): AsyncGenerato
   const other = await openFilled(stack, settings, baseline);
   await runLoops({ loops: LOOPS, durationMs: warmUpMs }, other.put);
   await other.cluster.untilStored();
-  const merge = wholeCycles ? { micros: 0, bytes: 0 } : estimateMergeCost(full.own, full.none);
   for (const rate of rates) {
     const pace = ({ put, cluster }: FilledCluster, end: Promise<unknown>): Promise<Cost> =>
       measurePaced(put, cluster.pids, rate, end, BURST_MS);
-    await Promise.all([own, other].map((side) => pace(side, delay(windowMs))));
-    const [owns, others] = [[] as (Cost & Record<'cycles' | 'unmerged', number>)[], [] as Cost[]];
+    await Promise.all([own, other].map((side) => pace(side, delay(Math.min(windowMs, SETTLING_MS)))));
+    const [owns, others, growths]: [Cost[], Cost[], number[]] = [[], [], []];
     while (owns.length < rounds) {
-      const cycle = watchCycle(own.cluster, wholeCycles ? cycleLimitMs : windowMs);
-      const end = Promise.all([cycle, delay(windowMs)]);
-      const costs = await Promise.all([chargeForGrowth(own.cluster, merge, () => pace(own, end)), pace(other, end)]);
-      owns.push({ ...costs[0], ...(await cycle) });
+      const end = watchBalance(own.cluster, rate, settings);
+      const costs = await Promise.all([pace(own, end), pace(other, end)]);
+      owns.push(costs[0]);
       others.push(costs[1]);
+      growths.push(await end);
     }
-    const charge = `${Math.round(merge.bytes)} bytes and ${merge.micros.toFixed(1)} µs`;
+    const cycles = (rounds * meanOf(owns, 'calls')) / meanOf(full.own, 'calls');
     yield [
       ...compareCosts(`at ${rate}/s`, owns, baseline.name, others),
       // A median would hide work that occurs in only some of the rounds.
       [`at ${rate}/s: mean CPU µs of all rounds`, [meanOf(owns, 'micros')], baseline.name, [meanOf(others, 'micros')]],
       [`at ${rate}/s: mean bytes of all rounds`, [meanOf(owns, 'bytes')], baseline.name, [meanOf(others, 'bytes')]],
-      countCycles(`at ${rate}/s`, owns),
-      { measure: `at ${rate}/s: share of puts left unmerged, charged at ${charge}`, figures: column(owns, 'unmerged') },
+      { measure: `at ${rate}/s: length of all rounds, in cycles`, figures: [cycles] },
+      { measure: `at ${rate}/s: share of puts left unmerged`, figures: growths },
     ];
   }
 }

@@ -11,7 +11,7 @@ import { digits, medianOf, ratiosOf, rounded, spreadOf, spreadText, table } from
 import { runLoops, type Step } from '../../load.ts';
 import { RedisServer, Redlock } from '../../redis.ts';
 import { alternate } from '../sampling.ts';
-import { chargeForGrowth, estimateMergeCost, type FullCost, measureCycle } from './cycles.ts';
+import { type FullCost, measureCycle } from './cycles.ts';
 import { type Cost, column, costOf, measurePaced, onRandomKey, type PacedCost, type WriteSettings } from './puts.ts';
 import { type Configuration, type FilledCluster, fillEtcd, fillRedis, openFilled, RECOMMENDED } from './systems.ts';
 
@@ -21,10 +21,10 @@ const FULL_LOOPS = 256;
 const HELD_SHARE = 0.9;
 const TIMEOUT_MS = 60_000;
 const WAIT_CONNECTIONS = 16;
-const [BEHIND, NO_STORE] = ['keyval', 'No store'];
+const BEHIND = 'keyval';
 const LEGEND = `keyval: SQLite, merged by size, synced after the reply. \`through\` and etcd sync before the reply.
 Redis: two asynchronous replicas, appendfsync everysec. \`WAIT 2\` waits for both. redlock: three such primaries.
-keyval's disk bytes at fixed rates can miss writes that it defers beyond a round. The group steady counts those.
+keyval's costs at fixed rates can miss merges that it defers beyond a round. The group steady counts those.
 A lock includes its release. Full load is ${FULL_LOOPS} loops. Ratios divide the first row by the other.`;
 
 interface System extends Partial<Record<'get' | 'put' | 'lock', Step>> {
@@ -128,7 +128,7 @@ export async function* compareSystems(settings: WriteSettings): AsyncGenerator<s
   const systems: Record<string, System> = {
     [BEHIND]: await openKeyval(stack, settings, RECOMMENDED),
     '`through`': await openKeyval(stack, settings, { ...RECOMMENDED, store: 'through' }),
-    [NO_STORE]: await openKeyval(stack, settings, { store: 'none' }),
+    'No store': await openKeyval(stack, settings, { store: 'none' }),
     etcd: await openEtcd(stack, settings),
     ...(await openRedis(stack, settings)),
   };
@@ -167,9 +167,7 @@ export async function* compareSystems(settings: WriteSettings): AsyncGenerator<s
       const paced = await inTurns<PacedCost>(rounds, async (step, { pids, logged }, name) => {
         const measure = (ms: number): Promise<PacedCost> => measurePaced(step, pids, rate, delay(ms));
         await measure(leadInMs(name));
-        if (!logged) return await measure(roundMs);
-        const merge = estimateMergeCost(full[BEHIND] ?? [], full[NO_STORE] ?? []);
-        return await chargeForGrowth(logged.cluster, merge, () => measure(Math.max(roundMs, warmUpMs)));
+        return await measure(logged ? Math.max(roundMs, warmUpMs) : roundMs);
       });
       yield table(
         [`${operation}, ${rounded(rate)}/s`, 'p50, ms', 'p99, ms', 'CPU, µs', 'Disk bytes', 'p50 ratio', 'CPU ratio'],

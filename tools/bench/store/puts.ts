@@ -18,8 +18,6 @@ export interface WriteSettings extends Settings {
   readonly rates: readonly number[];
   /** How long a round lasts in which both merge settings run side by side. */
   readonly windowMs: number;
-  /** Whether such a round continues until a merge cycle is complete. */
-  readonly wholeCycles: boolean;
   readonly skipAging: boolean;
   readonly cycleLimitMs: number;
   /** The cluster with the default merge setting, with which the recommended one is compared. */

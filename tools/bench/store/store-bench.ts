@@ -87,11 +87,8 @@ await runTool(
       warmUp: decimal('the seconds of load before puts are measured; backups store their first after 5 s', 5, 600),
       rates: integers('the fixed rates, in calls per second', [300, 3000], 100_000),
       window: decimal(
-        'the seconds of a round at a fixed rate in steady and small; stores defer writes for up to 30',
+        'the seconds of a round at a fixed rate in steady and small; steady extends it until the logs are back at their size',
         30,
-      ),
-      wholeCycles: flag(
-        'extend those rounds of steady to a merge cycle, instead of charging for the growth of the log',
       ),
       skipAging: flag('in size and recovery, use the first merge cycle after the import instead of the second'),
       cycleLimit: decimal('the seconds after which a merge cycle is abandoned and reported as incomplete', 7200),
