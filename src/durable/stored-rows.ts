@@ -1,6 +1,6 @@
 /**
  * Encodes the rows that pass between a node and its durable store. Rows are packed into pages so that many can be
- * transferred to another thread in one buffer. Numbers are big-endian:
+ * sent to another thread in one buffer. Numbers are big-endian:
  *
  *     partition u16 | key length u16 | value length u32 | epoch u32 | operation u32 | deadline u48 | key | value
  *
@@ -12,11 +12,17 @@ import { copyBytes, readU16, readU32, readU48, writeU16, writeU32, writeU48 } fr
 export const ROW_HEAD_BYTES = 22;
 /** The target size of a page of rows. The main thread encodes or decodes this much in about half a millisecond. */
 export const PAGE_BYTES: number = 128 * 1024;
+/** Larger rows fill database pages on their own, so deferring them would only write them twice. */
+export const ROW_BYTES_MAX = 2048;
+
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+/** The buffer of the last finished page, which the next page reuses. Discarded buffers hasten V8's full collections. */
+let spare: Uint8Array = NO_BYTES;
 
 export class RowWriter {
   /** The partition number that is written into subsequent rows. */
   partition = 0;
-  #bytes: Uint8Array = new Uint8Array(1024);
+  #bytes: Uint8Array = NO_BYTES;
   #length = 0;
   #lastAt = 0;
 
@@ -65,7 +71,7 @@ export class RowWriter {
     return this.entry(key, start, end, key, 0, 0, 0, 0, 0);
   }
 
-  /** A view of the most recently added row. It is valid until the next row is added. */
+  /** A view of the most recently added row. It is valid until the next row is added or the page is taken. */
   get last(): Uint8Array {
     return this.#bytes.subarray(this.#lastAt, this.#length);
   }
@@ -75,7 +81,9 @@ export class RowWriter {
   }
 
   #grow(): void {
-    const larger = new Uint8Array(Math.max(this.#length, this.#bytes.length * 4));
+    const larger =
+      spare.length >= this.#length ? spare : new Uint8Array(Math.max(1024, this.#length, this.#bytes.length * 4));
+    spare = NO_BYTES;
     larger.set(this.#bytes);
     this.#bytes = larger;
   }
@@ -84,6 +92,10 @@ export class RowWriter {
   take(): Uint8Array {
     const rows = this.#bytes.slice(0, this.#length);
     this.#length = 0;
+    if (this.#bytes.length > spare.length && this.#bytes.length <= 4 * PAGE_BYTES) {
+      spare = this.#bytes;
+      this.#bytes = NO_BYTES;
+    }
     return rows;
   }
 }
@@ -132,6 +144,15 @@ export function hasCompleteRows(rows: Uint8Array): boolean {
   const row = new RowReader(rows);
   while (row.end + ROW_HEAD_BYTES <= rows.length) row.next();
   return row.end === rows.length;
+}
+
+/** Returns true if the rows have more than `ROW_BYTES_MAX` on average. */
+export function hasLargeRows(pages: readonly Uint8Array[]): boolean {
+  let excessBytes = 0;
+  for (const rows of pages) excessBytes += rows.length;
+  for (const rows of pages)
+    for (const row = new RowReader(rows); excessBytes > 0 && row.next(); ) excessBytes -= ROW_BYTES_MAX;
+  return excessBytes > 0;
 }
 
 /** Splits a page into the runs of rows that belong to one partition. */

@@ -6,7 +6,7 @@
 import { pushAll } from '../../base/arrays.ts';
 import { DEFER_MS_DEFAULT, MERGE_BY_SIZE } from '../../base/merge-delay.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { PAGE_BYTES, RowReader } from '../../durable/stored-rows.ts';
+import { hasLargeRows, PAGE_BYTES, ROW_BYTES_MAX, RowReader } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
 import { type IndexedChunk, isWithin, type KeyRange, LOG_END, LOG_START, LogIndex, selectRows } from './log-index.ts';
 import { DamagedLog, LogTable } from './log-table.ts';
@@ -18,8 +18,6 @@ import { SizePolicy } from './size-policy.ts';
 const LIGHT_ROWS_PER_MS = 0.5;
 /** The load becomes light at most this long after the last change. Backups write a partition only every 5 s. */
 const HEAVY_MS = 6000;
-/** Larger rows fill pages on their own, so the log would only write them twice. */
-const ROW_BYTES_MAX = 2048;
 /** The share of `limits.logBytes` in one key range, which a merge or a read holds in memory. */
 const RANGE_SHARE = 1 / 16;
 /**
@@ -152,7 +150,7 @@ export class ChangeLog {
     const aheadMs = Math.max(0, this.#evenAtMs - nowMs) + count / LIGHT_ROWS_PER_MS;
     this.#evenAtMs = nowMs + Math.min(aheadMs, this.#burstMs + HEAVY_MS);
     if (this.#direct.has(partition)) return false;
-    const isWorthLogging = this.#isDeferring && bytes <= count * ROW_BYTES_MAX;
+    const isWorthLogging = this.#isDeferring && !hasLargeRows(pages);
     // Other rows lower the ceiling, so that the log ends even if they arrive faster than the background merges run.
     const previous = Math.min(this.#ceilings.get(partition) ?? Infinity, this.#bytesOf(partition) + this.#rangeBytes);
     // By size, small rows raise it by the cost of merging them early, so that a mixed load forces no merges.

@@ -5,7 +5,18 @@
  */
 
 import { randomInt } from 'node:crypto';
-import { closeSync, fdatasyncSync, openSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  closeSync,
+  fdatasyncSync,
+  fstatSync,
+  openSync,
+  readFileSync,
+  readSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { syncFolderOf } from '../fs/long-files.ts';
@@ -13,7 +24,16 @@ import { attempt } from '../process/proc-files.ts';
 import type { ChangeLog } from './change-log.ts';
 import type { Database } from './database.ts';
 import { JournalChanges } from './journal-changes.ts';
-import { decodeRecords, encodeLabel, type Generation, hasLabel, RECORDS_BYTES } from './journal-format.ts';
+import {
+  decodeRecords,
+  encodeLabel,
+  FILE_BYTES,
+  type Generation,
+  HALF_BYTES,
+  hasLabel,
+  offsetOf,
+  RECORDS_BYTES,
+} from './journal-format.ts';
 import { NetChanges } from './net-changes.ts';
 import type { SqliteFile } from './sqlite-file.ts';
 import { markRow, UPDATE_FORMAT } from './tables.ts';
@@ -40,7 +60,8 @@ export class JournalFile {
   readonly #isReadOnly: boolean;
   /** The inode of the journal that this thread has created. */
   #inode: number | null = null;
-  /** What `loadCached` has read, and the generations that were decoded from it. Every `load` discards them. */
+  #image: Buffer | null = null;
+  /** The file that `loadCached` has read, and the generations that were decoded from it. Every `load` discards them. */
   #cached: { readonly stamp: string; readonly contents: Buffer | null } | null = null;
   readonly #decoded: Map<string, ReturnType<typeof decodeRecords>> = new Map();
 
@@ -55,7 +76,7 @@ export class JournalFile {
    * Returns the contents of the journal, or null if there is no such file. Call it before a transaction reads anything:
    * a running node may overwrite records as soon as they are in the tables.
    */
-  load(): Buffer | null {
+  load(read: (descriptor: number) => Buffer = readFileSync): Buffer | null {
     this.#cached = null;
     this.#decoded.clear();
     const path = this.#file.journalPath;
@@ -64,13 +85,22 @@ export class JournalFile {
       descriptor = openSync(path, this.#isReadOnly ? 'r' : 'r+');
       // A process that was killed may have left a record that is not on the disk yet.
       if (!this.#isReadOnly) fdatasyncSync(descriptor);
-      return readFileSync(descriptor);
+      return read(descriptor);
     } catch (cause) {
       if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
       throw new StoreError('transient', describeFileError(path, cause));
     } finally {
       if (descriptor !== null) closeSync(descriptor);
     }
+  }
+
+  /** Reads only the label and one generation's half of the file. The next call overwrites the result. */
+  #readGeneration(descriptor: number, generation: number): Buffer {
+    this.#image ??= Buffer.alloc(FILE_BYTES);
+    const image = this.#image;
+    const read = (at: number, length: number): boolean => readSync(descriptor, image, at, length, at) === length;
+    const isComplete = read(offsetOf(generation), HALF_BYTES) && read(RECORDS_BYTES, FILE_BYTES - RECORDS_BYTES);
+    return isComplete && fstatSync(descriptor).size === FILE_BYTES ? image : readFileSync(descriptor);
   }
 
   /** Like `load`, but reads an unchanged file only once, because a restart needs it for every partition. */
@@ -163,7 +193,8 @@ export class JournalFile {
     const merged = await this.#lastMerged();
     if (merged?.id !== id || merged.generation !== generation - 1)
       throw new StoreError('transient', 'the database was restored or modified, and no longer matches its journal');
-    const changes = this.#decode(this.load(), copies, merged, 1);
+    const contents = this.load((descriptor) => this.#readGeneration(descriptor, generation));
+    const changes = this.#decode(contents, copies, merged, 1);
     await this.#database.query(`UPDATE ${TABLE} SET generation = ?`, generation);
     await this.#commit(changes);
     return copies.map((copy) => changes.advance(copy));

@@ -25,6 +25,7 @@ export const HALF_BYTES: number = 2 * 1024 * 1024;
 /** The size of both halves, which is also the offset of the label. */
 export const RECORDS_BYTES: number = 2 * HALF_BYTES;
 const LABEL_BYTES = 4096;
+export const FILE_BYTES: number = RECORDS_BYTES + LABEL_BYTES;
 
 const TAG = 4;
 const LENGTH = 14;
@@ -59,7 +60,7 @@ export function encodeLabel(id: number): Uint8Array {
 
 /** Returns true if `file` has the size of a journal and the label of the journal with this ID. */
 export function hasLabel(file: Uint8Array, id: number): boolean {
-  return file.length === RECORDS_BYTES + LABEL_BYTES && readU48(file, RECORDS_BYTES) === id;
+  return file.length === FILE_BYTES && readU48(file, RECORDS_BYTES) === id;
 }
 
 export function offsetOf(generation: number): number {

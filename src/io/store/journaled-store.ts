@@ -19,7 +19,7 @@ import {
   StoreError,
   type StoreIdentity,
 } from '../../durable/store-port.ts';
-import { RowReader } from '../../durable/stored-rows.ts';
+import { hasLargeRows } from '../../durable/stored-rows.ts';
 import { withTimeout } from '../../waiting.ts';
 import { systemTimers } from '../process/clock.ts';
 import type { StartedJournal } from './journal-file.ts';
@@ -32,8 +32,6 @@ import { LOG_FORMAT, STORE_FORMAT } from './tables.ts';
 
 /** A batch with more pages is written to the tables, where its fixed cost no longer matters. */
 const PAGES_MAX = 4;
-/** Unless clients are waiting, larger rows bypass the journal, because writing them once more costs more than it saves. */
-const ROW_BYTES_MAX = 2048;
 /** A store that merges by size leaves records in the journal for up to this many times `limits.mergeMs`. */
 const INTERVALS_BY_SIZE = 30;
 /** If the journal cannot be created, for example on a nearly full disk, batches go to the tables for this long. */
@@ -327,14 +325,6 @@ export class JournaledStore extends StoreProxy {
     this.#hasUnsyncedRecord = false;
     this.#logMerger.start();
   }
-}
-
-function hasLargeRows(pages: readonly Uint8Array[]): boolean {
-  let excessBytes = 0;
-  for (const rows of pages) excessBytes += rows.length;
-  for (const rows of pages)
-    for (const row = new RowReader(rows); excessBytes > 0 && row.next(); ) excessBytes -= ROW_BYTES_MAX;
-  return excessBytes > 0;
 }
 
 function haveRevisions(copies: readonly StoredCopy[], revisions: ReadonlyMap<number, Revision>): boolean {

@@ -9,8 +9,8 @@ import type { IndexedChunk, LogIndex } from './log-index.ts';
 
 /** A log with this multiple of its table is merged even if the other logs are short. */
 const OWN_SHARE_MAX = 3;
-/** The following sizes are shares of a key range. A merge needs a log or tables of this size (256 KiB). */
-const LOG_SHARE_MIN = 1 / 64;
+/** The following sizes are shares of a key range. A merge needs a log or tables of this size (1 MiB). */
+const LOG_SHARE_MIN = 1 / 16;
 /** Smaller chunks (16 KiB) share pages with those of other partitions, which deleting them would rewrite. */
 const SMALL_SHARE = 1 / 1024;
 /** A sorted run has this much (128 KiB) for each range, so that few of its chunks cross the end of a range. */

@@ -74,7 +74,7 @@ export class OwnStore {
   #awaitedBatch: readonly DurablePartition[] | null = null;
   /** True if there may be other work than the latest changes, so that `startNextJob` must choose the next job. */
   #mayHaveOtherWork = true;
-  /** What was wrong with the journal when the local store was last read. */
+  /** The damage that the journal had when the local store was last read. */
   #journalDamage: string | undefined;
 
   constructor(context: NodeContext, store: Store, partitions: Partitions, host: Durability) {

@@ -490,7 +490,7 @@ test('S38: by size, large rows among as many bytes of small rows force no merge'
 test('S38: by size, removing a few large values frees their pages, although the log is short', async (t) => {
   const { site, write, mergeDue } = await bySize(t, 1, 10);
   const removals = manyRows(9, 0).map(([key]): Row => [key, '', 0]);
-  await write(step(1, manyRows(10, 100_000), { keys: 10 }));
+  await write(step(1, manyRows(10, 400_000), { keys: 10 }));
   await write(step(2, removals, { keys: 1 }));
   await mergeDue();
   t.deepEqual(await site.sql('SELECT count(*) FROM keyval_pieces'), ['1']);
