@@ -96,11 +96,13 @@ export async function nodeConfiguration(
 
 /**
  * A witness has no store, so it ignores the store variables that an image or a shared environment sets for all nodes.
+ * Any other node without a store ignores the merge setting, so that clearing the image's KEYVAL_STORE is enough.
  */
 function withoutInheritedStore(found: FoundByName): FoundByName {
-  if (found.get('witness')?.value !== true) return found;
+  const isWitness = found.get('witness')?.value === true;
+  if (!isWitness && found.get('store')?.value) return found;
   const result = new Map(found);
-  for (const name of ['store', 'store-mode', 'store-merge', 'store-adopt']) {
+  for (const name of isWitness ? ['store', 'store-mode', 'store-merge', 'store-adopt'] : ['store-merge']) {
     const { option, source } = found.get(name) as ResolvedOption;
     if (source.from === 'environment')
       result.set(name, { option, value: option.defaultValue, source: { from: 'default' } });

@@ -31,3 +31,8 @@ test('a node that listens on 0.0.0.0 advertises 127.0.0.1 by default', async (t)
   t.is(value('advertise'), '127.0.0.1:6234');
   t.is(value('data'), resolve('keyval-data/0.0.0.0-6234'));
 });
+
+test("a node whose KEYVAL_STORE is cleared ignores the image's KEYVAL_STORE_MERGE, but rejects the flag", async (t) => {
+  t.deepEqual((await configure(PAIR, { KEYVAL_STORE: '', KEYVAL_STORE_MERGE: 'size' })).problems, []);
+  t.regex((await configure({ ...PAIR, 'store-merge': 'size' })).problems.join(), /--store-merge needs a store/);
+});
