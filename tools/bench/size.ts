@@ -45,6 +45,7 @@ async function measure(nodes: number, seconds: number, port: number): Promise<st
   await using cluster = await startBuiltCluster({ port, nodes });
   await delay(seconds * 1000);
   const packets = [await packetRate(seconds), await packetRate(seconds), await packetRate(seconds)];
+  process.stderr.write(`${nodes} members: ${spreadText(spreadOf(packets))} idle packets/s\n`);
   await using client = await cluster.connect({ timeoutMs: HEALED_MS_MAX });
   const idle = await cluster.whileServing(cpuPercents(client, cluster.endpoints, seconds));
   await Promise.all(KEYS.map((key) => client.put(key, key)));
