@@ -544,7 +544,8 @@ export const nodeOptions: NodeOptionTable = {
     name: 'store-merge',
     type: storeMerge,
     defaultText: '30s',
-    describe: "when a new cluster's SQLite stores merge their change logs",
+    describe:
+      "when a new cluster's SQLite stores merge their change logs (size writes least, but SQL queries see outdated rows)",
   },
   storeAdopt: {
     name: 'store-adopt',

@@ -162,7 +162,7 @@ export function lowDiskText({ endpoint, disks = [] }: UpNode): string | null {
 }
 
 export const EXCESS_WRITES_FIX =
-  'to write less, run `keyval cluster settings store-merge=size`. Durability stays the same, but SQL queries then see outdated rows, and copies of the store must include its .journal file';
+  'to write less, run `keyval cluster settings store-merge=size`. Durability stays the same, but SQL queries then see outdated rows, and copies of the store must include any .journal and -wal files';
 
 /** Describes a SQLite store that writes far more than its data changes, and otherwise returns null. */
 export function excessWritesText({ endpoint, store }: UpNode): string | null {
