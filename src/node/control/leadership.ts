@@ -77,8 +77,8 @@ export class Leadership {
     const previous = this.#leader;
     this.#leader = leader;
     if (leader === NO_NODE) {
-      // Count the outage from the leader's last message, not from when it was detected.
-      this.#lostMs = Number.isFinite(leaderHeardMs) ? leaderHeardMs : nowMs;
+      // Count the outage from the leader's last message, not from when it was detected. A leader receives none.
+      this.#lostMs = previous !== this.#self && Number.isFinite(leaderHeardMs) ? leaderHeardMs : nowMs;
       this.#loggedMs = nowMs;
       return;
     }

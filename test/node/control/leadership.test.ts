@@ -108,6 +108,19 @@ test('a leader change is logged with its cause and the time without a leader', (
   t.is(commanderOf(world).plane?.status.leaderChanges, 2);
 });
 
+test('a leader that hands over does not count its own term as time without a leader', (t) => {
+  const world = founded(7);
+  for (let round = 0; round < 3; round += 1) {
+    world.run(5000);
+    const previous = commanderOf(world);
+    const beforeMs = previous.plane?.status.withoutLeaderMs ?? 0;
+    previous.plane?.transferLeadership();
+    world.run(1000);
+    t.not(commanderOf(world), previous);
+    t.true((previous.plane?.status.withoutLeaderMs ?? Infinity) - beforeMs < 100);
+  }
+});
+
 test('a node without a Raft leader logs a warning periodically', (t) => {
   const world = founded(8);
   const node = [...world.nodes.values()].find((one) => one !== world.commander) as SimNode;
