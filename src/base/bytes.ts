@@ -187,6 +187,7 @@ export const COPY_WORDS_BYTES_MAX = 64;
 export function copyWords(source: DataView, start: number, end: number, target: DataView, at: number): void {
   const shift = at - start;
   let index = start;
-  for (; index + 4 <= end; index += 4) target.setInt32(index + shift, source.getInt32(index, true), true);
+  // With `setInt32`, V8 13.6 reports a false bounds failure in this loop, and then never inlines the call again.
+  for (; index + 4 <= end; index += 4) target.setUint32(index + shift, source.getInt32(index, true), true);
   for (; index < end; index += 1) target.setUint8(index + shift, source.getUint8(index));
 }

@@ -10,6 +10,7 @@ test('v8Flags returns tuning flags only for the supported V8 version, and omits 
     '--scavenger-max-new-space-capacity-mb=4',
     '--invocation-count-for-turbofan=30000',
     '--max-maglev-inlined-bytecode-size=100',
+    '--max-inlined-bytecode-size-cumulative=3000',
   ]);
 });
 
