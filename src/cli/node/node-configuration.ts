@@ -71,7 +71,7 @@ export async function nodeConfiguration(
     environment,
     fileVariable,
   });
-  const found = withoutInheritedStore(given);
+  const found = withoutInheritedStore(given, environment.KEYVAL_STORE === '');
   const secrets = await readSecrets(found);
   const options = { ...optionsOf(found), ...secrets.options };
   const single = [...problems, ...secrets.problems, ...usersProblems(options.users), ...checkMemoryLimit(found)];
@@ -96,11 +96,11 @@ export async function nodeConfiguration(
 
 /**
  * A witness has no store, so it ignores the store variables that an image or a shared environment sets for all nodes.
- * Any other node without a store ignores the merge setting, so that clearing the image's KEYVAL_STORE is enough.
+ * A node that clears the image's KEYVAL_STORE likewise ignores its merge setting.
  */
-function withoutInheritedStore(found: FoundByName): FoundByName {
+function withoutInheritedStore(found: FoundByName, isStoreCleared: boolean): FoundByName {
   const isWitness = found.get('witness')?.value === true;
-  if (!isWitness && found.get('store')?.value) return found;
+  if (!isWitness && (!isStoreCleared || found.get('store')?.value)) return found;
   const result = new Map(found);
   for (const name of isWitness ? ['store', 'store-mode', 'store-merge', 'store-adopt'] : ['store-merge']) {
     const { option, source } = found.get(name) as ResolvedOption;
