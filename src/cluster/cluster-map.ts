@@ -206,7 +206,7 @@ export interface MapSettings {
   readonly storeMergeMs?: StoreMerge;
   /** The `slow-nodes` setting. It is absent in a cluster that was bootstrapped before version 7, which means `warn`. */
   readonly slowNodes?: SlowNodePolicy;
-  /** Set for good before the first message from a numbered Redis database (X21). Since cluster version 7. */
+  /** Set permanently before the first message from a numbered Redis database (X21). Since cluster version 7. */
   readonly usesRelay?: true;
 }
 

@@ -246,7 +246,7 @@ export interface NodeOptions {
    */
   readonly httpPrefixDelete?: 'path' | 'explicit';
   /**
-   * What happens to a Redis client's MSET, or MULTI block without WATCH, whose keys have different hash tags. With
+   * The policy for a Redis client's MSET, or MULTI block without WATCH, whose keys have different hash tags. With
    * `reject`, the default, it fails with CROSSSLOT. With `split`, it runs in parts, and is not atomic.
    */
   readonly redisCrossSlot?: 'reject' | 'split';

@@ -52,7 +52,7 @@ export interface DispatcherEvents {
   connectedChanged?(isConnected: boolean): void;
   /** Called when the session's lease has been lowered to the cluster's limit. */
   leaseLowered?(): void;
-  /** Called when a request is valid only by chance. */
+  /** Called when a fenced write is valid only because its key and its lock happen to share a partition. */
   warning?(warning: KeyvalError): void;
   /** Called when the session is no longer attached to `partition`. Its locks in that partition are lost. */
   attachmentLost(partition: number, reason: string): void;

@@ -60,6 +60,7 @@ export class JournalFile {
   readonly #isReadOnly: boolean;
   /** The inode of the journal that this thread has created. */
   #inode: number | null = null;
+  /** The buffer that `#readGeneration` reuses. */
   #image: Buffer | null = null;
   /** The file that `loadCached` has read, and the generations that were decoded from it. Every `load` discards them. */
   #cached: { readonly stamp: string; readonly contents: Buffer | null } | null = null;

@@ -1,6 +1,6 @@
 /**
- * Decides which logs to merge and which chunks to pack with `store-merge=size` (S38). A merge rewrites about all pages
- * of its keys, so its cost for each change is constant if the log has a fixed share of its table.
+ * Decides which logs to merge and which chunks to pack with `store-merge=size` (S38). A merge rewrites nearly all pages
+ * of a table. Waiting until the log's size is proportional to the table's therefore makes the cost per change constant.
  *
  * Whenever the entire log outgrows the tables, the key range that is furthest ahead is merged. That staggers the merges
  * by itself, also after a restart: the logs settle evenly between nothing and twice the size of their tables.

@@ -123,7 +123,7 @@ export class HealthReports {
     writeU16(sizes, 12, second?.id ?? 0);
   }
 
-  /** Writes the link to `peer` at `index` of this node's report, and returns true, if the link has a fault. */
+  /** Writes the link to `peer` at `index` of this node's report, and returns true, if it is faulty or silent. */
   #addIfFaulty(peer: Peer, lateMs: number, index: number): boolean {
     const { slot, roundTrips } = peer;
     const { nowMs } = this.#context;
