@@ -48,6 +48,8 @@ export interface Mix extends SickMix {
    */
   readonly combine: string;
   readonly coordination: 'some' | 'all' | 'none';
+  /** The dimensions of the world that the seed does not choose, as `NAME=VALUE,NAME=VALUE`. */
+  readonly set: string | null;
   readonly merge: 'auto' | 'size';
   readonly routing: 'direct' | 'balancer';
 }
@@ -60,6 +62,7 @@ export const DEFAULT_MIX: Mix = {
   store: 'some',
   combine: 'some',
   coordination: 'some',
+  set: null,
   merge: 'auto',
   routing: 'direct',
   sick: 'none',
@@ -76,6 +79,10 @@ const NOT_SICK: readonly (keyof Mix)[] = ['seconds', 'load', 'drill', 'combine',
 
 /** Returns the simulation options for `seed`. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
+  if (mix.set !== null) {
+    const set = Object.fromEntries(mix.set.split(',').map((pair) => pair.split('=')));
+    return { ...runOptions(seed, { ...mix, set: null }), set };
+  }
   if (mix.merge === 'size') return { ...runOptions(seed, { ...mix, merge: 'auto' }), mergesBySize: true };
   const ignored = changedOptions(mix).find((name) => (mix.sick === 'none' ? SICK_ONLY : NOT_SICK).includes(name));
   if (ignored !== undefined)

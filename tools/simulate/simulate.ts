@@ -77,6 +77,7 @@ const OPTIONS = {
   ),
   rate: integer('with --sick: timed calls per second; by default the seed decides', null, 10),
   lasts: integer('with --sick: simulated seconds for which the fault lasts', DEFAULT_MIX.lasts, 12),
+  set: text('fix dimensions of the world, such as layout=witness,partitions=1', null),
   once: flag('run each seed once instead of twice'),
   keepGoing: flag('continue after a seed fails'),
   jobs: integer('number of processes', availableParallelism()),

@@ -50,6 +50,7 @@ import { mixLastingFaults } from '../sick/mixed-faults.ts';
 import { type SickPlan, sickLoad, sickSettings } from '../sick/plan.ts';
 import { SickRun } from '../sick/sick-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
+import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { ProgressChecks } from './progress-checks.ts';
@@ -96,6 +97,8 @@ export interface RunOptions {
   readonly sick?: SickPlan;
   /** If true, random lasting faults accompany the ordinary ones (sick/mixed-faults.ts). */
   readonly hasLastingFaults?: boolean;
+  /** Fixes these dimensions of the seed's world (worlds/draws.ts). */
+  readonly set?: Choices;
   /** If true, retains the full trace instead of its last lines. */
   readonly trace?: boolean;
 }
@@ -110,6 +113,8 @@ export interface RunResult {
   readonly untilSeconds: number;
   /** The adverse conditions, such as full memory or store outages, that this run combined. Empty if it added none. */
   readonly ingredients: readonly Ingredient[];
+  /** The value that the seed drew in each dimension of its world. */
+  readonly drawn: Choices;
   readonly cluster: ClusterSettings;
   readonly load: LoadSettings;
   readonly counters: Counters;
@@ -179,6 +184,8 @@ function withNodes(chosen: ClusterSettings, nodes: number): ClusterSettings {
 
 class Scenario {
   readonly #world: World;
+  /** The choices of the seed's world, or null if the seed is below `FIRST_WORLD_SEED`. */
+  readonly #draws: Draws | null;
   readonly #cluster: SimCluster;
   readonly #load: Workload;
   readonly #observer: Observer;
@@ -200,6 +207,7 @@ class Scenario {
 
   constructor(options: RunOptions) {
     this.#world = new World(options.seed, { trace: options.trace });
+    this.#draws = options.seed < FIRST_WORLD_SEED ? null : new Draws(options.seed, options.set);
     this.#seconds = options.seconds ?? SECONDS;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
     this.#sick = options.sick ?? null;
@@ -470,6 +478,7 @@ class Scenario {
       faults: this.faults,
       untilSeconds: this.#untilMs / 1000,
       ingredients: [...(this.#ingredients ?? [])],
+      drawn: this.#draws?.chosen ?? {},
       cluster: cluster.settings,
       load: this.#loadSettings,
       counters,
