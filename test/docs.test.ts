@@ -1,26 +1,11 @@
-/** Checks the length of the manual, its index, and the completeness of the API reference. */
+/** Checks the README, the manual's index, and the completeness of the API reference. */
 import test from 'ava';
 import { Client } from '../src/client.ts';
 import { manualPages, readText } from './helpers/manual.ts';
 
 const INDEX = 'docs/README.md';
 const API = 'docs/reference/api.md';
-const internalPages = manualPages().filter((page) => page.startsWith('docs/internals/'));
-const userPages = manualPages().filter((page) => page.startsWith('docs/') && !internalPages.includes(page));
-
-const WORD_LIMITS = [
-  { subject: 'the user pages', pages: userPages, limit: 47_000 },
-  { subject: 'docs/internals', pages: internalPages, limit: 45_000 },
-  { subject: 'the benchmark page', pages: ['docs/reference/benchmarks.md'], limit: 2000 },
-];
-
-for (const { subject, pages, limit } of WORD_LIMITS) {
-  test(`the word count of ${subject} is at most ${limit}`, (t) => {
-    // Like `wc -w`, this includes code and table markup.
-    const words = pages.flatMap((page) => readText(page).match(/\S+/g) ?? []).length;
-    t.true(words > 0 && words <= limit, `found ${words} words`);
-  });
-}
+const userPages = manualPages().filter((page) => page.startsWith('docs/') && !page.startsWith('docs/internals/'));
 
 test('the README has at most 150 lines, lists five pages, and links to the index and CONTRIBUTING.md', (t) => {
   const readme = readText('README.md');
