@@ -6,6 +6,7 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EXPIRE_VERSION } from '../../src/base/versions.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { type Check, expectNone } from '../chaos/check.ts';
 import { judgeHistories } from '../chaos/judging.ts';
 import type { Load, LoadEnd } from '../chaos/load.ts';
@@ -43,7 +44,7 @@ export interface RollingOptions {
   readonly dwellMs: number;
   /** The operations per second of each version's clients. */
   readonly rate: number;
-  /** Whether to also attempt a rollback after the upgrade is complete, which must be rejected. */
+  /** Whether to also attempt a rollback after the cluster version has risen, which must be rejected. */
   readonly triesTooLate: boolean;
   /** The durable store that the nodes use. By default, they have none. */
   readonly store?: StoreSetup | undefined;
@@ -115,7 +116,9 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
   const older = await untilUpgraded(scene.client);
   const refused = await unexpectedReplies(scene.client, 'done');
   await delay(dwellMs);
-  const late = triesTooLate ? await goBackTooLate(scene, released, say) : [];
+  // A release with the current protocol version can return at any time.
+  const hasRisen = Math.max(...versions) < PROTOCOL_VERSION;
+  const late = triesTooLate && hasRisen ? await goBackTooLate(scene, released, say) : [];
   const complaints = await programs.end(END_MS_MAX);
   const ends = await Promise.all(loads.map((load) => load.end()));
   // A node that is rolled back after the upgrade has completed is expected to log KV_VERSION, so that is no failure.

@@ -22,9 +22,12 @@ export const RELEASED_VERSION_4 = '7b741ec';
 export const RELEASED_VERSION_5 = '61967e3';
 /** Release 0.2.0, which speaks protocol version 6. */
 export const RELEASED_VERSION_6 = 'e92ebe0';
+/** Release 0.3.0, which speaks protocol version 7. */
+const RELEASED_VERSION_7 = '7f7ba0b';
 /** The releases from protocol version 5 on, which `npm run release` extends. */
 export const RECENT_RELEASES: readonly [string, ...string[]] = [
   // The newest is first.
+  RELEASED_VERSION_7,
   RELEASED_VERSION_6,
   RELEASED_VERSION_5,
 ];
