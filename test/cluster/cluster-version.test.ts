@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { HEALING_VERSION, SETTINGS_VERSION } from '../../src/base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, VERSION_7 } from '../../src/base/versions.ts';
 import { type Bootstrap, bootstrapMap } from '../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
@@ -73,8 +73,8 @@ test('replaying recorded protocol version 1 commands produces the recorded clust
   t.is(new TextDecoder().decode(encodeMap(last)), golden.last);
 });
 
-test('H18, H20: replaying recorded protocol version 2 commands produces the recorded cluster maps', (t) => {
-  const url = new URL('./golden/version-2.json', import.meta.url);
+const replaysLogs = test.macro((t, version: number) => {
+  const url = new URL(`./golden/version-${version}.json`, import.meta.url);
   const logs = JSON.parse(readFileSync(url, 'utf8')) as { bootstrap: Bootstrap; log: string; sha256: string }[];
   for (const { bootstrap, log, sha256 } of logs) {
     let clusterMap = bootstrapMap(bootstrap);
@@ -86,10 +86,18 @@ test('H18, H20: replaying recorded protocol version 2 commands produces the reco
       hash.update(encodeMap(clusterMap));
       t.deepEqual(decodeMap(encodeMap(clusterMap)), clusterMap, 'the snapshot contains the complete cluster map');
     }
-    t.is(clusterMap.settings.clusterVersion, SETTINGS_VERSION);
+    t.is(clusterMap.settings.clusterVersion, version);
     t.is(hash.digest('hex'), sha256);
   }
 });
+
+// The logs of version 7 are random commands that release 0.3.0 applied, with witnesses, zones and sick members.
+for (const version of [SETTINGS_VERSION, VERSION_7])
+  test(
+    `H18, H20: replaying recorded protocol version ${version} commands produces the recorded cluster maps`,
+    replaysLogs,
+    version,
+  );
 
 test('a cluster upgraded via protocol version 2 has the same settings as one upgraded directly', (t) => {
   const between = upgraded(formerMap(3), { ...usual, protocolVersion: SETTINGS_VERSION });
