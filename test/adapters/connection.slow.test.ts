@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
-import { connect } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
+import { connect } from '../helpers/connect.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
@@ -124,7 +124,7 @@ test.serial(
       store: `sqlite:${join(folder, 'keys.db')}`,
     };
     const first = await readyNode(t, options);
-    await using kv = await connect(first.address, { timeoutMs: 30_000 });
+    await using kv = await connect(first.address);
     const all = Object.values(adapters).map((create) => create(kv));
     await Promise.all(all.map((adapter) => adapter.write('a')));
     await first.close();

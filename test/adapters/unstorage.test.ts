@@ -3,9 +3,9 @@
 import test from 'ava';
 import { createStorage } from 'unstorage';
 import keyvalDriver from '../../src/adapters/unstorage.ts';
-import { connect } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { until } from '../../tools/until.ts';
+import { connect } from '../helpers/connect.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
 
 const server = new FileNode();

@@ -2,7 +2,8 @@
 import { getEventListeners } from 'node:events';
 import test from 'ava';
 import { onAbort } from '../../src/base/abort-listeners.ts';
-import { connect, type KeyvalError, startNode } from '../../src/index.ts';
+import { type KeyvalError, startNode } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 
 const listenersOf = (signal: AbortSignal): number => getEventListeners(signal, 'abort').length;
 

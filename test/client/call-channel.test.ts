@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { tracingChannel } from 'node:diagnostics_channel';
 import test from 'ava';
 import { Connection } from '../../src/adapters/connection.ts';
-import { connect } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 
 test.serial('the diagnostics tracing channel publishes each client call with its result or error', async (t) => {
@@ -12,7 +12,7 @@ test.serial('the diagnostics tracing channel publishes each client call with its
   const ended: unknown[] = [];
   calls.start.bindStore(span, (call) => Object.assign(call as object, { parent: span.getStore()?.name }));
   calls.asyncEnd.subscribe((call) => ended.push(call));
-  await using kv = await connect(address, { timeoutMs: 60_000 });
+  await using kv = await connect(address);
   const revision = await kv.withLock('lock', () => kv.put('key', 'text'));
   await t.throwsAsync(kv.incr('key'));
   const attributes = { 'db.system.name': 'keyval', 'db.namespace': 'keyval', 'db.operation.name': 'put' };
@@ -29,7 +29,7 @@ test.serial('the tracing channel publishes each semaphore call once, with the se
   const { address } = await readyNode(t);
   const ended: unknown[] = [];
   tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
-  await using kv = await connect(address, { timeoutMs: 60_000 });
+  await using kv = await connect(address);
   const gpus = kv.semaphore('gpu', 1);
   await gpus.withPermit(() => gpus.tryAcquire());
   await t.throwsAsync(gpus.acquire({ permits: 2 }));
@@ -48,7 +48,7 @@ test.serial(
     const { address } = await readyNode(t);
     const ended: unknown[] = [];
     tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
-    await using kv = await connect(address, { timeoutMs: 60_000 });
+    await using kv = await connect(address);
     const view = kv.namespace('p/');
     await view.withLock('lock', () => view.put('key', 'text'));
     t.like(ended.shift(), { name: 'connect' });
@@ -73,7 +73,7 @@ test.serial('the tracing channel publishes the requests of adapters, and vine ca
   const { address } = await readyNode(t);
   const started: unknown[] = [];
   tracingChannel('keyval:call').start.subscribe((call) => started.push(call));
-  await using kv = await connect(address, { timeoutMs: 60_000, connectTimeoutMs: 60_000 });
+  await using kv = await connect(address);
   const view = await new Connection('store', kv, {}).open();
   await view.getAndDelete('session');
   kv.vine.once('data', 'flag', () => {});
@@ -91,7 +91,7 @@ test.serial("the tracing channel publishes the calls that a schema's validator m
   const { address } = await readyNode(t);
   const started: unknown[] = [];
   tracingChannel('keyval:call').start.subscribe((call) => started.push((call as { name: string }).name));
-  await using kv = await connect(address, { timeoutMs: 60_000, connectTimeoutMs: 60_000 });
+  await using kv = await connect(address);
   const validate = (value: unknown) => kv.get('allowed').then(() => ({ value }));
   await kv.namespace('p/', { schema: { '~standard': { version: 1, vendor: 'test', validate } } }).put('key', 'text');
   t.deepEqual(started, ['connect', 'put', 'get']);

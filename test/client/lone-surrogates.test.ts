@@ -1,6 +1,6 @@
 /** UTF-8 encoders turn a lone surrogate into U+FFFD. No call may therefore reach the key that really contains U+FFFD. */
 import test from 'ava';
-import { connect } from '../../src/client/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 
 const [LONE, OTHER] = ['k\ud800', 'k\ufffd'];

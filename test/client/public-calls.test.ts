@@ -2,7 +2,8 @@
 import { tracingChannel } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type Namespace, type RequestOptions } from '../../src/client.ts';
+import type { Client, Namespace, RequestOptions } from '../../src/client.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 
 type Run = (options: RequestOptions) => Promise<unknown>;

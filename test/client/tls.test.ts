@@ -4,10 +4,11 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { type Client, type ConnectOptions, connect } from '../../src/index.ts';
+import type { Client, ConnectOptions } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { codeIn, hello, Wire } from '../../tools/hostile/wire.ts';
 import { until } from '../../tools/until.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 
 const own = new Certificates();

@@ -2,10 +2,10 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../src/index.ts';
 import { PING_INTERVAL_MS } from '../../src/io/net/web-socket/server.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { until } from '../../tools/until.ts';
+import { connect } from '../helpers/connect.ts';
 import { HolderProcess } from '../helpers/holder-process.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { needs } from '../helpers/needs.ts';

@@ -4,8 +4,8 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { clientSettings } from '../../src/client/input/options.ts';
-import { connect } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
+import { connect } from '../helpers/connect.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { readyNode } from '../helpers/node.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
@@ -18,7 +18,7 @@ test('a client with WebSocket endpoints does not connect directly to other nodes
 test('a client reaches all partitions through one WebSocket endpoint, even after another node stops', async (t) => {
   const cluster = await LocalCluster.on(20_431, { partitions: 8 });
   t.teardown(() => cluster.close());
-  await using kv = await connect(`ws://${cluster.addresses[0]}/kv`, { codec: 'buffer', timeoutMs: 30_000 });
+  await using kv = await connect(`ws://${cluster.addresses[0]}/kv`, { codec: 'buffer' });
   const keys = Array.from({ length: 24 }, (_, index) => `key/${index}`);
   const value = randomBytes(300_000);
   await Promise.all(keys.map((key) => kv.put(key, value)));

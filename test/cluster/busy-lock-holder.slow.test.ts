@@ -3,7 +3,8 @@
  */
 
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect } from '../../src/index.ts';
+import type { Client } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { HolderProcess } from '../helpers/holder-process.ts';
 import { clusterFor, servingCluster } from '../helpers/process-cluster.ts';
 
@@ -14,7 +15,7 @@ const holding = { leaseMs: 5000, hangBudgetMs: LARGE_BUDGET_MS, timeoutMs: 20_00
 const BLOCK_MS = 9000;
 
 async function watcher(t: ExecutionContext, addresses: readonly string[]): Promise<Client> {
-  const other = await connect(addresses, { timeoutMs: 20_000, connectTimeoutMs: 20_000 });
+  const other = await connect(addresses);
   t.teardown(() => other.close());
   return other;
 }

@@ -1,8 +1,9 @@
 // Tests that nodes with conflicting options reject each other and report the difference.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { connect, startNode } from '../../src/index.ts';
+import { startNode } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
+import { connect } from '../helpers/connect.ts';
 
 const fleeting = { data: 'none', new: true, logLevel: 'silent' } as const;
 
@@ -94,7 +95,7 @@ test('a put that is sent before all peers have started completes once they have'
   const peers = addresses(port, 1, 2);
   const one = await startNode({ peers, listen: peers[0] as string, ...fleeting });
   t.teardown(() => one.close());
-  const kv = await connect(peers, { connectTimeoutMs: 20_000 });
+  const kv = await connect(peers);
   t.teardown(() => kv.close());
   const put = kv.put('key', 'value', { timeoutMs: 20_000 });
   const two = await startNode({ peers, listen: peers[1] as string, ...fleeting });

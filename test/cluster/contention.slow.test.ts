@@ -2,7 +2,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { KeyvalError } from '../../src/errors.ts';
-import { connect, startNode } from '../../src/index.ts';
+import { startNode } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 
 const PORT = 26_600;
 
@@ -10,7 +11,7 @@ test('a node removes 20,000 keys of one partition that expire at the same time',
   const node = await startNode({ port: 0, partitions: 1, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
-  const kv = await connect(node.address, { timeoutMs: 30_000 });
+  const kv = await connect(node.address);
   t.teardown(() => kv.close());
   await Promise.all(Array.from({ length: 20_000 }, (_, i) => kv.put(`key:${i}`, 'value', { ttlMs: 300 })));
   for (let tries = 0; tries < 1000 && (node.status() as { keys: number }).keys > 0; tries += 1) await sleep(10);
@@ -24,7 +25,7 @@ test('replication between two nodes keeps working during a burst of 600 concurre
   );
   t.teardown(() => Promise.all(nodes.map((node) => node.close())));
   await Promise.all(nodes.map((node) => node.ready()));
-  const kv = await connect(peers, { timeoutMs: 30_000 });
+  const kv = await connect(peers);
   t.teardown(() => kv.close());
   const value = 'x'.repeat(60_000);
   await Promise.all(Array.from({ length: 600 }, (_, i) => kv.put(`key:${i}`, value)));

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { connect } from '../../src/index.ts';
 import { keysIn } from '../helpers/backups.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { keyval } from '../helpers/processes.ts';

@@ -4,13 +4,13 @@ import test, { type ExecutionContext } from 'ava';
 import {
   type Client,
   type ConnectOptions,
-  connect,
   type Key,
   KeyvalError,
   type Lock,
   type RunningNode,
 } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
+import { connect } from '../helpers/connect.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { readyNode } from '../helpers/node.ts';
 import { partitionOf } from '../helpers/raw-session.ts';

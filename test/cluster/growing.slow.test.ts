@@ -6,8 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type MemberFacts } from '../../src/index.ts';
+import type { Client, MemberFacts } from '../../src/index.ts';
 import type { ProcessCluster } from '../../tools/cluster/cluster.ts';
+import { connect } from '../helpers/connect.ts';
 import { clusterFor, untilLogged } from '../helpers/process-cluster.ts';
 
 const PORT = 26_280;

@@ -1,7 +1,8 @@
 /** Tests `client.load` on three nodes, with and without worker threads. Any node accepts rows for all partitions. */
 import test, { type ExecutionContext } from 'ava';
-import { type Client, type ConnectOptions, connect, KeyvalError, type NodeOptions } from '../../src/index.ts';
+import { type Client, type ConnectOptions, KeyvalError, type NodeOptions } from '../../src/index.ts';
 import { LOAD_BYTES_MAX } from '../../src/protocol/limits.ts';
+import { connect } from '../helpers/connect.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 
 const secret = 'a secret of the cluster';

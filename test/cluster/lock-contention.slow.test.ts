@@ -1,7 +1,8 @@
 // L5, L12: tests one hot lock on real nodes, with few waiters and with very many.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { type Client, connect, startNode } from '../../src/index.ts';
+import { type Client, startNode } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 
 const PORT = 28_200;
 
@@ -12,7 +13,7 @@ test('L5: 64 concurrent tasks on four clients each acquire a contended lock abou
   );
   t.teardown(() => Promise.all(nodes.map((node) => node.close())));
   await Promise.all(nodes.map((node) => node.ready()));
-  const clients = await Promise.all([1, 2, 3, 4].map(() => connect(peers, { timeoutMs: 30_000 })));
+  const clients = await Promise.all([1, 2, 3, 4].map(() => connect(peers)));
   t.teardown(() => Promise.all(clients.map((kv) => kv.close())));
   const sections = 6400;
   let left = sections;
@@ -40,9 +41,9 @@ test('L12: 10,000 waiters get a lock in FIFO order, while other keys can still b
   const node = await startNode({ port: 0, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
-  const kv = await connect(node.address, { timeoutMs: 60_000 });
+  const kv = await connect(node.address);
   t.teardown(() => kv.close());
-  const other = await connect(node.address, { timeoutMs: 60_000 });
+  const other = await connect(node.address);
   t.teardown(() => other.close());
   const waiters = 10_000;
   const order: number[] = [];

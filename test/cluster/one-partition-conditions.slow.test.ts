@@ -4,13 +4,14 @@ import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
 import type { Fence } from '../../src/client/input/fence.ts';
-import { type Client, connect } from '../../src/index.ts';
+import type { Client } from '../../src/index.ts';
 import { bytesOfText } from '../../src/redis/reply.ts';
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { RelayNetwork } from '../../tools/chaos/relay.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { RespClient } from '../../tools/resp-client.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 import { ROUND_TRIP_10_MS, setAside } from '../node/support/conditions.ts';
@@ -24,7 +25,6 @@ const SHARDED = { partitions: 4 };
 const KEYS = Array.from({ length: 3000 }, (_, index) => `k${index}`);
 const LARGE = 'x'.repeat(2 ** 20);
 const SCRIPT = "EVAL return(redis.call('incrby',KEYS[1],redis.call('get',KEYS[2]))) 2 k1 k2";
-const PATIENT = { timeoutMs: 60_000, connectTimeoutMs: 60_000 };
 
 /** Adds 1 to thousands of keys, and writes a value of 1 MiB, in one fenced transaction. */
 function incrementAll(kv: Client, fence: Fence): Promise<void> {
@@ -139,7 +139,7 @@ test.serial('the application works over TLS as a user who may access only its da
   writeFileSync(users, usersText([{ name: 'app', read: [DATABASE], write: [DATABASE], lock: [DATABASE] }]));
   const { address } = await readyNode(t, { ...certificates.options, secret: 'secret', users });
   const tls = { ca: readFileSync(certificates.options.tlsCa) };
-  await using kv = await connect(address, { ...PATIENT, tls, user: 'app', password: PASSWORD });
+  await using kv = await connect(address, { tls, user: 'app', password: PASSWORD });
   const port = Number(address.split(':')[1]);
   using redis = new RespClient(connectTls({ host: '127.0.0.1', port, ...tls }));
   await redis.call('AUTH', 'app', bytesOfText(PASSWORD));
@@ -157,7 +157,7 @@ test.serial(
     await readyNode(t, { listen, advertise });
     const mapping = await RelayNetwork.start([{ listen: mapped, target: listen }]);
     t.teardown(() => mapping.stop());
-    await using kv = await connect(mapped, PATIENT);
+    await using kv = await connect(mapped);
     await runApplication(t, kv, await redisClient(t, mapped));
   },
 );

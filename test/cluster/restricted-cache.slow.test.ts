@@ -1,10 +1,10 @@
 /** A semaphore, the adapters and eviction together, on three nodes with TLS, for a user who has only one prefix. */
 
 import test from 'ava';
-import { connect } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { until } from '../../tools/until.ts';
 import { adapters, keysUnder } from '../adapters/support/adapters.ts';
+import { connect } from '../helpers/connect.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';

@@ -5,7 +5,8 @@ import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type PartitionFacts } from '../../src/index.ts';
+import type { Client, PartitionFacts } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import type { StallableOptions } from '../helpers/stallable-node.ts';
 
 const PORT = 28_300;
@@ -90,7 +91,7 @@ async function serving(t: ExecutionContext, port: number): Promise<StallableClus
     for (const node of nodes) node.kill();
   });
   await Promise.all(nodes.map((node) => node.says('ready')));
-  const kv = await connect(addresses, { timeoutMs: 20_000 });
+  const kv = await connect(addresses);
   t.teardown(() => kv.close());
   const cluster = { addresses, stalled: nodes[STALLED] as StallableNode, others: nodes.slice(0, STALLED), kv };
   while (!(await isHeard(cluster)) || !(await isCalm(cluster))) await sleep(LOOK_MS);

@@ -4,8 +4,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { connect, type NodeOptions, type RunningNode, startNode } from '../../src/index.ts';
+import { type NodeOptions, type RunningNode, startNode } from '../../src/index.ts';
 import type { MembersAnswer } from '../../src/protocol/cluster-facts.ts';
+import { connect } from '../helpers/connect.ts';
 import { RawClient } from '../helpers/raw-client.ts';
 
 const PORT = 26_320;

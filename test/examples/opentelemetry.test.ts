@@ -4,8 +4,8 @@ import { SpanStatusCode } from '@opentelemetry/api';
 import { InMemorySpanExporter, NodeTracerProvider, SimpleSpanProcessor } from '@opentelemetry/sdk-trace-node';
 import test from 'ava';
 import { traceKeyval } from '../../examples/opentelemetry.ts';
-import { connect } from '../../src/client.ts';
 import { until } from '../../tools/until.ts';
+import { connect } from '../helpers/connect.ts';
 import { FileNode } from '../helpers/node.ts';
 
 const server = new FileNode();

@@ -10,7 +10,7 @@ import { basename, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify, stripVTControlCharacters } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { commandEnvironment, install, publishedFiles } from '../helpers/installed-package.ts';
 import { codeBlocks } from '../helpers/manual.ts';
 import { needs } from '../helpers/needs.ts';

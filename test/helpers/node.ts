@@ -1,6 +1,7 @@
 /** Runs a node inside the test's process. It starts quickly, stores nothing, and lets the test inspect its state. */
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type NodeOptions, type RunningNode, startNode } from '../../src/index.ts';
+import { type Client, type NodeOptions, type RunningNode, startNode } from '../../src/index.ts';
+import { connect } from './connect.ts';
 
 /** Starts a single node on a free port, and closes it when the test ends. */
 export async function startedNode(t: ExecutionContext, options: NodeOptions = {}): Promise<RunningNode> {
@@ -43,7 +44,7 @@ export class FileNode {
   }
 
   async client(): Promise<Client> {
-    const client = await connect((await this.node()).address, { connectTimeoutMs: 60_000 });
+    const client = await connect((await this.node()).address);
     this.#clients.push(client);
     return client;
   }

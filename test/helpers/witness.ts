@@ -1,5 +1,6 @@
 /** A well-behaved client, which must be unaffected by what other clients do to the same node. */
-import { type Client, connect, type StatusEvent } from '../../src/index.ts';
+import type { Client, StatusEvent } from '../../src/index.ts';
+import { connect } from './connect.ts';
 
 export class Witness {
   readonly #client: Client;
@@ -14,7 +15,7 @@ export class Witness {
   }
 
   static async of(address: string): Promise<Witness> {
-    return new Witness(await connect(`keyval://${address}`, { connectTimeoutMs: 60_000, timeoutMs: 10_000 }));
+    return new Witness(await connect(`keyval://${address}`, { timeoutMs: 10_000 }));
   }
 
   /** Writes a key and reads it back. @throws Error if that fails, or if the connection was ever lost */

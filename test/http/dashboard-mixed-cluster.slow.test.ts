@@ -1,9 +1,10 @@
 /** The dashboard's routes on a current node, in a cluster whose other members run release 7b741ec. */
 
 import type { StatusDocument } from '../../src/documents/status-json.ts';
-import { connect, startNode } from '../../src/index.ts';
+import { startNode } from '../../src/index.ts';
 import { until } from '../../tools/until.ts';
 import { library, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { connect } from '../helpers/connect.ts';
 import { httpOf, jsonWhen } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { PATIENT, SECRET } from '../ui/support/cluster.ts';

@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect as dial, type Socket } from 'node:net';
 import test from 'ava';
-import { connect } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode, startedNode } from '../helpers/node.ts';
 import { servingNode } from '../helpers/processes.ts';
 

@@ -1,8 +1,8 @@
 /** Clients behind examples/nginx.conf while the nodes of a cluster restart. */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
+import { connect } from '../helpers/connect.ts';
 import { httpOf } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { startNginx } from '../helpers/nginx.ts';

@@ -1,6 +1,7 @@
 /** A real node at its memory limit: exports of large values and HTTP locks still work (H9). */
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect } from '../../src/index.ts';
+import type { Client } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 
 const MIB = 1024 * 1024;
@@ -8,7 +9,7 @@ const MIB = 1024 * 1024;
 /** Returns a node with `large` values of 3 MiB that rejects further writes, and the number of its keys. */
 async function fullNode(t: ExecutionContext, maxMemoryBytes: number, large: number) {
   const node = await readyNode(t, { maxMemoryBytes, partitions: 1 });
-  const kv = await connect(node.address, { timeoutMs: 60_000 });
+  const kv = await connect(node.address);
   t.teardown(() => kv.close());
   let keys = 0;
   for (; keys < large; keys += 1) await kv.put(`${keys}`, 'x'.repeat(3 * MIB));

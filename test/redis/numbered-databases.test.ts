@@ -1,9 +1,9 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../src/index.ts';
 import { bytesOfText } from '../../src/redis/reply.ts';
 import { decodeReply, type RespClient } from '../../tools/resp-client.ts';
+import { connect } from '../helpers/connect.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';

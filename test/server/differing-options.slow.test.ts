@@ -5,9 +5,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { statusText } from '../../src/cli/commands/status.ts';
-import { connect, type NodeOptions, type RunningNode } from '../../src/index.ts';
+import type { NodeOptions, RunningNode } from '../../src/index.ts';
 import type { OptionMismatch } from '../../src/protocol/node-facts.ts';
 import { until } from '../../tools/until.ts';
+import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 
 const OLD = 'the old secret 7Hq2mXv9Lw3Kd6Ty';

@@ -9,11 +9,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { json } from 'node:stream/consumers';
 import test, { type ExecutionContext } from 'ava';
-import { connect, type NodeOptions, type RunningNode } from '../../src/index.ts';
+import type { NodeOptions, RunningNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import type { Report } from '../../tools/loadgen/report.ts';
 import { until } from '../../tools/until.ts';
 import { library, present, RELEASED_VERSION_4, released, type Version } from '../../tools/upgrade/versions.ts';
+import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { startedNode } from '../helpers/node.ts';
 import { keyval } from '../helpers/processes.ts';
@@ -44,7 +45,7 @@ function startLoad(t: ExecutionContext, { root }: Version, secretFile: string): 
 
 /** Waits until the load has written one of its keys three times, so that every restart happens under load. */
 async function untilLoadWrites(secret: string): Promise<void> {
-  await using client = await connect(PEERS, { secret, codec: 'buffer', timeoutMs: 30_000, connectTimeoutMs: 30_000 });
+  await using client = await connect(PEERS, { secret, codec: 'buffer' });
   for (let round = 0; round < 3; round += 1) {
     await client.delete('loadgen:key:0');
     await until(async () => (await client.get('loadgen:key:0')) !== null);

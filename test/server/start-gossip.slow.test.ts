@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { NodeTlsFiles } from '../../src/base/ports.ts';
 import { GOSSIP_FIRST_BYTE } from '../../src/gossip/core/limits.ts';
-import { connect, type GossipFacts, type NodeOptions, type RunningNode, type SharedVine } from '../../src/index.ts';
+import type { GossipFacts, NodeOptions, RunningNode, SharedVine } from '../../src/index.ts';
 import { listen } from '../../src/io/net/acceptor.ts';
 import { tcpTransportOf } from '../../src/io/net/tcp-transport.ts';
 import { NodeTls } from '../../src/io/tls/node-tls.ts';
@@ -15,11 +15,11 @@ import { checkNodeOptions } from '../../src/server/check-options.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { codeIn } from '../../tools/hostile/wire.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
+import { connect, PATIENT } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { PASSWORD, rawUser, usersText } from '../helpers/users.ts';
 
-const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
 const certificates = new Certificates();
 const users = join(certificates.folder, 'users.json');
 writeFileSync(users, usersText([{ name: 'tenant', read: ['own/'], write: ['own/'] }]));
@@ -35,7 +35,7 @@ const factsOf = (node: RunningNode): GossipFacts => node.status().gossip as Goss
 
 test.serial("gossip data reaches nodes and clients even if one node's secret has a trailing newline", async (t) => {
   const [one, other] = await pair(t, { secret: 's' }, { secret: 's\n' });
-  await using kv = await connect(other.address, { ...PATIENT, secret: 's' });
+  await using kv = await connect(other.address, { secret: 's' });
   const large = Buffer.alloc(65_536, 7);
   one.vine.set('foo', { hello: 'world' });
   t.deepEqual(await kv.vine.set('large', large).on('data', 'foo'), { hello: 'world' });
@@ -49,8 +49,8 @@ test.serial(
   'in an election over gossip (vine.election), a node and two clients count as three voters even if they share a process',
   async (t) => {
     const node = await readyNode(t);
-    await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
-    await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
+    await using one = await connect(node.address, { codec: 'buffer' });
+    await using other = await connect(node.address, { codec: 'json' });
     const told = await new Promise((resolve) => {
       for (const vine of [node.vine, one.vine, other.vine] as SharedVine[]) {
         vine.on('quorum', (_, value, { voters, token }) => resolve([value, voters.length, typeof token]));
@@ -131,7 +131,7 @@ test.serial('the gossiped key-value map (`vine`) fails with KV_USAGE if gossip i
 
 test.serial('a user sees only the gossip keys for which it has read permission', async (t) => {
   const node = await readyNode(t, { secret: 's', users });
-  await using kv = await connect(node.address, { ...PATIENT, user: 'tenant', password: PASSWORD });
+  await using kv = await connect(node.address, { user: 'tenant', password: PASSWORD });
   const first = new Promise((resolve) => kv.vine.once('data', resolve));
   await kv.vine.ready();
   node.vine.set('hidden', 1).set('own/k', 2);

@@ -3,8 +3,9 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { inspect } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, startNode } from '../../src/index.ts';
+import { type Client, startNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
+import { connect, PATIENT } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { servingNode } from '../helpers/processes.ts';
@@ -14,7 +15,6 @@ import { secretFile } from '../helpers/secret-file.ts';
 import { HASH, PASSWORD, rawUser, userHello, usersText } from '../helpers/users.ts';
 
 const ANNA = { name: 'anna', read: ['a/'], write: ['a/'], lock: ['a/'] };
-const PATIENT = { connectTimeoutMs: 30_000, timeoutMs: 30_000 };
 const LOGIN = { ...PATIENT, user: 'anna', password: PASSWORD };
 
 function fileOf(t: ExecutionContext, content: string | Buffer = usersText([ANNA])): string {
@@ -48,7 +48,7 @@ test.serial('a client logs in as the user in its URL or options, even if it also
     t.notRegex(inspect(kv, { depth: 9 }), /fish|password/);
   }
   for (const name of ['anna', 'nobody']) {
-    await t.throwsAsync(connect(`keyval://${name}:fish@${address}`, PATIENT), {
+    await t.throwsAsync(connect(`keyval://${name}:fish@${address}`), {
       code: 'KV_UNAUTHORIZED',
       message: 'the user name or the password is wrong',
     });
@@ -99,7 +99,7 @@ test.serial('changes to the users file take effect on connections that are alrea
   t.is(await kv.get('b'), null);
   t.is((await raw.request('PING', 1)).opcode, 'PONG', 'a new right closes nothing');
 
-  await using root = await connect(address, { ...PATIENT, secret: 's' });
+  await using root = await connect(address, { secret: 's' });
   const [busy, held] = [await root.lock('a/busy'), await kv.lock('a/held')];
   const wait = t.throwsAsync(kv.lock('a/busy', { waitMs: 20_000 }), { message: /lacks the permission 'lock'/ });
   await save(usersText([{ ...ANNA, lock: [] }]));

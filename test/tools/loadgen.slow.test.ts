@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { connect } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 
 const entry = fileURLToPath(new URL('../../tools/loadgen/loadgen.ts', import.meta.url));

@@ -8,9 +8,9 @@ import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { formatAddress } from '../../src/base/address.ts';
 import type { Address } from '../../src/base/ports.ts';
-import { connect } from '../../src/index.ts';
 import { planAddresses } from '../../tools/cluster/addresses.ts';
 import { NpmStart } from '../../tools/smoke/npm-start.ts';
+import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { areFree, freePortFor } from './start/ports.ts';
 
@@ -96,7 +96,7 @@ test.serial('when a node is killed, the others keep serving and the node is rest
   const victim = endpoints[2] ?? '';
   t.true(run.output.includes(`kill -9 ${run.nodePid(victim)}.`));
   const keys = Array.from({ length: 30 }, (_, index) => `key-${index}`);
-  const client = await connect(endpoints, { timeoutMs: 30_000 });
+  const client = await connect(endpoints);
   await Promise.all(keys.map((key) => client.put(key, 'before')));
 
   process.kill(run.nodePid(victim), 'SIGKILL');
@@ -105,7 +105,7 @@ test.serial('when a node is killed, the others keep serving and the node is rest
   await client.close();
 
   await run.printed(`Node ${victim} is ready again as process `);
-  const throughVictim = await connect([victim], { timeoutMs: 30_000 });
+  const throughVictim = await connect([victim]);
   t.is(await throughVictim.get('key-0'), 'before');
   await throughVictim.close();
   run.kill('SIGINT');

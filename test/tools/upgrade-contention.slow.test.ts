@@ -1,6 +1,7 @@
 /** Contended transactions and barriers with clients and nodes of the release with protocol version 5. */
-import { type Client, connect, startNode } from '../../src/index.ts';
+import { type Client, startNode } from '../../src/index.ts';
 import { library, RELEASED_VERSION_5, released } from '../../tools/upgrade/versions.ts';
+import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 
 const PATIENT = { timeoutMs: 60_000, connectTimeoutMs: 30_000, leaseMs: 60_000 };

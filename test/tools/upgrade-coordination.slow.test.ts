@@ -1,6 +1,7 @@
 /** Transactions, watches and registrations in a cluster with nodes of the release with protocol version 4. Port 29975. */
-import { connect, startNode } from '../../src/index.ts';
+import { startNode } from '../../src/index.ts';
 import { library, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';

@@ -3,10 +3,11 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { connect, startNode } from '../../src/index.ts';
+import { startNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { library, RELEASED_VERSION_6, released } from '../../tools/upgrade/versions.ts';
+import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 

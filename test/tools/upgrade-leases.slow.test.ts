@@ -1,9 +1,8 @@
 /** The current client learns the lease limit from the released nodes, which report it only when they reject a session. */
-import { connect } from '../../src/index.ts';
-import { library, RELEASED, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
-import { needs } from '../helpers/needs.ts';
 
-const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
+import { library, RELEASED, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { connect } from '../helpers/connect.ts';
+import { needs } from '../helpers/needs.ts';
 
 for (const commit of [RELEASED, RELEASED_VERSION_4]) {
   needs('git-history').serial(
@@ -13,9 +12,9 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
       const { startNode } = await library(version);
       await using node = await startNode({ port: 0, logLevel: 'silent', maxLeaseMs: 9000, new: true });
       await node.ready();
-      await using tooLong = await connect(node.address, { ...PATIENT, leaseMs: 9001 });
+      await using tooLong = await connect(node.address, { leaseMs: 9001 });
       await t.throwsAsync(tooLong.put('key', 'value'), { message: /9001 ms .* limit of 9000 ms.*--max-lease/ });
-      await using kv = await connect(node.address, PATIENT);
+      await using kv = await connect(node.address);
       await kv.lock('default');
       for (let leaseMs = 7001; leaseMs <= 7007; leaseMs += 1) await kv.lock(`${leaseMs}`, { leaseMs });
       await t.throwsAsync(kv.lock('long', { leaseMs: 9500 }), { message: /9500 ms .* limit of 9000 ms/ });

@@ -3,10 +3,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
-import { connect, startNode } from '../../src/index.ts';
+import { startNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { library, RELEASED_VERSION_5, released } from '../../tools/upgrade/versions.ts';
 import { sessionOf } from '../adapters/support/adapters.ts';
+import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 

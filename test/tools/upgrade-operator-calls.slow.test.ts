@@ -4,18 +4,18 @@
  */
 
 import { join } from 'node:path';
-import { connect, startNode } from '../../src/index.ts';
+import { startNode } from '../../src/index.ts';
 import { decodeWelcome } from '../../src/protocol/hello-codec.ts';
 import { until } from '../../tools/until.ts';
 import { library, RELEASED, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
 import { hello } from '../helpers/bodies.ts';
+import { connect, PATIENT } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { keyval } from '../helpers/processes.ts';
 import { RawClient } from '../helpers/raw-client.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
-const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
 
 for (const commit of [RELEASED, RELEASED_VERSION_4]) {
   needs('git-history').serial(
@@ -48,7 +48,7 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
       t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
       await Promise.all(nodes.map((node) => node.ready()));
       await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
-      await using kv = await connect(`ws://${peers[2]}`, { ...PATIENT, secret: SECRET });
+      await using kv = await connect(`ws://${peers[2]}`, { secret: SECRET });
       for (let index = 0; index < 24; index += 1) {
         const lock = await kv.lock(`key/${index}`);
         await kv.put(lock.key, 'v', { fence: lock });
@@ -77,7 +77,7 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
         t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
         await Promise.all(nodes.map((node) => node.ready()));
         await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
-        await using kv = await connect(peers, { ...PATIENT, secret: SECRET });
+        await using kv = await connect(peers, { secret: SECRET });
         t.is((await oldClient.ping()).length, 3);
         await oldClient.put('123456789', 'v');
         await until(async () =>

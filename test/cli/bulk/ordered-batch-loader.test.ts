@@ -8,7 +8,7 @@ import test from 'ava';
 import type { ChunkOutcome } from '../../../src/cli/bulk/chunk-loader.ts';
 import { OrderedLoader } from '../../../src/cli/bulk/ordered-loader.ts';
 import type { BytesClient } from '../../../src/cli/shared/connection.ts';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { PASSWORD, usersText } from '../../helpers/users.ts';

@@ -9,12 +9,12 @@ import { bestView, statusText } from '../../../src/cli/cluster/status.ts';
 import { handOver, handOversText } from '../../../src/cli/cluster/transfer.ts';
 import { program } from '../../../src/cli/program.ts';
 import type { ClusterAdmin } from '../../../src/client/admin/cluster-admin.ts';
-import { connect } from '../../../src/client/index.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { ClusterSummary } from '../../../src/protocol/cluster-facts.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { mapOf, withMember, withPartition } from '../../helpers/cluster-maps.ts';
+import { connect } from '../../helpers/connect.ts';
 import { MapNode } from '../../helpers/map-node.ts';
 import { keyval, startKeyval } from '../../helpers/processes.ts';
 
@@ -28,7 +28,7 @@ function nodes(t: ExecutionContext, addresses: readonly string[], clusterMap: Cl
 }
 
 async function adminOf(t: ExecutionContext, addresses: readonly string[], timeoutMs = 30_000): Promise<ClusterAdmin> {
-  const client = await connect(addresses, { connectTimeoutMs: 30_000, timeoutMs });
+  const client = await connect(addresses, { timeoutMs });
   t.teardown(() => client.close());
   return client.admin();
 }

@@ -5,14 +5,14 @@ import { join } from 'node:path';
 import test from 'ava';
 import { statusText } from '../../../src/cli/cluster/status.ts';
 import { handOver, handOversText } from '../../../src/cli/cluster/transfer.ts';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
 
 test('a single-node cluster reports that it tolerates no node failure', async (t) => {
   const { address } = await readyNode(t, { partitions: 4 });
-  await using client = await connect(address, { timeoutMs: 30_000 });
+  await using client = await connect(address);
   const text = statusText(await client.admin().views());
   t.true(
     text.includes(
@@ -27,7 +27,7 @@ test('a single-node cluster reports that it tolerates no node failure', async (t
 test('R17: no write fails while the primary role of a partition moves to another node', async (t) => {
   const cluster = await LocalCluster.on(21_910, { partitions: 4 });
   t.teardown(() => cluster.close());
-  await using client = await connect(cluster.addresses, { timeoutMs: 30_000 });
+  await using client = await connect(cluster.addresses);
   const admin = client.admin();
   const { members } = await admin.members();
   t.deepEqual(
@@ -53,7 +53,7 @@ test('`cluster settings on-loss=empty` warns that it can delete persisted keys o
   t.teardown(() => rmSync(folder, { recursive: true }));
   const stored = await readyNode(t, { store: `sqlite:${join(folder, 'keys.db')}`, data: join(folder, 'state') });
   for (const node of [stored, await readyNode(t)]) {
-    await using client = await connect(node.address, { timeoutMs: 30_000 });
+    await using client = await connect(node.address);
     await client.admin().changeSettings({ onLoss: 'stop' });
     const { stdout } = await keyval(t, node.address, ['cluster', 'settings', 'on-loss=empty']);
     t.regex(stdout, /restarts empty/);

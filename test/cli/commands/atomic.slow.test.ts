@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { connect } from '../../../src/client/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
@@ -11,7 +11,7 @@ test.serial(
   '`keyval atomic` runs a transaction from a file, stdin or an option, and says which operation conflicted',
   async (t) => {
     const { address } = await readyNode(t);
-    await using kv = await connect(address, { timeoutMs: 60_000 });
+    await using kv = await connect(address);
     const file = join(folderFor(t), 'order.json');
     const text = '[\r\n{"incr":"{a}n","by":2},\r\n{"check":"{a}é","exists":false},{"put":"{a}é","value":"x\\ty"}]\r\n';
     writeFileSync(file, text, 'utf16le');
@@ -34,7 +34,7 @@ test.serial(
   'a transaction with --fence TOKEN commits only while the lock is still held with that fencing token',
   async (t) => {
     const { address } = await readyNode(t);
-    await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
+    await using kv = await connect(address, { leaseMs: 60_000 });
     const lock = await kv.lock('{a}');
     const args = ['atomic', '--operations', '[{"incr":"{a}n"}]', '--fence', `${lock.token}`, '--lock-key', '{a}'];
     t.is((await keyval(t, address, args)).code, 0);

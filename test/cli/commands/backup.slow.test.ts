@@ -14,8 +14,9 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
+import { type Client, type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
 import { keysIn } from '../../helpers/backups.ts';
+import { connect } from '../../helpers/connect.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { servingCluster } from '../../helpers/process-cluster.ts';
 import { keyval, type Run, startKeyval } from '../../helpers/processes.ts';
@@ -31,7 +32,7 @@ async function nodeFor(t: ExecutionContext, options: NodeOptions = {}): Promise<
 }
 
 function clientOf(endpoints: string): Promise<Client<Uint8Array>> {
-  return connect(endpoints, { codec: 'buffer', timeoutMs: 30_000, connectTimeoutMs: 30_000 });
+  return connect(endpoints, { codec: 'buffer' });
 }
 
 async function fill(endpoints: string): Promise<void> {

@@ -1,6 +1,6 @@
 import test from 'ava';
 import { connectionsText } from '../../../src/cli/commands/connections.ts';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 test('`keyval connections` lists each connection with its name, role and traffic counters', async (t) => {

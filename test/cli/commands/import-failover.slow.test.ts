@@ -2,8 +2,8 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { connect } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { noteWhere } from '../../helpers/notes.ts';
 import { keyval, startKeyval } from '../../helpers/processes.ts';

@@ -4,11 +4,11 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
-import { connect } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 import { until } from '../../../tools/until.ts';
 import { hello } from '../../helpers/bodies.ts';
 import { mapOf, withPartition } from '../../helpers/cluster-maps.ts';
+import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { MapNode } from '../../helpers/map-node.ts';
 import { readyNode } from '../../helpers/node.ts';
@@ -22,7 +22,7 @@ test.serial('locate prints the nodes that hold the replicas of a key', async (t)
   const cluster = await LocalCluster.on(21_340, { partitions: 8 });
   t.teardown(() => cluster.close());
   const endpoints = cluster.addresses.join();
-  await using kv = await connect(endpoints, { timeoutMs: 30_000 });
+  await using kv = await connect(endpoints);
   await kv.put('123456789', 'v');
   await until(async () => (await kv.status()).nodes.every((node) => node.state === 'up' && node.heldKeys === 1));
   await until(async () =>
@@ -63,7 +63,7 @@ test.serial('a user can look up which nodes hold a key even without permission t
   const { address } = await readyNode(t, { ...certificates.options, secret: SECRET, users, partitions: 8 });
   const tls = { caFile: certificates.authority.cert };
   const [host, port] = address.split(':');
-  await using kv = await connect({ host, port, tls, user: 'anna', password: PASSWORD, connectTimeoutMs: 30_000 });
+  await using kv = await connect({ host, port, tls, user: 'anna', password: PASSWORD });
   t.like(await kv.locate('123456789'), { partition: 6, primary: address, replicas: [address] });
   t.is(kv.dispatcher.links[0]?.commanderAtLogin, address);
   await kv.set('own/a', 'v');

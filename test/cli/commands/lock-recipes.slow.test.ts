@@ -1,6 +1,6 @@
 /** Tests `keyval lock --limit` and `--once-per`. */
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 import { keyval, type Run, startKeyval } from '../../helpers/processes.ts';
 
@@ -26,7 +26,7 @@ function firstLine(job: Run): Promise<string> {
 
 test.serial('lock --limit 2 admits at most two holders at a time', async (t) => {
   const { address } = await server.node();
-  await using kv = await connect(address, { timeoutMs: 60_000 });
+  await using kv = await connect(address);
   await using _first = await kv.semaphore('gpu', 2).acquire();
   const job = await start(t, ['gpu', '--limit', '2'], `echo "$KEYVAL_SLOT $KEYVAL_FENCE"; ${FOREVER}`);
   const [slot, token = ''] = (await firstLine(job)).split(' ');
@@ -55,7 +55,7 @@ test.serial(
     const [code, stdout, stderr] = await run(t, ['report', ...ONCE], 'echo again');
     t.deepEqual([code, stdout], [0, '']);
     t.regex(stderr, SKIPPED);
-    await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
+    await using kv = await connect((await server.node()).address);
     t.false(await kv.oncePer('report', { periodMs: PERIOD_MS }, () => t.fail()));
   },
 );
@@ -63,7 +63,7 @@ test.serial(
 test.serial(
   'a waiting `keyval lock --once-per PERIOD` skips its command if the previous lock holder completed the job in the same period',
   async (t) => {
-    await using kv = await connect((await server.node()).address, { timeoutMs: 60_000 });
+    await using kv = await connect((await server.node()).address);
     let waiting: Promise<unknown[]> = Promise.resolve([]);
     await kv.oncePer('shared', { periodMs: PERIOD_MS }, async () => {
       waiting = run(t, ['shared', ...ONCE], 'echo again');

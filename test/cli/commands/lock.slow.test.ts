@@ -4,7 +4,8 @@ import { constants } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
+import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { needs } from '../../helpers/needs.ts';
 import { startedNode } from '../../helpers/node.ts';
 import { type Ended, keyval, type Run, servingNode, startKeyval } from '../../helpers/processes.ts';
@@ -17,7 +18,7 @@ let client: Client;
 test.before(async () => {
   node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
-  client = await connect([node.address], { timeoutMs: 30_000 }); // Many processes compete for the CPU.
+  client = await connect([node.address]);
 });
 
 test.after.always(async () => {

@@ -1,6 +1,7 @@
 /** Tests how `keyval locks` lists and breaks the locks that other processes hold. */
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
+import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { type Ended, fleeting, keyval, type Run, servingNode, startKeyval } from '../../helpers/processes.ts';
 
 let node: RunningNode;

@@ -1,7 +1,7 @@
 /** Tests `keyval register`, and how the other commands treat its ephemeral keys. */
 import { join } from 'node:path';
 import test from 'ava';
-import { connect } from '../../../src/client/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval, type Run, startKeyval } from '../../helpers/processes.ts';
@@ -14,7 +14,7 @@ test.serial(
   '`keyval register`, which keeps a key alive while holding a lock on it, recreates the key after an operator breaks that lock',
   async (t) => {
     const { address } = await readyNode(t);
-    await using kv = await connect(address, { timeoutMs: 60_000 });
+    await using kv = await connect(address);
     const run = startKeyval(t, address, ['register', 'svc', 'one', '--lease', '60s']);
     await run.printed(/^registered\n/);
     t.is((await keyval(t, address, ['locks', 'break', 'svc', '--yes'])).code, 0);
@@ -38,7 +38,7 @@ test.serial(
 
 test.serial('import and del fail for an ephemeral key but still process the other keys', async (t) => {
   const { address } = await readyNode(t);
-  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
+  await using kv = await connect(address, { leaseMs: 60_000 });
   await Promise.all(['{p}0', '{p}37', 'large'].map((key) => kv.register(key, 'live')));
   const keys = Array.from({ length: 100 }, (_, at) => `{p}${at}`);
   for (const value of ['4', '1']) {
@@ -59,7 +59,7 @@ test.serial(
   "ephemeral keys (those tied to a client's lease) are omitted from backups and exports, and a restore does not overwrite them",
   async (t) => {
     const { address } = await readyNode(t);
-    await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
+    await using kv = await connect(address, { leaseMs: 60_000 });
     const keys = ['{p}a', '{p}b', 'alone'];
     await Promise.all(keys.map((key) => kv.put(key, 'old')));
     const omitted = await kv.register('omitted', 'live');

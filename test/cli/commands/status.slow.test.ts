@@ -1,6 +1,6 @@
 /** Tests `keyval status` and `keyval ping` with a healthy cluster and with a missing node. */
 import test from 'ava';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode, startedNode } from '../../helpers/node.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
 
@@ -28,7 +28,7 @@ test.serial(
   '`keyval status` exits with 5 if a node is out of memory, and shows how many requests the node rejected',
   async (t) => {
     const node = await readyNode(t, { maxMemoryBytes: 2 * 1024 * 1024, partitions: 1 });
-    await using kv = await connect(node.address, { timeoutMs: 60_000 });
+    await using kv = await connect(node.address);
     const fill = async (): Promise<never> => {
       for (let key = 0; ; key += 1) await kv.put(`${key}`, 'x'.repeat(4000));
     };

@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { connect } from '../../../src/client/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval, startKeyval } from '../../helpers/processes.ts';
@@ -10,7 +10,7 @@ import { PASSWORD, usersText } from '../../helpers/users.ts';
 
 test.serial('watch prints the current keys and then their changes, and resumes from a cursor', async (t) => {
   const { address } = await readyNode(t);
-  await using kv = await connect(address, { timeoutMs: 60_000 });
+  await using kv = await connect(address);
   await kv.put('{p}a', 'x\ny');
   const args = ['watch', '--prefix', '{p}'];
   const listed = await keyval(t, address, [...args, '--once', '--output', 'ndjson']);
@@ -36,7 +36,7 @@ test.serial(
   '`keyval watch` exits when its stdout is closed, and on a signal even if stdout is full or the node is down',
   async (t) => {
     const node = await readyNode(t);
-    await using kv = await connect(node.address, { timeoutMs: 60_000 });
+    await using kv = await connect(node.address);
     const closed = startKeyval(t, node.address, ['watch', 'k']);
     const stalled = startKeyval(t, node.address, ['watch', '--prefix', '{p}']);
     const orphan = startKeyval(t, node.address, ['watch', 'other']);

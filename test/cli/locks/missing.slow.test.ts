@@ -1,6 +1,6 @@
 /** Tests that `keyval locks` reports an unreachable node on stderr in every output format. */
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
 
@@ -26,7 +26,7 @@ async function listed(t: ExecutionContext, addresses: readonly string[], form: r
 test('`keyval locks` exits with 1 if a node is down, and says whether any locks may be missing from its output', async (t) => {
   const cluster = await LocalCluster.on(PORT, { partitions: 4 });
   t.teardown(() => cluster.close());
-  await using client = await connect(cluster.addresses.slice(0, 2), { timeoutMs: 30_000 });
+  await using client = await connect(cluster.addresses.slice(0, 2));
   await using held = await client.lock('kept');
   t.true(held.held);
   const [, , down = ''] = cluster.addresses;
@@ -44,7 +44,7 @@ test('`keyval locks` exits with 1 if a node is down, and says whether any locks 
   }
 
   await cluster.nodes[1]?.close();
-  await using last = await connect(cluster.addresses.slice(0, 1), { timeoutMs: 30_000 });
+  await using last = await connect(cluster.addresses.slice(0, 1));
   while ((await last.admin().locks()).silentPartitions === 0);
   const { code, stderr } = await keyval(t, cluster.addresses.join(','), ['locks', 'ls', '--output', 'ndjson']);
   t.is(code, 1);

@@ -1,6 +1,7 @@
 /** The lifecycle of a `keyval-node` process: graceful shutdown, forced exit and uncaught errors. */
 import test, { type ExecutionContext } from 'ava';
-import { connect, KeyvalError } from '../../../src/index.ts';
+import { KeyvalError } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { fleeting, keyval, type Run, type RunOptions, servingNode, startKeyvalNode } from '../../helpers/processes.ts';
 
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {

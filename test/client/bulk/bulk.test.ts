@@ -1,6 +1,7 @@
 /** Bulk operations report invalid arguments as usage errors. */
 import test from 'ava';
-import { connect, KeyvalError } from '../../../src/index.ts';
+import { KeyvalError } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 // biome-ignore lint/suspicious/noExplicitAny: programs without types pass anything

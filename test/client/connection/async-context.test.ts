@@ -6,8 +6,9 @@ import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
-import { type Codec, connect } from '../../../src/index.ts';
+import type { Codec } from '../../../src/index.ts';
 import { until } from '../../../tools/until.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 
 const file = new FileNode();

@@ -1,9 +1,10 @@
 /** L14: tests how operators inspect and break locks through `client.admin()`, and how the holder reacts. */
 import test, { type ExecutionContext } from 'ava';
 import { codes } from '../../../src/errors.ts';
-import { type Client, connect, KeyvalError, type LockLoss, type NodeOptions } from '../../../src/index.ts';
+import { type Client, KeyvalError, type LockLoss, type NodeOptions } from '../../../src/index.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { A, type Asked, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../support/world.ts';
 

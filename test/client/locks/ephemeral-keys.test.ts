@@ -1,6 +1,7 @@
 import { once } from 'node:events';
 import test from 'ava';
-import { type Client, connect, type Lock } from '../../../src/index.ts';
+import type { Client, Lock } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 import { lineOf, WatchReader } from '../watch/reader.ts';
 

@@ -1,6 +1,7 @@
 // L9: fenced writes as a program makes them, against a real node.
 import test from 'ava';
-import { type Client, connect, KeyvalError, type RunningNode } from '../../../src/index.ts';
+import { type Client, KeyvalError, type RunningNode } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 
 const file = new FileNode();

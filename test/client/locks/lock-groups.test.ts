@@ -2,7 +2,8 @@
 import { getEventListeners } from 'node:events';
 import test from 'ava';
 import { hashSlot } from '../../../src/base/hash-slot.ts';
-import { type Client, connect, KeyvalError, type RunningNode, startNode } from '../../../src/index.ts';
+import { type Client, KeyvalError, type RunningNode, startNode } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { partitionOf } from '../../helpers/raw-session.ts';
 
 const PARTITIONS = 8;

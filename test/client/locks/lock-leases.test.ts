@@ -1,10 +1,11 @@
 // L3: tests locks with their own lease and locks without renewal. Scripted clients use a manual clock.
 
 import test from 'ava';
-import { connect, startNode } from '../../../src/index.ts';
+import { startNode } from '../../../src/index.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
 import { until } from '../../../tools/until.ts';
+import { connect } from '../../helpers/connect.ts';
 import { httpOf } from '../../helpers/http.ts';
 import { A, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../support/world.ts';
 

@@ -1,7 +1,8 @@
 // Locks as a program sees them (L2, L5, L6), against real nodes.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
+import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 
 let node: RunningNode;
 

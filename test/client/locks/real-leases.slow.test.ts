@@ -3,8 +3,8 @@
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { connect } from '../../../src/index.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { clusterFor } from '../../helpers/process-cluster.ts';
 

@@ -1,8 +1,8 @@
 /** An awaited release has left the process, so a blocking step that follows does not keep the lock. */
 import { Socket } from 'node:net';
 import test from 'ava';
-import { connect } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 const certificates = new Certificates();

@@ -1,6 +1,7 @@
 // L8: lock and fetch, store and release, as a program uses them, against a real node.
 import test from 'ava';
-import { type Client, connect, type RunningNode } from '../../../src/index.ts';
+import type { Client, RunningNode } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 
 const file = new FileNode();

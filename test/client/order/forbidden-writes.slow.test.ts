@@ -2,14 +2,14 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type KeyvalError } from '../../../src/index.ts';
+import type { Client, KeyvalError } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { connect, PATIENT } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { PASSWORD, usersText } from '../../helpers/users.ts';
 
 const ANNA = { name: 'anna', read: ['own/'], write: ['own/', 'inbox/'], lock: ['own/'] };
-const PATIENT = { connectTimeoutMs: 30_000, timeoutMs: 30_000 };
 const FORBIDDEN = 'KV_FORBIDDEN';
 const KEY = 'own/{t}a';
 

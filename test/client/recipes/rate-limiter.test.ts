@@ -2,7 +2,7 @@
 import test from 'ava';
 import { bucketKey, counterKey } from '../../../src/client/recipes/names.ts';
 import type { Client, RateLimiterOptions, RateLimitResult } from '../../../src/client.ts';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 
 const server = new FileNode();
@@ -10,7 +10,7 @@ const DAY_MS = 86_400_000;
 const BUCKET = { algorithm: 'token-bucket', limit: 3, windowMs: 3 * DAY_MS } as const;
 
 async function open(): Promise<Client> {
-  return connect((await server.node()).address, { timeoutMs: 60_000 });
+  return connect((await server.node()).address);
 }
 
 function inDays({ allowed, remaining, retryAfterMs }: RateLimitResult): [boolean, number, number] {

@@ -1,14 +1,14 @@
 /** `kv.semaphore` against a real node: its API, its listing and bad input. */
 import test from 'ava';
 import type { Client, Permit } from '../../../src/client.ts';
-import { connect } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 
 const server = new FileNode();
 const USAGE = { code: 'KV_USAGE' };
 
 async function open(): Promise<Client> {
-  return connect((await server.node()).address, { timeoutMs: 60_000 });
+  return connect((await server.node()).address);
 }
 
 function indexesOf({ slots }: Permit): number[] {

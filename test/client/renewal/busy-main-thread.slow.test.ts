@@ -1,7 +1,8 @@
 /** L4: observes real programs that hold a lock while their main thread is blocked. */
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
+import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { HolderProcess } from '../../helpers/holder-process.ts';
 import type { HolderOptions } from '../../helpers/lock-holder.ts';
 
@@ -14,7 +15,7 @@ let other: Client;
 test.before('start a node and a second client', async () => {
   node = await startNode({ port: 0, data: 'none', new: true, logLevel: 'silent', secret: SECRET, cluster: CLUSTER });
   await node.ready();
-  other = await connect(node.address, { secret: SECRET, cluster: CLUSTER, timeoutMs: 20_000 });
+  other = await connect(node.address, { secret: SECRET, cluster: CLUSTER });
 });
 
 test.after.always('close the client and the node', async () => {

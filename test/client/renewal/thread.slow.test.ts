@@ -10,8 +10,9 @@ import { waitForFirstConnection } from '../../../src/client/first-connection.ts'
 import { systemPorts } from '../../../src/client/index.ts';
 import { clientSettings } from '../../../src/client/input/options.ts';
 import { RenewalThread } from '../../../src/client/renewal/thread.ts';
-import { connect, type RunningNode } from '../../../src/index.ts';
+import type { RunningNode } from '../../../src/index.ts';
 import { threadOriginMs } from '../../../src/io/process/clock.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 async function connectionsOf(kv: Client): Promise<number> {

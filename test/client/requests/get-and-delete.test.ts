@@ -1,8 +1,9 @@
 // `getAndDelete` returns each value to exactly one caller despite concurrent calls, and reports an unknown outcome.
 import test from 'ava';
-import { type Client, connect, KeyvalError, type RunningNode } from '../../../src/index.ts';
+import { type Client, KeyvalError, type RunningNode } from '../../../src/index.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 import { A, type Asked, ClientWorld, type NodeEnd } from '../support/world.ts';
 

@@ -1,9 +1,10 @@
 /** If there are more concurrent writes than a node retains outcomes for, the client holds the excess back. */
 import test from 'ava';
 import { Attachment } from '../../../src/client/requests/session.ts';
-import { connect, startNode } from '../../../src/index.ts';
+import { startNode } from '../../../src/index.ts';
 import { UNANSWERED_WRITES_MAX } from '../../../src/protocol/limits.ts';
 import { RECORDS_MAX } from '../../../src/replication/outcomes.ts';
+import { connect } from '../../helpers/connect.ts';
 
 test('R22: the client limits its in-flight writes per partition to the number that a node can deduplicate', (t) => {
   t.is(UNANSWERED_WRITES_MAX, RECORDS_MAX);
@@ -26,7 +27,7 @@ test('R22: the client limits its in-flight writes per partition to the number th
 
 test('concurrent writes at three times the in-flight limit each take effect exactly once', async (t) => {
   const node = await startNode({ port: 0, partitions: 1, logLevel: 'silent' });
-  const client = await connect(`keyval://${node.address}`, { timeoutMs: 60_000 });
+  const client = await connect(`keyval://${node.address}`);
   const count = 3 * UNANSWERED_WRITES_MAX;
   const sums = await Promise.all(Array.from({ length: count }, () => client.incr('count')));
   t.is(new Set(sums).size, count);

@@ -1,6 +1,7 @@
 /** A value that the codec cannot encode or decode fails alone, without affecting the rest of a scan or batch. */
 import test from 'ava';
-import { type Client, type ConnectOptions, connect, KeyvalError } from '../../../src/index.ts';
+import { type Client, type ConnectOptions, KeyvalError } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 
 const file = new FileNode();

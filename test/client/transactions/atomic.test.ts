@@ -1,7 +1,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
 import { until } from '../../../tools/until.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode, readyNode } from '../../helpers/node.ts';
 
 const file = new FileNode();

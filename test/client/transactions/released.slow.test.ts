@@ -1,8 +1,9 @@
 /** Large transactions and messages between this build and the release with protocol version 6. */
-import { connect } from '../../../src/index.ts';
+
 import { reservePort } from '../../../tools/reserve-port.ts';
 import { until } from '../../../tools/until.ts';
 import { library, RELEASED_VERSION_6, released } from '../../../tools/upgrade/versions.ts';
+import { connect } from '../../helpers/connect.ts';
 import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';

@@ -2,7 +2,8 @@
 import test from 'ava';
 import type { Subscription, SubscriptionUpdate } from '../../../src/client/watch/subscription.ts';
 import { parseAtomicJson } from '../../../src/documents/atomic-json.ts';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
 import { lineOf, WatchReader } from './reader.ts';
 

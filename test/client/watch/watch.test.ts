@@ -1,5 +1,6 @@
 import test from 'ava';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
+import { connect } from '../../helpers/connect.ts';
 import { FileNode, readyNode } from '../../helpers/node.ts';
 import { lineOf, WatchReader } from './reader.ts';
 

@@ -5,8 +5,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
-import { connect, type RunningNode } from '../../../src/index.ts';
+import type { RunningNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { connect } from '../../helpers/connect.ts';
 import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
@@ -22,7 +23,7 @@ async function scrape({ address }: RunningNode) {
 test('metrics count requests, errors, keys and locks, and the set of series stays constant', async (t) => {
   const node = await readyNode(t);
   const before = await scrape(node);
-  await using kv = await connect(node.address, { timeoutMs: 60_000 });
+  await using kv = await connect(node.address);
   await Promise.all(['a', 'b', 'c'].map((key) => kv.put(`private-${key}`, 'text')));
   await kv.get('private-a');
   await t.throwsAsync(kv.incr('private-a'), { code: 'KV_NOT_INTEGER' });
@@ -54,7 +55,7 @@ test('metrics count requests, errors, keys and locks, and the set of series stay
 
 test('metrics count transactions, watches and ephemeral keys', async (t) => {
   const node = await readyNode(t);
-  await using kv = await connect(node.address, { timeoutMs: 60_000 });
+  await using kv = await connect(node.address);
   await using watch = kv.watch({ prefix: '{p}' });
   const updates = watch[Symbol.asyncIterator]();
   while ((await updates.next()).value?.type !== 'synced');

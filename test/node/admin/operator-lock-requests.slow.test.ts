@@ -1,11 +1,12 @@
 /** Operator requests that inspect and break locks (CLUS), including malformed ones. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
-import { type Client, connect, startNode } from '../../../src/index.ts';
+import { type Client, startNode } from '../../../src/index.ts';
 import { keyBytesOf, keyNameOf } from '../../../src/node/admin/lock-facts.ts';
 import { PAGE_VISITS_MAX } from '../../../src/node/admin/lock-survey.ts';
 import { parseLockRequest } from '../../../src/node/admin/operator-lock-requests.ts';
 import type { LockAnswer, LockFacts, LockPage, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
+import { connect } from '../../helpers/connect.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, RawSession } from '../../helpers/raw-session.ts';
 
@@ -146,7 +147,7 @@ test.serial('a multi-page lock listing counts every lock and puts locks with wai
   const own = await startNode({ port: 0, logLevel: 'silent', partitions: 2, data: 'none', new: true });
   t.teardown(() => own.close());
   await own.ready();
-  await using many = await connect([own.address], { timeoutMs: 30_000 });
+  await using many = await connect([own.address]);
   const count = PAGE_VISITS_MAX + 2000;
   for (let at = 0; at < count; at += 2000)
     await Promise.all(Array.from({ length: 2000 }, (_, more) => many.lock(`key ${at + more}`, { fetch: false })));
@@ -165,7 +166,7 @@ test.serial('a multi-page lock listing counts every lock and puts locks with wai
 });
 
 test.serial('`waitedLocks()` lists thousands of holders and waiters in order, across pages', async (t) => {
-  await using many = await connect([node.address], { timeoutMs: 30_000, name: 'many' });
+  await using many = await connect([node.address], { name: 'many' });
   const labels = Array.from({ length: 2000 }, (_, at) => `${at}`);
   const readers = await Promise.all(labels.map((label) => many.lock('paged', { mode: 'read', label })));
   readers

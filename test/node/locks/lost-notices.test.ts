@@ -1,7 +1,8 @@
 /** LOST: which holders are notified that their lock was broken, and on which connection. */
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type RunningNode } from '../../../src/index.ts';
+import type { Client, RunningNode } from '../../../src/index.ts';
 import { keep } from '../../helpers/bodies.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { RawClient, type RawFrame } from '../../helpers/raw-client.ts';
 import { nextMessageId, partitionOf, RawSession, revisionIn } from '../../helpers/raw-session.ts';

@@ -2,14 +2,14 @@
 
 import { createHmac } from 'node:crypto';
 import test from 'ava';
-import { type ConnectOptions, connect, KeyvalError, startNode } from '../../../src/index.ts';
+import { type ConnectOptions, KeyvalError, startNode } from '../../../src/index.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { frame, hello, peerHello } from '../../helpers/bodies.ts';
+import { connect, PATIENT } from '../../helpers/connect.ts';
 import { describe, RawClient, type RawFrame } from '../../helpers/raw-client.ts';
 import { codeIn } from '../../helpers/raw-session.ts';
 import { Witness } from '../../helpers/witness.ts';
 
-const PATIENT = { connectTimeoutMs: 30_000 };
 const SECRET = 'the secret of this cluster';
 
 const open = await startNode({ port: 0, logLevel: 'silent' });
@@ -158,7 +158,7 @@ test('a client with a secret rejects a node that has none', async (t) => {
 });
 
 test('connect() with the right secret succeeds', async (t) => {
-  const client = await connect(`keyval://${secured.address}`, { ...PATIENT, cluster: 'vault', secret: SECRET });
+  const client = await connect(`keyval://${secured.address}`, { cluster: 'vault', secret: SECRET });
   await client.put('key', 'value');
   t.is(await client.get('key'), 'value');
   await client.close();
@@ -207,7 +207,7 @@ test('a client above --max-connections gets KV_OVERLOADED until another one disc
 test('a client that uses a second connection to renew its locks counts once toward --max-connections', async (t) => {
   const small = await startNode({ port: 0, logLevel: 'silent', maxConnections: 1 });
   await small.ready();
-  const client = await connect(`keyval://${small.address}`, PATIENT);
+  const client = await connect(`keyval://${small.address}`);
   await client.lock('key');
   let node = (await client.status()).nodes[0];
   while (node?.state === 'up' && node.connections < 2) [node] = (await client.status()).nodes;

@@ -7,11 +7,12 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { type Client, connect, type NodeOptions, startNode } from '../../../src/index.ts';
+import { type Client, type NodeOptions, startNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 import { until } from '../../../tools/until.ts';
 import { library, RELEASED_VERSION_4, released } from '../../../tools/upgrade/versions.ts';
 import { hello, OWNER, text8 } from '../../helpers/bodies.ts';
+import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
@@ -149,7 +150,7 @@ test.serial(
   async (t) => {
     const unrelated = await readyNode(t, { listen: '127.0.0.1:21751' });
     const hidden = await readyNode(t, { listen: '127.0.0.1:21752', advertise: unrelated.address });
-    await using kv = await connect('127.0.0.1:21752', { timeoutMs: 30_000 });
+    await using kv = await connect('127.0.0.1:21752');
     await kv.withLock('k', (lock) => kv.put('k', 'mine', { fence: lock }));
     await hidden.close();
     await t.throwsAsync(kv.put('k', 'lost', { timeoutMs: 2000 }));

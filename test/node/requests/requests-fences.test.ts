@@ -1,8 +1,9 @@
 /** L9: fenced writes over real sockets: which ones a node accepts, and which it rejects before logging them. */
 import test from 'ava';
-import { connect, startNode } from '../../../src/index.ts';
+import { startNode } from '../../../src/index.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import { FENCED, fence, i64, UPLOADED, u16, upload, uploadReference } from '../../helpers/bodies.ts';
+import { connect } from '../../helpers/connect.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, partitionOf, RawSession, revisionIn } from '../../helpers/raw-session.ts';
 

@@ -1,8 +1,9 @@
 /** Values that are too large for one frame are uploaded in chunks and read in fragments. */
 import test from 'ava';
-import { connect, startNode } from '../../../src/index.ts';
+import { startNode } from '../../../src/index.ts';
 import { INLINE_VALUE_BYTES_MAX, VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import { getk, STORE, UPLOADED, upload, uploadReference } from '../../helpers/bodies.ts';
+import { connect } from '../../helpers/connect.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, RawSession, revisionIn } from '../../helpers/raw-session.ts';
 
@@ -244,7 +245,7 @@ test('a stopping node finishes sending a large value', async (t) => {
 });
 
 test('the client writes and reads values of up to 64 MiB, and rejects larger ones', async (t) => {
-  const kv = await connect(`keyval://${node.address}`, { codec: 'buffer', timeoutMs: 20_000 });
+  const kv = await connect(`keyval://${node.address}`, { codec: 'buffer' });
   for (const bytes of [INLINE_VALUE_BYTES_MAX, INLINE_VALUE_BYTES_MAX + 1, VALUE_BYTES_MAX]) {
     const value = Buffer.alloc(bytes, bytes & 255);
     await kv.put('library', value);

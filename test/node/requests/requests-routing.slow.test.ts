@@ -1,10 +1,10 @@
 /** Each of three nodes accepts any request: it serves it, forwards it, or redirects the client to the primary. */
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
-import { connect } from '../../../src/index.ts';
 import { TurnFlag, withTurn } from '../../../src/protocol/turn-codec.ts';
 import { spreadPrimaries } from '../../cluster/support/counting.ts';
 import * as bodies from '../../helpers/bodies.ts';
+import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { RawClient, type RawFrame } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, partitionOf, RawSession, type SessionWrite } from '../../helpers/raw-session.ts';

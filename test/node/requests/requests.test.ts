@@ -1,7 +1,8 @@
 /** Every request over a real socket, as docs/internals/protocol.md specifies it. */
 import test from 'ava';
-import { connect, startNode } from '../../../src/index.ts';
+import { startNode } from '../../../src/index.ts';
 import * as bodies from '../../helpers/bodies.ts';
+import { connect } from '../../helpers/connect.ts';
 import { RawClient, type RawFrame } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, partitionOf, RawSession, revisionIn } from '../../helpers/raw-session.ts';
 

@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { connect, type RangeOptions } from '../../../src/index.ts';
+import type { RangeOptions } from '../../../src/index.ts';
 import { RIGHTS, type Right } from '../../../src/node/access/user.ts';
 import * as b from '../../helpers/bodies.ts';
+import { connect } from '../../helpers/connect.ts';
 import { keysOf } from '../../helpers/listing.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
@@ -31,7 +32,7 @@ const cluster = await LocalCluster.on(24_150, {
   deadlockAfterMs: 50,
 });
 const { addresses } = cluster;
-const root = await connect(addresses, { secret: 's', timeoutMs: 30_000, renewal: 'main', name: 'root' });
+const root = await connect(addresses, { secret: 's', renewal: 'main', name: 'root' });
 
 test.after.always(async () => {
   await root.close();
@@ -116,7 +117,7 @@ for (const right of RIGHTS) {
 
 test.serial('a range read is allowed only if the user may read every possible key in the range', async (t) => {
   await root.put('own/range/1', 'v');
-  await using kv = await connect(addresses, { password: PASSWORD, user: 'tenant', connectTimeoutMs: 30_000 });
+  await using kv = await connect(addresses, { password: PASSWORD, user: 'tenant' });
   const list = (options: RangeOptions): Promise<string[]> => keysOf(kv.range(options));
   t.deepEqual(await list({ prefix: 'own/range/' }), ['own/range/1']);
   t.deepEqual(await list({ from: 'own/range/0', to: 'own/range/9' }), ['own/range/1']);

@@ -1,6 +1,6 @@
 import test from 'ava';
-import { connect } from '../../../src/index.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
+import { connect } from '../../helpers/connect.ts';
 import { servingCluster } from '../../helpers/process-cluster.ts';
 import { redisClient } from '../support/clients.ts';
 

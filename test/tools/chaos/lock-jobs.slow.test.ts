@@ -1,8 +1,9 @@
 /** Jobs with every kind of child never overlap with the next holder. `npm run chaos -- lock-jobs` runs random combinations. */
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
+import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
 import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial } from '../../../tools/chaos/lock-jobs/trial.ts';
+import { connect } from '../../helpers/connect.ts';
 import { needs } from '../../helpers/needs.ts';
 
 const program = fileURLToPath(new URL('../../../src/cli/bin/keyval.js', import.meta.url));
@@ -16,7 +17,7 @@ let client: Client;
 test.before(async () => {
   node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
-  client = await connect([node.address], { timeoutMs: 30_000 });
+  client = await connect([node.address]);
 });
 
 test.after.always(async () => {

@@ -3,7 +3,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../../src/index.ts';
 import { judgeHistory } from '../../../src/testing/index.ts';
 import { type ChaosOptions, chaosTool } from '../../../tools/chaos/options.ts';
 import { RedisWorkload } from '../../../tools/chaos/redis/workload.ts';
@@ -12,6 +11,7 @@ import { clockFrom } from '../../../tools/loadgen/clock.ts';
 import { parseOptions } from '../../../tools/options.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
 import { until } from '../../../tools/until.ts';
+import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 const ARGS = '--nodes 3 --seconds 2 --grants 2000 --kills 1 --pauses 0 --partitions 0 --nuisances 0 --seed 9';

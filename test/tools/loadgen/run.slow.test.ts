@@ -3,11 +3,11 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { connect } from '../../../src/index.ts';
 import { judgeHistory } from '../../../src/testing/checkers/index.ts';
 import type { LoadOptions } from '../../../tools/loadgen/options.ts';
 import { exitCodeOf } from '../../../tools/loadgen/report.ts';
 import { type RunHooks, runLoad } from '../../../tools/loadgen/run.ts';
+import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 
 let cluster: LocalCluster;

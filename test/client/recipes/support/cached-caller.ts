@@ -1,10 +1,11 @@
 /** A process that makes many concurrent `cached` calls. Its computations end when four processes have missed. */
-import { connect } from '../../../../src/client.ts';
+
 import { answerQuestions } from '../../../../tools/child.ts';
 import { until } from '../../../../tools/until.ts';
+import { connect } from '../../../helpers/connect.ts';
 
 answerQuestions(async ({ address, key, calls }: { address: string; key: string; calls: number }) => {
-  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 30_000, renewal: 'main' });
+  await using kv = await connect(address, { leaseMs: 30_000, renewal: 'main' });
   let attempts = 0;
   const compute = async (): Promise<string> => {
     attempts += 1;
