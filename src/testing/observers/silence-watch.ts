@@ -83,8 +83,9 @@ export class SilenceWatch {
     this.#lastCheckMs = nowMs;
     for (let id = 0; id < this.#cluster.settings.partitions; id += 1) {
       const primaryEpoch = this.#newestEpoch(id);
-      if (primaryEpoch === null) continue;
-      const stats = advanceServingStats(this.#servingStats[id] ?? NEVER_SERVED, primaryEpoch, passedMs);
+      const before = this.#servingStats[id] ?? NEVER_SERVED;
+      if (primaryEpoch === null || isDeposed(primaryEpoch, before)) continue;
+      const stats = advanceServingStats(before, primaryEpoch, passedMs);
       this.#servingStats[id] = stats;
       if (this.#cluster.deadClients.size > 0) this.#checkDead(primaryEpoch, stats);
     }
@@ -141,6 +142,14 @@ function advanceServingStats(before: ServingStats, { seat, partition }: PrimaryE
   const counts = isOpen && before.isOpen && !isNew && passedMs < EVENT_GAP_MS_MAX;
   const servedMs = before.servedMs + (counts ? passedMs * seat.machine.rate : 0);
   return { epoch, epochs: before.epochs + (isNew ? 1 : 0), servedMs, isOpen };
+}
+
+/**
+ * Returns true if a primary has been replaced and no longer serves. An isolated one can outlast its successor, and still
+ * has the sessions that the successor expired.
+ */
+function isDeposed({ seat, partition }: PrimaryEpoch, { epoch }: ServingStats): boolean {
+  return partition.epoch < epoch && !isServed(seat, partition);
 }
 
 function isServed({ process, node }: Seat, { writable, lease }: PartitionPrimary): boolean {
