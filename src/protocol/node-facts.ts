@@ -226,7 +226,7 @@ export interface DiskFacts {
   readonly use: 'state' | 'store';
   /** The space that an ordinary user can still write. */
   readonly freeBytes: number;
-  /** The used space plus `freeBytes`. */
+  /** The used space plus `freeBytes`, or 0 for a full disk whose size is unknown. */
   readonly totalBytes: number;
   /** The number of files that can still be created, or null if there is no limit. */
   readonly freeInodes: number | null;

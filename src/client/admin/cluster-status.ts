@@ -77,7 +77,10 @@ export interface NodeFacts {
   readonly redisRejections?: number;
   /** Present if the node has written a Redis collection above half of its size limit in the last hour. */
   readonly hasLargeCollection?: boolean;
-  /** The free space on the node's disks. Absent if it uses none, and on nodes before protocol version 7. */
+  /**
+   * The free space on the node's disks, except those where it is unknown. Absent if that leaves none, and on nodes before
+   * protocol version 7.
+   */
   readonly disks?: readonly DiskFacts[];
   /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;

@@ -1,9 +1,8 @@
 /** Measures the free space on the disks of the state directory and the SQLite store, and refills the reserve. */
 
-import type { StatsFs } from 'node:fs';
-import { statfs } from 'node:fs/promises';
 import type { Log } from '../../base/ports.ts';
 import type { DiskFacts } from '../../protocol/node-facts.ts';
+import { type DiskStats, diskReader, type ReadDisk } from './disk-space.ts';
 import type { StateDirectory } from './state-directory.ts';
 
 const POLL_MS = 5000;
@@ -17,17 +16,28 @@ export class DiskGauge {
   facts: DiskFacts | null = null;
   readonly use: DiskFacts['use'];
   readonly path: string;
+  readonly read: ReadDisk;
   #lowSinceMs: number | null = null;
 
   constructor(use: DiskFacts['use'], path: string) {
     this.use = use;
     this.path = path;
+    this.read = diskReader(path);
   }
 
-  /** Records a measurement. `isShort` is true if writes fail for lack of space, which is the only sign of a user quota. */
-  update({ bsize, blocks, bfree, bavail, files, ffree }: StatsFs, isShort: boolean, nowMs: number): DiskFacts {
+  /**
+   * Records a measurement, and returns null if the free space is unknown. `isShort` is true if writes fail for lack of
+   * space, which is the only sign of a user quota.
+   */
+  update(stats: DiskStats | null, isShort: boolean, nowMs: number): DiskFacts | null {
+    if (stats === null || stats.blockBytes === null) {
+      const isFull = isShort || stats?.bavail === 0;
+      this.facts = isFull ? { use: this.use, freeBytes: 0, totalBytes: 0, freeInodes: null, isLow: true } : null;
+      return this.facts;
+    }
+    const { blockBytes, blocks, bfree, bavail, files, ffree } = stats;
     // Like `df`, this omits the blocks that are reserved for root.
-    const [freeBytes, totalBytes] = [bavail * bsize, (blocks - bfree + bavail) * bsize];
+    const [freeBytes, totalBytes] = [bavail * blockBytes, (blocks - bfree + bavail) * blockBytes];
     const isBelow = ({ bytes, inodes }: typeof URGENT): boolean =>
       freeBytes < Math.min(bytes, LOW_FRACTION * totalBytes) || ffree < Math.min(inodes, LOW_FRACTION * files);
     this.#lowSinceMs = isBelow(LASTING) ? (this.#lowSinceMs ?? nowMs) : null;
@@ -62,20 +72,19 @@ export class DiskMonitor {
   }
 
   async #poll(): Promise<void> {
-    const [stats] = await Promise.all(this.#gauges.map((gauge) => this.#measure(gauge)));
-    await this.#directory?.maintain(stats?.blocks ? stats.blocks * stats.bsize : Infinity, this.#hasStore);
+    await Promise.all(this.#gauges.map((gauge) => this.#measure(gauge)));
+    await this.#directory?.maintain((this.#gauges[0] as DiskGauge).read, this.#hasStore);
     this.#timer.refresh();
   }
 
-  async #measure(gauge: DiskGauge): Promise<StatsFs | null> {
-    const stats = await statfs(gauge.path).catch(() => null);
-    if (stats === null) return null;
+  async #measure(gauge: DiskGauge): Promise<void> {
+    const stats = await gauge.read();
     const isShort = gauge.use === 'state' && this.#directory?.reserve.isShort === true;
     const wasLow = gauge.facts?.isLow ?? false;
-    const { isLow, ...fields } = gauge.update(stats, isShort, performance.now());
+    const { isLow, ...fields } = gauge.update(stats, isShort, performance.now()) ?? { use: gauge.use, isLow: false };
     if (isLow && !wasLow) this.#log.write('warn', 'disk space is low', { path: gauge.path, ...fields });
-    if (wasLow && !isLow) this.#log.write('info', 'disk has space again', { path: gauge.path, ...fields });
-    return stats;
+    if (wasLow && !isLow && stats !== null)
+      this.#log.write('info', 'disk has space again', { path: gauge.path, ...fields });
   }
 
   async close(): Promise<void> {

@@ -24,6 +24,7 @@ import { attempt } from '../process/proc-files.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { hasOrigin, isCopy, markOrigin } from './directory-origin.ts';
 import { DiskReserve } from './disk-reserve.ts';
+import type { ReadDisk } from './disk-space.ts';
 import { errorCodeOf, isOutOfSpace } from './file-errors.ts';
 import { PADDING_BYTES_MIN, pad, unpad } from './padding.ts';
 import { syncFile, syncFileNow, writeAt } from './sync-file.ts';
@@ -81,8 +82,8 @@ export class StateDirectory implements Disk {
   }
 
   /** Enlarges the reserve, and writes the files that were postponed at the start. Call it periodically. */
-  async maintain(diskBytes: number, hasStore: boolean): Promise<void> {
-    await this.reserve.grow(diskBytes, hasStore);
+  async maintain(readDisk: ReadDisk, hasStore: boolean): Promise<void> {
+    await this.reserve.grow(readDisk, hasStore);
     attempt(() => this.#lock.writeFile(this.path));
     attempt(() => this.#markIfDue());
   }

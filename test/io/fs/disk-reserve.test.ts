@@ -13,7 +13,7 @@ import { decodeSegmentHeader, scanRecords } from '../../../src/raft/segment.ts';
 import { until } from '../../../tools/until.ts';
 import { entry } from '../../raft/support/messages.ts';
 
-const DISK_BYTES = 1024 * 1024;
+const readDisk = async () => ({ blockBytes: 1024, blocks: 1024, bfree: 1024, bavail: 1024, files: 0, ffree: 0 });
 const LOG = 'log-00000001';
 const IDENTITY = { node: 7, cluster: 'test', promise: new Uint8Array(0) };
 const SNAPSHOT = { index: 0, term: 0, configuration: { voters: [7], learners: [] }, data: new Uint8Array(0) };
@@ -40,7 +40,7 @@ async function openOverQuota(t: ExecutionContext): Promise<{ disk: StateDirector
   Object.assign(quota, { isUsedUp: false, rejections: 0 });
   const disk = StateDirectory.open(mkdtempSync(join(tmpdir(), 'keyval-reserve-')));
   t.teardown(() => disk.close().then(() => rmSync(disk.path, { recursive: true })));
-  await disk.maintain(DISK_BYTES, true);
+  await disk.maintain(readDisk, true);
   t.is(readIdentity(disk), null, 'a directory with only a reserve is unused');
   await new Promise((resolve) => DurableLog.create(disk, IDENTITY, SNAPSHOT, resolve));
   quota.isUsedUp = true;
@@ -89,7 +89,7 @@ test.serial('older releases can read a padded log, and the padding is removed wh
   await append(log, 1);
   t.deepEqual(scanFile(disk), [2, 'torn']);
   quota.isUsedUp = false;
-  await disk.maintain(DISK_BYTES, true);
+  await disk.maintain(readDisk, true);
   await append(log, 2);
   t.deepEqual(scanFile(disk), [3, 'clean']);
   t.like(disk.reserve, { isShort: false, isComplete: true });
@@ -139,7 +139,7 @@ test.serial('a rescue file uses the reserve, and one that does not fit appears o
   const chunk = new Uint8Array(40_000).fill(1);
   await folder.write('a.rescue', [chunk]);
   t.true(readFileSync(folder.pathOf('a.rescue')).equals(chunk));
-  await disk.maintain(DISK_BYTES, true);
+  await disk.maintain(readDisk, true);
   const written = folder.write('b.rescue', [chunk, chunk]);
   await until(() => events.includes('rescue file waits for disk space'));
   t.deepEqual(await folder.list(), ['a.rescue']);
