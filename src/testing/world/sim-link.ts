@@ -28,7 +28,9 @@ export interface Impairment {
 }
 
 export class SimLink {
-  readonly quality: LinkQuality;
+  quality: LinkQuality;
+  /** Raises the size of the socket buffers of the connections that use this link. */
+  roomBytesMin = 0;
   readonly random: Prng;
   /** The number of active faults that block this link. */
   #cuts = 0;

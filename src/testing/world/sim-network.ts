@@ -46,7 +46,7 @@ interface Attempt {
 export class SimNetwork {
   readonly world: World;
   readonly counters = { connections: 0, refused: 0, resets: 0, timeouts: 0, delayed: 0 };
-  readonly #options: NetworkOptions;
+  #options: NetworkOptions;
   readonly #random: Prng;
   readonly #links: Map<string, SimLink> = new Map();
   readonly #listeners: Map<string, Listener> = new Map();
@@ -85,6 +85,17 @@ export class SimNetwork {
       this.#links.set(name, link);
     }
     return link;
+  }
+
+  /** Raises the bandwidth of all links and the size of all socket buffers to at least these values, from now on. */
+  widen(bytesPerMs: number, roomBytes: number): void {
+    const wider = (old: LinkQuality): LinkQuality => ({ ...old, bytesPerMs: Math.max(old.bytesPerMs, bytesPerMs) });
+    const options = this.#options;
+    this.#options = { ...options, quality: wider(options.quality), roomBytes: Math.max(options.roomBytes, roomBytes) };
+    for (const link of this.#links.values()) {
+      link.quality = wider(link.quality);
+      link.roomBytesMin = this.#options.roomBytes;
+    }
   }
 
   isUp(host: string): boolean {

@@ -112,7 +112,7 @@ export class SimPipe {
   #fillKernel(): void {
     const pending = this.#pending;
     for (let first = pending[0]; first !== undefined; first = pending[0]) {
-      const room = this.#roomBytes - this.#kernelBytes;
+      const room = Math.max(this.#roomBytes, this.#sender.link.roomBytesMin) - this.#kernelBytes;
       if (room <= 0) return;
       const size = Math.min(room, first.bytes.length - first.at, CHUNK_BYTES_MAX);
       // The `slice` of a Buffer would not copy the bytes.

@@ -50,6 +50,7 @@ import { mixLastingFaults } from '../sick/mixed-faults.ts';
 import { type SickPlan, sickLoad, sickSettings } from '../sick/plan.ts';
 import { SickRun } from '../sick/sick-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
+import { mustCatchUp } from '../worlds/catch-up.ts';
 import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
@@ -368,7 +369,15 @@ class Scenario {
     await this.#store?.mustStoreEverything();
     if (await this.#coordination?.mustProgress()) await this.#store?.mustStoreEverything();
     await this.#coordination?.mustDropFeeds();
+    if (this.#draws !== null && this.#sick === null) await this.#runSizes(this.#draws);
     return this.#result();
+  }
+
+  /** Runs the loads of drawn sizes on the healed cluster. */
+  async #runSizes(draws: Draws): Promise<void> {
+    await mustCatchUp(this.#load, draws);
+    await this.#mustDropUploads();
+    await this.#store?.mustStoreEverything();
   }
 
   #startCombined(chosen: ReadonlySet<Ingredient>): void {

@@ -1,0 +1,109 @@
+/**
+ * Checks that a reachable replica catches up while the load continues (H7). Clients write at a fixed rate that uses a
+ * small part of a link, and a backup pauses or restarts. It must soon be in sync again, and no write may fail.
+ */
+import { BLOCK_BYTES_MAX } from '../../../src/base/arena.ts';
+import { FRAGMENT_BYTES, INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { Draws } from './draws.ts';
+import { LoadPhase, mostly, textOf, WIDE_LINK } from './load-phase.ts';
+
+const RULE = 'H7: catch-up';
+const SMALL_BYTES = 100;
+const VALUE_BYTES = mostly([INLINE_VALUE_BYTES_MAX + 1], 6, [
+  SMALL_BYTES,
+  BLOCK_BYTES_MAX + 1,
+  INLINE_VALUE_BYTES_MAX,
+  2 * FRAGMENT_BYTES + 1,
+  40 * FRAGMENT_BYTES,
+]);
+const WRITERS = 4;
+const KEYS = 4;
+/** The rate exceeds one write per round trip, unless that would take more than this share of a link. */
+const WRITES_PER_ROUND_TRIP = 1.5;
+const LINK_SHARE = 0.06;
+/** The time between writes if even that share cannot reach one write per round trip. It keeps such seeds cheap. */
+const RELAXED_INTERVAL_MS = 50;
+const WARM_UP_MS = 300;
+/** The time within which the backup must be at most `LAG_MS` behind its primary. */
+const CAUGHT_UP_MS = 10_000;
+const LAG_MS = 500;
+/** Earlier faults may have earned the backup a delay of a minute before it rejoins (R18). */
+const REJOINED_MS = 70_000;
+
+/** Runs the check if the seed draws it. Call it when the faults have ended and the workload is idle. */
+export async function mustCatchUp(load: Workload, draws: Draws): Promise<void> {
+  if (draws.pick('catch-up', [true, false])) await new CatchUpPhase(load, draws, RULE).run();
+}
+
+class CatchUpPhase extends LoadPhase {
+  readonly #writes: Promise<unknown>[] = [];
+  #isWriting = true;
+
+  protected async check(): Promise<void> {
+    const backup = this.replicas.slice(1).at(-1);
+    if (backup === undefined) return;
+    const writers = Array.from({ length: WRITERS }, () => this.addClient());
+    this.#startWrites(writers);
+    await this.world.run(WARM_UP_MS);
+    await this.interrupt(backup, this.draws.pick('catch-up-after', ['pause', 'pause', 'restart']));
+    await this.#mustRejoin(backup);
+    this.#isWriting = false;
+    await this.mustFinish('the load', Promise.all(this.#writes));
+    const side = writers[0] as SideClient;
+    const keys = Array.from({ length: KEYS * WRITERS }, (_, index) => this.#keyOf(side, index));
+    await this.mustFinish('deleting the keys', side.client.deleteMany(keys));
+  }
+
+  #keyOf(side: SideClient, index: number): string {
+    return side.keyIn(this.partition, `steady${index % (KEYS * WRITERS)}`);
+  }
+
+  #startWrites(writers: readonly SideClient[]): void {
+    const bytes = this.draws.pick('catch-up-bytes', VALUE_BYTES);
+    const isMixed = this.draws.pick('catch-up-mixed', [false, true]);
+    const intervalMs = this.#intervalMs(bytes);
+    const write = (index: number): void => {
+      if (!this.#isWriting) return;
+      const side = writers[index % WRITERS] as SideClient;
+      this.#put(side, index, bytes);
+      if (isMixed) this.#put(side, index + 2 * WRITERS, SMALL_BYTES);
+      this.world.schedule(null, intervalMs, () => write(index + 1));
+    };
+    write(0);
+  }
+
+  #intervalMs(bytes: number): number {
+    const { delayMs, jitterMs } = this.cluster.settings.network.quality;
+    const roundTripMs = 3 * delayMs + jitterMs; // Each direction has one to two times the delay.
+    const shortestMs = Math.max(bytes, FRAGMENT_BYTES) / (LINK_SHARE * WIDE_LINK.bytesPerMs);
+    return Math.max(shortestMs, shortestMs < roundTripMs ? roundTripMs / WRITES_PER_ROUND_TRIP : RELAXED_INTERVAL_MS);
+  }
+
+  #put(side: SideClient, index: number, bytes: number): void {
+    const write = side.client.put(this.#keyOf(side, index), textOf(index, bytes));
+    this.#writes.push(write.catch((error: unknown) => this.onError(`a write of ${bytes} bytes`, error)));
+  }
+
+  async #mustRejoin(backup: Seat): Promise<void> {
+    const slot = this.slotOf(backup);
+    const isAssigned = (): boolean => this.map.partitions[this.partition]?.target.includes(slot) === true;
+    let earlierCommit = Number.POSITIVE_INFINITY;
+    const lag = (): string | null => {
+      const { primary } = this.primary ?? {};
+      const match = primary?.follower(slot)?.match ?? 0;
+      if (match >= earlierCommit || this.replicas[0] === backup || !isAssigned()) return null;
+      earlierCommit = primary?.commit ?? Number.POSITIVE_INFINITY;
+      return `${backup.host} has ${match} of the ${earlierCommit} committed entries of partition ${this.partition}`;
+    };
+    await this.runUntil(RULE, CAUGHT_UP_MS, lag, LAG_MS);
+    // A member that is set aside may follow from outside the in-sync set (H29).
+    await this.runUntil(RULE, REJOINED_MS, () =>
+      this.replicas.includes(backup) || this.map.members[slot]?.aside !== undefined || !isAssigned()
+        ? null
+        : `${backup.host} has not rejoined the in-sync set of partition ${this.partition}`,
+    );
+  }
+}

@@ -1,0 +1,120 @@
+/** What the phases that put a load of drawn sizes on a healed cluster have in common. */
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import { SideClient } from '../combined/side-client.ts';
+import { ProgressChecks } from '../scenario/progress-checks.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { Draws } from './draws.ts';
+
+/** Gigabit links with the socket buffers of Linux. The seed's own links may be too thin for large sizes. */
+export const WIDE_LINK = { bytesPerMs: 125_000, roomBytes: 4_194_304 } as const;
+export const TIMEOUT_MS = 60_000;
+/** A node that is absent for this long leaves the in-sync sets. */
+const ABSENCE_MS = 2000;
+
+/** Returns the sizes just below, at and just above each threshold. */
+export function around(...thresholds: readonly number[]): number[] {
+  return thresholds.flatMap((size) => [size - 1, size, size + 1]);
+}
+
+/** Returns a list in which each of `common` is `times` as likely as each of `rare`. */
+export function mostly(common: readonly number[], times: number, rare: readonly number[]): number[] {
+  return [...common.flatMap((size) => Array<number>(times).fill(size)), ...rare];
+}
+
+/** Returns ASCII text that depends on `id`. Its period is odd, so that a misplaced chunk changes it. */
+export function textOf(id: number, bytes: number): string {
+  return ''.padEnd(bytes, `${id}:abcdefghijklmnopqrstuvwxyz`.slice(0, 23));
+}
+
+export abstract class LoadPhase extends RunPart {
+  protected readonly draws: Draws;
+  /** The partition that receives the load. */
+  protected readonly partition: number;
+  readonly #rule: string;
+  readonly #sides: SideClient[] = [];
+
+  /** @param rule The name of the invariant that a failure reports. */
+  constructor(load: Workload, draws: Draws, rule: string) {
+    super(load);
+    this.draws = draws;
+    this.#rule = rule;
+    this.partition = this.world.random(rule).below(this.cluster.settings.partitions);
+  }
+
+  /** Runs the phase, unless the run has already failed, and leaves the cluster serving. */
+  async run(): Promise<void> {
+    const progress = new ProgressChecks(this.load);
+    this.cluster.stopOperator();
+    this.cluster.network.widen(WIDE_LINK.bytesPerMs, WIDE_LINK.roomBytes);
+    await progress.mustServe();
+    if (this.world.breach !== null) return;
+    await this.check();
+    await this.mustFinish('closing the clients', Promise.all(this.#sides.map(({ client }) => client.close())));
+    for (const side of this.#sides) side.crash(false);
+    await progress.mustServe();
+  }
+
+  protected abstract check(): Promise<void>;
+
+  protected get map(): ClusterMap {
+    return newestMapOf(this.cluster) as ClusterMap;
+  }
+
+  protected get primary(): PartitionPrimary | null {
+    return this.replicas[0]?.node?.context.primaries[this.partition] ?? null;
+  }
+
+  /** The machines of the partition's in-sync replicas, starting with its primary. */
+  protected get replicas(): Seat[] {
+    const { members, partitions } = this.map;
+    const { primary = -1, isr = [] } = partitions[this.partition] ?? {};
+    return [...new Set([primary, ...isr])].flatMap((slot) =>
+      this.cluster.seats.filter(({ address }) => address === members[slot]?.address),
+    );
+  }
+
+  protected slotOf({ address }: Seat): number {
+    return this.map.members.findIndex((member) => member?.address === address);
+  }
+
+  protected addClient(): SideClient {
+    const side = new SideClient(this.load, { timeoutMs: TIMEOUT_MS, failFast: false });
+    this.#sides.push(side);
+    return side;
+  }
+
+  /** Takes a node away, and resolves when it runs again. The only in-sync replica of a partition is never killed. */
+  protected async interrupt(seat: Seat, how: 'pause' | 'restart'): Promise<void> {
+    const slot = this.slotOf(seat);
+    const isKilled = how === 'restart' && this.map.partitions.every(({ isr }) => isr.some((other) => other !== slot));
+    this.world.trace.line('fault', `${this.#rule}: ${seat.host} is absent for ${ABSENCE_MS} ms`);
+    if (isKilled) this.cluster.crashNode(seat, false);
+    else seat.process?.pause();
+    await this.world.run(ABSENCE_MS);
+    if (isKilled) this.cluster.startNode(seat);
+    else seat.process?.resume();
+  }
+
+  /** Fails the run, unless the error only says that a cluster with a memory limit is full. */
+  protected onError(what: string, error: unknown): void {
+    const code = error instanceof KeyvalError ? error.code : '';
+    if (code === 'KV_OUT_OF_MEMORY' && this.cluster.settings.memoryBytesMax > 0) this.counters.error(code);
+    else this.world.fail(this.#rule, `${what}: ${code} ${String(error)}`);
+  }
+
+  /** Runs the simulation until `work` has ended. */
+  protected async mustFinish(what: string, work: Promise<unknown>): Promise<void> {
+    let hasEnded = false;
+    void work
+      .catch((error: unknown) => this.onError(what, error))
+      .then(() => {
+        hasEnded = true;
+      });
+    await this.runUntil(this.#rule, 3 * TIMEOUT_MS, () => (hasEnded ? null : `${what} has not ended`));
+  }
+}
