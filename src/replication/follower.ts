@@ -23,6 +23,8 @@ export class Follower {
   inSync = false;
   /** True if the replica is being proposed for the in-sync set, and the outcome is not known yet (R5, R19). */
   proposed = false;
+  /** True if, at the last check, the replica only had to reach the commit point to be proposed (R19). */
+  mayJoin = false;
 
   /** The log position of the snapshot that is being sent to the replica, or -1 if none is. */
   snapshotAt = -1;
@@ -34,6 +36,11 @@ export class Follower {
   /** True if an entry cannot commit until this replica has acknowledged it (R5). */
   get mustHold(): boolean {
     return this.inSync || this.proposed;
+  }
+
+  /** True if the replica is replaying the log in order to join the in-sync set. */
+  get isJoining(): boolean {
+    return this.mayJoin && !this.inSync && this.state === FollowerState.following;
   }
 
   /** The first log position that the primary must retain for this replica, or Infinity if it needs no entries. */

@@ -496,6 +496,7 @@ export class PartitionPrimary {
   /** Handles a follower's acknowledgement, and applies and replies to the entries that it commits. */
   acknowledged(follower: Follower, epoch: number, operation: number): void {
     if (this.primary.onAcknowledged(follower, epoch, operation)) this.applyCommitted();
+    if (this.holders.size > 0) this.#host.largeWrites.onAcknowledged();
   }
 
   /**

@@ -26,7 +26,7 @@ export interface PrimaryHost {
   readonly replicator: Pick<Replicator, 'replicate' | 'defer'>;
   readonly followers: Pick<Followers, 'hasMemory' | 'hasMemoryForSession' | 'blockingReason' | 'shouldRetainLogFor'>;
   readonly evictor: Pick<Evictor, 'isOn' | 'onRejected' | 'onApplied'>;
-  readonly largeWrites: Pick<LargeWrites, 'discardUpload'>;
+  readonly largeWrites: Pick<LargeWrites, 'discardUpload' | 'onAcknowledged'>;
   readonly clearance: Pick<Clearance, 'wait'>;
   readonly leasedReplies: Pick<LeasedReplies, 'may' | 'mayNow'>;
   readonly parked: Pick<ParkedRequests, 'park'>;

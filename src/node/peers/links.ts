@@ -28,8 +28,11 @@ import { LivenessLinks } from './liveness-links.ts';
 import { HEARTBEAT_MS, Peer, type PeerState, SILENCE_MS } from './peer.ts';
 import { probeAddress } from './probe.ts';
 
-/** The maximum number of large values that one primary may have uploaded to this node at a time. */
-const PEER_UPLOADS_MAX = 64;
+/**
+ * The limits of the large values that one primary may have uploaded to this node at a time. A primary passes on the
+ * values of all its clients concurrently.
+ */
+const PEER_UPLOADS = { values: 65_536, bytes: 4 * 1024 ** 3 } as const;
 /** The maximum number of tracked peers, including past and prospective members. */
 const PEERS_MAX = 1024;
 /** A longer gap between ticks means that this process was paused, so the peers' heartbeat timeouts are reset. */
@@ -103,7 +106,8 @@ export class Links {
     assert(address !== this.#context.settings.address, 'links: a node cannot be its own peer');
     const parsed = parseAddress(address);
     assert(parsed !== null, 'links: a member must have a valid address');
-    const peer = new Peer(this.#allocateIndex(), address, parsed, new Uploads(PEER_UPLOADS_MAX, () => true));
+    const uploads: Uploads = new Uploads(PEER_UPLOADS.values, (bytes) => uploads.bytes + bytes <= PEER_UPLOADS.bytes);
+    const peer = new Peer(this.#allocateIndex(), address, parsed, uploads);
     peer.lostAtMs = this.#context.nowMs;
     this.#context.peers[peer.index] = peer;
     this.#byName.set(address, peer);

@@ -223,6 +223,7 @@ export class InSyncKeeper {
     const { nowMs, members, primaries, idle } = this.#context;
     const skippedMs = (Math.ceil(primaries.length / idle.sweepLength) - 1) * HEARTBEAT_MS; // See H26.
     const { commit } = partition.primary;
+    follower.mayJoin = isJoining;
     const goal = this.#goals.get(follower);
     const isInTime = isJoining && goal !== undefined && nowMs <= goal.dueMs;
     if ((isInTime && follower.match < goal.position) || (isJoining && follower.match >= commit)) return;
@@ -246,6 +247,7 @@ export class InSyncKeeper {
     ready: readonly Follower[],
   ): void {
     for (const follower of ready) follower.proposed = true;
+    for (const follower of ready) follower.mayJoin = false;
     partition.lease.setGrantors([...new Set([...partition.lease.grantors, ...ready.map(({ member }) => member)])]);
     this.#propose('expand', partition, clusterMap, entry, ready);
   }

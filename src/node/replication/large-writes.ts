@@ -4,7 +4,7 @@
  * The primary first uploads the value in chunks, over the bulk link, to every replica that must acknowledge the write.
  * Once all of them have the complete value, it appends a small log entry that refers to the upload and commits like any
  * other entry. If a replica fails before that, nothing has been appended, so the write definitely did not happen. A
- * follower that catches up later also receives the value before the entry.
+ * follower that catches up later also receives the value before the entry (catch-up-uploads.ts).
  */
 import { writeU32 } from '../../base/bytes.ts';
 import type { KeyvalError } from '../../errors.ts';
@@ -20,20 +20,16 @@ import { timeLeftOf } from '../partition/parked-requests.ts';
 import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
+import { CatchUpUploads, onSendError } from './catch-up-uploads.ts';
 import { retainsTooMuch } from './followers.ts';
 
-/**
- * No further value is uploaded to a lagging follower while this much is in flight to it. An upload holds its value even
- * after the log has released it.
- */
-const CATCH_UP_BYTES_MAX: number = 8 * 1024 * 1024;
 /** No further write is delayed once the delayed values have this size, or exceed the reserve for slow receivers. */
 const BYTES_MAX: number = 256 * 1024 * 1024;
 
 interface LargeWrite extends LargeRequest {
   readonly upload: number;
   /** The member slots of the followers that must receive the value. */
-  readonly members: readonly number[];
+  readonly members: number[];
   /** The member slots of the followers that have not yet acknowledged the value. */
   readonly missing: Set<number>;
   /** The peers to which chunks are still being sent. */
@@ -46,36 +42,17 @@ interface LargeWrite extends LargeRequest {
   failed: boolean;
 }
 
-/** The upload of a large value to a lagging follower, for an entry that is already in the log. */
-interface CatchUpUpload {
-  readonly peer: Peer;
-  readonly upload: number;
-  readonly partition: PartitionPrimary;
-  readonly position: number;
-  readonly member: number;
-  readonly bytes: number;
-  /**
-   * The number of drop notices (requests to discard an upload) that had been issued to the peer before the first chunk,
-   * or −1 if no chunk has been sent.
-   */
-  begunAt: number;
-  /** True while chunks are still being sent. */
-  sending: boolean;
-  ended: boolean;
-}
-
 export class LargeWrites {
   readonly #context: NodeContext;
   readonly #writes: Map<number, LargeWrite> = new Map();
-  readonly #catchUpUploads: Set<CatchUpUpload> = new Set();
-  /** The partitions that wait for CATCH_UP_BYTES_MAX, in the order in which they get their turn. */
-  readonly #waitingPartitions: Set<PartitionPrimary> = new Set();
+  readonly #catchUp: CatchUpUploads;
   readonly #delayed: DelayedLargeWrites;
   #bytes = 0;
 
   constructor(context: NodeContext) {
     this.#context = context;
-    this.#delayed = new DelayedLargeWrites(context, (request) => this.#start(request));
+    this.#catchUp = new CatchUpUploads(context);
+    this.#delayed = new DelayedLargeWrites(context, this.#catchUp, (request) => this.#start(request));
   }
 
   /** The total size of the large values that have no log entry yet, in bytes. */
@@ -97,20 +74,33 @@ export class LargeWrites {
   #start(request: LargeRequest): void {
     const { partition, to, messageId, value } = request;
     if (!partition.writable) return void partition.rejectAsUnavailable(to, messageId);
-    const members = partition.primary.followers.filter(({ mustHold }) => mustHold).map(({ member }) => member);
+    this.#catchUp.onWrite(partition, value.length);
     const write: LargeWrite = {
       ...request,
       upload: this.#newUpload(partition),
-      members,
-      missing: new Set(members),
+      members: [],
+      missing: new Set(),
       sending: new Set(),
       begun: new Map(),
       failed: false,
     };
     this.#writes.set(write.upload, write);
     this.#bytes += value.length;
-    if (members.length === 0) return this.#append(write);
-    for (const member of members) if (!write.failed) this.#send(write, member);
+    this.#advance(write);
+  }
+
+  /**
+   * Sends the value to each follower that must hold it, and appends the write once all have it. This includes followers
+   * that have joined since the write started, because all commits would otherwise wait for their upload.
+   */
+  #advance(write: LargeWrite): void {
+    for (const { member, mustHold } of write.partition.primary.followers) {
+      if (write.failed || !mustHold || write.members.includes(member)) continue;
+      write.members.push(member);
+      write.missing.add(member);
+      this.#send(write, member);
+    }
+    if (write.missing.size === 0) this.#append(write);
   }
 
   /** Returns an unused upload ID. IDs are random because one log can contain uploads from several primaries. */
@@ -133,7 +123,7 @@ export class LargeWrites {
     write.sending.add(peer);
     sendUpload(link.queue, write.upload, write.upload, write.value, () => !this.#shouldSendChunk(write, peer))
       .then(() => this.#onUploadEnded(write, peer))
-      .catch((error: unknown) => this.#onSendError(peer, link, error));
+      .catch((error: unknown) => onSendError(this.#context, peer, link, error));
   }
 
   /** Called before each chunk is sent. Returns false if the write is no longer pending, which stops the upload. */
@@ -141,11 +131,6 @@ export class LargeWrites {
     if (!this.#writes.has(write.upload)) return false;
     if (!write.begun.has(peer)) write.begun.set(peer, peer.pieceDrops.added);
     return true;
-  }
-
-  #onSendError(peer: Peer, link: Connection, error: unknown): void {
-    this.#context.log.write('error', 'large value not sent', { peer: peer.name, message: String(error) });
-    link.destroy();
   }
 
   /**
@@ -160,11 +145,14 @@ export class LargeWrites {
   /** Handles a peer's reply to an upload. `error` is null if the peer has the complete value. */
   uploaded(peer: Peer, upload: number, error: KeyvalError | null): void {
     const write = this.#writes.get(upload);
-    if (write === undefined) return this.#onCatchUpUploaded(peer, upload, error);
+    if (write === undefined) {
+      this.#catchUp.onReply(peer, upload, error === null);
+      return this.#delayed.tick();
+    }
     peer.pieceDrops.answered(write.begun.get(peer) ?? 0);
     if (error !== null) return this.#fail(write, error.message);
     write.missing.delete(peer.slot);
-    if (write.missing.size === 0) this.#append(write);
+    this.#advance(write);
   }
 
   #append(write: LargeWrite): void {
@@ -212,76 +200,18 @@ export class LargeWrites {
 
   /**
    * Returns true if the entry at `position` can be sent to `follower`. Returns false if the follower first needs the
-   * entry's large value, and starts uploading that value.
+   * entry's large value, and uploads that value and those after it.
    */
   ensureValueSent(partition: PartitionPrimary, follower: Follower, position: number): boolean {
     const holders = partition.holders.get(position);
     if (holders === undefined || holders.has(follower.member)) return true;
-    this.#startCatchUpUpload(partition, follower, position);
+    this.#catchUp.sendNext(partition, follower, position);
     return false;
   }
 
-  #startCatchUpUpload(partition: PartitionPrimary, { member, mustHold }: Follower, position: number): void {
-    const upload = partition.replica.uploadAt(position);
-    const peer = this.#context.members.peerOf(member);
-    const link = peer?.bulk ?? null;
-    const value = partition.replica.named(upload);
-    if (peer === null || link === null || value === null) return;
-    if (peer.entryDrops.has(upload)) return; // A pending drop notice for this ID would discard the new upload.
-    let inFlightBytes = 0;
-    for (const one of this.#catchUpUploads) {
-      if (one.peer !== peer) continue;
-      if (one.upload === upload) return;
-      inFlightBytes += one.bytes;
-    }
-    if (inFlightBytes >= CATCH_UP_BYTES_MAX && !mustHold) {
-      this.#waitingPartitions.add(partition);
-      return;
-    }
-    peer.pieceDrops.cancel(upload);
-    const carried: CatchUpUpload = {
-      peer,
-      upload,
-      partition,
-      position,
-      member,
-      bytes: value.length,
-      begunAt: -1,
-      sending: true,
-      ended: false,
-    };
-    this.#catchUpUploads.add(carried);
-    const isCancelled = (): boolean => {
-      if (!carried.ended && carried.begunAt < 0) carried.begunAt = peer.pieceDrops.added;
-      return carried.ended;
-    };
-    sendUpload(link.queue, upload, upload, value, isCancelled)
-      .then(() => {
-        carried.sending = false;
-        if (!carried.ended) return;
-        this.#dropCatchUpUpload(carried);
-        this.resumeUploads();
-      })
-      .catch((error: unknown) => this.#onSendError(peer, link, error));
-  }
-
-  #onCatchUpUploaded(peer: Peer, upload: number, error: KeyvalError | null): void {
-    for (const carried of this.#catchUpUploads) {
-      if (carried.peer !== peer || carried.upload !== upload || carried.ended) continue;
-      this.#catchUpUploads.delete(carried);
-      peer.pieceDrops.answered(carried.begunAt);
-      const holders = carried.partition.holders.get(carried.position);
-      if (error === null && holders !== undefined) holders.add(carried.member);
-      // The entry has already been trimmed from the log.
-      else if (error === null) peer.pieceDrops.add(upload, peer.bulk);
-      this.#resumeWaiting();
-      carried.partition.changed();
-    }
-  }
-
-  #resumeWaiting(): void {
-    for (const partition of this.#waitingPartitions) if (!partition.ended) partition.changed();
-    this.#waitingPartitions.clear();
+  /** Lets further values follow those whose entries a follower has just acknowledged. */
+  onAcknowledged(): void {
+    this.#catchUp.advanceWindows();
   }
 
   // ---- cleanup
@@ -298,7 +228,7 @@ export class LargeWrites {
       this.#dropAtAllMembers(write);
       replyMoved(write.to, write.messageId, partition.id, this.#context.primaryOf(partition.id));
     }
-    this.#cancelCatchUpUploads((carried) => carried.partition === partition);
+    this.#catchUp.cancelAll(partition);
     for (const [position, holders] of partition.holders)
       if (position >= partition.log.first) this.discardUpload(partition.replica.uploadAt(position), holders);
   }
@@ -318,6 +248,7 @@ export class LargeWrites {
     const { peers, backups, nowMs } = this.#context;
     for (const { entryDrops, control } of peers) if (control !== null) entryDrops.flush(control, nowMs);
     dropLeftUploads(peers, backups, nowMs);
+    this.#catchUp.advanceWindows();
     this.#delayed.tick();
     for (const write of this.#writes.values()) this.#failIfMemberLeft(write);
   }
@@ -328,7 +259,8 @@ export class LargeWrites {
    */
   #failIfMemberLeft(write: LargeWrite): void {
     for (const member of write.missing) {
-      if (write.partition.primary.follower(member)?.mustHold) continue;
+      const follower = write.partition.primary.follower(member);
+      if (follower?.mustHold || follower?.isJoining) continue;
       return this.#fail(write, `the member in slot ${member} is no longer in sync`);
     }
   }
@@ -345,25 +277,6 @@ export class LargeWrites {
   resumeUploads(): void {
     for (const partition of this.#context.primaries)
       if (partition !== null && partition.holders.size > 0) partition.changed();
-  }
-
-  #cancelCatchUpUploads(isOver: (carried: CatchUpUpload) => boolean): void {
-    for (const carried of [...this.#catchUpUploads]) {
-      if (carried.ended || !isOver(carried)) continue;
-      carried.ended = true;
-      if (!carried.sending) this.#dropCatchUpUpload(carried);
-    }
-  }
-
-  /**
-   * Tells the peer to discard a cancelled upload. Call it only after the last chunk was sent. Until then, the same
-   * value cannot be uploaded again.
-   */
-  #dropCatchUpUpload(carried: CatchUpUpload): void {
-    const { peer, upload, begunAt } = carried;
-    this.#catchUpUploads.delete(carried);
-    if (begunAt >= 0) peer.pieceDrops.add(upload, peer.bulk);
-    this.#resumeWaiting();
   }
 
   bulkLinked(peer: Peer): void {
@@ -386,7 +299,7 @@ export class LargeWrites {
     for (const write of [...this.#writes.values()]) {
       if (write.missing.has(peer.slot)) this.#fail(write, `the connection for large values to ${peer.name} was lost`);
     }
-    this.#cancelCatchUpUploads((carried) => carried.peer === peer);
+    this.#catchUp.cancelAll(peer);
   }
 }
 
@@ -413,19 +326,21 @@ export interface LargeRequest {
 }
 
 /**
- * Delays large writes while their primary retains too many values for a follower that is catching up (H7). Rejecting them
- * would fail a streamed value, which its client cannot send again.
+ * Delays large writes while a follower that is catching up needs the bandwidth, or their primary retains too many values
+ * for it (H7). Rejecting them would fail a streamed value, which its client cannot send again.
  */
 class DelayedLargeWrites {
   /** The total size of the delayed values. */
   bytes = 0;
   readonly #context: NodeContext;
+  readonly #catchUp: CatchUpUploads;
   readonly #start: (request: LargeRequest) => void;
   /** Maps the delayed writes, oldest first, to their deadlines on the monotonic clock. */
   readonly #deadlines: Map<LargeRequest, number> = new Map();
 
-  constructor(context: NodeContext, start: (request: LargeRequest) => void) {
+  constructor(context: NodeContext, catchUp: CatchUpUploads, start: (request: LargeRequest) => void) {
     this.#context = context;
+    this.#catchUp = catchUp;
     this.#start = start;
   }
 
@@ -455,7 +370,9 @@ class DelayedLargeWrites {
   }
 
   #mustWait({ partition }: LargeRequest): boolean {
-    return partition.writable && retainsTooMuch(partition, this.#context.memory);
+    return (
+      partition.writable && (retainsTooMuch(partition, this.#context.memory) || this.#catchUp.delaysWrites(partition))
+    );
   }
 }
 

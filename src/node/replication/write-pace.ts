@@ -14,7 +14,7 @@ const LOG_BYTES_MAX: number = 128 * 1024 * 1024;
 /** The share of the log's reserve that key writes may fill at each stage. The last quarter is left for locks. */
 const SHARE = { started: 3 / 8, sent: 3 / 4, replayed: 1 / 8 } as const;
 /** Writes do not wait for a follower that has made no progress for this long. */
-const STALLED_MS = 2000;
+export const STALLED_MS = 2000;
 
 /** Returns how much log a primary retains after a snapshot. It is a power of two, like the size of the log's buffer. */
 export function logReserveOf({ buffers }: MemoryLimits): number {

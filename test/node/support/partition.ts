@@ -285,7 +285,7 @@ export class PartitionWorld {
         shouldRetainLogFor: ({ member }) => !this.given.has(member),
       },
       evictor: { isOn: false, onRejected: () => 'KV_OUT_OF_MEMORY', onApplied: () => undefined },
-      largeWrites: { discardUpload: () => undefined },
+      largeWrites: { discardUpload: () => undefined, onAcknowledged: () => undefined },
       clearance: {
         wait: () => {
           this.#clears = true;

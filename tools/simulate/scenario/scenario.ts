@@ -368,8 +368,8 @@ class Scenario {
     await this.#mustDropUploads();
     await this.#store?.mustStoreEverything();
     if (await this.#coordination?.mustProgress()) await this.#store?.mustStoreEverything();
-    await this.#coordination?.mustDropFeeds();
     if (this.#draws !== null && this.#sick === null) await this.#runSizes(this.#draws);
+    await this.#coordination?.mustDropFeeds();
     return this.#result();
   }
 

@@ -49,7 +49,6 @@ export abstract class LoadPhase extends RunPart {
   /** Runs the phase, unless the run has already failed, and leaves the cluster serving. */
   async run(): Promise<void> {
     const progress = new ProgressChecks(this.load);
-    this.cluster.stopOperator();
     this.cluster.network.widen(WIDE_LINK.bytesPerMs, WIDE_LINK.roomBytes);
     await progress.mustServe();
     if (this.world.breach !== null) return;
