@@ -3,6 +3,7 @@
  * seed must pass on the unmodified source, because otherwise it would appear to detect every mutant.
  */
 import { KeyvalError } from '../../src/errors.ts';
+import { SECONDS } from '../simulate/scenario/scenario.ts';
 import { DEFAULT_MIX } from '../simulate/seed-mix.ts';
 import { type Attempt, trySeeds, tryTest } from './attempt.ts';
 import type { Mutant } from './mutant.ts';
@@ -18,8 +19,9 @@ export interface HuntOptions {
 /** How many seconds of simulated time each seed runs by default, for each kind of simulation. */
 const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   simulate: 30,
-  campaign: DEFAULT_MIX.seconds,
-  coordination: DEFAULT_MIX.seconds,
+  campaign: SECONDS,
+  coordination: SECONDS,
+  worlds: 0, // Each seed draws its duration.
   sick: DEFAULT_MIX.lasts,
   raft: 20,
 };

@@ -23,6 +23,11 @@ const simulations: Readonly<Record<string, () => Promise<Run>>> = {
   campaign: () => mixOf((seconds) => ({ seconds, coordination: 'none' })),
   coordination: () => mixOf((seconds) => ({ seconds, coordination: 'all' })),
   sick: () => mixOf((lasts) => ({ lasts, sick: 'all' })),
+  worlds: async () => {
+    const { FIRST_WORLD_SEED } = await import('../simulate/worlds/draws.ts');
+    const run = await mixOf((seconds) => ({ seconds: seconds || null }));
+    return (seed, seconds) => run(FIRST_WORLD_SEED + seed, seconds);
+  },
   raft: async () => {
     const { runSeed } = await import('../../test/raft/support/world.ts');
     return async (seed, seconds) => {

@@ -4,7 +4,12 @@
  */
 import { Counters, type CountersData } from '../../src/testing/world/counters.ts';
 import { Child } from '../child.ts';
+import type { Lines } from './campaign/coverage.ts';
 import type { RunOptions } from './scenario/scenario.ts';
+import type { Choices } from './worlds/draws.ts';
+
+/** A larger young generation saves time, because most objects of a simulation die within a few events. */
+const NODE_OPTIONS = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--disable-warning=ExperimentalWarning'];
 
 export interface SeedRequest {
   readonly run: RunOptions;
@@ -12,42 +17,35 @@ export interface SeedRequest {
 }
 
 export interface SeedReply {
-  /** The name of the invariant that the seed's run violated, or null if the run passed. */
-  readonly rule: string | null;
+  /** One line that describes the invariant that the seed's run violated, or null if the run passed. */
+  readonly failure: string | null;
   readonly cpuSeconds: number;
   readonly counters: CountersData;
   readonly figures: readonly string[];
+  readonly drawn: Choices;
+  /** With coverage, the lines that no earlier seed of the same process had reached. */
+  readonly reached: Lines;
 }
 
-export interface Campaign {
-  readonly counters: Counters;
-  /** The seeds that failed, in ascending order. */
-  readonly failed: readonly number[];
-  readonly cpuSeconds: number;
-}
-
-/** Runs one seed per request on `jobs` child processes, and adds up their results. */
-export async function runShared(
-  requests: readonly SeedRequest[],
-  { jobs, keepGoing }: { readonly jobs: number; readonly keepGoing: boolean },
-): Promise<Campaign> {
-  const counters = new Counters();
-  const failed: number[] = [];
-  let cpuSeconds = 0;
-  const rest = requests.values(); // The workers share this iterator, so each seed runs once.
+/** Runs one seed per request on `jobs` child processes. A seed that crashes its process counts as failed. */
+export async function runSeeds(
+  requests: Iterator<SeedRequest>,
+  { jobs, hasCoverage = false }: { readonly jobs: number; readonly hasCoverage?: boolean },
+  onReply: (seed: number, reply: SeedReply) => void,
+): Promise<void> {
+  const options = { args: hasCoverage ? ['--coverage'] : [], execArgv: NODE_OPTIONS };
   const work = async (): Promise<void> => {
-    await using child = new Child(new URL('./seed.ts', import.meta.url));
-    for (const request of rest) {
-      if (failed.length > 0 && !keepGoing) return;
-      const reply = await child.ask<SeedReply>(request);
-      counters.add(reply.counters);
-      cpuSeconds += reply.cpuSeconds;
-      for (const line of reply.figures) process.stdout.write(`seed ${request.run.seed}: ${line}\n`);
-      if (reply.rule === null) continue;
-      failed.push(request.run.seed);
-      process.stdout.write(`seed ${request.run.seed}: ${reply.rule}\n`);
+    for (let next = requests.next(); !next.done; ) {
+      await using child = new Child(new URL('./seed.ts', import.meta.url), options);
+      for (let isAlive = true; isAlive && !next.done; next = requests.next()) {
+        const reply = await child.ask<SeedReply>(next.value).catch((error: Error) => {
+          isAlive = false;
+          const failure = `crash: ${error.message}`;
+          return { failure, cpuSeconds: 0, counters: new Counters(), figures: [], drawn: {}, reached: {} };
+        });
+        onReply(next.value.run.seed, reply);
+      }
     }
   };
-  await Promise.all(Array.from({ length: Math.min(jobs, requests.length) }, work));
-  return { counters, failed: failed.sort((a, b) => a - b), cpuSeconds };
+  await Promise.all(Array.from({ length: jobs }, work));
 }

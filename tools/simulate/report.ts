@@ -41,6 +41,12 @@ export function formatCounters(counters: Counters, cpuSeconds: number, times: nu
   ].join('\n\n');
 }
 
+/** Returns a line with the value of each dimension that the seed drew, or no line if it drew none. */
+export function formatWorld({ drawn }: RunResult): string[] {
+  const values = Object.entries(drawn).map(([dimension, value]) => `${dimension}=${value}`);
+  return values.length === 0 ? [] : [`world: ${values.join(' ')}`];
+}
+
 /** Formats a failed run: the violated rule, the faults, the end of the trace and the command that replays it. */
 export function formatFailure(result: RunResult, replay: string): string {
   const { breach, cluster, load, faults, trace, ingredients } = result;
@@ -48,6 +54,7 @@ export function formatFailure(result: RunResult, replay: string): string {
   const about = `${cluster.nodes} nodes, ${cluster.partitions} partitions, ${cluster.replicas} replicas, ${load.clients} clients, lease ${load.leaseMs} ms`;
   return [
     `seed ${result.seed} broke '${breach?.rule}' at ${((breach?.atMs ?? 0) / 1000).toFixed(4)} s (${[about, ...store, ...ingredients].join(', ')})`,
+    ...formatWorld(result),
     '',
     breach?.text ?? '',
     '',

@@ -1,5 +1,5 @@
-/** `npm run simulate`: runs the cluster simulator, or the gossip simulator if the first argument is `gossip`. */
-if (process.argv[2] === 'gossip') {
-  process.argv.splice(2, 1);
-  await import('./gossip.ts');
-} else await import('./simulate.ts');
+/** `npm run simulate`: runs the cluster simulator, or the program that the first argument names. */
+const program = ['gossip', 'campaign'].includes(process.argv[2] ?? '') ? process.argv.splice(2, 1)[0] : null;
+if (program === 'gossip') await import('./gossip.ts');
+else if (program === 'campaign') await import('./campaign/campaign.ts');
+else await import('./simulate.ts');

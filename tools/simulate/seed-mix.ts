@@ -7,8 +7,9 @@ import type { LoadKind } from '../../src/testing/cluster/swarm.ts';
 import { usage } from '../options.ts';
 import { type Ingredient, ingredients } from './combined/plan.ts';
 import { DRILLS, type DrillKind } from './scenario/drills.ts';
-import type { RunOptions } from './scenario/scenario.ts';
+import { type RunOptions, SECONDS } from './scenario/scenario.ts';
 import { type SickMix, sickRun } from './sick/plan.ts';
+import { FIRST_WORLD_SEED } from './worlds/draws.ts';
 
 /** By default every fifth seed runs a membership scenario (a drill), taken in turn from `DEFAULT_DRILLS`. */
 const SEEDS_PER_DRILL = 5;
@@ -37,7 +38,7 @@ export const STORE_NAMES: readonly StoreName[] = Object.keys(STORES) as StoreNam
 
 /** The options of `npm run simulate` that select the kinds of runs. */
 export interface Mix extends SickMix {
-  readonly seconds: number;
+  readonly seconds: number | null;
   readonly nodes: number | null;
   readonly load: LoadKind;
   readonly drill: DrillKind | 'some' | 'none';
@@ -55,7 +56,7 @@ export interface Mix extends SickMix {
 }
 
 export const DEFAULT_MIX: Mix = {
-  seconds: 60,
+  seconds: null,
   nodes: null,
   load: 'all',
   drill: 'some',
@@ -80,9 +81,14 @@ const NOT_SICK: readonly (keyof Mix)[] = ['seconds', 'load', 'drill', 'combine',
 /** Returns the simulation options for `seed`. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
   if (mix.set !== null) {
+    if (seed < FIRST_WORLD_SEED) throw usage(`--set needs a seed of at least ${FIRST_WORLD_SEED}, got ${seed}`);
+    if (!/^[^=,]+=[^=,]+(,[^=,]+=[^=,]+)*$/.test(mix.set))
+      throw usage(`--set must be a list such as layout=three,min=2; got '${mix.set}'`);
     const set = Object.fromEntries(mix.set.split(',').map((pair) => pair.split('=')));
     return { ...runOptions(seed, { ...mix, set: null }), set };
   }
+  if (seed >= FIRST_WORLD_SEED && changedOptions(mix).every((name) => name === 'seconds'))
+    return { seed, drawsRun: true, ...(mix.seconds !== null && { seconds: mix.seconds }) };
   if (mix.merge === 'size') return { ...runOptions(seed, { ...mix, merge: 'auto' }), mergesBySize: true };
   const ignored = changedOptions(mix).find((name) => (mix.sick === 'none' ? SICK_ONLY : NOT_SICK).includes(name));
   if (ignored !== undefined)
@@ -106,7 +112,7 @@ function hasCoordination(seed: number, { coordination, drill, load, seconds }: M
       '--coordination all cannot be used with --drill size, which measures idle nodes; leave one of them out',
     );
   if (coordination !== 'some') return coordination === 'all';
-  return seed % SEEDS_PER_COORDINATION === 0 && load === 'all' && drill !== 'size' && seconds <= COMBINED_SECONDS_MAX;
+  return seed % SEEDS_PER_COORDINATION === 0 && load === 'all' && drill !== 'size' && !isLong(seconds);
 }
 
 /** Returns the number of nodes and the store, as far as the options do not leave them to the seed. */
@@ -116,12 +122,17 @@ function fixedCluster(seed: number, mix: Mix): Pick<RunOptions, 'nodes' | 'store
   return { ...(nodes !== null && { nodes }), ...(mix.store !== 'some' && { store: store && STORES[store] }) };
 }
 
+function isLong(seconds: number | null): boolean {
+  return seconds !== null && seconds > COMBINED_SECONDS_MAX;
+}
+
 function changedOptions(mix: Mix): (keyof Mix)[] {
   return (Object.keys(DEFAULT_MIX) as (keyof Mix)[]).filter((name) => mix[name] !== DEFAULT_MIX[name]);
 }
 
 function directRun(seed: number, mix: Mix): RunOptions {
-  const { seconds, nodes, load } = mix;
+  const { nodes, load } = mix;
+  const seconds = mix.seconds ?? SECONDS;
   const allowed = ingredientsOf(seed, mix);
   if (allowed !== null) return { seed, seconds, load, ingredients: allowed, ...fixedCluster(seed, mix) };
   const drill = drillOf(seed, mix);
@@ -147,7 +158,7 @@ function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): re
   if (combine === 'none') return null;
   const isDrill = drill !== 'some' && drill !== 'none';
   if (combine === 'some') {
-    const fits = !isDrill && load === 'all' && seconds <= COMBINED_SECONDS_MAX;
+    const fits = !isDrill && load === 'all' && !isLong(seconds);
     return fits && COMBINED_DIGITS.includes(seed % 10) ? ingredients : null;
   }
   if (isDrill) throw usage(`--combine ${combine} cannot be used with --drill ${drill}; leave one of them out`);

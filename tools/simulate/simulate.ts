@@ -5,16 +5,18 @@
 
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { decimal, flag, integer, oneOf, runTool, text } from '../options.ts';
+import { Counters } from '../../src/testing/world/counters.ts';
+import { decimal, flag, integer, oneOf, runTool, text, usage } from '../options.ts';
 import { ingredients } from './combined/plan.ts';
-import { runShared } from './jobs.ts';
-import { formatCounters, formatFailure, SEEDS_FOR_ALL } from './report.ts';
+import { runSeeds, type SeedRequest } from './jobs.ts';
+import { formatCounters, formatFailure, formatWorld, SEEDS_FOR_ALL } from './report.ts';
 import { drillKinds } from './scenario/drills.ts';
-import { plannedFaults, type RunResult, runScenario, runSeed } from './scenario/scenario.ts';
+import { plannedFaults, type RunOptions, type RunResult, runScenario, runSeed } from './scenario/scenario.ts';
 import { faultsAsText, faultsOfText, shrink } from './scenario/shrink.ts';
 import { DEFAULT_MIX, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 import { roles } from './sick/plan.ts';
 import { sicknessKinds } from './sick/sicknesses.ts';
+import { FIRST_WORLD_SEED } from './worlds/draws.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
 /** The limits on how often a failing seed is rerun to minimize it. The longer a run is, the fewer reruns it gets. */
@@ -26,8 +28,11 @@ const OPERATION_LINE = /^\s*\S+ s +c\d+\//;
 
 const OPTIONS = {
   seeds: integer('number of seeds', 20),
-  seed: integer('the first seed', 1, 0),
-  seconds: integer('simulated seconds of fault injection per seed', DEFAULT_MIX.seconds),
+  seed: integer('the first seed; those below the default draw only a part of their configuration', FIRST_WORLD_SEED, 0),
+  seconds: integer(
+    'simulated seconds of fault injection per seed; by default 60, unless the seed decides',
+    DEFAULT_MIX.seconds,
+  ),
   nodes: integer('number of nodes per cluster; by default the seed decides', null),
   load: oneOf(
     'workload (all is the full mix, with hot keys in every tenth seed; the others focus on locks, large values or hot keys)',
@@ -77,7 +82,7 @@ const OPTIONS = {
   ),
   rate: integer('with --sick: timed calls per second; by default the seed decides', null, 10),
   lasts: integer('with --sick: simulated seconds for which the fault lasts', DEFAULT_MIX.lasts, 12),
-  set: text('fix dimensions of the world, such as layout=witness,partitions=1', null),
+  set: text('fix dimensions of the world, such as layout=two+witness,partitions=1', null),
   once: flag('run each seed once instead of twice'),
   keepGoing: flag('continue after a seed fails'),
   jobs: integer('number of processes', availableParallelism()),
@@ -91,17 +96,34 @@ const OPTIONS = {
 
 type Options = { readonly [Name in keyof typeof OPTIONS]: ReturnType<(typeof OPTIONS)[Name]['read']> };
 
-async function campaign(options: Options): Promise<number> {
+async function runRange(options: Options): Promise<number> {
   const { seeds, seed, once, load, drill } = options;
-  const requests = Array.from({ length: seeds }, (_, at) => ({ run: runOptions(seed + at, options), twice: !once }));
-  const { counters, failed, cpuSeconds } = await runShared(requests, options);
+  const counters = new Counters();
+  const failed: number[] = [];
+  const dimensions = new Set<string>();
+  let cpuSeconds = 0;
+  function* requests(): Generator<SeedRequest> {
+    for (let at = 0; at < seeds && (failed.length === 0 || options.keepGoing); at += 1)
+      yield { run: runOptions(seed + at, options), twice: !once };
+  }
+  await runSeeds(requests(), options, (finished, reply) => {
+    counters.add(reply.counters);
+    cpuSeconds += reply.cpuSeconds;
+    for (const dimension of Object.keys(reply.drawn)) dimensions.add(dimension);
+    for (const line of reply.figures.concat(reply.failure ?? [])) process.stdout.write(`seed ${finished}: ${line}\n`);
+    if (reply.failure !== null) failed.push(finished);
+  });
+  failed.sort((one, other) => one - other);
   process.stdout.write(`${formatCounters(counters, cpuSeconds, once ? 1 : 2)}\n`);
   const [first] = failed;
   if (first !== undefined) {
     process.stdout.write(`\n${failed.length} seeds failed: ${failed.join(', ')}\n\n${await explain(first, options)}\n`);
     return ExitCode.failed;
   }
+  mustHaveDrawn(runOptions(seed, options), [...dimensions]);
   const isComplete =
+    seed >= FIRST_WORLD_SEED &&
+    options.set === null &&
     options.sick === 'none' &&
     load === 'all' &&
     drill === 'some' &&
@@ -114,16 +136,23 @@ async function campaign(options: Options): Promise<number> {
   return ExitCode.untried;
 }
 
+/** @throws KeyvalError KV_USAGE if `--set` names a dimension that is not among `dimensions` */
+function mustHaveDrawn({ set = {} }: RunOptions, dimensions: string[]): void {
+  const unused = Object.keys(set).find((name) => !dimensions.includes(name));
+  if (unused !== undefined)
+    throw usage(`--set ${unused} had no effect; the dimensions of these seeds are ${dimensions.sort().join(', ')}`);
+}
+
 /** Runs a failing seed again, minimizes it, and returns its report with the command that replays it. */
 async function explain(seed: number, options: Options): Promise<string> {
-  const { seconds, once, noShrink } = options;
+  const { once, noShrink } = options;
   const run = runOptions(seed, options);
   const failing = await runSeed({ ...run, trace: true }, !once);
   if (failing.breach === null) return `seed ${seed} passes when it is run alone`;
   const again = replayCommand(seed, options);
   if (noShrink || run.sick !== undefined || failing.breach.rule === 'not deterministic')
     return formatFailure(failing, again);
-  const runsMax = Math.max(SHRINK_RUNS_MIN, Math.floor(SHRINK_SECONDS_MAX / seconds));
+  const runsMax = Math.max(SHRINK_RUNS_MIN, Math.floor(SHRINK_SECONDS_MAX / failing.untilSeconds));
   const { result, untilSeconds } = await shrink(failing, run, Math.min(runsMax, SHRINK_RUNS_MAX));
   const only = faultsAsText(result.faults, failing.faults);
   return formatFailure(result, `${again} --until ${untilSeconds} --only '${only}'`);
@@ -139,10 +168,11 @@ async function replay(options: Options, seed: number): Promise<number> {
     ...(only === null ? {} : { faults: faultsOfText(only, plannedFaults(run)) }),
   });
   const trace = options.brief ? result.trace.filter((line) => !OPERATION_LINE.test(line)) : result.trace;
-  process.stdout.write(`${[...trace, ...result.figures].join('\n')}\n`);
+  process.stdout.write(`${[...trace, ...result.figures, ...formatWorld(result)].join('\n')}\n`);
   if (history !== null) writeHistory(history, result);
   const verdict = result.breach === null ? 'passes' : `breaks '${result.breach.rule}': ${result.breach.text}`;
   process.stdout.write(`\nseed ${seed} ${verdict}\nhash ${result.hash}, ${result.counters.events} events\n`);
+  if (result.breach === null) mustHaveDrawn(run, Object.keys(result.drawn));
   return result.breach === null ? ExitCode.passed : ExitCode.failed;
 }
 
@@ -173,9 +203,10 @@ await runTool<Options>(
   --seeds 300 --sick all --once                  slow nodes, lossy links and hung disks
   --replay 1 --sick delay --size 500 --brief     the nodes' log and the latencies while one node is 500 ms late
   --replay 17 --only 3,7                         seed 17 with two of its faults, with the full trace
+  campaign --minutes 60                          new seeds for an hour, with a report of what they covered
   gossip --help                                  the options of the gossip simulator
 
 Exit codes: 0 every seed passed; 1 a seed violated an invariant; 2 invalid options; 3 a required event never occurred.`,
   },
-  (options) => (options.replay === null ? campaign(options) : replay(options, options.replay)),
+  (options) => (options.replay === null ? runRange(options) : replay(options, options.replay)),
 );

@@ -53,7 +53,7 @@ export class Seat {
   readonly machine: MachineClock;
   readonly disk: SimDisk;
   readonly store: MachineStore;
-  isWitness = false;
+  isWitness: boolean;
   /** Replaces the cluster's memory limit for this machine. */
   memoryBytesMax: number | null = null;
   incarnation: NodeIncarnation | null = null;
@@ -68,7 +68,8 @@ export class Seat {
     this.zone = zone;
     this.machine = machine;
     this.disk = new SimDisk(world, this.host, settings.diskStepMs);
-    this.store = new MachineStore(world, this.host, settings.store ?? null, database);
+    this.isWitness = index === settings.witness;
+    this.store = new MachineStore(world, this.host, this.isWitness ? null : (settings.store ?? null), database);
     this.store.comparedRowMs = settings.comparedRowMs ?? 0;
     this.store.disk = this.disk;
     this.disk.onLost = (): void => this.store.loseDisk();
@@ -234,17 +235,22 @@ export class SimCluster {
     seat.incarnations += 1;
     this.network.machineUp(seat.host);
     const process = this.#createProcess(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
-    const { clusterMap, isUpgraded, isCareful, comparedKeysMax } = this.settings;
+    const {
+      clusterMap,
+      isUpgraded,
+      upgradedFrom = PROTOCOL_VERSION_OLDEST,
+      isCareful,
+      comparedKeysMax,
+    } = this.settings;
     const { store, isWitness } = seat;
     const isInitialMember = this.#initialMembers.includes(seat.address);
     const hasMemberList = isInitialMember && expect === 0;
     const protocolVersion =
-      isUpgraded && isInitialMember && seat.incarnations === 1
-        ? PROTOCOL_VERSION_OLDEST
-        : clusterMap.own.protocolVersion;
+      isUpgraded && isInitialMember && seat.incarnations === 1 ? upgradedFrom : clusterMap.own.protocolVersion;
     // Every second start passes a different on-loss option, to test that a node's own options do not override the
     // cluster-wide setting.
-    const onLoss = isCareful && store.choice === null && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
+    const onLoss =
+      isCareful && this.settings.store === undefined && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
     const settings = {
       ...defaultSettings,
       ...clusterMap,
@@ -334,7 +340,12 @@ export class SimCluster {
     if (this.settings.isCareful) this.#operator ??= new SimOperator(this);
   }
 
-  /** Ends the simulated operator's random changes of settings and members. */
+  /** Ends the simulated operator's random changes of settings and members. The operator still repairs the cluster. */
+  calmOperator(): void {
+    if (this.#operator !== null) this.#operator.isCalm = true;
+  }
+
+  /** Ends all activity of the simulated operator. */
   stopOperator(): void {
     this.#operator?.stop();
   }

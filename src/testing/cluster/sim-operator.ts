@@ -5,6 +5,7 @@
  * the replica count, the minimum in-sync set size and the placement of primaries, even during faults.
  */
 import type { Prng } from '../../base/prng.ts';
+import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { HEALING_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapMember, NO_MEMBER, type PrimaryChoice } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
@@ -20,6 +21,8 @@ const POLLS_PER_SETTINGS_CHANGE = 5;
 const PRIMARY_CHOICES: readonly (PrimaryChoice | null)[] = ['together', 'spread', null, null];
 
 export class SimOperator {
+  /** If true, the operator starts no further removal and leaves the replication settings as they are. */
+  isCalm = false;
   readonly #cluster: SimCluster;
   readonly #random: Prng;
   readonly #removals: SimRemovals;
@@ -51,17 +54,17 @@ export class SimOperator {
     );
     const node = commander?.node ?? null;
     if (node === null || node.clusterMap === null || node.clusterMap.settings.clusterVersion < HEALING_VERSION) return;
-    this.#removals.poll(node, node.clusterMap);
+    this.#removals.poll(node, node.clusterMap, this.isCalm);
     const isLost = node.clusterMap.partitions.some(({ lost }) => lost !== null);
     this.#pollsWithLoss = isLost ? this.#pollsWithLoss + 1 : 0;
     if (this.#pollsWithLoss >= POLLS_BEFORE_ACCEPTING_LOSS) this.#setLossPolicy(node, node.clusterMap, 'empty');
     if (!isLost) this.#setLossPolicy(node, node.clusterMap, 'stop');
-    if (this.#random.below(POLLS_PER_SETTINGS_CHANGE) > 0) return;
+    if (this.isCalm || this.#random.below(POLLS_PER_SETTINGS_CHANGE) > 0) return;
     // A `min` of 0 lets the cluster derive the minimum in-sync set size from the number of members.
     node.propose({
       kind: 'settings',
       min: this.#random.below(node.clusterMap.settings.replicas + 1),
-      replicas: this.#cluster.settings.replicas + this.#random.below(2),
+      replicas: Math.min(REPLICAS_MAX, this.#cluster.settings.replicas + this.#random.below(2)),
       onLoss: null,
       primaries: PRIMARY_CHOICES[this.#random.below(PRIMARY_CHOICES.length)] ?? null,
     });
@@ -111,7 +114,7 @@ class SimRemovals {
    * Runs one polling step, which may start or cancel the removal of a member.
    * @param node The commander (the Raft leader), through which changes are proposed.
    */
-  poll(node: Node, clusterMap: ClusterMap): void {
+  poll(node: Node, clusterMap: ClusterMap, isCalm: boolean): void {
     if (clusterMap.settings.replaceAfterMs !== this.#replaceAfterMs) {
       const replaceAfterMs = this.#replaceAfterMs;
       node.propose({ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs });
@@ -123,7 +126,7 @@ class SimRemovals {
       if (this.#random.below(POLLS_PER_CANCELLATION) === 0) this.#drain(node, leaver, null);
       return;
     }
-    if (this.#random.below(POLLS_PER_REMOVAL) > 0) return;
+    if (isCalm || this.#random.below(POLLS_PER_REMOVAL) > 0) return;
     const member = members[this.#random.below(members.length)];
     // The nodes that may lose their disks must remain a minority after the removal. Otherwise the cluster could lose
     // its Raft quorum and need a forced recovery.

@@ -33,6 +33,8 @@ export interface ClusterSettings {
    * If true, the initial members first start with the oldest protocol version, and each is upgraded when it restarts.
    */
   readonly isUpgraded: boolean;
+  /** Replaces the oldest protocol version for `isUpgraded`. */
+  readonly upgradedFrom?: number;
   /** Clients dial only a round-robin load balancer. */
   readonly viaBalancer?: boolean;
   /**
@@ -50,7 +52,9 @@ export interface ClusterSettings {
    * zone.
    */
   readonly zones?: readonly string[];
-  /** The durable store that every node is configured with. By default there is none. */
+  /** The index of the initial member that is a witness. By default there is none. */
+  readonly witness?: number;
+  /** The durable store that every data node is configured with. By default there is none. */
   readonly store?: StoreChoice;
   /**
    * The maximum number of keys that a node compares with its durable store in one batch. If omitted, the node's default

@@ -51,6 +51,11 @@ export function faultOfEviction(
   return null;
 }
 
+/** Returns the key that the eviction entry at `position` names. */
+export function evictedKeyOf(log: ReplicationLog, position: number): string {
+  return decoder.decode(keyOf(log, position));
+}
+
 function keyOf(log: ReplicationLog, position: number): Uint8Array {
   const body = log.offset(position) + ENTRY_HEAD_BYTES;
   return log

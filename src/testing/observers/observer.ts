@@ -29,7 +29,7 @@ import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
 import { MapWatch } from './cluster-map-watch.ts';
 import { DeadlockWatch } from './deadlock-watch.ts';
-import { faultOfEviction, protectedKeyOf } from './eviction-check.ts';
+import { evictedKeyOf, faultOfEviction, protectedKeyOf } from './eviction-check.ts';
 import { LockObserver } from './lock-observer.ts';
 import { onNewState } from './newest-state.ts';
 import { digestOf } from './replica-digest.ts';
@@ -72,6 +72,8 @@ const APPLIED_RETAINED = 50_000;
 const SLACK_BYTES: number = 2 * 1024 * 1024;
 
 export class Observer {
+  /** Called when a primary has selected a key for eviction. */
+  onEviction: ((key: string) => void) | null = null;
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
   readonly #histories: History[] = [];
@@ -151,6 +153,7 @@ export class Observer {
       const policy = node.clusterMap?.settings.eviction;
       const fault = kind === EntryKind.evictKey ? faultOfEviction(partition, position, policy) : null;
       if (fault !== null) this.#fail('C33', `partition ${id}: ${seat.host} ${fault}`);
+      if (kind === EntryKind.evictKey) this.onEviction?.(evictedKeyOf(partition.log, position));
       return position;
     };
     const write = partition.write.bind(partition);

@@ -64,6 +64,8 @@ export const happenings = {
   machinesAdded: 'machines added under new addresses',
   machinesLost: 'machines lost permanently',
   clustersReplaced: 'clusters with all initial members replaced',
+  layoutLosses: 'losses that the layout claims to survive',
+  sickAtLoss: 'nodes set aside before such a loss',
   zonesFailed: 'failures of an entire zone',
   mixedStarts: 'nodes started among older versions',
   upgrades: 'clusters upgraded to a newer protocol version',

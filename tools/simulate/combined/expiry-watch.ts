@@ -86,12 +86,16 @@ export class ExpiryWatch extends RunPart {
       if (node === null || process?.state !== 'running') continue;
       for (const primary of node.context.primaries) {
         if (primary?.serving && primary.state.appliedEpoch === primary.epoch)
-          this.#check(primary, node.dataPlane.partitions.entry(primary.id).firstEpoch);
+          this.#check(
+            primary,
+            node.dataPlane.partitions.entry(primary.id).firstEpoch,
+            node.clusterMap?.settings.countsDowntime === true,
+          );
       }
     }
   }
 
-  #check(primary: PartitionPrimary, firstEpoch: number): void {
+  #check(primary: PartitionPrimary, firstEpoch: number, countsDowntime: boolean): void {
     const { world, wallClockSpreadMs } = this.cluster;
     const { names, counters } = this.load;
     const partition = this.#partitions[primary.id];
@@ -113,7 +117,12 @@ export class ExpiryWatch extends RunPart {
       const skewMs = epoch < firstEpoch ? wallClockSpreadMs : 0;
       if (leftMs <= 0 && (ageMs + skewMs) * (1 + DRIFT) + ROUNDING_MS < ttlMs && names.isCurrent(name))
         world.fail('early expiry', `'${name}' has a TTL of ${ttlMs} ms and is gone ${ageMs} ms after it was sent`);
-      if (isJustLoaded && epoch < firstEpoch && world.nowMs > dueMs + ageMs * DRIFT + skewMs + LOAD_SLACK_MS) {
+      if (
+        isJustLoaded &&
+        countsDowntime &&
+        epoch < firstEpoch &&
+        world.nowMs > dueMs + ageMs * DRIFT + skewMs + LOAD_SLACK_MS
+      ) {
         counters.count('expiredOverLoads');
         if (leftMs > 0)
           world.fail(

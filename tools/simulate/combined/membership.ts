@@ -23,19 +23,21 @@ export class Membership extends RunPart {
 
   add(hasStore: boolean): boolean {
     this.counters.count(hasStore ? 'machinesAdded' : 'storelessAdded');
-    this.cluster.addSeat('', hasStore);
+    this.cluster.addSeat(this.cluster.seats.findLast(({ isWitness }) => !isWitness)?.zone ?? '', hasStore);
     return true;
   }
 
   /** Drains a node and switches its machine off. Never removes the first machine, so that clients can still connect. */
   remove({ target }: Fault, isReplaced: boolean): boolean {
     const { seats, settings } = this.cluster;
-    const candidates = seats.filter(({ store }) => settings.store === undefined || store.choice !== null);
+    const candidates = seats.filter(({ store, isWitness }) =>
+      settings.store === undefined ? !isWitness : store.choice !== null,
+    );
     const seat = candidates[1 + (target % Math.max(1, candidates.length - 1))];
     if (seat === undefined || this.leaving !== null || (!isReplaced && candidates.length <= settings.replicas))
       return false;
     this.leaving = seat;
-    this.#drain(seat, isReplaced ? this.cluster.addSeat('') : null, false);
+    this.#drain(seat, isReplaced ? this.cluster.addSeat(seat.zone) : null, false);
     return true;
   }
 

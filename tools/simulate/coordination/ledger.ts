@@ -10,6 +10,11 @@ import { onNewState } from '../../../src/testing/observers/newest-state.ts';
 import type { KeyNames } from '../scenario/key-names.ts';
 import { ALL_KEYS } from './keys.ts';
 
+const CAUSES: Readonly<Record<number, Version['cause']>> = {
+  [EntryKind.expireKey]: 'expire',
+  [EntryKind.evictKey]: 'evict',
+};
+
 export interface Value {
   readonly text: string;
   readonly revision: bigint;
@@ -26,7 +31,8 @@ export interface Version {
   readonly changed: readonly string[];
   /** True if the partition restarted empty or from the durable store, so that earlier data may have been lost. */
   readonly isRestart: boolean;
-  readonly isExpiry: boolean;
+  /** The cause that watches must report if the cluster itself removed a key. */
+  readonly cause?: 'expire' | 'evict' | undefined;
 }
 
 export interface LedgerListener {
@@ -44,7 +50,7 @@ const encoder = new TextEncoder();
 
 export class PartitionLedger {
   readonly id: number;
-  readonly versions: Version[] = [{ revision: 0n, keys: new Map(), changed: [], isRestart: true, isExpiry: false }];
+  readonly versions: Version[] = [{ revision: 0n, keys: new Map(), changed: [], isRestart: true }];
   /** The revision of the last committed log entry, even if that entry changed no key. */
   revision = 0n;
   readonly #keys: readonly (readonly [string, Uint8Array])[];
@@ -128,7 +134,7 @@ export class Ledger {
         restoredAt(epoch, operation, timeMs);
         // A partition that is loaded from the durable store starts at operation 1 of a new epoch (leadership term). If
         // that revision is newer than all recorded ones, record a restart (S17).
-        if (operation === 1 && appliedOf(state) > partition.revision) this.#record(partition, state, true, false);
+        if (operation === 1 && appliedOf(state) > partition.revision) this.#record(partition, state, true);
       };
       const apply = state.apply.bind(state);
       state.apply = (log, position): void => {
@@ -138,18 +144,18 @@ export class Ledger {
         // uncommitted entries in order to save them in a local file (S31).
         if (node.dataPlane.durability.orderlyStop.isFinishing || appliedOf(state) <= partition.revision) return;
         const isRestart = before === 0n || before !== partition.revision;
-        this.#record(partition, state, isRestart, log.kind(position) === EntryKind.expireKey);
+        this.#record(partition, state, isRestart, CAUSES[log.kind(position)]);
       };
     });
   }
 
-  #record(partition: PartitionLedger, state: PartitionState, isRestart: boolean, isExpiry: boolean): void {
+  #record(partition: PartitionLedger, state: PartitionState, isRestart: boolean, cause?: Version['cause']): void {
     const previous = partition.current;
     const keys = partition.read(state, isRestart);
     partition.revision = appliedOf(state);
     if (keys !== previous.keys) {
       const changed = isRestart ? [] : ALL_KEYS.filter((key) => keys.get(key) !== previous.keys.get(key));
-      const version = { revision: partition.revision, keys, changed, isRestart, isExpiry };
+      const version = { revision: partition.revision, keys, changed, isRestart, cause };
       partition.versions.push(version);
       for (const listener of this.listeners) listener.onVersion?.(partition.id, version, previous);
     }

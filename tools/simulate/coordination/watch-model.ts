@@ -220,11 +220,11 @@ export class WatchModel extends RunPart {
     this.#positions[partition.id] = index;
   }
 
-  #isChange(event: Event, { keys, revision, isExpiry }: Version, previous: Version): boolean {
+  #isChange(event: Event, { keys, revision, cause }: Version, previous: Version): boolean {
     const value = keys.get(event.key);
     if (value !== undefined) return event.cause === 'write' && this.scope.shows(event, value);
     const removal = previous.keys.get(event.key)?.isEphemeral ? 'release' : 'delete';
-    return event.type === 'delete' && event.revision === revision && event.cause === (isExpiry ? 'expire' : removal);
+    return event.type === 'delete' && event.revision === revision && event.cause === (cause ?? removal);
   }
 
   #fail(rule: string, text: string): void {

@@ -12,6 +12,9 @@ export class KeyNames {
   /** The era of each partition: a counter in its key names that increases whenever the partition loses its data. */
   readonly #eras: number[];
 
+  /** The keys that were evicted, which the checks would otherwise regard as having expired early. */
+  readonly evicted: Set<string> = new Set();
+
   constructor(partitions: number) {
     this.#eras = Array<number>(partitions).fill(0);
   }
@@ -21,10 +24,10 @@ export class KeyNames {
     return `{${base}}.${this.#eras[this.partitionOf(base)]}`;
   }
 
-  /** Returns false if the key's partition has lost its data since the key was named. The checks ignore such keys. */
+  /** Returns false if the key was evicted, or its partition has lost its data. The checks ignore such keys. */
   isCurrent(key: string): boolean {
     const [, base = '', era = ''] = NAME.exec(key) ?? [];
-    return this.#eras[this.partitionOf(base)] === Number(era);
+    return this.#eras[this.partitionOf(base)] === Number(era) && !this.evicted.has(key);
   }
 
   /**

@@ -51,7 +51,9 @@ import { type SickPlan, sickLoad, sickSettings } from '../sick/plan.ts';
 import { SickRun } from '../sick/sick-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
 import { mustCatchUp } from '../worlds/catch-up.ts';
+import { applyDrawnSettings, drawCluster, drawRun, fitLoad } from '../worlds/configuration.ts';
 import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
+import { LayoutPromise } from '../worlds/layout-promise.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { ProgressChecks } from './progress-checks.ts';
@@ -98,6 +100,8 @@ export interface RunOptions {
   readonly sick?: SickPlan;
   /** If true, random lasting faults accompany the ordinary ones (sick/mixed-faults.ts). */
   readonly hasLastingFaults?: boolean;
+  /** If true, the seed's world also decides the options above that are omitted (worlds/configuration.ts). */
+  readonly drawsRun?: boolean;
   /** Fixes these dimensions of the seed's world (worlds/draws.ts). */
   readonly set?: Choices;
   /** If true, retains the full trace instead of its last lines. */
@@ -129,7 +133,7 @@ export interface RunResult {
   readonly histories: readonly (readonly string[])[];
 }
 
-const SECONDS = 60;
+export const SECONDS = 60;
 /**
  * A run that is longer than this is split into stages of this length. Each stage has its own kinds of faults, and ends
  * with a recovery and a linearizability check.
@@ -206,9 +210,10 @@ class Scenario {
   #combined: CombinedRun | null = null;
   #figures: readonly string[] = [];
 
-  constructor(options: RunOptions) {
-    this.#world = new World(options.seed, { trace: options.trace });
-    this.#draws = options.seed < FIRST_WORLD_SEED ? null : new Draws(options.seed, options.set);
+  constructor(given: RunOptions) {
+    this.#world = new World(given.seed, { trace: given.trace });
+    this.#draws = given.seed < FIRST_WORLD_SEED ? null : new Draws(given.seed, given.set);
+    const options = this.#draws !== null && given.drawsRun ? drawRun(this.#draws, given) : given;
     this.#seconds = options.seconds ?? SECONDS;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
     this.#sick = options.sick ?? null;
@@ -219,7 +224,8 @@ class Scenario {
     const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
     const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
     const store = this.#storeChoice(options);
-    const settings = store === null ? chosen : withStore(chosen, store, options.mergesBySize);
+    const stored = store === null ? chosen : withStore(chosen, store, options.mergesBySize);
+    const settings = this.#layoutDraws === null ? stored : drawCluster(this.#layoutDraws, options, stored);
     const kinds = options.kinds ?? this.#drill?.kinds ?? faultKinds;
     const { faults, untilMs } =
       this.#ingredients === null
@@ -244,6 +250,7 @@ class Scenario {
     });
     this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
+    this.#observer.onEviction = (key): void => this.#load.onEviction(key);
     this.#progress = new ProgressChecks(this.#load);
     this.#store = settings.store === undefined ? null : new StoreRun(this.#load);
     this.#coordination = options.coordination ? new CoordinationRun(this.#load) : null;
@@ -253,10 +260,12 @@ class Scenario {
     });
     this.#observer.watchSteps();
     if (options.hasLastingFaults) mixLastingFaults(this.#cluster, this.#untilMs);
+    if (this.#layoutDraws !== null) applyDrawnSettings(this.#layoutDraws, this.#cluster);
   }
 
   #chooseLoad(kind: LoadKind): LoadSettings {
-    const load = LOADS[kind](this.#world.random('load'));
+    const chosen = LOADS[kind](this.#world.random('load'));
+    const load = this.#layoutDraws === null ? chosen : fitLoad(this.#layoutDraws, chosen);
     if (this.#sick !== null) return sickLoad(load);
     return this.#ingredients === null ? load : combinedLoad(load);
   }
@@ -264,6 +273,11 @@ class Scenario {
   /** True if the run follows a script, whose failures three replicas must survive. */
   get #isScripted(): boolean {
     return this.#drill !== null || this.#sick !== null;
+  }
+
+  /** The choices of the seed's world, or null if there are none or a script prescribes the layout and settings. */
+  get #layoutDraws(): Draws | null {
+    return this.#isScripted ? null : this.#draws;
   }
 
   #settings(nodes: number | undefined): ClusterSettings {
@@ -358,7 +372,8 @@ class Scenario {
     if (this.#sick !== null) this.#figures = [await new SickRun(this.#load, this.#sick).run(this.#untilMs)];
     else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
     await this.#combined?.mustRecover(this.#store);
-    await world.run(AFTER_MS);
+    if (this.#layoutDraws === null) await world.run(AFTER_MS);
+    else await new LayoutPromise(this.#load).check(this.#layoutDraws, () => this.#progress.mustServe());
     await this.#settle();
     await this.#coordination?.finish();
     await this.#progress.mustTakeWrites();

@@ -6,6 +6,7 @@ import type { Prng } from '../../../src/base/prng.ts';
 
 import type { NearCacheSettings } from '../../../src/client/input/options.ts';
 
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
@@ -46,7 +47,9 @@ export class Workload {
     this.settings = settings;
     this.counters = counters;
     this.names = new KeyNames(cluster.settings.partitions);
-    this.recorder = new Recorder(cluster.world, counters, this.names, cluster.settings.isUpgraded);
+    const { isUpgraded, clusterMap } = cluster.settings;
+    const hasOldNodes = isUpgraded || clusterMap.own.protocolVersion < PROTOCOL_VERSION;
+    this.recorder = new Recorder(cluster.world, counters, this.names, hasOldNodes);
     this.guard = new LockGuard(cluster.world);
     this.modes = new ModeGuard(cluster.world);
     this.#random = cluster.world.random('flows');
@@ -58,6 +61,12 @@ export class Workload {
    */
   forget(partition: number | 'all'): void {
     this.names.begin(partition);
+    this.recorder.forget();
+  }
+
+  /** Excludes a key from the history. The observer has already checked that it may be evicted (C33). */
+  onEviction(key: string): void {
+    this.names.evicted.add(key);
     this.recorder.forget();
   }
 

@@ -15,7 +15,7 @@ export function mixLastingFaults(cluster: SimCluster, untilMs: number): void {
   const scheduleNext = (): void => void world.schedule(null, random.float() * PAUSE_MS_MAX, inject);
   function inject(): void {
     const forMs = Math.min(pick(random, DURATIONS_MS), Math.floor(untilMs - world.nowMs));
-    if (forMs <= 0) return;
+    if (forMs <= 0 || cluster.seats.length < 2) return;
     const kind = pick(random, KINDS);
     const size = pick(random, SICKNESSES[kind].sizes);
     const victim = pick(random, cluster.seats);

@@ -1,0 +1,130 @@
+/** Draws the kind of a seed's run, and the layout, version, settings and network of its cluster. */
+import { VERSION_5 } from '../../../src/base/versions.ts';
+import { SLOW_NODE_POLICIES } from '../../../src/cluster/cluster-map.ts';
+import { type SettingsCommand, versionNeededBy } from '../../../src/cluster/commands.ts';
+import { STORE_KINDS } from '../../../src/cluster/map-store.ts';
+import { changeSettings } from '../../../src/cluster/settings-changes.ts';
+import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
+import { majorityOf } from '../../../src/raft/quorum.ts';
+import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { ClusterSettings, LoadSettings } from '../../../src/testing/cluster/swarm.ts';
+import { ingredients } from '../combined/plan.ts';
+import type { RunOptions } from '../scenario/scenario.ts';
+import { commanderOf } from '../scenario/wholeness.ts';
+import type { Draws } from './draws.ts';
+import { drawLayout } from './layouts.ts';
+
+/** Leases and timeouts last at least this many round trips, as the manual advises. */
+const ROUND_TRIPS_PER_TIMEOUT = 10;
+const POLL_MS = 500;
+
+/** Completes `options` with the kind of run, its workload and its store. */
+export function drawRun(draws: Draws, options: RunOptions): RunOptions {
+  const kind = draws.pick('run', [...times(5, 'faults'), ...times(4, 'combined'), ...times(2, 'lasting'), 'drill']);
+  const drill = kind === 'drill' ? draws.pick('drill', ['replace', 'zones', 'upgrade', 'outage']) : null;
+  const storeKind = drill === 'upgrade' ? 'none' : draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
+  const load = kind === 'faults' ? draws.pick('load', [...times(9, 'all'), 'popular', 'popular', 'locks']) : 'all';
+  return {
+    seconds: draws.pick('seconds', [10, 10, 20, 20, 20, 40]),
+    load,
+    store: storeKind === 'none' ? null : { kind: storeKind, mode: draws.pick('store-mode', ['behind', 'through']) },
+    coordination: load === 'all' && draws.pick('coordination', [false, false, false, true]),
+    viaBalancer: drill === null && draws.pick('routing', [...times(7, 'direct'), 'balancer']) === 'balancer',
+    hasLastingFaults: kind === 'lasting',
+    ...(kind === 'combined' && { ingredients }),
+    ...(drill !== null && { drill }),
+    ...options,
+  };
+}
+
+/**
+ * Returns `chosen` with the layout, version and bootstrap options of the seed's world. It retains the properties of the
+ * machines, such as their memory, disks and socket buffers, which every seed chooses (testing/cluster/swarm.ts).
+ */
+export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSettings): ClusterSettings {
+  const { clusterMap, network, store, viaBalancer } = chosen;
+  const layout = options.nodes === undefined ? drawLayout(draws) : { nodes: options.nodes };
+  const replicas = draws.pick('replicas', [1, 2, 2, ...times(6, 3), 4, 5, 7]);
+  const drawnMin = draws.pick('min', [...times(4, 'auto'), 1, 2, 3]);
+  const min = drawnMin === 'auto' ? null : Math.min(drawnMin, replicas);
+  // Version 5 added relays, and the guarantees across restarts that the checks of stores and combined runs rely on.
+  const oldest = store || viaBalancer || options.ingredients ? VERSION_5 : PROTOCOL_VERSION_OLDEST;
+  const older = Array.from({ length: PROTOCOL_VERSION - oldest }, (_, at) => oldest + at);
+  const version = draws.pick('version', [...older, ...times(older.length + 2, PROTOCOL_VERSION)]);
+  const isUpgraded = version < PROTOCOL_VERSION && draws.pick('upgrade', ['rolling', 'rolling', 'none']) === 'rolling';
+  const mayDiscover = layout.nodes > 1 && version >= VERSION_5;
+  const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, 'peers'), 'majority', 'all']) : 'peers';
+  const isCareful = mayDiscover && !options.ingredients && draws.pick('operator', [false, false, true]);
+  const delayMs = drawRoundTripMs(draws) / 2;
+  return {
+    ...chosen,
+    ...layout,
+    partitions: draws.pick('partitions', [...times(5, 1), ...times(4, 2), ...times(4, 4), 8, 8, 32]),
+    replicas,
+    isUpgraded,
+    upgradedFrom: version,
+    isCareful,
+    expect: { peers: 0, majority: majorityOf(layout.nodes), all: layout.nodes }[bootstrap],
+    clusterMap: {
+      ...clusterMap,
+      own: {
+        ...clusterMap.own,
+        protocolVersion: isUpgraded ? PROTOCOL_VERSION : version,
+        min,
+        onLoss: isCareful || store ? null : 'empty',
+      },
+      minInSync: min ?? Math.min(2, replicas),
+      onLoss: isCareful ? 'stop' : 'empty',
+      reads: draws.pick('reads', ['strict', 'lease', 'lease']),
+    },
+    network: {
+      quality: { ...network.quality, delayMs },
+      // TCP's window and its patience grow with the round trip.
+      roomBytes: Math.max(network.roomBytes, Math.floor(delayMs) * 4096),
+      giveUpMs: Math.max(network.giveUpMs, 40 * delayMs),
+    },
+  };
+}
+
+/** Lengthens the workload's leases and timeouts if the world's round trip requires that. */
+export function fitLoad(draws: Draws, load: LoadSettings): LoadSettings {
+  const leastMs = ROUND_TRIPS_PER_TIMEOUT * drawRoundTripMs(draws);
+  return { ...load, leaseMs: Math.max(load.leaseMs, leastMs), timeoutMs: Math.max(load.timeoutMs, leastMs) };
+}
+
+function drawRoundTripMs(draws: Draws): number {
+  return draws.pick('round-trip', [...times(4, 0.2), ...times(3, 1), 4, 4, ...times(4, 10), 40, 40, 200, 480]);
+}
+
+/** Draws the settings that only a running cluster accepts, and applies each once the cluster version allows it. */
+export function applyDrawnSettings(draws: Draws, cluster: SimCluster): void {
+  const { world, settings } = cluster;
+  const changes: Partial<SettingsCommand>[] = [
+    { slowNodes: draws.pick('slow-nodes', ['set-aside', 'set-aside', ...SLOW_NODE_POLICIES]) },
+    { eviction: draws.pick('eviction', ['none', 'none', 'lru', 'ttl']) },
+  ];
+  // The simulated operator changes these two settings itself.
+  if (!settings.isCareful)
+    changes.push({
+      primaries: draws.pick('primaries', ['together', 'together', 'spread']),
+      replaceAfterMs: draws.pick('replace-after', [2000, 12_000, 60_000]),
+    });
+  if (settings.store) changes.push({ countsDowntime: draws.pick('ttl-downtime', ['count', 'pause']) === 'count' });
+  if (settings.store && settings.clusterMap.own.storeMergeMs === undefined)
+    changes.push({ storeMergeMs: draws.pick('store-merge', [0, 1000, 30_000, 'size', 'size']) });
+  const poll = (): void => {
+    world.schedule(null, POLL_MS, poll);
+    const { node, process } = commanderOf(cluster) ?? {};
+    for (const change of changes) {
+      if (!node?.clusterMap || process?.state !== 'running') return;
+      const command: SettingsCommand = { kind: 'settings', min: null, onLoss: null, primaries: null, ...change };
+      if (versionNeededBy(command) > node.clusterMap.settings.clusterVersion) continue;
+      if (changeSettings(node.clusterMap, command).clusterMap !== node.clusterMap) node.propose(command);
+    }
+  };
+  poll();
+}
+
+function times<const Value>(count: number, value: Value): Value[] {
+  return Array<Value>(count).fill(value);
+}
