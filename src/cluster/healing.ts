@@ -30,6 +30,7 @@ import {
   severityOf,
 } from './electorate.ts';
 import { StalledRemoval } from './placing.ts';
+import { addsSecondZone } from './zones.ts';
 
 /** The default for `replace-after`, the time that a member may be down before its replicas are reassigned. */
 export const REPLACE_AFTER_MS = 60_000;
@@ -151,6 +152,7 @@ function detectGroupFailure(clusterMap: ClusterMap, absentees: readonly Absentee
 /** Picks new members for the replicas that need reassigning, within the limits on concurrent copies. */
 class Assignment {
   readonly #clusterMap: ClusterMap;
+  readonly #unixMs: number;
   readonly #candidates: readonly MapMember[];
   readonly #withoutStore: readonly number[];
   /** The number of replicas assigned to each member, by slot. */
@@ -168,8 +170,8 @@ class Assignment {
   constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[]) {
     this.#clusterMap = clusterMap;
     this.#withoutStore = withoutStore;
-    const isCandidate = (member: MapMember): boolean =>
-      isUpDataMember(clusterMap, member.slot) && member.drainTo === null && !isFlapping(member, unixMs);
+    this.#unixMs = unixMs;
+    const isCandidate = ({ slot, drainTo }: MapMember): boolean => isUpDataMember(clusterMap, slot) && drainTo === null;
     this.#candidates = dataMembers(clusterMap).filter(isCandidate);
     for (const partition of clusterMap.partitions) {
       this.#sets.add(setKeyOf(partition.target));
@@ -206,8 +208,8 @@ class Assignment {
   /**
    * Returns the slot of the best member to take over the replica of `from`, or NO_MEMBER if there is none (H6). In
    * order of priority, it prefers the successor that the operator named, a member with the cluster's store (S27), one
-   * that is not set aside, one that already holds the partition, one in a different zone, one that completes an
-   * existing member set, and the one with the fewest replicas.
+   * that adds a second zone, one that is neither flapping nor set aside, one that already holds the partition, one in a
+   * different zone, one that completes an existing member set, and the one with the fewest replicas.
    */
   #successor(partition: MapPartition, from: MapMember): number {
     const { target } = partition;
@@ -217,9 +219,16 @@ class Assignment {
     if (known !== undefined) return known;
     const zones = new Set(rest.map((slot) => memberIn(this.#clusterMap, slot)?.zone ?? ''));
     const holders = electorateOf(partition);
+    const addsZone = (slot: number): boolean => addsSecondZone(this.#clusterMap, rest, slot);
+    const flapping = this.#candidates.filter((member) => isFlapping(member, this.#unixMs)).map(({ slot }) => slot);
+    const isBelowMin = partition.isr.length < minOf(this.#clusterMap, partition);
+    // A flapping member is better than rejecting writes, or than having them on one node or in one zone (H3).
+    const isAcceptable = (slot: number): boolean => !flapping.includes(slot) || isBelowMin || addsZone(slot);
     const rank = ({ slot, zone }: MapMember): readonly number[] => [
       slot === from.drainTo ? 0 : 1,
       this.#withoutStore.includes(slot) ? 1 : 0,
+      addsZone(slot) ? 0 : 1,
+      flapping.includes(slot) ? 1 : 0,
       severityOf(this.#clusterMap, slot),
       holders.includes(slot) ? 0 : 1,
       zone !== '' && zones.has(zone) ? 1 : 0,
@@ -228,7 +237,7 @@ class Assignment {
       slot,
     ];
     const [best] = this.#candidates
-      .filter(({ slot }) => !target.includes(slot))
+      .filter(({ slot }) => !target.includes(slot) && isAcceptable(slot))
       .map((member) => ({ slot: member.slot, rank: rank(member) }))
       .sort((one, other) => compareRanks(one.rank, other.rank));
     if (best === undefined) return NO_MEMBER;

@@ -25,6 +25,15 @@ export function zonesIn({ members }: Pick<ClusterMap, 'members'>, slots: readonl
   return zones.length;
 }
 
+/** Returns true if the members in `others` are all in one zone, and the member in `slot` is in another. */
+export function addsSecondZone(
+  clusterMap: Pick<ClusterMap, 'members'>,
+  others: readonly number[],
+  slot: number,
+): boolean {
+  return zonesIn(clusterMap, others) === 1 && zonesIn(clusterMap, [...others, slot]) === 2;
+}
+
 /**
  * Builds the copysets from the replica counts of `replicaCountsByZone`. There are at most as many sets as members,
  * because a new set starts only where a member's replicas end (H24).

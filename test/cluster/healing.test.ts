@@ -8,7 +8,19 @@ import { Healing, REPLACE_AFTER_MS } from '../../src/cluster/healing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import fc from '../helpers/fast-check.ts';
-import { after, down, founderOf, mapOf, NOW_MS, partitionOf, placed, retarget, up } from './support/cluster-maps.ts';
+import {
+  after,
+  down,
+  founderOf,
+  mapOf,
+  mapWith,
+  NOW_MS,
+  partitionOf,
+  placed,
+  retarget,
+  up,
+  withHealth,
+} from './support/cluster-maps.ts';
 
 const SECOND = 1_000;
 const PARTITIONS = 32;
@@ -230,4 +242,28 @@ test('H15: if a replica is reassigned away from a member that has just recovered
   const back = placed(after(founded, down(slot), up(slot, NOW_MS + REPLACE_AFTER_MS)));
   t.is(back.unplacedSince, 0);
   t.not(after(back, retarget(...[0, 1, 2, 3].filter((other) => other !== slot))).unplacedSince, 0);
+});
+
+/** Returns the assignment of a partition on slots 0 to 2 after the members in `lost` have been down for two minutes. */
+function targetAfterLoss(zones: string, lastMember: object, lost: number[]): readonly number[] {
+  const members = [...zones].map((zone, slot) => ({ ...founderOf(slot + 1), zone }));
+  const ward = new Ward(withHealth(mapWith(zones.length, {}, { members }), zones.length - 1, lastMember));
+  for (const slot of lost) ward.do(down(slot));
+  ward.run(2 * REPLACE_AFTER_MS);
+  return partitionOf(ward.clusterMap).target;
+}
+
+const FLAPPING = { failuresMs: [NOW_MS, NOW_MS, NOW_MS] };
+
+test('H3: a flapping member gets a replica if the partition would otherwise reject writes', (t) => {
+  t.deepEqual(targetAfterLoss('abba', FLAPPING, [1, 2]), [0, 2, 3]);
+  t.deepEqual(targetAfterLoss('abba', FLAPPING, [2]), [0, 1, 2]);
+});
+
+test('H6: a replica goes to the second zone even if its only member is flapping or set aside', (t) => {
+  const aside = { aside: { reason: 'latency', roundTripMs: 80, sinceMs: NOW_MS } };
+  for (const sick of [FLAPPING, aside]) {
+    t.deepEqual(targetAfterLoss('aabab', sick, [2]), [0, 1, 4]);
+    t.deepEqual(targetAfterLoss('abcac', sick, [2]), [0, 1, 3]);
+  }
 });
