@@ -34,3 +34,5 @@ export const VERSION_5 = 5;
 export const VERSION_6 = 6;
 /** Adds the measurement of links in heartbeats, longer read leases on slow links, and setting sick members aside (H27). */
 export const VERSION_7 = 7;
+/** A primary that is set aside stays in each in-sync set that would otherwise lack a second replica or zone (H29). */
+export const SECOND_REPLICA_VERSION = 8;

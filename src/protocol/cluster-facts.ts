@@ -245,6 +245,11 @@ export interface SickMember {
   readonly isAside: boolean;
   /** True if writes wait for the member. That applies to one that is set aside only while a partition needs it. */
   readonly isInSync: boolean;
+  /**
+   * Why writes wait for a member that is set aside. Without it, a partition would have fewer than `min` in-sync
+   * replicas, could not complete a move, or would lack a second replica or zone. Nodes before version 8 omit the field.
+   */
+  readonly neededFor?: 'min' | 'move' | 'replica' | 'zone';
   /** The member's round-trip time when the commander found the reason, or the duration of one of its stalls. */
   readonly roundTripMs: number;
   /** The Unix time in milliseconds of the commander's decision. */

@@ -1,10 +1,21 @@
 import test from 'ava';
+import { sickProblems } from '../../src/client/admin/health.ts';
 import { isNeeded } from '../../src/cluster/aside.ts';
-import type { SickReason } from '../../src/cluster/cluster-map.ts';
+import { type ClusterMap, SICK_REASONS, type SickReason } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
-import { after, incarnationOf, mapOf, mapWith, NOW_MS, partitionOf, restart } from './support/cluster-maps.ts';
+import { clusterSummary } from '../../src/node/admin/cluster-facts.ts';
+import {
+  after,
+  founderOf,
+  incarnationOf,
+  mapOf,
+  mapWith,
+  NOW_MS,
+  partitionOf,
+  restart,
+} from './support/cluster-maps.ts';
 
 function sick(slot: number, reason: SickReason | null, isAside = reason !== null): Command {
   return {
@@ -26,13 +37,39 @@ test('H29: a primary that is set aside is replaced in a new epoch, but a warning
   t.is(partitionOf(after(before, sick(0, 'latency', false))), partitionOf(before));
 });
 
-test('H29: a sick primary stays in sync if min needs it, or if latency alone would leave one replica', (t) => {
+test('H18: at version 7, a sick primary stays in sync only if min needs it, or if latency alone would leave one replica', (t) => {
   const inSync = (min: number, replicas: number, reason: SickReason) =>
-    partitionOf(after(mapWith(replicas, {}, { min, replicas }), sick(0, reason))).isr;
+    partitionOf(after(mapWith(replicas, {}, { min, replicas, clusterVersion: 7 }), sick(0, reason))).isr;
   t.deepEqual(inSync(3, 3, 'disk'), [1, 0, 2]);
   t.deepEqual(inSync(1, 2, 'latency'), [1, 0]);
   t.deepEqual(inSync(1, 2, 'disk'), [1]);
   t.deepEqual(inSync(1, 1, 'disk'), [0]);
+});
+
+const inZones = (zones: string) => ({ members: [...zones].map((zone, slot) => ({ ...founderOf(slot + 1), zone })) });
+
+test('H29: a sick primary stays in sync for any reason if it is the second replica or zone', (t) => {
+  for (const reason of SICK_REASONS) {
+    const inSync = (before: ClusterMap) => partitionOf(after(before, sick(0, reason))).isr;
+    t.deepEqual(inSync(mapWith(2, {}, { min: 1 })), [1, 0]);
+    t.deepEqual(inSync(mapWith(3, {}, inZones('abb'))), [1, 0, 2]);
+    for (const zones of ['aab', 'abc', 'aaa']) t.deepEqual(inSync(mapWith(3, {}, inZones(zones))), [1, 2]);
+  }
+});
+
+test('H18: version 7 removes a sick primary that is the second zone, but the new primary needs it again', (t) => {
+  const clusterMap = after(mapWith(3, {}, { ...inZones('abb'), clusterVersion: 7 }), sick(0, 'latency'));
+  t.deepEqual(partitionOf(clusterMap).isr, [1, 2]);
+  t.true(isNeeded(clusterMap, partitionOf(clusterMap), 0));
+});
+
+test('the status says why writes wait for a member that is set aside', (t) => {
+  const textOf = (before: ClusterMap) =>
+    sickProblems(clusterSummary(after(before, sick(0, 'flapping')), { voters: [] } as never))[0]?.text ?? '';
+  t.regex(textOf(mapWith(2, {}, { min: 1 })), /writes wait for it because they would otherwise be on only one node$/);
+  t.regex(textOf(mapWith(3, {}, inZones('abb'))), /because they would otherwise be in only one zone$/);
+  t.regex(textOf(mapWith(3, {}, { min: 3 })), /because too few other replicas are in sync$/);
+  t.regex(textOf(mapWith(3, {})), /its links keep failing$/);
 });
 
 test('H29: of two sick backups, the partition needs the one with the milder reason', (t) => {

@@ -90,12 +90,20 @@ const SICKNESS_TEXTS: Readonly<Record<SickMember['reason'], readonly [problem: s
   disk: ['its state directory does not sync', 'check its disk'],
 };
 
+const NEED_TEXTS: Readonly<Record<NonNullable<SickMember['neededFor']>, string>> = {
+  min: 'too few other replicas are in sync',
+  move: 'a partition is moving to other nodes',
+  replica: 'they would otherwise be on only one node',
+  zone: 'they would otherwise be in only one zone',
+};
+
 /** Describes each sick member and what the operator can do. Commands appear in backticks. */
 export function sickProblems({ sick = [], settings }: ClusterSummary): (SickMember & { text: string; fix: string })[] {
   return sick.map((member) => {
-    const { address, reason, isAside, isInSync, roundTripMs } = member;
+    const { address, reason, isAside, isInSync, neededFor = 'min', roundTripMs } = member;
     const [problem, check] = SICKNESS_TEXTS[reason] ?? ['it is sick', 'read its log'];
-    const effect = isAside && isInSync ? ', but writes wait for it because too few other replicas are in sync' : '';
+    const effect =
+      isAside && isInSync ? `, but writes wait for it because ${NEED_TEXTS[neededFor] ?? NEED_TEXTS.min}` : '';
     const text = `${address} is ${isAside ? 'set aside' : 'slow'} (${reason}, round trip ${roundTripMs} ms): ${problem}${effect}`;
     const command = '`keyval cluster settings slow-nodes=';
     const fixes = [isAside ? `${check}; it returns automatically once it is healthy` : check];

@@ -5,6 +5,7 @@
 
 import { smallestOf } from '../../base/arrays.ts';
 import { encodeStoreMerge } from '../../base/merge-delay.ts';
+import { needFor } from '../../cluster/aside.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import {
   allMembers,
@@ -58,8 +59,17 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
   const sick = members.flatMap(({ slot, address, health, aside, warning }) => {
     const sickness = aside ?? warning;
     if (sickness === undefined || (health === 'down' && sickness.reason !== 'flapping')) return [];
-    const isInSync = partitions.some(({ isr }) => isr.includes(slot));
-    return [{ address, ...sickness, isAside: aside !== undefined, isInSync }];
+    const inSync = partitions.filter(({ isr }) => isr.includes(slot));
+    const [neededFor] = aside ? inSync.flatMap((partition) => needFor(clusterMap, partition, slot) ?? []) : [];
+    return [
+      {
+        address,
+        ...sickness,
+        isAside: aside !== undefined,
+        isInSync: inSync.length > 0,
+        ...(neededFor && { neededFor }),
+      },
+    ];
   });
   return {
     id: settings.clusterId,

@@ -3,6 +3,7 @@
  * the incarnation listed in the map (R3), and this node's own slot.
  */
 import { hexOf } from '../../base/bytes.ts';
+import { isNeeded } from '../../cluster/aside.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
@@ -52,6 +53,13 @@ export class KnownMembers {
     peer.isNamed = false;
     // Nodes in --peers are always dialed.
     if (!this.#context.settings.members.includes(peer.name)) links.forget(peer.name);
+  }
+
+  /** Returns false if the member in `slot` is set aside, and the partition's in-sync set does not need it (H29). */
+  isNeededIn(partition: number, slot: number): boolean {
+    const { clusterMap } = this.#context;
+    const entry = clusterMap?.partitions[partition];
+    return clusterMap === null || entry === undefined || isNeeded(clusterMap, entry, slot);
   }
 
   /** Checks a peer against the cluster map. Call it when the peer has logged in with a new incarnation. */

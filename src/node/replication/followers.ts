@@ -89,7 +89,7 @@ export class Followers {
     if (peer === null) return false;
     if (peer.control !== null && peer.state !== 'silent') {
       if (exceedsLogLimit(follower, partition, this.#context.memory)) return false;
-      return !retainsTooMuch(partition, this.#context.memory) || this.#holdsWritesFor(follower);
+      return !retainsTooMuch(partition, this.#context.memory) || this.#holdsWritesFor(follower, partition.id);
     }
     // With eviction, writers wait for memory, so a log that no follower is reading must not occupy it (C35).
     const { pinnedBytes, chargedBytes, limits } = this.#context.memory;
@@ -127,11 +127,12 @@ export class Followers {
   /**
    * Returns whether to retain too many large values for a follower that is catching up from a snapshot. While they are
    * retained, the primary delays further ones (`retainsTooMuch`). Without this pause,
-   * a high write rate could force the snapshot to restart forever (H7). No write waits for a member that is set aside.
+   * a high write rate could force the snapshot to restart forever (H7). No write waits for a member that is set aside,
+   * unless the partition needs it (H29).
    */
-  #holdsWritesFor(follower: Follower): boolean {
-    const { nowMs, clusterMap } = this.#context;
-    if (clusterMap?.members[follower.member]?.aside !== undefined) return false;
+  #holdsWritesFor(follower: Follower, partition: number): boolean {
+    const { nowMs, members } = this.#context;
+    if (!members.isNeededIn(partition, follower.member)) return false;
     const { snapshotAt } = follower;
     const hold = this.#holds.get(follower);
     if (snapshotAt < 0 || snapshotAt === hold?.snapshotAt) return hold !== undefined && nowMs < hold.untilMs;

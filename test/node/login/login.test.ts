@@ -64,7 +64,7 @@ test('a login without a common protocol version fails with KV_VERSION and shows 
 
 test("a newer client logs in with the node's protocol version if it supports that version", async (t) => {
   const client = await RawClient.connect(open.address);
-  client.send('HELO', 0, Buffer.concat([hello({ version: 7 }), Buffer.from('what version 7 appends')]));
+  client.send('HELO', 0, Buffer.concat([hello({ version: 99 }), Buffer.from('what version 99 appends')]));
   const welcome = await client.next();
   t.is(welcome.opcode, 'WLCM');
   t.is(welcome.body.readUInt16BE(0), PROTOCOL_VERSION);

@@ -15,7 +15,7 @@ function isKept(logMib: number, peer: object | null, changes: object = {}, large
     bufferBytesMax: Number.POSITIVE_INFINITY,
     ...changes,
   };
-  const context = { nowMs: 60_000, memory, members: { peerOf: () => peer } };
+  const context = { nowMs: 60_000, memory, members: { isNeededIn: () => true, peerOf: () => peer } };
   const log = { first, usedBytes: logMib * MIB, occupiedBytes: logMib * MIB };
   const partition = { paces: [], log, replica: { retainedBytes: largeMib * MIB } };
   return new Followers(context as unknown as NodeContext).shouldRetainLogFor(
@@ -32,7 +32,11 @@ test('H7: the primary retains 32 MiB of log for a lagging follower, or more with
 });
 
 test('H7: excess large values are retained for 2 s of a snapshot, and twice as long on the next attempt', (t) => {
-  const context = { nowMs: 0, memory: { limits: {} }, members: { peerOf: () => ({ control: {}, state: 'up' }) } };
+  const context = {
+    nowMs: 0,
+    memory: { limits: {} },
+    members: { isNeededIn: () => true, peerOf: () => ({ control: {}, state: 'up' }) },
+  };
   const partition = { paces: [], log: { usedBytes: 0 }, replica: { retainedBytes: 65 * MIB } };
   const followers = new Followers(context as unknown as NodeContext);
   const follower = new Follower(1);

@@ -16,6 +16,8 @@ import { drawLayout } from './layouts.ts';
 
 /** Leases and timeouts last at least this many round trips, as the manual advises. */
 const ROUND_TRIPS_PER_TIMEOUT = 10;
+/** This leaves room for jitter below the supported 500 ms. */
+const ROUND_TRIP_MS_MAX = 480;
 const POLL_MS = 500;
 
 /** Completes `options` with the kind of run, its workload and its store. */
@@ -55,7 +57,8 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
   const mayDiscover = layout.nodes > 1 && version >= VERSION_5;
   const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, 'peers'), 'majority', 'all']) : 'peers';
   const isCareful = mayDiscover && !options.ingredients && draws.pick('operator', [false, false, true]);
-  const delayMs = drawRoundTripMs(draws) / 2;
+  // A relayed request crosses two links, which together must stay within the supported round trip.
+  const delayMs = Math.min(drawRoundTripMs(draws), ROUND_TRIP_MS_MAX / (viaBalancer ? 2 : 1)) / 2;
   return {
     ...chosen,
     ...layout,
@@ -93,7 +96,17 @@ export function fitLoad(draws: Draws, load: LoadSettings): LoadSettings {
 }
 
 function drawRoundTripMs(draws: Draws): number {
-  return draws.pick('round-trip', [...times(4, 0.2), ...times(3, 1), 4, 4, ...times(4, 10), 40, 40, 200, 480]);
+  return draws.pick('round-trip', [
+    ...times(4, 0.2),
+    ...times(3, 1),
+    4,
+    4,
+    ...times(4, 10),
+    40,
+    40,
+    200,
+    ROUND_TRIP_MS_MAX,
+  ]);
 }
 
 /** Draws the settings that only a running cluster accepts, and applies each once the cluster version allows it. */
