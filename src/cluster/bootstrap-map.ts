@@ -6,6 +6,7 @@
 
 import { assert } from '../base/assert.ts';
 import { DEFER_MS_DEFAULT } from '../base/merge-delay.ts';
+import { origins } from '../base/origins.ts';
 import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
 import { usage } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
@@ -70,7 +71,7 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
   const min = clusterVersion < SETTINGS_VERSION ? 0 : wantedMin({ members, settings });
   const partitions = targets.map((target) => partitionOn(target, settings.foundedAtSeconds, locksFromMs, min));
   const leases = isNew ? firstLeaseBounds(clusterVersion, settings.partitions) : {};
-  return { version: FIRST_VERSION, settings, members, partitions, unplacedSince: 0, removed: [], ...leases };
+  return { version: origins.mapVersion, settings, members, partitions, unplacedSince: 0, removed: [], ...leases };
 }
 
 function settingsFrom(bootstrap: Bootstrap): MapSettings {

@@ -5,6 +5,7 @@
 
 import { compareRanks, largestOf } from '../base/arrays.ts';
 import { describeWrongClock } from '../base/downtime.ts';
+import { origins } from '../base/origins.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
 import { type AdoptionEvidence, adoptionBlocker, missingCopyText } from './adoption.ts';
 import { epochAtClock } from './clock-epochs.ts';
@@ -281,7 +282,7 @@ function sourceOf(
   const isBeforeFork = forks.some(({ firstEpoch }) => mark.epoch < firstEpoch && firstEpoch <= furthest.epoch);
   const missing = Math.max(
     compareRevisions(mark, floor) < 0 && floor.operation > 0 ? 1 : 0,
-    furthest.position - (isBeforeFork ? 1 : mark.position),
+    furthest.position - (isBeforeFork ? origins.logPosition + 1 : mark.position),
   );
   return {
     epoch: mark.epoch,

@@ -15,6 +15,7 @@ import { assert } from '../base/assert.ts';
 import { bytesEqual, hexOf, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
 import { keyedHash } from '../base/keyed-hash.ts';
 import { finish } from '../base/mix.ts';
+import { origins } from '../base/origins.ts';
 import { NO_USER } from '../base/shares.ts';
 import { Outcomes } from './outcomes.ts';
 import { Renewals } from './renewals.ts';
@@ -273,7 +274,7 @@ export class Attachments {
     if (slot === NONE) slot = this.#slots;
     else this.#free = this.#columns[slot * COLUMNS + NEXT_BY_OPERATION] as number;
     this.#put(slot, info);
-    this.outcomes.begin(slot, 0);
+    this.outcomes.begin(slot, origins.sequence - 1);
     return slot;
   }
 

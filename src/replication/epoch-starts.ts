@@ -6,6 +6,7 @@
  * After a failover, the primary and a backup therefore usually find their last common entry with one message.
  */
 import { assert } from '../base/assert.ts';
+import { origins } from '../base/origins.ts';
 import { NO_REVISION, type Revision } from '../base/revision.ts';
 
 export interface EpochStart {
@@ -43,7 +44,7 @@ export class EpochStarts {
   /** Returns true if the epoch is so old that its start is no longer recorded. Its entries are committed. */
   isForgotten(epoch: number): boolean {
     const oldest = this.#starts[0];
-    return oldest !== undefined && epoch < oldest.epoch && oldest.start > 0;
+    return oldest !== undefined && epoch < oldest.epoch && oldest.start > origins.logPosition;
   }
 
   reset(starts: readonly EpochStart[]): void {
@@ -98,7 +99,7 @@ export class EpochStarts {
    * is the end position of the log.
    */
   after(epoch: number, operation: number, next: number): number {
-    if (epoch === 0) return 0;
+    if (epoch === 0) return origins.logPosition;
     for (let index = this.#starts.length - 1; index >= 0; index -= 1) {
       const one = this.#starts[index] as EpochStart;
       if (one.epoch > epoch) continue;

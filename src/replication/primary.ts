@@ -12,6 +12,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { writeU32 } from '../base/bytes.ts';
+import { origins } from '../base/origins.ts';
 import { EntryKind } from './entry-kind.ts';
 import { Follower, FollowerState } from './follower.ts';
 import type { Replica } from './replica.ts';
@@ -39,7 +40,7 @@ export class Primary {
     replica.promise(epoch);
     this.replica = replica;
     this.epoch = epoch;
-    this.#operationsMax = operationsMax;
+    this.#operationsMax = operationsMax - (lastOperation <= 1 ? origins.usedOperations : 0);
     this.barrier = replica.log.next;
     const body = new Uint8Array(8);
     writeU32(body, 0, lastEpoch);

@@ -4,6 +4,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
+import { origins } from '../base/origins.ts';
 import type { Revision } from '../base/revision.ts';
 import { type EpochStart, EpochStarts } from './epoch-starts.ts';
 import { ReplicationLog } from './replication-log.ts';
@@ -12,7 +13,7 @@ export class Replica {
   readonly log: ReplicationLog = new ReplicationLog();
   readonly epochs: EpochStarts = new EpochStarts();
   /** The commit point. All entries before this log position are known to be committed. */
-  commit = 0;
+  commit: number = origins.logPosition;
   /**
    * The newest epoch in which this replica has participated. It rejects entries from primaries of older epochs (R2).
    */
@@ -32,7 +33,7 @@ export class Replica {
 
   /** True if the replica has never had a log entry. */
   get isEmpty(): boolean {
-    return this.log.next === 0;
+    return this.log.next === origins.logPosition;
   }
 
   /**
@@ -88,9 +89,9 @@ export class Replica {
 
   /** Discards the entire log, when a lost partition is restarted empty (R9) or a snapshot needs the memory (R21). */
   forget(): void {
-    this.log.startAt(0);
+    this.log.startAt(origins.logPosition);
     this.epochs.reset([]);
-    this.commit = 0;
+    this.commit = origins.logPosition;
     this.resetTime(0, 0);
   }
 }

@@ -20,6 +20,7 @@
 import { assert } from '../base/assert.ts';
 import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, readU48, viewOf, writeU48 } from '../base/bytes.ts';
 import { powerOfTwoAbove } from '../base/column.ts';
+import { origins } from '../base/origins.ts';
 
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
@@ -87,9 +88,9 @@ interface EntryLocation {
 
 export class ReplicationLog {
   /** The position of the oldest retained entry. */
-  first = 0;
+  first: number = origins.logPosition;
   /** The position that the next appended entry will get. It equals `first` if the log is empty. */
-  next = 0;
+  next: number = origins.logPosition;
   /** True if the log has grown for a follower that catches up, and counts against the reserve for slow receivers. */
   isInReserve = false;
   /** The segment to which entries are appended, and the earlier ones that still have entries, oldest first. */
@@ -99,8 +100,8 @@ export class ReplicationLog {
   #spare: Segment | null = null;
   #used = 0;
   /** The KiB that the entries before `first` and before `next` build, modulo 2^32. */
-  #builtStart = 0;
-  #builtEnd = 0;
+  #builtStart: number = origins.builtKib;
+  #builtEnd: number = origins.builtKib;
   /** True if a large data buffer is to be released as soon as the log is empty. */
   #isReleaseDue = false;
 

@@ -2,6 +2,8 @@
  * The requests on one connection that are awaiting a reply, stored in a ring buffer indexed by message ID. IDs are
  * assigned in order, skipping any ID whose slot is still occupied by a long-running request.
  */
+
+import { origins } from '../../base/origins.ts';
 import { STGE } from '../../protocol/opcode.ts';
 import type { Operation } from '../requests/operation.ts';
 
@@ -13,7 +15,7 @@ export const PUSH_MESSAGE_ID = 0;
 export class Pending {
   #ring: (Operation | null)[] = new Array(SIZE_MIN).fill(null);
   #mask: number = SIZE_MIN - 1;
-  #lastId = 0;
+  #lastId: number = origins.messageId;
   #count = 0;
   /** No request needs a deadline check before this time. */
   #dueMs: number = Number.POSITIVE_INFINITY;

@@ -6,6 +6,7 @@
 
 import { writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
+import { origins } from '../../base/origins.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import * as layout from '../../protocol/write.ts';
@@ -38,8 +39,6 @@ export interface DetachedWait {
   readonly payload: Uint8Array;
 }
 
-/** The sequence number of the lock request, which is the only write that the session makes. */
-const SEQUENCE = 1;
 const TIMEOUT_MS = 5000;
 const RETRY_BACKOFF = { baseMs: 1, capMs: 100 };
 
@@ -161,7 +160,7 @@ export class DetachedLock {
 
   async #isHeld(grant: DetachedGrant, deadlineMs: number): Promise<boolean> {
     const body = this.#encodeWrite(grant, layout.WantSpan.ask, new Uint8Array(4));
-    writeU32(body, body.length - 4, SEQUENCE);
+    writeU32(body, body.length - 4, origins.sequence);
     try {
       await this.#request(op.WANT, body, deadlineMs, Shape.nothing);
       return true;
@@ -176,8 +175,8 @@ export class DetachedLock {
     const body = Buffer.alloc(layout.WRITE_KEY + this.#key.length + payload.length);
     writeU32(body, 0, TIMEOUT_MS);
     body.writeBigUInt64BE(attachment, layout.WRITE_ATTACH_EPOCH);
-    writeU32(body, layout.WRITE_SEQUENCE, SEQUENCE);
-    writeU32(body, layout.WRITE_LOWEST_UNANSWERED, SEQUENCE);
+    writeU32(body, layout.WRITE_SEQUENCE, origins.sequence);
+    writeU32(body, layout.WRITE_LOWEST_UNANSWERED, origins.sequence);
     writeU48(body, layout.WRITE_SPAN, span);
     body.writeBigUInt64BE(token, layout.WRITE_EPOCH);
     writeU16(body, layout.WRITE_KEY_LENGTH, this.#key.length);

@@ -7,6 +7,7 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { origins } from '../../base/origins.ts';
 import type { Random } from '../../base/ports.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import type { RunningCall } from '../drain.ts';
@@ -148,7 +149,7 @@ export class Flows {
    * across sessions, and lets a node check which sessions the client may act on.
    */
   readonly owner: Uint8Array = new Uint8Array(OWNER_BYTES);
-  #last = 0;
+  #last: number = origins.flow;
 
   constructor(random: Random) {
     random.fill(this.owner);

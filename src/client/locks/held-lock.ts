@@ -6,6 +6,7 @@
 import { channel } from 'node:diagnostics_channel';
 import { Bag } from '../../base/bag.ts';
 import { BinaryHeap } from '../../base/binary-heap.ts';
+import { origins } from '../../base/origins.ts';
 import { KeyvalError } from '../../errors.ts';
 import { runWithoutContext } from '../connection/async-context.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -284,7 +285,7 @@ export class LockDeadlines {
   /** The locks, keyed by the ID of their heap entry, and the reverse. */
   readonly #locks: Map<number, HeldLock> = new Map();
   readonly #entries: Map<HeldLock, { readonly id: number; readonly atMs: number }> = new Map();
-  #lastId = 0;
+  #lastId: number = origins.lockDeadline;
 
   /** The next deadline in monotonic milliseconds, or Infinity if there is none. */
   get nextMs(): number {

@@ -3,6 +3,7 @@
  * first write there. Write sequence numbers and the lease are tracked separately for each partition (R22, L3).
  */
 
+import { origins } from '../../base/origins.ts';
 import type { Random } from '../../base/ports.ts';
 import { SESSION_BYTES } from '../../protocol/client-codec.ts';
 import { UNANSWERED_WRITES_MAX } from '../../protocol/limits.ts';
@@ -37,9 +38,9 @@ export class Attachment {
   /** Null except between a pipelined first write and the next successful attach request. */
   first: FirstWrite | null = null;
   /** The next sequence number to assign to a write. */
-  #next = 1;
+  #next: number = origins.sequence;
   /** The lowest sequence number that has not been acknowledged yet. */
-  lowestUnacknowledged = 1;
+  lowestUnacknowledged: number = origins.sequence;
   /**
    * The higher sequence numbers that were acknowledged out of order. Null until the first such reply.
    */
@@ -160,8 +161,8 @@ export class Attachment {
     this.#leaseUntilMs = leaseUntilMs;
     this.#board?.begin(this.#partition, leaseUntilMs);
     if (!isNew) return; // The node still has this attachment's state, so the sequence numbers continue.
-    this.#next = 1;
-    this.lowestUnacknowledged = 1;
+    this.#next = origins.sequence;
+    this.lowestUnacknowledged = origins.sequence;
     this.#acknowledged = null;
     this.#barrier = NO_SEQUENCE;
   }

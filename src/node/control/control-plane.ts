@@ -10,6 +10,7 @@
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { formatStoreMerge } from '../../base/merge-delay.ts';
+import { origins } from '../../base/origins.ts';
 import type { Disk } from '../../base/ports.ts';
 import { SETTINGS_VERSION, VERSION_7 } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -298,7 +299,7 @@ export class ControlPlane {
     // The snapshot has index 1 because an empty log is at index 0, and a joining node must notice that it lacks the
     // snapshot.
     const clusterMap = firstMap(set);
-    const snapshot = { index: 1, term: 1, configuration, data: encodeMap(clusterMap) };
+    const snapshot = { index: origins.raftIndex, term: origins.raftTerm, configuration, data: encodeMap(clusterMap) };
     const founders = set.founders.map(({ address }) => address);
     const locksAfterMs =
       clusterMap.partitions[0]?.locksFromMs === 0 ? 0 : grantorWaitMs(clusterMap.settings.maxLeaseMs);

@@ -18,6 +18,7 @@
  * abandoned, because a large search causes such pauses itself through garbage collection and might never finish.
  */
 
+import { origins } from '../../base/origins.ts';
 import type { OwnerFilter } from '../../base/owner-filter.ts';
 import type { Steps } from '../../base/steps.ts';
 import { type Deadlock, findDeadlocks, findSuspects, intersectReports, type Suspects } from '../../lock/deadlock.ts';
@@ -83,7 +84,7 @@ export class DeadlockRounds {
   readonly #gaps: SearchGaps | null;
   #wasLarge = false;
   #search: Search | null = null;
-  #lastNumber = 0;
+  #lastNumber: number = origins.deadlockRound;
   #nextAtMs: number = Number.NEGATIVE_INFINITY;
   /**
    * Called just before a confirmation round starts. The simulator checks the verdicts against the state at that moment.

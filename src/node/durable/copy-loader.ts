@@ -3,6 +3,7 @@
  * (S17). If the load is impossible, it reports that to the commander.
  */
 import { largestOf, smallestOf } from '../../base/arrays.ts';
+import { origins } from '../../base/origins.ts';
 import { compareRevisions, revisionText } from '../../base/revision.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import { CHANGES_MAX, type Source } from '../../cluster/map-store.ts';
@@ -21,7 +22,7 @@ import type { StoreSession } from './store-session.ts';
 
 /** If the store has been failing for this long, the node gives up its pending loads so that another member can try. */
 const GIVE_UP_MS = 10_000;
-/** The log position and operation number that a partition has right after it is loaded from the store. */
+/** The operation number and the length of the log that a partition has right after it is loaded from the store. */
 const LOADED = 1;
 
 /**
@@ -214,10 +215,16 @@ export class CopyLoader {
     const logMs = this.clock.resumedLogMs(source, mark);
     this.clock.onLoaded(partition);
     state.restoredAt(entry.firstEpoch, LOADED, logMs);
-    replica.core.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
-    replica.switchTo(state, LOADED);
+    const position = origins.logPosition + LOADED;
+    replica.core.restart(
+      position,
+      [{ epoch: entry.firstEpoch, start: origins.logPosition }],
+      logMs,
+      this.#context.touch(),
+    );
+    replica.switchTo(state, position);
     this.#loading.delete(state);
-    if (base !== null && rescueFile === null) this.#preloader?.onServed(partition, base, LOADED);
+    if (base !== null && rescueFile === null) this.#preloader?.onServed(partition, base, position);
     const downtimeMs = Math.max(0, logMs - Math.max(source.logMs, mark.logMs));
     this.#loaded.push({ source, mark, damage, keys: state.keys.size, rescueFile, downtimeMs });
   }
@@ -325,7 +332,8 @@ export class CopyLoader {
       if (!session.hasClaimed(partition, epoch)) return [];
       const logMs = this.clock.markedLogMs(source, from);
       const counts = { keys: from.keys - from.refused, refused: 0 };
-      const to = { ...from, ...counts, cluster, epoch: firstEpoch, operation: LOADED, position: LOADED, logMs };
+      const position = origins.logPosition + LOADED;
+      const to = { ...from, ...counts, cluster, epoch: firstEpoch, operation: LOADED, position, logMs };
       return [{ partition, writerEpoch: epoch, from, to, isWhole: false, rescueAbove: null }];
     });
     if (parts.length === 0) return;

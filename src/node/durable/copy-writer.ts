@@ -6,6 +6,7 @@
 
 import { smallestOf } from '../../base/arrays.ts';
 import { deferMsOf } from '../../base/merge-delay.ts';
+import { origins } from '../../base/origins.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -107,7 +108,7 @@ export class CopyWriter {
    * comparison.
    */
   isWriterOf(partition: DurablePartition): boolean {
-    if (partition.replica.applied === 0) return false;
+    if (partition.replica.applied === origins.logPosition) return false;
     if (this.#session.store.kind === 'shared') return partition.primary !== null;
     return electorateOf(partition.entry).includes(this.#context.members.self) || !this.needsComparison(partition);
   }

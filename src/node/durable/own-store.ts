@@ -5,6 +5,7 @@
 
 import { largestOf } from '../../base/arrays.ts';
 import { deferMsOf } from '../../base/merge-delay.ts';
+import { origins } from '../../base/origins.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
 import type { CopyReport } from '../../cluster/load-choice.ts';
@@ -241,7 +242,7 @@ export class OwnStore {
   noteProgress(): DurablePartition[] {
     const { lacksCommander } = this.#context;
     const served = this.#host.durablePartitions.filter(
-      ({ entry, replica }) => !lacksCommander && entry.primary !== NO_MEMBER && replica.applied > 0,
+      ({ entry, replica }) => !lacksCommander && entry.primary !== NO_MEMBER && replica.applied > origins.logPosition,
     );
     this.progress.record(served);
     return served;

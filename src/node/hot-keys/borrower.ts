@@ -5,6 +5,7 @@
  * and drops it when it is rarely read (P5). Copies are never passed on to other caches (P3).
  */
 import { readU32 } from '../../base/bytes.ts';
+import { origins } from '../../base/origins.ts';
 import { COPIES_VERSION } from '../../base/versions.ts';
 import { GOT_EPOCH, GOT_FLAGS, GOT_TTL, GotFlag } from '../../protocol/client-codec.ts';
 import { COPY_LENT, COPY_STAMP, copyKeyStart, copyValueStart } from '../../protocol/copy-codec.ts';
@@ -46,7 +47,7 @@ export class Borrower {
   /** The number of reads that this node has served from copies. */
   served = 0;
   readonly #context: NodeContext;
-  #lastMessageId = 0;
+  #lastMessageId: number = origins.loan;
   /** The cached wall-clock time, which is refreshed only when the node's monotonic clock has advanced. */
   #unixMs = 0;
   #unixReadAtMs = -1;

@@ -10,6 +10,7 @@
  */
 
 import { readI32 } from '../../base/bytes.ts';
+import { origins } from '../../base/origins.ts';
 import type { Code } from '../../errors.ts';
 import { patchedBytesIn } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -363,8 +364,8 @@ export class PartitionPrimary {
         : hasFlag(bytes, start, WriteFlag.follows) || exceedsBatchBacklog(kind, end - start, this.log, this.applied);
     if (
       mustWait ||
-      readI32(bytes, start + WRITE_SEQUENCE) !== 1 ||
-      readI32(bytes, start + WRITE_LOWEST_UNANSWERED) !== 1
+      readI32(bytes, start + WRITE_SEQUENCE) !== origins.sequence ||
+      readI32(bytes, start + WRITE_LOWEST_UNANSWERED) !== origins.sequence
     )
       return false;
     if (kind === WriteKind.atomic && patchedBytesIn(bytes, keyEndOf(bytes, start), end) > 0) return false;

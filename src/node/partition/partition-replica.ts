@@ -7,6 +7,7 @@
  */
 
 import { assert } from '../../base/assert.ts';
+import { origins } from '../../base/origins.ts';
 import { Replica } from '../../replication/replica.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { uploadOfEntry } from '../../state/entry-check.ts';
@@ -39,7 +40,7 @@ export class PartitionReplica {
   /** How much applied log a backup retains, so that it could serve a lagging follower as the next primary (H29). */
   historyBytes = 0;
   #state: PartitionState;
-  #applied = 0;
+  #applied: number = origins.logPosition;
   /** The number of committed entries, starting at `#applied`, that a backup has not applied yet. */
   #deferred = 0;
   readonly #makeState: (takeUpload: TakeUpload) => PartitionState;
@@ -228,6 +229,6 @@ export class PartitionReplica {
   forget(): void {
     this.core.forget();
     this.latestMs = Number.NEGATIVE_INFINITY;
-    this.switchTo(this.newState(), 0);
+    this.switchTo(this.newState(), origins.logPosition);
   }
 }

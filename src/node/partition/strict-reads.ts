@@ -4,6 +4,7 @@
  * could be elected confirms that it has seen no newer epoch. Each round has a new number.
  */
 
+import { origins } from '../../base/origins.ts';
 import { CONF } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
@@ -47,7 +48,7 @@ export class StrictReads {
   /** The total number of confirmation rounds completed. */
   rounds = 0;
   /** The total number of confirmation rounds started. */
-  started = 0;
+  started: number = origins.confirmationRound;
   /** The total number of reads that needed a confirmation only because the primary had no lease. */
   leaseWaits = 0;
   /** The estimated memory used by the waiting reads. */

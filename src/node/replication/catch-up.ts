@@ -9,6 +9,7 @@
 
 import zlib from 'node:zlib';
 import { readU32 } from '../../base/bytes.ts';
+import { origins } from '../../base/origins.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
@@ -89,7 +90,7 @@ export class CatchUp {
   readonly #paces: Set<WritePace> = new Set();
   readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
   readonly #retries: WeakMap<Follower, Retry> = new WeakMap();
-  #lastNumber = 0;
+  #lastNumber: number = origins.snapshot;
   /** The partition at which the next scan for lagging followers starts. It rotates so that no partition is starved. */
   #nextPartition = 0;
 

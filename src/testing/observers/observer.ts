@@ -14,6 +14,7 @@
 
 import { hexOf, readI32, readU32 } from '../../base/bytes.ts';
 import { absorb } from '../../base/mix.ts';
+import { origins } from '../../base/origins.ts';
 import { minOf } from '../../cluster/electorate.ts';
 import { QUEUE_DROP_BYTES } from '../../node/connection/connection.ts';
 import type { Node } from '../../node/node.ts';
@@ -351,7 +352,7 @@ export class Observer {
       const known = this.#commits.get(replica);
       const before = known?.replacements === replacements ? known.commit : 0;
       const { commit } = replica.core;
-      if (commit < before && commit > 0)
+      if (commit < before && commit > origins.logPosition)
         this.#fail(
           'R5',
           `partition ${replica.id}: the commit index of ${node.address} decreased from ${before} to ${commit}`,

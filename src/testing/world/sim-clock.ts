@@ -4,7 +4,7 @@
  */
 import type { World } from './world.ts';
 
-/** The true Unix time at which every simulation starts: 2026-01-01 00:00 UTC. */
+/** The true Unix time at which a simulation starts by default: 2026-01-01 00:00 UTC. */
 export const WORLD_START_UNIX_MS = 1_767_225_600_000;
 
 /** The monotonic clock and wall clock of a simulated machine. They keep running when a process on the machine dies. */
@@ -32,7 +32,7 @@ export class MachineClock {
    * its offset constant.
    */
   get unixMs(): number {
-    return WORLD_START_UNIX_MS + this.#offsetMs + this.#world.nowMs;
+    return this.#world.startUnixMs + this.#offsetMs + this.#world.nowMs;
   }
 
   /** Moves the wall clock forward by `byMs`, or backward if `byMs` is negative. */

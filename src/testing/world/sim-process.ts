@@ -46,7 +46,7 @@ export class SimProcess {
     this.host = options.host;
     this.number = number;
     const { machine } = options;
-    const startedAtMs = machine.monotonicMs;
+    const startedAtMs = machine.monotonicMs - world.uptimeMs;
     this.clock = { monotonicMs: () => machine.monotonicMs - startedAtMs, unixMs: () => Math.floor(machine.unixMs) };
     this.timers = this.#createTimers(options);
     this.random = simRandom(world.random(`random numbers of ${this.name}`));

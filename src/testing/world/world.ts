@@ -10,6 +10,7 @@
 import { absorb, finish } from '../../base/mix.ts';
 import { Prng } from '../../base/prng.ts';
 import { EventHeap, SimEvent } from './event-heap.ts';
+import { WORLD_START_UNIX_MS } from './sim-clock.ts';
 import type { SimProcess } from './sim-process.ts';
 
 /** The maximum number of events at the same virtual time. Exceeding it is reported as a livelock. */
@@ -25,6 +26,10 @@ const SAMPLE_STEP = 61;
 export interface WorldOptions {
   /** If true, retains the full trace instead of only its most recent lines. */
   readonly trace?: boolean | undefined;
+  /** The reading of each process's monotonic clock when the process starts. The default is 0. */
+  readonly uptimeMs?: number | undefined;
+  /** The true Unix time at which the simulation starts. */
+  readonly startUnixMs?: number | undefined;
 }
 
 /** The failure that ended a simulation run, such as a violated invariant or an uncaught exception. */
@@ -40,6 +45,8 @@ export interface Breach {
 export class World {
   readonly seed: number;
   readonly trace: Trace;
+  readonly uptimeMs: number;
+  readonly startUnixMs: number;
   /** The virtual time since the simulation started, in milliseconds. */
   nowMs = 0;
   /** The number of events that have run so far. */
@@ -57,6 +64,8 @@ export class World {
 
   constructor(seed: number, options: WorldOptions = {}) {
     this.seed = seed;
+    this.uptimeMs = options.uptimeMs ?? 0;
+    this.startUnixMs = options.startUnixMs ?? WORLD_START_UNIX_MS;
     this.#random = new Prng(seed);
     this.trace = new Trace(() => this.nowMs, options.trace ?? false);
   }

@@ -50,6 +50,7 @@ import { mixLastingFaults } from '../sick/mixed-faults.ts';
 import { type SickPlan, sickLoad, sickSettings } from '../sick/plan.ts';
 import { SickRun } from '../sick/sick-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
+import { type Age, drawAge, withOrigins } from '../worlds/age.ts';
 import { mustCatchUp } from '../worlds/catch-up.ts';
 import { applyDrawnSettings, drawCluster, drawRun, fitLoad } from '../worlds/configuration.ts';
 import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
@@ -57,6 +58,7 @@ import { LayoutPromise } from '../worlds/layout-promise.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { ProgressChecks } from './progress-checks.ts';
+import { WantedCheck } from './wanted-check.ts';
 import { Workload } from './workload.ts';
 
 export interface RunOptions {
@@ -173,7 +175,8 @@ const UPLOADS_DROPPED_MS = 40_000;
 const JUDGE_STEPS_MAX = 300_000;
 
 export async function runScenario(options: RunOptions): Promise<RunResult> {
-  return new Scenario(options).run();
+  const scenario = new Scenario(options);
+  return scenario.age === null ? scenario.run() : withOrigins(scenario.age.origins, () => scenario.run());
 }
 
 /** Returns the faults that a run with these options would inject, without running the simulation. */
@@ -191,6 +194,7 @@ class Scenario {
   readonly #world: World;
   /** The choices of the seed's world, or null if the seed is below `FIRST_WORLD_SEED`. */
   readonly #draws: Draws | null;
+  readonly age: Age | null;
   readonly #cluster: SimCluster;
   readonly #load: Workload;
   readonly #observer: Observer;
@@ -211,8 +215,9 @@ class Scenario {
   #figures: readonly string[] = [];
 
   constructor(given: RunOptions) {
-    this.#world = new World(given.seed, { trace: given.trace });
     this.#draws = given.seed < FIRST_WORLD_SEED ? null : new Draws(given.seed, given.set);
+    this.age = this.#draws && drawAge(this.#draws);
+    this.#world = new World(given.seed, { trace: given.trace, ...this.age?.clocks });
     const options = this.#draws !== null && given.drawsRun ? drawRun(this.#draws, given) : given;
     this.#seconds = options.seconds ?? SECONDS;
     this.#drill = options.drill === undefined ? null : DRILLS[options.drill];
@@ -377,6 +382,7 @@ class Scenario {
     await this.#settle();
     await this.#coordination?.finish();
     await this.#progress.mustTakeWrites();
+    if (this.#draws !== null) await new WantedCheck(this.#load).mustNotifyHolder();
     await world.run(1000);
     this.#observer.compareStates();
     this.#checkHistory();

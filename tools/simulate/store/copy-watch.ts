@@ -3,6 +3,7 @@
  * lag too far behind (S10), and in write-through mode must contain every change that a client has seen (S11, S12).
  */
 
+import { origins } from '../../../src/base/origins.ts';
 import { compareRevisions, type Revision, revisionText } from '../../../src/base/revision.ts';
 import { memberOf } from '../../../src/cluster/electorate.ts';
 import type { BatchPart } from '../../../src/durable/store-port.ts';
@@ -50,7 +51,8 @@ export class CopyWatch extends RunPart<RunContext> {
   ): ReturnType<StoreEvents['writing']> {
     const { replicas, primaries, clusterMap } = node.context;
     const replica = replicas[partition];
-    if (!replica?.applied) return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
+    if (!replica || replica.applied === origins.logPosition)
+      return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
     const fail = (rule: string, text: string): void =>
       this.world.fail(rule, `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`);
     const { appliedEpoch: epoch, appliedOperation: operation } = replica.state;

@@ -6,6 +6,7 @@
  */
 
 import { largestOf } from '../../../src/base/arrays.ts';
+import { origins } from '../../../src/base/origins.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
 import type { Watermark } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
@@ -106,7 +107,8 @@ export class LoadWatch extends RunPart<RunContext> {
       const { ephemeralCount } = state.keys;
       apply(log, position);
       if (!node.context.primaries[partition] || node.dataPlane.durability.orderlyStop.isFinishing) return;
-      if (position === 0) this.loaded(node, partition, null, node.dataPlane.partitions.entry(partition).firstEpoch);
+      if (position === origins.logPosition)
+        this.loaded(node, partition, null, node.dataPlane.partitions.entry(partition).firstEpoch);
       if (state.keys.notes?.lastChange !== position + 1) return;
       const kind = log.kind(position);
       const endsEphemeralKey =
