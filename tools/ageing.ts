@@ -4,10 +4,11 @@ import { OPERATIONS_PER_EPOCH_MAX } from '../src/replication/primary.ts';
 
 export type Counter = keyof typeof origins;
 export type Origins = Partial<Record<Counter, number>>;
+export type Limits = Readonly<Record<string, number>>;
 
 interface Ageing {
   /** The values at which the counter changes its sign, wraps around or outgrows a field, by name. */
-  readonly limits: Readonly<Record<string, number>>;
+  readonly limits: Limits;
   /** About how far the counter advances in a few seconds of a run. */
   readonly step: number;
 }
@@ -40,20 +41,20 @@ export function originBelow(counter: Counter, limit: number, steps: number): num
 }
 
 /** The limits of a monotonic clock, in milliseconds. The LRU order counts in centiseconds, heartbeats in microseconds. */
-export const UPTIMES_MS = {
+export const UPTIMES_MS: Limits = {
   '2^31ms': 2 ** 31,
   '2^32ms': 2 ** 32,
   '2^31cs': 2 ** 31 * 10,
   '2^32cs': 2 ** 32 * 10,
   '2^48us': Math.ceil(2 ** 48 / 1000),
-} as const;
+};
 
 /** The limits of a wall clock, from which epochs and the partitions' clocks start, in Unix milliseconds. */
-export const DATES_MS = {
+export const DATES_MS: Limits = {
   '2^31s': 2 ** 31 * 1000,
   // The low 32 bits of a time wrap around, or change their sign.
   '2^41ms': 2 ** 41,
   '2^41+2^31ms': 2 ** 41 + 2 ** 31,
   // The last year in which epochs follow the clock.
   '2097': Date.UTC(2097),
-} as const;
+};

@@ -89,10 +89,15 @@ export function writeU32(target: Uint8Array, at: number, value: number): void {
   target[at + 3] = value;
 }
 
-/** Writes an integer from 0 to 2⁴⁸ − 1 in big-endian order. */
+/** Writes the low 48 bits of a non-negative integer in big-endian order. */
 export function writeU48(target: Uint8Array, at: number, value: number): void {
   writeU16(target, at, Math.floor(value / TWO_TO_32));
   writeU32(target, at + 2, value);
+}
+
+/** Restores a counter from a field that wraps around at `range`: returns the matching value that is closest to `near`. */
+export function unwrap(field: number, range: number, near: number): number {
+  return field + Math.round((near - field) / range) * range;
 }
 
 /** Returns true if the `length` bytes at `a[aStart]` equal those at `b[bStart]`. */

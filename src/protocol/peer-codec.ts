@@ -74,7 +74,7 @@
  *          Reports how long the sender's main thread has been blocked. Another thread sends it on the liveness
  *          link. A report is valid for 300 ms and is repeated while the stall lasts.
  */
-import { readI32, readU32, readU48 } from '../base/bytes.ts';
+import { readI32, readU32, readU48, unwrap } from '../base/bytes.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { INCARNATION_BYTES } from './hello-codec.ts';
 import { STLL } from './opcode.ts';
@@ -202,4 +202,13 @@ export function readStall(bytes: Uint8Array, start: number, end: number): Stall 
 /** Returns whether the 8 bytes at `bytes[at]` equal `incarnation`. */
 export function sameIncarnation(bytes: Uint8Array, at: number, incarnation: Uint8Array): boolean {
   return readI32(bytes, at) === readI32(incarnation, 0) && readI32(bytes, at + 4) === readI32(incarnation, 4);
+}
+
+/**
+ * Reads a field of a heartbeat that returns a reading of this node's clock, in microseconds, or 0 if there is none. The
+ * field wraps around after 8.9 years.
+ */
+export function readOwnTime(bytes: Uint8Array, at: number, nowMs: number): number {
+  const field = readU48(bytes, at);
+  return field === 0 ? 0 : Math.max(field, unwrap(field, 2 ** 48, nowMs * 1000));
 }

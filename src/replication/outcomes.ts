@@ -12,7 +12,7 @@
 import { Arena, BLOCK_BYTES_MAX, blockBytes } from '../base/arena.ts';
 import { assert } from '../base/assert.ts';
 import type { ByteWriter } from '../base/byte-writer.ts';
-import { copyBytes, readI32, readU32, writeU32 } from '../base/bytes.ts';
+import { copyBytes, readI32, readU32, unwrap, writeU32 } from '../base/bytes.ts';
 
 export const RecordStatus = {
   /** No request with this sequence number has been seen. */
@@ -227,12 +227,9 @@ export class Outcomes {
     writer.bytes(this.#arena.chunk(block), this.#arena.offset(block), this.#arena.offset(block) + length);
   }
 
-  /**
-   * Returns the low 32 bits of a pending request's log position. This suffices because the log never retains more than
-   * 2^31 entries.
-   */
-  pendingPosition(slot: number, sequence: number): number {
-    return this.operation(slot, sequence);
+  /** Returns a pending request's position in a log that ends at `next`. The record has only its low 32 bits. */
+  pendingPosition(slot: number, sequence: number, next: number): number {
+    return unwrap(this.operation(slot, sequence), 2 ** 32, next);
   }
 
   /**

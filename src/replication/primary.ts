@@ -17,8 +17,14 @@ import { EntryKind } from './entry-kind.ts';
 import { Follower, FollowerState } from './follower.ts';
 import type { Replica } from './replica.ts';
 
-/** The maximum number of log entries per epoch, so that an operation number always fits a signed 32-bit integer. */
-export const OPERATIONS_PER_EPOCH_MAX: number = 2 ** 31 - 1;
+/** The highest operation number, which must fit a signed 32-bit integer. */
+const OPERATION_MAX = 2 ** 31 - 1;
+
+/**
+ * The number of log entries after which an epoch accepts no new work. The remaining operation numbers let a step that
+ * appends many entries, such as ending all overdue lock waits, finish.
+ */
+export const OPERATIONS_PER_EPOCH_MAX: number = 2 ** 31 - 2 ** 24;
 
 /** The primary requests a new epoch when only this many operation numbers remain. */
 const SPARE_OPERATIONS = 2 ** 24;
@@ -84,7 +90,7 @@ export class Primary {
     return this.replica.commit > this.barrier;
   }
 
-  /** True if the epoch's operation numbers are used up, so that no entry can be appended until a new epoch starts. */
+  /** True if the epoch's operation numbers are used up, so that new work must wait for the next epoch. */
   get exhausted(): boolean {
     return this.replica.log.next - this.barrier >= this.#operationsMax;
   }
@@ -98,7 +104,7 @@ export class Primary {
   /** Appends an entry to the log and returns its position. */
   append(kind: number, timeMs: number, source: Uint8Array, start: number, end: number): number {
     assert(this.serving, 'cannot append before the first entry of the epoch is committed (R11)');
-    assert(!this.exhausted, 'the operation numbers of this epoch are exhausted');
+    assert(this.replica.log.next - this.barrier < OPERATION_MAX, 'the operation numbers of this epoch are exhausted');
     return this.#append(kind, timeMs, source, start, end);
   }
 

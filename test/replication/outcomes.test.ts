@@ -51,7 +51,7 @@ test('R22: the cache that detects retries reports a request as pending from when
   const outcomes = newOutcomes();
   outcomes.markPending(SLOT, 5, 1234);
   t.is(outcomes.status(SLOT, 5), pending);
-  t.is(outcomes.pendingPosition(SLOT, 5), 1234);
+  t.is(outcomes.pendingPosition(SLOT, 5, 1300), 1234);
   record(outcomes, 5, 0, granted);
   t.is(outcomes.status(SLOT, 5), granted);
 });

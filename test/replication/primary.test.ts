@@ -311,6 +311,9 @@ test('a primary requests a new epoch before its per-epoch entry counter runs out
   }
   t.deepEqual(tiring, [false, true, true, true, true]);
   t.deepEqual(primary.replica.last, { epoch: 5, operation: 6 });
+  primary.replica.log.startAt(2 ** 31 - 2);
+  append(primary);
+  t.deepEqual(primary.replica.last, { epoch: 5, operation: 2 ** 31 - 1 });
   t.throws(() => append(primary), { name: 'AssertionError' });
 });
 

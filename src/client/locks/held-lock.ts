@@ -302,7 +302,8 @@ export class LockDeadlines {
     }
     while (this.#heap.size > 0 && !this.#locks.has(this.#heap.peekId())) this.#heap.pop();
     if (atMs === Number.POSITIVE_INFINITY) return;
-    this.#lastId = (this.#lastId + 1) % IDS;
+    do this.#lastId = (this.#lastId + 1) % IDS;
+    while (this.#locks.has(this.#lastId));
     this.#entries.set(held, { id: this.#lastId, atMs });
     this.#locks.set(this.#lastId, held);
     this.#heap.push(atMs, this.#lastId);

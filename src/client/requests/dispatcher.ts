@@ -6,7 +6,7 @@
  *                  ▲                                  │
  *                  └──────────── Waiting ◄──────── Retries
  */
-import { readBigU64, readU16, readU32 } from '../../base/bytes.ts';
+import { readBigU64, readI32, readU16 } from '../../base/bytes.ts';
 import { LOCK_MODES } from '../../base/lock-mode.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -242,7 +242,7 @@ export class Dispatcher implements LinkOwner {
     if (mode >= LOCK_MODES) return;
     const token = readBigU64(bytes, start + codec.WANTED_TOKEN);
     const hasSequence = end - start >= codec.WANTED_SEQUENCE + 4;
-    const sequence = hasSequence ? readU32(bytes, start + codec.WANTED_SEQUENCE) : NO_SEQUENCE;
+    const sequence = hasSequence ? readI32(bytes, start + codec.WANTED_SEQUENCE) : NO_SEQUENCE;
     this.#events.lockWanted(readU16(bytes, start + codec.WANTED_PARTITION), token, sequence, mode);
   }
 

@@ -170,9 +170,10 @@ export class Replies {
    * of retained outcomes from advancing, and block the session's later writes (R22).
    */
   #onQueued(operation: Operation): void {
+    // When a retry is queued again, its sequence number may be so old that it looks like a future one.
+    if (!operation.queued) this.#parts.session.at(operation.partition).acknowledge(operation.sequence);
     operation.queued = true;
     operation.deadlineMs = operation.queuedUntilMs;
-    this.#parts.session.at(operation.partition).acknowledge(operation.sequence);
     operation.progress?.onQueued?.();
   }
 

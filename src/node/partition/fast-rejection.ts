@@ -19,6 +19,7 @@ import {
   WRITE_FLAGS,
   WRITE_KEY,
   WRITE_OPERATION,
+  WRITE_SEQUENCE,
   WRITE_SPAN,
   WriteFlag,
 } from '../../protocol/write.ts';
@@ -30,11 +31,18 @@ import type { PartitionPrimary } from './partition-primary.ts';
 const MORE_THAN_REVISION: number = WriteFlag.uploaded | WriteFlag.fenced;
 
 /**
+ * The most consecutive requests of a session that get no log entry. Only an entry advances the session's window, and a
+ * request that is 2^31 ahead of the window would count as an old one (R22).
+ */
+const UNLOGGED_MAX = 2 ** 20;
+
+/**
  * Rejects the request in `bytes[start, end)` without a log entry if it is certain to fail. Returns true if it did so.
  */
 export function rejectWithoutEntry(
   { state, lease }: PartitionPrimary,
   kind: number,
+  attachment: number,
   to: ReplyTarget,
   messageId: number,
   bytes: Uint8Array,
@@ -45,6 +53,8 @@ export function rejectWithoutEntry(
   const keyEnd = keyEndOf(bytes, start);
   const flags = bytes[start + WRITE_FLAGS] as number;
   if ((flags & WriteFlag.onlyAttempt) === 0) return false;
+  const unlogged = readI32(bytes, start + WRITE_SEQUENCE) - state.attachments.outcomes.lowestUnanswered(attachment);
+  if ((unlogged | 0) > UNLOGGED_MAX) return false;
   if (kind === WriteKind.acquire) {
     if (readU48(bytes, start + WRITE_SPAN) > 0 || converts(bytes, start)) return false;
     if (lockFlagsOf(bytes, keyEnd, end) > 0 && !skipsGrace(bytes, keyEnd, end)) return false;

@@ -321,6 +321,11 @@ export class PartitionPrimary {
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const built = kind === WriteKind.atomic ? patchedBytesIn(bytes, keyEndOf(bytes, start), end) : 0;
     const rejection = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, built, bytes, start, end);
+    if (rejection !== null && kind === WriteKind.acquire && isBeyondWindow(sequence, lowestUnanswered)) {
+      // The request has waited while its session made 2^31 other writes, so its retry only seems to be ahead.
+      this.#retries.joinWait(kind, attachment, sequence, to, messageId, bytes, start);
+      return false;
+    }
     if (rejection === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
     if (paced !== undefined && isEarly && rejection === null) this.#paced.add(kind, attachment, bytes, start);
     if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection));
@@ -328,7 +333,7 @@ export class PartitionPrimary {
     if (!this.expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
-    if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, to, messageId, bytes, start, end))
+    if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, attachment, to, messageId, bytes, start, end))
       return false;
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);

@@ -47,21 +47,21 @@ export class Retries {
   ): boolean {
     const { outcomes } = this.#partition.state.attachments;
     if (outcomes.isAnswered(attachment, sequence)) {
-      this.#joinWait(kind, attachment, sequence, to, messageId, bytes, start);
+      this.joinWait(kind, attachment, sequence, to, messageId, bytes, start);
       return true;
     }
     const status = outcomes.status(attachment, sequence);
     if (status === RecordStatus.none) return false;
     if (status === RecordStatus.pending) {
       const { log } = this.#partition;
-      const position = outcomes.pendingPosition(attachment, sequence);
+      const position = outcomes.pendingPosition(attachment, sequence, log.next);
       this.#displace(log.owner(position) as ReplyTarget | null, log.tag(position), to);
       log.setOwner(position, to, messageId);
     } else if (
       status === RecordStatus.queued ||
       (status === RecordStatus.granted && this.#isHeld(attachment, sequence))
     ) {
-      this.#joinWait(kind, attachment, sequence, to, messageId, bytes, start);
+      this.joinWait(kind, attachment, sequence, to, messageId, bytes, start);
     } else replyRecord(kind, outcomes, attachment, sequence, status, to, messageId);
     return true;
   }
@@ -103,7 +103,7 @@ export class Retries {
    * Handles a retry whose recorded outcome is gone or may be out of date. A lock request can outlive its record, so it
    * is looked up among the waiters and then among the holders. Any other write fails with KV_AMBIGUOUS.
    */
-  #joinWait(
+  joinWait(
     kind: number,
     attachment: number,
     sequence: number,

@@ -3,7 +3,7 @@
  * its peers (H27). A new commander can therefore judge the members as soon as it has their heartbeats.
  */
 import { ByteReader } from '../../base/byte-reader.ts';
-import { copyBytes, readU16, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
+import { copyBytes, readU16, writeU16, writeU32 } from '../../base/bytes.ts';
 import { ALWAYS, type HealthReport, type LinkFault } from '../../cluster/blame.ts';
 import { LARGE_SHARE } from '../../cluster/large-partitions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
@@ -164,7 +164,8 @@ export class HealthReports {
     const after = start + codec.HEALTH_LINKS + count * codec.LINK_BYTES;
     if (after > end || count > codec.LINKS_MAX) return false;
     const { nowMs } = this.#context;
-    peer.roundTrips.onHeartbeat(sent, readU48(bytes, start), bytes[start + codec.HEALTH_BUSY] as number, nowMs);
+    const probe = codec.readOwnTime(bytes, start, nowMs);
+    peer.roundTrips.onHeartbeat(sent, probe, bytes[start + codec.HEALTH_BUSY] as number, nowMs);
     if (!this.#received.has(peer)) this.#received.set(peer, new Report());
     const report = this.#received.get(peer) as Report;
     // An idle commander would evaluate a new fault up to a second later.

@@ -73,7 +73,8 @@ export class HandOvers {
     const partition = this.#context.primaries[id] ?? null;
     if (partition === null) return 'this node is not the primary of the partition';
     if (this.#active.has(id)) return 'a hand-over of the partition is already in progress';
-    if (!partition.writable) return partition.blockingReason();
+    // An epoch whose operation numbers are used up accepts no writes, and only a hand-over ends it.
+    if (!partition.serving || partition.closedFor !== null) return partition.blockingReason();
     if (this.#inSync.isProposing(id)) return 'the in-sync set of the partition is currently changing';
     const isSelf = to === this.#context.members.self;
     const follower = partition.primary.follower(to);

@@ -257,7 +257,7 @@ export class PeerHandler implements FrameHandler {
     peer.receivedOptional = (flags & codec.BeatFlag.optional) !== 0;
     const version = readU32(buffer, bodyStart + codec.BEAT_VERSION);
     const sent = readU48(buffer, bodyStart + codec.BEAT_SENT);
-    const echo = readU48(buffer, bodyStart + codec.BEAT_ECHO);
+    const echo = codec.readOwnTime(buffer, bodyStart + codec.BEAT_ECHO, this.#context.nowMs);
     const healthAt = bodyStart + codec.BEAT_BYTES + codec.BEAT_CAPACITY_BYTES;
     const capacity = healthAt <= bodyEnd ? readU48(buffer, bodyStart + codec.BEAT_BYTES) : codec.CAPACITY_UNLIMITED;
     peer.capacityBytes = capacity < codec.CAPACITY_UNLIMITED ? capacity : Number.POSITIVE_INFINITY;

@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { origins } from '../../../src/base/origins.ts';
 import type { WorldOptions } from '../../../src/testing/world/world.ts';
-import { COUNTERS, type Counter, DATES_MS, type Origins, originBelow, UPTIMES_MS } from '../../ageing.ts';
+import { COUNTERS, type Counter, DATES_MS, type Limits, type Origins, originBelow, UPTIMES_MS } from '../../ageing.ts';
 import type { Draws } from './draws.ts';
 
 /** A clock starts this long before its limit for each step of the margin. */
@@ -15,9 +15,9 @@ export interface Age {
 
 export function drawAge(draws: Draws): Age {
   const steps = draws.pick('age-margin', [1, 4, 16]);
-  const drawLimit = (name: string, limits: Readonly<Record<string, number>>): number | undefined =>
+  const drawLimit = (name: string, limits: Limits): number | undefined =>
     limits[draws.pick(`age-${name}`, ['young', ...Object.keys(limits)])];
-  const drawClock = (name: string, limits: Readonly<Record<string, number>>): number | undefined => {
+  const drawClock = (name: string, limits: Limits): number | undefined => {
     const limitMs = drawLimit(name, limits);
     return limitMs === undefined ? undefined : limitMs - steps * CLOCK_STEP_MS;
   };
