@@ -174,7 +174,8 @@ export class Outcomes {
     return ((sequence - this.lowestUnanswered(slot)) | 0) < 0;
   }
 
-  #isOutside(slot: number, sequence: number): boolean {
+  /** Returns true if the session's window has no room for an outcome of `sequence`, because it is too old or too new. */
+  isOutside(slot: number, sequence: number): boolean {
     const ahead = (sequence - this.lowestUnanswered(slot)) | 0;
     return ahead < 0 || ahead >= RECORDS_MAX;
   }
@@ -268,7 +269,7 @@ export class Outcomes {
    * Marks request `sequence` as pending at log position `position`. Does nothing if it is outside the session's window.
    */
   markPending(slot: number, sequence: number, position: number): void {
-    if (this.#isOutside(slot, sequence)) return;
+    if (this.isOutside(slot, sequence)) return;
     this.#extendWindow(slot, sequence);
     this.#bytes[this.#at] = RecordStatus.pending;
     writeU32(this.#bytes, this.#at + OPERATION, position);
@@ -289,7 +290,7 @@ export class Outcomes {
     payloadLow: number,
   ): void {
     this.advance(slot, lowestUnanswered);
-    if (this.#isOutside(slot, sequence)) return;
+    if (this.isOutside(slot, sequence)) return;
     if (this.#replyBytes > 0) this.#freeReplies(slot, sequence, 1);
     this.#extendWindow(slot, sequence);
     const bytes = this.#bytes;
@@ -311,7 +312,7 @@ export class Outcomes {
     end: number,
   ): boolean {
     this.advance(slot, lowestUnanswered);
-    if (this.#isOutside(slot, sequence)) return false;
+    if (this.isOutside(slot, sequence)) return false;
     const block = this.#arena.allocate(end - start);
     copyBytes(reply, start, end, this.#arena.chunk(block), this.#arena.offset(block));
     this.record(slot, sequence, lowestUnanswered, RecordStatus.read, 0, 0, end - start, block);

@@ -99,6 +99,9 @@ export class LockBreaks {
     const { requests } = state.locks;
     const attachment = state.attachments.atSlot(requests.attachment(held));
     const body = attachment === null ? endOfDelay(state.locks, held, by) : breakOf(attachment, sequence, named, by);
+    // The flag replaces the grant's recorded outcome. For a very old grant, it would move the session's window instead.
+    if (attachment !== null && !state.attachments.outcomes.isOutside(attachment.slot, sequence))
+      body[layout.CANCEL_RELEASE] = 1;
     const kind = attachment === null ? EntryKind.endDelay : EntryKind.cancel;
     return primary.append(kind, this.#partition.logTimeMs(), body, 0, body.length);
   }
@@ -163,7 +166,6 @@ function breakOf({ epoch, operation }: Attachment, sequence: number, named: Conv
   writeU32(body, 0, epoch);
   writeU32(body, 4, operation);
   writeU32(body, layout.CANCEL_SEQUENCE, sequence);
-  body[layout.CANCEL_RELEASE] = 1;
   body[layout.CANCEL_BROKEN] = 1;
   writeU32(body, layout.CANCEL_TOKEN, named.epoch);
   writeU32(body, layout.CANCEL_TOKEN + 4, named.operation);

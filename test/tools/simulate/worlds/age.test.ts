@@ -1,0 +1,81 @@
+/** The ageing of simulated clusters, and how nodes and clients behave at the limits that it reaches. */
+import test, { type ExecutionContext } from 'ava';
+import { origins } from '../../../../src/base/origins.ts';
+import { defaultSettings } from '../../../../src/node/settings.ts';
+import { OPERATIONS_PER_EPOCH_MAX } from '../../../../src/replication/primary.ts';
+import { SimCluster } from '../../../../src/testing/cluster/sim-cluster.ts';
+import { clusterSettings } from '../../../../src/testing/cluster/swarm.ts';
+import { World, type WorldOptions } from '../../../../src/testing/world/world.ts';
+import { drawAge, withOrigins } from '../../../../tools/simulate/worlds/age.ts';
+import { Draws } from '../../../../tools/simulate/worlds/draws.ts';
+
+/** Starts two nodes with one partition. */
+async function start(t: ExecutionContext, clocks: WorldOptions = {}): Promise<SimCluster> {
+  const world = new World(1, clocks);
+  const fixed = { nodes: 2, partitions: 1, replicas: 2, clusterMap: defaultSettings, isCareful: false, expect: 0 };
+  const cluster = new SimCluster(
+    world,
+    { ...clusterSettings(world.random('cluster')), ...fixed },
+    { started: () => undefined, ended: () => undefined, nodeError: (_, event) => t.fail(event) },
+  );
+  cluster.startAll();
+  t.true(await world.run(30_000, () => cluster.serving));
+  return cluster;
+}
+
+async function settle<T>({ world }: SimCluster, promise: Promise<T>): Promise<T> {
+  let isSettled = false;
+  void Promise.allSettled([promise]).then(() => {
+    isSettled = true;
+  });
+  if (!(await world.run(30_000, () => isSettled))) throw new Error(world.breach?.text ?? 'the call did not settle');
+  return promise;
+}
+
+test('a world starts its counters and clocks below the limits that it draws', (t) => {
+  const fixed = { 'age-margin': '4', 'age-log-position': '2^32', 'age-sequence': 'young', 'age-date': '2^31s' };
+  t.like(drawAge(new Draws(1, fixed)), {
+    origins: { logPosition: 2 ** 32 - 40, sequence: undefined },
+    clocks: { startUnixMs: Date.parse('2038-01-19T03:14:00Z') },
+  });
+});
+
+test('simulations that start together do not see the origins of each other, even if one throws', async (t) => {
+  const read = (): Promise<number[]> => new World(1).run(1).then(() => [origins.flow, origins.loan]);
+  const failing = t.throwsAsync(withOrigins({ flow: 9 }, () => Promise.reject(new Error('failed'))));
+  const seen = await Promise.all([withOrigins({ flow: 7 }, read), read(), withOrigins({ loan: 8 }, read)]);
+  await failing;
+  t.is(seen.join(' '), '7,0 0,0 0,8');
+});
+
+for (const sequence of [2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1]) {
+  test(`L7: a lock that was requested with sequence number ${sequence} emits wanted`, (t) =>
+    withOrigins({ sequence: sequence | 0 }, async () => {
+      const cluster = await start(t);
+      const held = await settle(cluster, cluster.addClient().client.lock('l'));
+      t.is(held.grant.sequence >>> 0, sequence);
+      held.on('wanted', () => void held.release());
+      t.true((await settle(cluster, cluster.addClient().client.lock('l', { waitMs: 2000 }))).held);
+    }));
+}
+
+test('a partition whose operation numbers are used up continues in the next epoch', (t) =>
+  withOrigins({ usedOperations: OPERATIONS_PER_EPOCH_MAX - 8 }, async () => {
+    const cluster = await start(t);
+    const { client } = cluster.addClient();
+    const puts = Array.from({ length: 20 }, (_, key) => client.put(`${key}`, 'v'));
+    const revisions = await settle(cluster, Promise.all(puts));
+    t.is(new Set(revisions.map((revision) => revision >> 32n)).size, 2);
+  }));
+
+test('R12: nodes renew their leases and measure their links after 2^48 microseconds of uptime', async (t) => {
+  const cluster = await start(t, { uptimeMs: 2 ** 48 / 1000 - 1000 });
+  await cluster.world.run(4000);
+  const links = cluster.seats.flatMap(({ node }) =>
+    node?.context.peers.map(({ lease, roundTrips }) => ({
+      hasLease: lease.untilMs > node.context.nowMs,
+      isMeasured: roundTrips.sampledAtMs > node.context.nowMs - 500 && roundTrips.typicalMs < 100,
+    })),
+  );
+  t.deepEqual(links, new Array(2).fill({ hasLease: true, isMeasured: true }));
+});
