@@ -10,9 +10,10 @@ import { stripVTControlCharacters } from 'node:util';
 import { root } from './cluster/checkout.ts';
 import { BATCH_MARK, type Group, planRounds } from './test/groups.ts';
 import { precompile } from './test/precompile.ts';
-import { runScript } from './test/run-script.ts';
+import { saveResult } from './test/results.ts';
+import { interruptionSignal, runScript } from './test/run-script.ts';
 import { selectTests } from './test/selection.ts';
-import { describeSkips, findSkips, skippedTitle } from './test/skips.ts';
+import { describeSkips, findSkips, skipFailures, skippedTitle } from './test/skips.ts';
 import { describeSlowest, measuredTimes, recordedTimes, saveTimes } from './test/times.ts';
 import { ownThreadDetector, realTimeDetector } from './test/traits.ts';
 
@@ -29,7 +30,7 @@ const selection = await selectTests(process.argv.slice(2)).catch((error: Error) 
   console.error(error.message);
   process.exit(2);
 });
-const { isSlow, hasChecks, files, skipped } = selection ?? process.exit(0);
+const { isSlow, hasChecks, hasTests, files, skipped, resultLog } = selection ?? process.exit(0);
 
 // On macOS, the temporary directory is behind a symbolic link, and tests compare its paths with resolved ones.
 process.env.TMPDIR = realpathSync(tmpdir());
@@ -38,10 +39,8 @@ process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRet
 process.env.NODE_COMPILE_CACHE = join(folder, 'compiled');
 process.env.TEST_RUN_FOLDER = folder;
 process.env.TEST_BUILT_CHECKOUT = root;
-const interruption = new AbortController();
-for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => interruption.abort(name));
-const { signal } = interruption;
-const compiled = precompile(root, files);
+const signal = interruptionSignal();
+const compiled = hasTests ? precompile(root, files) : null;
 
 const checks = [
   scriptStage('Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'),
@@ -53,8 +52,8 @@ const stages: Stage[] = [
   // The build comes first, because knip reads .dist/, and no test may rebuild it while another reads it.
   scriptStage('Build', 'tools/build.ts'),
   ...(hasChecks ? checks : []),
-  [isSlow ? 'Slow tests (ava)' : 'Tests (ava)', runTests],
 ];
+if (hasTests) stages.push([isSlow ? 'Slow tests (ava)' : 'Tests (ava)', runTests]);
 
 for (const [index, [title, run]] of stages.entries()) {
   console.log(`\n── ${index + 1}/${stages.length}: ${title} ──\n`);
@@ -87,6 +86,8 @@ async function runTests(): Promise<number> {
     needsOwnThread: ownThreadDetector(root),
   };
   for (const { title, missing } of skipped) console.log(`  - [skip] ${skippedTitle(title, missing)}`);
+  if (resultLog !== null)
+    for (const skip of skipped) saveResult(resultLog, { name: skip.title, passed: 0, failures: skipFailures([skip]) });
   const runs: Promise<GroupResult>[] = [];
   for (const groups of planRounds(files, facts)) {
     const started = groups.map(runGroup);
@@ -125,7 +126,7 @@ async function runGroup(group: Group): Promise<GroupResult> {
     (isReport ? report : progress).push(line);
     if (!isReport) console.log(line);
   };
-  const env = { TEST_GROUP: JSON.stringify(group) };
+  const env = { TEST_GROUP: JSON.stringify({ ...group, resultLog }) };
   const exitCode = await runScript(AVA, { signal, onLine, env, nice: group.nice });
   const seconds = Math.round((performance.now() - startMs) / 1000);
   return {

@@ -1,4 +1,4 @@
-# Runs the project's own scripts on Debian. actionlint accepts this workflow, but it has never run on GitHub.
+# Runs the project's own scripts on Debian. This workflow has never run on GitHub.
 name: CI
 
 on:
@@ -6,6 +6,7 @@ on:
     branches: [main]
   pull_request:
   schedule:
+    - cron: '17 1 * * *'
     - cron: '17 3 * * 0'
   workflow_dispatch:
 
@@ -17,24 +18,15 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
+  # The nightly and manual runs include all checks.
   test:
-    name: ${{ matrix.command }}
+    if: github.event.schedule != '17 3 * * 0'
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 180
     # Some tests create network and mount namespaces, and some need an init process that reaps orphans.
     container:
       image: buildpack-deps:bookworm-scm
       options: --init --privileged
-    strategy:
-      fail-fast: false
-      matrix:
-        command:
-          - npm test
-          - npm run test:slow -- --shard 1/4
-          - npm run test:slow -- --shard 2/4
-          - npm run test:slow -- --shard 3/4
-          - npm run test:slow -- --shard 4/4
-          - npx node tools/smoke.ts
     steps:
       # The upgrade tests need the commits of earlier releases.
       - uses: actions/checkout@v5
@@ -42,11 +34,11 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: git config --system --add safe.directory '*' && .ci/run --install-only
-      - run: ${{ matrix.command }}
+      - run: git config --system --add safe.directory '*'
+      - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
 
   weekly:
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    if: github.event.schedule == '17 3 * * 0' || github.event_name == 'workflow_dispatch'
     name: ${{ matrix.command }}
     runs-on: ubuntu-24.04
     timeout-minutes: 240

@@ -26,7 +26,8 @@ export class FileNode {
 
   constructor() {
     test.after.always(async () => {
-      await Promise.all(this.#clients.map((client) => client.close()));
+      // `close` would wait its long timeout for callbacks that a test has left running.
+      await Promise.all(this.#clients.map((client) => client.destroy()));
       await (await this.#starting)?.close();
     });
   }

@@ -57,7 +57,7 @@ test.serial('two releases in a row are each tagged, packaged and recorded with t
 
 test.serial('a release that fails leaves no commit, tag or package', (t) => {
   const { path, git, options } = repository(t, 1);
-  t.throws(() => release(path, options), { message: /'\.ci\/run' failed/ });
+  t.throws(() => release(path, options), { message: /'\.ci\/run --full' failed/ });
   for (const next of ['0.0.1', 'soon'])
     t.throws(() => release(path, { ...options, next }), { message: /cannot be the next version/ });
   t.deepEqual([git('log', '--format=%s'), git('tag'), git('status', '--porcelain', '--ignored')], ['Start', '', '']);

@@ -46,7 +46,7 @@ export function release(root: string, options: ReleaseOptions): string {
   const maintainer = options.maintainer === null ? [] : ['--maintainer', options.maintainer];
   run(clone, 'npm', 'run', 'package', '--', '--out', packages, ...maintainer);
   run(clone, 'npm', 'pack', '--loglevel=warn', '--pack-destination', packages);
-  if (!options.tested) run(root, '.ci/run');
+  if (!options.tested) run(root, '.ci/run', '--full');
 
   cpSync(packages, options.out, { recursive: true });
   git(clone, 'checkout', last);

@@ -14,7 +14,7 @@ await runTool(
       out: text('output directory', '.cache/release'),
       next: text('the version after this release, instead of the next minor version', null),
       maintainer: text("the maintainer of the Debian package, as 'NAME <USER@HOST>'", null),
-      tested: flag('skip .ci/run, because it has passed on this commit'),
+      tested: flag('skip .ci/run --full, because it has passed on this commit'),
     },
   },
   async (options) => {

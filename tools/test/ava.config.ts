@@ -1,38 +1,29 @@
 /** Configures ava for the group of files that tools/test.ts passes in `TEST_GROUP`. `npx ava` uses package.json. */
 import { relative } from 'node:path';
-import type { ObservedRun } from 'ava/internal';
-import { BATCH_MARK, type Group } from './groups.ts';
+import type { Group } from './groups.ts';
+import { type AvaEvent, ThreadObserver } from './observer.ts';
+import { saveResult } from './results.ts';
 
 /** The time that a test file has to exit. It is shorter than every group's idle limit. */
 const EXIT_LIMIT_MS = 150_000;
 
-const { batches, concurrency, idleLimit }: Group = JSON.parse(process.env.TEST_GROUP as string);
+const group: Group & { resultLog: string | null } = JSON.parse(process.env.TEST_GROUP as string);
+const { batches, serialFiles, concurrency, idleLimit, resultLog } = group;
 // The list is long, and the tests' processes would inherit it.
 delete process.env.TEST_GROUP;
 
-/**
- * Prints the details of each failed test immediately, because ava prints them only after the last file. If the run is
- * stopped, it names the files that have not ended.
- */
-async function printFailures({ events }: ObservedRun): Promise<void> {
-  const running = new Set<string>();
+const threads = new Map(batches.map((batch) => [batch[0], new ThreadObserver(batch)]));
+
+/** Saves the result of each file that ends. If the run is stopped, it names the files that have not ended. */
+async function observeRun({ events }: { events: AsyncIterable<AvaEvent> }): Promise<void> {
   process.once('SIGTERM', () => {
-    for (const file of running) console.log(`  ✘ ${relative('.', file)} had not ended when the run was stopped`);
+    for (const [file, { isRunning }] of threads)
+      if (isRunning) console.log(`  ✘ ${file} had not ended when the run was stopped`);
     process.kill(process.pid, 'SIGTERM');
   });
   for await (const event of events) {
-    if (event.type === 'selected-test') running.add(event.testFile);
-    // ava's types omit the file of a failed worker.
-    if (/^worker-(finished|failed)$/.test(event.type)) running.delete((event as { testFile: string }).testFile);
-    if (event.type !== 'test-failed') continue;
-    const { err, testFile, title } = event;
-    const details = (err.type === 'ava' ? err.formattedDetails : []) as { label: string; formatted: string }[];
-    const lines = [
-      title.startsWith(BATCH_MARK) ? title : `${relative('.', testFile)}: ${title}`,
-      ...details.flatMap(Object.values),
-      err.stack,
-    ];
-    console.log(lines.join('\n').replace(/^/gm, '    │ '));
+    const results = threads.get(relative('.', event.testFile ?? ''))?.onEvent(event) ?? [];
+    if (resultLog !== null) for (const result of results) saveResult(resultLog, result);
   }
 }
 
@@ -49,10 +40,12 @@ const config: object = {
     './tools/test/resolver.ts',
     ['./tools/test/stopwatch.ts', process.env.TEST_RUN_FOLDER, new Int32Array(new SharedArrayBuffer(4))],
     ['./tools/test/exit-watch.ts', EXIT_LIMIT_MS],
+    ['./tools/test/loop-delay.ts', Object.fromEntries([...threads].map(([file, { delay }]) => [file, delay.memory]))],
+    ['./tools/test/serial.ts', serialFiles],
     ['./tools/test/batch.ts', batches],
   ],
   nonSemVerExperiments: { observeRunsFromConfig: true },
-  observeRun: printFailures,
+  observeRun,
 };
 
 export default config;

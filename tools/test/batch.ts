@@ -4,11 +4,11 @@
  *
  * ava is given the first file of each batch, and loads this module before it. Within a batch, `ava` resolves to `collect`.
  */
-import { registerHooks } from 'node:module';
 import { relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import test, { type Implementation, type Macro } from 'ava';
-import { BATCH_MARK, type Group } from './groups.ts';
+import { type Group, titlePrefixOf } from './groups.ts';
+import { replaceAva } from './resolver.ts';
 import { timeFile } from './stopwatch.ts';
 
 type Declare = (title: string, body: Implementation<unknown[]> | Macro<unknown[]>, ...args: unknown[]) => void;
@@ -21,14 +21,13 @@ function collector(declare: Declare): Declare {
   return (title, body, ...args) => {
     const file = loading;
     if (file === '') throw new Error(`the test '${title}' must be declared while its file loads`);
-    const prefix = file.replace(/^test\/|\.test\.ts$/g, '').replaceAll('/', ' › ');
     const run: Implementation<[]> = (t) => {
       timeFile(file);
       const ended = Promise.resolve().then(() => (typeof body === 'function' ? body : body.exec)(t, ...args));
       // Without a separate promise, each stack trace would have one line for every later test of the batch.
       return new Promise<void>((resolve, reject) => void ended.then(() => resolve(), reject));
     };
-    declarations.push(() => declare(`${BATCH_MARK}${prefix} › ${title}`, run));
+    declarations.push(() => declare(`${titlePrefixOf(file)}${title}`, run));
   };
 }
 
@@ -42,10 +41,7 @@ export default async function loadBatch(batches: Group['batches']): Promise<void
   const first = relative('.', fileURLToPath(test.meta.file));
   const files = batches.find(([file]) => file === first) ?? [];
   if (files.length < 2) return;
-  const url = `data:text/javascript,${encodeURIComponent(`export { collect as default } from ${JSON.stringify(import.meta.url)}`)}`;
-  registerHooks({
-    resolve: (name, context, next) => (name === 'ava' ? { url, shortCircuit: true } : next(name, context)),
-  });
+  replaceAva(import.meta.url, 'collect');
   for (loading of files) {
     const { length } = declarations;
     timeFile(loading);

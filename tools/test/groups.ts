@@ -17,6 +17,8 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/chaos/sick-run.slow.test.ts',
   'test/tools/package/node-versions.slow.test.ts',
 ];
+/** The slow real-time files whose tests start together, because they mostly wait. In all others, tests run serially. */
+export const CONCURRENT_FILES: readonly string[] = [];
 /** A slow file can count as waiting if it and its processes use less than this share of one core. */
 const WAITING_SHARE_MAX = 0.6;
 const CONCURRENCY_MAX = 8;
@@ -26,10 +28,17 @@ const BATCH_FILES_MAX = 20;
 /** Starts each title in a batch. The runner removes what ava prints before it, which names the batch's first file. */
 export const BATCH_MARK = '» ';
 
+/** Returns the start of the titles of a file in a batch. */
+export function titlePrefixOf(file: string): string {
+  return `${BATCH_MARK}${file.replace(/^test\/|\.test\.ts$/g, '').replaceAll('/', ' › ')} › `;
+}
+
 export interface Group {
   readonly name: 'real-time' | 'waiting' | 'computing' | 'solitary';
   /** The files of each thread, in the order in which the threads start. */
   readonly batches: readonly (readonly string[])[];
+  /** The files whose tests run one after another, although they have their own thread. */
+  readonly serialFiles: readonly string[];
   readonly concurrency: number;
   /** A process gets about a quarter of a contended core with a nice value of 5, and only idle time with 19. */
   readonly nice: number;
@@ -62,12 +71,14 @@ export function planRounds(
     // At a low priority, the wall time mostly reflects the other files.
     const secondsOf = (file: string): number =>
       times[file]?.[name === 'computing' ? 1 : 0] ?? (isSlow ? UNKNOWN_SECONDS : 1);
-    // Long real-time files gain little from a batch, and would lose the concurrency of their tests.
-    const isAlone = (file: string): boolean => (isSlow && name !== 'computing') || needsOwnThread(file);
+    const isSlowRealTime = isSlow && name !== 'computing';
+    // Long real-time files gain little from a batch.
+    const isAlone = (file: string): boolean => isSlowRealTime || needsOwnThread(file);
     const totalOf = (batch: readonly string[]): number => batch.reduce((sum, file) => sum + secondsOf(file), 0);
     const own = files.filter((file) => groupOf(file) === name);
     const batches = batchesOf(own, isAlone).sort((one, other) => totalOf(other) - totalOf(one));
-    return { name, batches, concurrency: Math.min(concurrency, CONCURRENCY_MAX), nice, idleLimit };
+    const serialFiles = own.filter((file) => isSlowRealTime && !CONCURRENT_FILES.includes(file));
+    return { name, batches, serialFiles, concurrency: Math.min(concurrency, CONCURRENCY_MAX), nice, idleLimit };
   };
   // Fast files start few processes, so two of them run per core.
   return [

@@ -10,3 +10,13 @@ registerHooks({
     return { url: new URL(specifier, context.parentURL).href, format: 'module-typescript', shortCircuit: true };
   },
 });
+
+/** Makes later imports of `ava` in this thread receive the export `name` of a module as their default. */
+export function replaceAva(moduleUrl: string, name: string): void {
+  const source = `export { ${name} as default } from ${JSON.stringify(moduleUrl)}`;
+  const url = `data:text/javascript,${encodeURIComponent(source)}`;
+  registerHooks({
+    resolve: (specifier, context, next) =>
+      specifier === 'ava' ? { url, shortCircuit: true } : next(specifier, context),
+  });
+}

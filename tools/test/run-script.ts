@@ -11,18 +11,27 @@ export interface ScriptOptions {
   readonly signal: AbortSignal;
   /** Receives each line of the standard output. */
   readonly onLine: (line: string) => void;
+  /** The program to run instead of Node.js. */
+  readonly program?: string | undefined;
   readonly env?: NodeJS.ProcessEnv;
   /** Lowers the priority by this nice value. */
   readonly nice?: number;
 }
 
+/** Returns a signal for `runScript` that aborts when this process is asked to stop. */
+export function interruptionSignal(): AbortSignal {
+  const interruption = new AbortController();
+  for (const name of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.on(name, () => interruption.abort(name));
+  return interruption.signal;
+}
+
 /** Runs a Node.js script in the checkout and returns its exit code, which is 128 + n after signal n. */
 export async function runScript(command: readonly string[], options: ScriptOptions): Promise<number> {
-  const { signal, onLine, env, nice = 0 } = options;
+  const { signal, onLine, env, nice = 0, program = process.execPath } = options;
   if (signal.aborted) return exitCodeAfter(signal.reason);
   // On Linux, `os.setPriority` would miss the threads that the child has already started.
-  const [program, ...args] = nice > 0 ? ['nice', '-n', `${nice}`, process.execPath] : [process.execPath];
-  const child = spawn(program, [...args, ...command], {
+  const [file, ...args] = nice > 0 ? ['nice', '-n', `${nice}`, program] : [program];
+  const child = spawn(file, [...args, ...command], {
     cwd: root,
     env: { ...process.env, ...env },
     stdio: ['ignore', 'pipe', 'inherit'],

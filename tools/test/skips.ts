@@ -24,9 +24,11 @@ export function findSkips(output: string): Skip[] {
   }));
 }
 
-/** Returns true if the test was skipped for lack of something that can be installed. CI counts that as a failure. */
-export function isAvoidable({ missing }: Skip): boolean {
-  return missing.some((name) => REQUIREMENTS[name].isSystemFeature !== true);
+/** Describes each test that was skipped for lack of something that can be installed. CI counts those as failures. */
+export function skipFailures(skips: readonly Skip[]): string[] {
+  return skips
+    .filter(({ missing }) => missing.some((name) => REQUIREMENTS[name].isSystemFeature !== true))
+    .map(({ title, missing }) => `CI must not skip this test: ${title} (${missing.join(', ')} missing)`);
 }
 
 /** Lists the skipped tests, grouped by the missing program, followed by the command that installs the programs. */

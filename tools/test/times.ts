@@ -10,7 +10,7 @@ export type Times = Readonly<Record<string, readonly [wallSeconds: number, cpuSe
 
 const RECORDED = join(import.meta.dirname, 'times.json');
 const LATEST = join(root, '.cache', 'test-times.json');
-/** The order of shorter files does not matter, so their times are not saved. */
+/** The order of shorter fast files does not matter, so their times are not saved. */
 const SAVED_SECONDS_MIN = 3;
 const SLOWEST = 20;
 
@@ -29,7 +29,8 @@ export function measuredTimes(folder: string): Times {
 export function saveTimes(measured: Times): void {
   const earlier: Times = JSON.parse(readFileSync(existsSync(LATEST) ? LATEST : RECORDED, 'utf8'));
   const lines = Object.entries({ ...earlier, ...measured })
-    .filter(([file, [wall]]) => wall >= SAVED_SECONDS_MIN && existsSync(join(root, file)))
+    .filter(([file, [wall]]) => wall >= SAVED_SECONDS_MIN || file.endsWith('.slow.test.ts'))
+    .filter(([file]) => existsSync(join(root, file)))
     .map(([file, seconds]) => `  "${file}": [${seconds.join(', ')}]`);
   mkdirSync(dirname(LATEST), { recursive: true });
   writeFileSync(LATEST, `{\n${lines.sort().join(',\n')}\n}\n`);

@@ -2,7 +2,7 @@
 import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { planRounds, SOLITARY_FILES } from '../../../tools/test/groups.ts';
+import { CONCURRENT_FILES, planRounds, SOLITARY_FILES } from '../../../tools/test/groups.ts';
 import { ownThreadDetector, realTimeDetector } from '../../../tools/test/traits.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
@@ -31,8 +31,17 @@ test('planRounds gives the waiting group only as many idle files as it can finis
   );
 });
 
-test('every solitary file exists', (t) => {
-  for (const file of SOLITARY_FILES) t.true(existsSync(file), file);
+test('planRounds makes the slow real-time files serial, except those that opt out', (t) => {
+  const facts = { cores: 2, times: {}, usesRealTime: (file: string) => file !== 'sim', needsOwnThread: () => true };
+  const serialOf = (isSlow: boolean): string[] =>
+    planRounds(['real', 'sim', ...CONCURRENT_FILES], { ...facts, isSlow })
+      .flat()
+      .flatMap(({ serialFiles }) => serialFiles);
+  t.deepEqual([serialOf(true), serialOf(false)], [['real'], []]);
+});
+
+test('every solitary or concurrent file exists', (t) => {
+  for (const file of [...SOLITARY_FILES, ...CONCURRENT_FILES]) t.true(existsSync(file), file);
 });
 
 test('a file counts as real-time if it or a helper uses timers, sockets, a real node or a time limit', (t) => {
