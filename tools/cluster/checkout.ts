@@ -29,7 +29,8 @@ export function builtEntry(checkout: string = root): string {
 
 /** Builds the checkout if its sources have changed, and returns the path of the built node program. */
 export async function buildEntry(checkout: string = root): Promise<string> {
-  await promisify(execFile)(process.execPath, [resolve(checkout, 'tools', 'build.ts')]);
+  if (process.env.TEST_BUILT_CHECKOUT !== checkout)
+    await promisify(execFile)(process.execPath, [resolve(checkout, 'tools', 'build.ts')]);
   return builtEntry(checkout);
 }
 

@@ -18,7 +18,13 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/package/node-versions.slow.test.ts',
 ];
 /** The slow real-time files whose tests start together, because they mostly wait. In all others, tests run serially. */
-export const CONCURRENT_FILES: readonly string[] = [];
+export const CONCURRENT_FILES: readonly string[] = [
+  'test/adapters/outages.slow.test.ts',
+  'test/client/locks/real-leases.slow.test.ts',
+  'test/client/web-socket-nginx.slow.test.ts',
+  'test/http/event-source.slow.test.ts',
+  'test/server/stopped-node.slow.test.ts',
+];
 /** A slow file can count as waiting if it and its processes use less than this share of one core. */
 const WAITING_SHARE_MAX = 0.6;
 const CONCURRENCY_MAX = 8;
@@ -59,9 +65,8 @@ export function planRounds(
   files: readonly string[],
   { isSlow, cores, times, usesRealTime, needsOwnThread }: RunFacts,
 ): Group[][] {
-  const waitingSlots = Math.ceil(cores / 2);
   const timed = files.filter((file) => isSlow && usesRealTime(file) && !SOLITARY_FILES.includes(file));
-  const waiting = idlestOf(timed, times, waitingSlots / (waitingSlots + cores));
+  const waiting = idlestOf(timed, times);
   const groupOf = (file: string): Group['name'] => {
     if (SOLITARY_FILES.includes(file)) return 'solitary';
     if (!usesRealTime(file)) return 'computing';
@@ -84,7 +89,7 @@ export function planRounds(
   return [
     [
       group('real-time', isSlow ? cores : 2 * cores),
-      group('waiting', waitingSlots),
+      group('waiting', cores),
       // A node hashes passwords in threads with a low priority, which the long computations must not outrank.
       isSlow ? group('computing', cores, 19, '30m') : group('computing', cores, 5),
     ],
@@ -92,12 +97,12 @@ export function planRounds(
   ].map((groups) => groups.filter((one) => one.batches.length > 0));
 }
 
-/** Returns the files that use the least of a core and take `part` of the total time, so that both groups end together. */
-function idlestOf(files: readonly string[], times: Times, part: number): Set<string> {
+/** Returns the files that use the least of a core and take half of the total time, so that both groups end together. */
+function idlestOf(files: readonly string[], times: Times): Set<string> {
   const wallOf = (file: string): number => times[file]?.[0] ?? UNKNOWN_SECONDS;
   const shareOf = (file: string): number => (times[file]?.[1] ?? UNKNOWN_SECONDS) / wallOf(file);
   const idlest = new Set<string>();
-  let secondsLeft = part * files.reduce((sum, file) => sum + wallOf(file), 0);
+  let secondsLeft = files.reduce((sum, file) => sum + wallOf(file), 0) / 2;
   for (const file of files.toSorted((one, other) => shareOf(one) - shareOf(other))) {
     if (shareOf(file) >= WAITING_SHARE_MAX || wallOf(file) > secondsLeft) continue;
     idlest.add(file);

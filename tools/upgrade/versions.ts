@@ -60,7 +60,7 @@ export async function released(commit: string = RELEASED): Promise<ReleasedVersi
       // Another file may have extracted the same release in the meantime.
       if (!existsSync(root)) throw error;
     });
-    await precompile(root, globSync(['src/index.ts', 'src/cli/**/*.ts'], { cwd: root }));
+    await precompile(root, globSync(['src/index.ts', 'src/cli/**/*.ts', 'src/**/worker.ts'], { cwd: root }));
   }
   return { name: 'released', root, [Symbol.asyncDispose]: async () => undefined };
 }

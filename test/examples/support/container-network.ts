@@ -24,7 +24,8 @@ export interface ContainerSpec {
 }
 
 const WAIT_MS = 45_000;
-const PATH = { PATH: PATH_WITH_SBIN };
+/** The variables of every process. The compile cache of the test run shortens each start. */
+const BASE_ENV = { PATH: PATH_WITH_SBIN, NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE };
 /** Keeps namespaces alive until its standard input is closed, so it cannot outlive the test. */
 const HOLD = ['sh', '-c', 'echo; exec cat'];
 const RELAY = `
@@ -101,7 +102,7 @@ export class Machine {
 
   /** Runs a command to its end and returns its trimmed standard output. Rejects if it fails. */
   async exec(command: readonly string[], env: Environment = {}): Promise<string> {
-    const options = { env: { ...PATH, ...env }, timeout: WAIT_MS };
+    const options = { env: { ...BASE_ENV, ...env }, timeout: WAIT_MS };
     const { stdout } = await promisify(execFile)('nsenter', [...this.entry, ...command], options);
     return stdout.trim();
   }
@@ -176,7 +177,7 @@ export class ContainerNetwork {
 
   /** Starts a program that is killed at the end of the test. */
   spawn(command: string, args: readonly string[], env: Environment = {}): Program {
-    const program = new Program(spawn(command, args, { env: { ...PATH, ...env } }));
+    const program = new Program(spawn(command, args, { env: { ...BASE_ENV, ...env } }));
     this.#programs.push(program);
     return program;
   }

@@ -18,7 +18,7 @@ test('planRounds puts every file into one group, starts the longest first and ru
   });
   t.deepEqual(
     rounds.map((groups) => groups.map((group) => `${group.name} ${group.concurrency}: ${group.batches}`)),
-    [['real-time 2: long,short,new', 'waiting 1: idle', 'computing 2: sim-b,sim-a'], [`solitary 1: ${SOLITARY_FILES}`]],
+    [['real-time 2: long,short,new', 'waiting 2: idle', 'computing 2: sim-b,sim-a'], [`solitary 1: ${SOLITARY_FILES}`]],
   );
 });
 
