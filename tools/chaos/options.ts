@@ -39,6 +39,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly storeMode: StoreSetup['mode'];
   readonly user: boolean;
   readonly roundTrip: number;
+  readonly aged: boolean;
   readonly seed: number;
   readonly port: number;
   /** The base name of the history files. If it is null, the histories are deleted after a successful run. */
@@ -108,6 +109,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     faults: someOf('service: faults to inject', FAULTS),
     longestOutage: integer('service: length of the longest outage in seconds', 60, 1, 600),
     roundTrip: integer('service: round-trip time in ms of the connections to the nodes and to nginx', 2, 0, 1000),
+    aged: flag('service: start the counters and clocks of all processes just below limits that the seed chooses'),
     seed: seed('random seed that selects the faults and operations'),
     port: integer('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
     history: text('save the histories as FILE-1, FILE-2, …, FILE-locks and FILE-redis, for `npm run judge`', null),
@@ -135,6 +137,8 @@ export function selectScenarios(options: ChaosOptions, operands: readonly string
   const selected = named.length > 0 ? named : options.scenario;
   if (options.onePartition && selected.some((name) => name !== 'memory'))
     throw usage(`--one-partition applies only to the memory, durability and sick scenarios, got '${selected}'`);
+  if (options.aged && selected.some((name) => name !== 'service'))
+    throw usage(`--aged applies only to the service scenario, got '${selected}'`);
   const unsupported = (['tls', 'balancer', 'user'] as const).find((option) => options[option]);
   if (unsupported === undefined || !selected.includes('service')) return selected;
   throw usage(`the service scenario does not support --${unsupported}; run it separately, without that option`);

@@ -12,6 +12,7 @@ import { count } from '../../figures.ts';
 import { poll } from '../../until.ts';
 import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
+import { AgedRun } from '../service/aged.ts';
 import { type Copy, isServed } from '../service/copy.ts';
 import { judgeService, type Verdict } from '../service/judge.ts';
 import {
@@ -59,9 +60,10 @@ export async function playRounds(
   plan: readonly Round[],
   intervalMs: number,
 ): Promise<Verdict & { played: number }> {
-  const { folder, say, stop } = course;
+  const { options, folder, say, stop } = course;
+  using aged = options.aged ? new AgedRun(options.seed, folder) : null;
   say('starting PostgreSQL, nginx, the nodes and the services');
-  await using site = await Site.start(course);
+  await using site = await Site.start(course, aged);
   const first = new Users(site, intervalMs);
   let isWorking = await untilSteady(site, first, 0, stop).finally(() => first.finish());
   const problems = isWorking || stop.aborted ? [] : ['the service did not work before the first fault'];
@@ -98,8 +100,10 @@ export async function playRounds(
   const json = JSON.stringify(observations, (_, value) => (typeof value === 'bigint' ? `${value}` : value));
   await writeFile(join(folder, 'observations.json'), json);
   const verdict = judgeService(observations);
-  const failures = [...verdict.failures, ...problems, ...site.cluster.complaints];
-  return { ...verdict, failures, played: rounds.length };
+  const age = aged?.judge();
+  const failures = [...verdict.failures, ...problems, ...site.cluster.complaints, ...(age?.failures ?? [])];
+  const text = age === undefined ? verdict.text : `${verdict.text}\n\n${age.text}`;
+  return { ...verdict, text, failures, played: rounds.length };
 }
 
 /** Injects a fault and repairs it. Resolves when the cluster serves and all nodes and service instances are up. */

@@ -19,6 +19,7 @@ import { startThread, type Thread } from '../../thread.ts';
 import { BALANCER_HOST, hostsOf } from '../hosts.ts';
 import type { RelayNetwork } from '../relay.ts';
 import type { Course } from '../scene.ts';
+import type { AgedRun } from './aged.ts';
 import type { BrowserQuestion } from './browser.ts';
 import { Copy, isServed } from './copy.ts';
 import type { Deployment } from './observations.ts';
@@ -42,7 +43,7 @@ export class Site implements AsyncDisposable {
   #turn = 0;
 
   /** Starts all servers, and resolves when the browser has loaded each service instance's page. Throws on failure. */
-  static async start({ options: { port, storeMode, roundTrip }, folder }: Course): Promise<Site> {
+  static async start({ options: { port, storeMode, roundTrip }, folder }: Course, aged: AgedRun | null): Promise<Site> {
     const entry = await buildEntry();
     await using started = new AsyncDisposableStack();
     const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
@@ -69,6 +70,7 @@ export class Site implements AsyncDisposable {
         hasState: true,
         watchesMemory: true,
         entry,
+        execArgv: aged?.execArgv('node') ?? [],
       }),
     );
     const copies = hosts.clients.map((host, index) => {
@@ -77,7 +79,10 @@ export class Site implements AsyncDisposable {
         shop === 'nginx'
           ? { endpoints: `ws://${proxy}`, eventsOrigin: `http://${proxy}` }
           : { endpoints: upstreams.join(), eventsOrigin: `http://${upstreams[index]}` };
-      return started.use(new Copy({ name: `${shop}-${(index % 2) + 1}`, shop, host, port, folder, ...route }));
+      const execArgv = aged?.execArgv('service') ?? [];
+      return started.use(
+        new Copy({ name: `${shop}-${(index % 2) + 1}`, shop, host, port, folder, execArgv, ...route }),
+      );
     });
     await Promise.all(copies.map((copy) => copy.start()));
     const execArgv = ['--experimental-eventsource', '--no-warnings'];
