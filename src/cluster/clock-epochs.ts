@@ -17,6 +17,8 @@ const MS_PER_SECOND = 1000;
 
 /** A clock that is further ahead of the cluster's epochs than this (ten years) is assumed to be wrong. */
 const JUMP_SECONDS_MAX = 10 * 365 * 86_400;
+/** The epochs are raised this long before they would fall that far behind, and by this much. */
+const CATCH_UP_SECONDS = 90 * 86_400;
 /**
  * 2026-01-01 in Unix seconds. A cluster with lower epochs was bootstrapped with an unset clock, so clock jumps are
  * measured from this date instead.
@@ -65,6 +67,16 @@ export function epochAfterRestore(clusterMap: Pick<ClusterMap, 'partitions'>, un
   const lead = highestEpochOf(clusterMap) - seconds;
   if (lead <= LEAD_SECONDS_MAX) return 0;
   return Math.min(CLOCK_EPOCH_MAX, seconds + (Math.ceil(lead / SKIPPED_EPOCHS) + 1) * SKIPPED_EPOCHS);
+}
+
+/**
+ * Returns the epoch to which an old cluster must raise its epochs, so that a correct clock never counts as implausibly
+ * far ahead of them, or 0 if that is not due. The step is small, because the clock may be wrong.
+ */
+export function epochForOldCluster(clusterMap: Pick<ClusterMap, 'partitions'>, unixMs: number): number {
+  const dueBelow = epochAtClock(clusterMap, unixMs) - JUMP_SECONDS_MAX + CATCH_UP_SECONDS;
+  const isDue = dueBelow > EARLIEST_SECONDS && clusterMap.partitions.every(({ epoch }) => epoch < dueBelow);
+  return isDue ? dueBelow + CATCH_UP_SECONDS : 0;
 }
 
 function highestEpochOf({ partitions }: Pick<ClusterMap, 'partitions'>): number {

@@ -13,13 +13,14 @@ import {
   lockFlagsOf,
   WantSpan,
   WRITE_EPOCH,
+  WRITE_LOWEST_UNANSWERED,
   WRITE_OPERATION,
   WRITE_SPAN,
 } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
-import { RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
+import { isBeyondWindow, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import { Connection } from '../connection/connection.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
@@ -35,6 +36,8 @@ import { type LockWaitStats, LockWaits } from './lock-waits.ts';
 import { PermitGrants } from './permit-grants.ts';
 
 const NONE = -1;
+/** Takes the place of an operator's name if a cancellation breaks a grant. */
+const CANCELLER: Uint8Array = new TextEncoder().encode('its own cancellation');
 
 export class PrimaryLocks {
   readonly grants: GrantReplies;
@@ -123,11 +126,33 @@ export class PrimaryLocks {
     to.units += unitsOfRequests(locks.scanCost(slot));
     const sequence = readI32(bytes, end - 4);
     const firstRecorded = (sequence - RECORDS_MAX + 1) | 0;
-    if (partition.isBackedUp || !partition.hasMemoryForRecord(attachment.slot, sequence, firstRecorded))
+    // A request that has waited while its session made 2^31 other writes seems to be ahead of the session's window.
+    const isFarAhead = ((sequence - attachments.outcomes.lowestUnanswered(slot)) | 0) > 2 * RECORDS_MAX;
+    const isOld = isFarAhead && isBeyondWindow(sequence, readI32(bytes, start + WRITE_LOWEST_UNANSWERED));
+    if (
+      partition.isBackedUp ||
+      (isOld ? this.#endOldRequest(attachment, sequence) : !partition.hasMemoryForRecord(slot, sequence, firstRecorded))
+    )
       return replyFail(to, messageId, 'KV_OVERLOADED', rejectionText('KV_OVERLOADED'));
-    const position = this.#appendCancel(attachment, sequence, true);
+    const position = this.#appendCancel(attachment, sequence, !isOld);
     partition.log.setOwner(position, to, messageId);
     partition.changed();
+  }
+
+  /**
+   * Starts to end a very old wait or its late grant, without the recorded outcome that would move the session's window.
+   * Returns true if the client must repeat its cancellation, because an entry in flight may still grant the request.
+   */
+  #endOldRequest(attachment: Attachment, sequence: number): boolean {
+    const { locks } = this.#partition.state;
+    const held = locks.heldFor(attachment.slot, sequence);
+    // A break would not revert a conversion, but take the lock from a holder that relies on its previous mode.
+    if (held !== NONE && locks.previousGrantOf(held) === undefined)
+      this.breaks.append(held, sequence, locks.grantOf(held), CANCELLER);
+    if (locks.waiterOf(attachment.slot, sequence) === NONE) return false;
+    this.#appendCancel(attachment, sequence, false);
+    this.#partition.changed();
+    return true;
   }
 
   #appendCancel({ epoch, operation }: Attachment, sequence: number, takesBack: boolean): number {

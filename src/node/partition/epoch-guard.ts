@@ -3,15 +3,18 @@
  * across a restore (L2). It logs that state, and skips epochs if this node's state directory may have been restored.
  */
 import { VERSION_5 } from '../../base/versions.ts';
-import { clockProblem, epochAfterRestore } from '../../cluster/clock-epochs.ts';
+import { clockProblem, epochAfterRestore, epochForOldCluster } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
+
+const FOLLOW_INTERVAL_MS = 5000;
 
 export class EpochGuard {
   readonly #context: NodeContext;
   #checkedMap: ClusterMap | null = null;
   #hasWarned = false;
+  #followsAtMs = 0;
   #skippedEpoch: number | null = null;
 
   constructor(context: NodeContext) {
@@ -34,6 +37,16 @@ export class EpochGuard {
     if (clusterMap !== this.#checkedMap) this.#checkClock(clusterMap);
     const { control } = this.#context;
     if (control.isCommander && control.mayBeRestored) this.#skipBeforeEmptyRestart(clusterMap);
+    if (control.isCommander && this.#context.nowMs >= this.#followsAtMs) this.#followClock(clusterMap);
+  }
+
+  /** Raises the epochs of a cluster that has run for almost ten years. It waits until no partition is lost (L15). */
+  #followClock(clusterMap: ClusterMap): void {
+    const { control, ports, nowMs } = this.#context;
+    this.#followsAtMs = nowMs + FOLLOW_INTERVAL_MS;
+    const epoch = epochForOldCluster(clusterMap, ports.clock.unixMs());
+    if (epoch === 0 || clusterMap.settings.clusterVersion < VERSION_5) return;
+    if (clusterMap.partitions.every(({ lost }) => lost === null)) control.propose({ kind: 'raise-epochs', epoch });
   }
 
   /** Every node checks, because a commander whose own clock is ahead sees nothing wrong with its epochs. */

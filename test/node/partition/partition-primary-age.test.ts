@@ -81,3 +81,13 @@ test('a primary ends all overdue waits even if the first one uses up its epoch',
   t.deepEqual(replica.core.last, { epoch: 9, operation: OPERATIONS_PER_EPOCH_MAX + 1 });
   t.false(world.primary.writable);
 });
+
+test('L5: cancelling a wait after 2^31 other writes frees its late grant, and the session can still write', (t) => {
+  const [holder, waiter] = contend(new PartitionWorld());
+  ageSession(waiter);
+  holder.unlock('l', '9.4');
+  t.deepEqual(waiter.read(), ['2 LKDK 9.9']);
+  t.regex(waiter.cancel('l', 1).join(), /^6 DONE/);
+  t.deepEqual(holder.lock('l', 0), ['4 LKDK 9.12']);
+  t.deepEqual(waiter.put('k', 'v'), ['7 DONE applied 9.13']);
+});

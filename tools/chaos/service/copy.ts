@@ -24,7 +24,7 @@ export interface CopyOptions {
   /** The folder for the service instance's logs. */
   readonly folder: string;
   /** Further Node.js options. */
-  readonly execArgv: readonly string[];
+  readonly execArgv?: readonly string[];
 }
 
 export class Copy implements AsyncDisposable {
@@ -63,7 +63,7 @@ export class Copy implements AsyncDisposable {
     this.#process = new NodeProcess({
       entry: join(root, 'examples', 'service', 'service.ts'),
       args: [],
-      execArgv: [...this.options.execArgv, '--import', new URL('preload.ts', import.meta.url).href],
+      execArgv: [...(this.options.execArgv ?? []), '--import', new URL('preload.ts', import.meta.url).href],
       env: { CHAOS_SERVICE_ENVIRONMENT: JSON.stringify(environment) },
       logFile: this.#logFile,
     });

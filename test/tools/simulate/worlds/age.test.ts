@@ -1,6 +1,8 @@
 /** The ageing of simulated clusters, and how nodes and clients behave at the limits that it reaches. */
 import test, { type ExecutionContext } from 'ava';
 import { origins } from '../../../../src/base/origins.ts';
+import type { Client } from '../../../../src/client/client.ts';
+import { clockProblem } from '../../../../src/cluster/clock-epochs.ts';
 import { defaultSettings } from '../../../../src/node/settings.ts';
 import { OPERATIONS_PER_EPOCH_MAX } from '../../../../src/replication/primary.ts';
 import { SimCluster } from '../../../../src/testing/cluster/sim-cluster.ts';
@@ -78,4 +80,44 @@ test('R12: nodes renew their leases and measure their links after 2^48 microseco
     })),
   );
   t.deepEqual(links, new Array(2).fill({ hasLease: true, isMeasured: true }));
+});
+
+/** Makes an idle session continue at `sequence`, by restarting the numbers of its attachment at that origin. */
+function skipTo({ dispatcher }: Client, sequence: number): void {
+  const attachment = dispatcher.session.at(0);
+  const { epoch, operation, leaseUntilMs } = attachment;
+  const previous = origins.sequence;
+  origins.sequence = sequence | 0;
+  attachment.epoch = 0;
+  attachment.attachedAt(epoch, operation, leaseUntilMs);
+  origins.sequence = previous;
+}
+
+test('L5: a client can abort a wait that has outlived 2^31 of its writes, and continue to write', async (t) => {
+  const cluster = await start(t);
+  const [holder, waiter] = [cluster.addClient().client, cluster.addClient().client];
+  const held = await settle(cluster, holder.lock('l'));
+  const aborter = new AbortController();
+  const wait = waiter.lock('l', { waitMs: 60_000, signal: aborter.signal });
+  await cluster.world.run(500);
+  for (const step of [1, 2, 3]) {
+    skipTo(waiter, step * 2 ** 30);
+    await settle(cluster, waiter.incr('count'));
+  }
+  aborter.abort();
+  await t.throwsAsync(wait, { code: 'KV_ABORTED' });
+  await cluster.world.run(500);
+  t.is(await settle(cluster, waiter.incr('count')), 4n);
+  await settle(cluster, held.release({ confirm: true }));
+  t.true((await settle(cluster, holder.lock('l', { waitMs: 0 }))).held);
+});
+
+test('L2: a cluster that has run for over ten years still trusts its clock', async (t) => {
+  const cluster = await start(t);
+  for (const days of [3600, 100]) {
+    for (const { machine } of cluster.seats) machine.jump(days * 86_400_000);
+    await cluster.world.run(7000);
+  }
+  for (const { node, machine } of cluster.seats)
+    t.is(clockProblem(node?.clusterMap ?? { partitions: [] }, machine.unixMs), null);
 });
