@@ -32,7 +32,7 @@ export const KEY_BYTES_MAX = 65_535;
  * The longest key that is stored in its arena block, leaving half a block for the payload. Longer keys get separate
  * arrays.
  */
-const INLINE_KEY_BYTES_MAX = BLOCK_BYTES_MAX / 2;
+export const INLINE_KEY_BYTES_MAX: number = BLOCK_BYTES_MAX / 2;
 
 /** The size of the key length field at the start of each block. */
 const KEY_LENGTH_BYTES = 2;

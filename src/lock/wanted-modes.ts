@@ -9,7 +9,7 @@ import type { LockTable } from './lock-table.ts';
 
 const NONE = -1;
 /** A lock with more waiters than this gets counters. */
-const UNCOUNTED_MAX = 64;
+export const UNCOUNTED_MAX = 64;
 const ALL_MODES = (1 << LOCK_MODES) - 1;
 
 /** Returns true if any lock mode in the bit set `modes` is incompatible with the mode `held`. */

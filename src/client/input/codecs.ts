@@ -41,7 +41,7 @@ const encoder = new TextEncoder();
  * would cost more than the rest of a put.
  */
 const SHARED_BUFFER_BYTES: number = 64 * 1024;
-const SHORT_TEXT_MAX = 1024;
+export const SHORT_TEXT_MAX = 1024;
 /** `Buffer.write` has a fixed cost, so a loop is faster for strings up to this length. */
 const LOOPED_TEXT_MAX = 24;
 /** The length of the longest UTF-8 sequence. */

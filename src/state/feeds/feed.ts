@@ -11,7 +11,7 @@ import { BATCH_EVENTS, BATCH_LENGTH } from '../../protocol/poll-codec.ts';
 /** A larger batch is not buffered, so its watchers have to list the keys again. */
 export const BATCH_BYTES_MAX: number = 2 * 1024 * 1024;
 const CHUNK_BYTES_MIN = 128;
-const CHUNK_BYTES_MAX: number = 16 * 1024;
+export const CHUNK_BYTES_MAX: number = 16 * 1024;
 /** A new chunk has this share of its buffer's size, so that evicting a chunk to make room for it retains the rest. */
 const CHUNK_SHARE: number = 1 / 4;
 /** The JavaScript engine's overhead for a chunk. */

@@ -55,6 +55,7 @@ import { mustCatchUp } from '../worlds/catch-up.ts';
 import { applyDrawnSettings, drawCluster, drawRun, fitLoad } from '../worlds/configuration.ts';
 import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
 import { LayoutPromise } from '../worlds/layout-promise.ts';
+import { mustHandleSizes, withDrawnSizes } from '../worlds/sizes.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { ProgressChecks } from './progress-checks.ts';
@@ -272,7 +273,8 @@ class Scenario {
     const chosen = LOADS[kind](this.#world.random('load'));
     const load = this.#layoutDraws === null ? chosen : fitLoad(this.#layoutDraws, chosen);
     if (this.#sick !== null) return sickLoad(load);
-    return this.#ingredients === null ? load : combinedLoad(load);
+    if (this.#ingredients !== null) return combinedLoad(load);
+    return this.#draws === null ? load : withDrawnSizes(load, this.#draws);
   }
 
   /** True if the run follows a script, whose failures three replicas must survive. */
@@ -396,6 +398,7 @@ class Scenario {
 
   /** Runs the loads of drawn sizes on the healed cluster. */
   async #runSizes(draws: Draws): Promise<void> {
+    await mustHandleSizes(this.#load, draws);
     await mustCatchUp(this.#load, draws);
     await this.#mustDropUploads();
     await this.#store?.mustStoreEverything();

@@ -53,7 +53,8 @@ export abstract class LoadPhase extends RunPart {
     await progress.mustServe();
     if (this.world.breach !== null) return;
     await this.check();
-    await this.mustFinish('closing the clients', Promise.all(this.#sides.map(({ client }) => client.close())));
+    const running = this.#sides.filter(({ process }) => process.state !== 'dead');
+    await this.mustFinish('closing the clients', Promise.all(running.map(({ client }) => client.close())));
     for (const side of this.#sides) side.crash(false);
     await progress.mustServe();
   }

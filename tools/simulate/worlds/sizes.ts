@@ -1,0 +1,322 @@
+/**
+ * Draws the sizes of values, keys, transactions, batches and queues on both sides of the source's thresholds. Clients
+ * use them concurrently in one partition, while a replica may fail, and check the exact results.
+ */
+import assert from 'node:assert/strict';
+import { BLOCK_BYTES_MAX } from '../../../src/base/arena.ts';
+import { COPY_WORDS_BYTES_MAX } from '../../../src/base/bytes.ts';
+import { INLINE_KEY_BYTES_MAX } from '../../../src/base/key-index.ts';
+import { VERSION_5 } from '../../../src/base/versions.ts';
+import type { Client } from '../../../src/client/client.ts';
+import { SHORT_TEXT_MAX } from '../../../src/client/input/codecs.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { PREFIX_BYTES_MAX } from '../../../src/keyspace/changed-prefixes.ts';
+import { NODE_ENTRIES_MAX } from '../../../src/keyspace/order-nodes.ts';
+import { LOSS_KEY_BYTES_MAX } from '../../../src/lock/losses.ts';
+import { UNCOUNTED_MAX } from '../../../src/lock/wanted-modes.ts';
+import { UPLOADS_PER_CONNECTION_MAX } from '../../../src/node/connection/client-uploads.ts';
+import { LARGE_REPLIES_MAX, QUEUE_PAUSE_BYTES } from '../../../src/node/connection/connection.ts';
+import { CONGESTED_ENTRIES } from '../../../src/node/partition/admission.ts';
+import { EXPIRIES_IN_FLIGHT_MAX } from '../../../src/node/partition/key-expiry.ts';
+import { GROUP_BYTES, GROUP_ENTRIES } from '../../../src/node/partition/partition-replica.ts';
+import { SINGLE_ENTRY_LOCKS_MAX } from '../../../src/node/partition/session-ends.ts';
+import { IN_FLIGHT_BYTES_MAX } from '../../../src/node/replication/replicator.ts';
+import { POLL_REPLY_BYTES } from '../../../src/node/watch/poll-replies.ts';
+import * as atomic from '../../../src/protocol/atomic-codec.ts';
+import * as limits from '../../../src/protocol/limits.ts';
+import { BATCH_BYTES_MAX, CHUNK_BYTES_MAX } from '../../../src/state/feeds/feed.ts';
+import { CHANGED_KEYS_PART_MAX, LIST_PART_MAX } from '../../../src/state/snapshot/layout.ts';
+import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { Draws } from './draws.ts';
+import { around, LoadPhase, mostly, TIMEOUT_MS, textOf } from './load-phase.ts';
+
+const MEDIUM_BYTES = around(
+  limits.LOGGED_VALUE_BYTES_MAX,
+  BLOCK_BYTES_MAX,
+  limits.INLINE_VALUE_BYTES_MAX,
+  2 * limits.FRAGMENT_BYTES,
+);
+
+/** The values of each dimension. Expensive ones are rare. */
+const SIZES = {
+  'value-bytes': mostly(
+    [
+      0,
+      ...around(COPY_WORDS_BYTES_MAX, SHORT_TEXT_MAX, GROUP_BYTES),
+      ...MEDIUM_BYTES,
+      ...around(limits.SCAN_PAGE_BYTES_MAX, QUEUE_PAUSE_BYTES),
+    ],
+    8,
+    [
+      ...around(limits.CLIENT_FRAME_LENGTH_MAX, IN_FLIGHT_BYTES_MAX),
+      limits.VALUE_BYTES_MAX,
+      limits.VALUE_BYTES_MAX + 1,
+    ],
+  ),
+  'concurrent-values': [1, ...around(UPLOADS_PER_CONNECTION_MAX, LARGE_REPLIES_MAX)],
+  'key-bytes': around(
+    COPY_WORDS_BYTES_MAX,
+    PREFIX_BYTES_MAX,
+    LOSS_KEY_BYTES_MAX,
+    INLINE_KEY_BYTES_MAX,
+    BLOCK_BYTES_MAX,
+    limits.KEY_BYTES_MAX,
+  ),
+  'transaction-writes': mostly(
+    [1, 2, ...around(atomic.ATOMIC_OPERATIONS_MAX)],
+    6,
+    around(CHANGED_KEYS_PART_MAX, atomic.ATOMIC_LIMITS.operations),
+  ),
+  'transaction-bytes': mostly(
+    [0, ...around(limits.LOGGED_REPLY_BYTES_MAX, atomic.ATOMIC_VALUE_BYTES_MAX)],
+    2,
+    around(atomic.ATOMIC_BYTES_MAX, atomic.ATOMIC_LIMITS.bytes),
+  ),
+  'batch-operations': mostly(
+    around(GROUP_ENTRIES, NODE_ENTRIES_MAX),
+    6,
+    around(limits.BATCH_FRAMES_MAX, EXPIRIES_IN_FLIGHT_MAX),
+  ),
+  'pipelined-writes': mostly(around(GROUP_ENTRIES, CONGESTED_ENTRIES), 8, around(limits.UNANSWERED_WRITES_MAX)),
+  'lock-waiters': mostly([2, ...around(LIST_PART_MAX, UNCOUNTED_MAX)], 4, around(CONGESTED_ENTRIES)),
+  'held-locks': mostly(around(SINGLE_ENTRY_LOCKS_MAX), 6, around(CONGESTED_ENTRIES)),
+  'watch-backlog-bytes': mostly(
+    [CHUNK_BYTES_MAX, POLL_REPLY_BYTES].flatMap((bytes) => [bytes / 2, 2 * bytes]),
+    4,
+    [2 * BATCH_BYTES_MAX],
+  ),
+} as const;
+
+/** Fewer values are written concurrently if they would exceed this size. */
+const CONCURRENT_BYTES_MAX = 3 * QUEUE_PAUSE_BYTES;
+const BACKLOG_EVENTS = 64;
+const TTL_MS = 1000;
+/** The fault strikes within this many one-way delays, while the first requests of each check are in flight. */
+const FAULT_WITHIN_DELAYS = 40;
+
+/** Returns the workload with a drawn size of its large values, which it writes during all faults. */
+export function withDrawnSizes(load: LoadSettings, draws: Draws): LoadSettings {
+  const largeBytes = draws.pick('workload-value-bytes', [
+    ...MEDIUM_BYTES,
+    ...MEDIUM_BYTES.map(() => 'default' as const),
+  ]);
+  return largeBytes === 'default' ? load : { ...load, largeBytes };
+}
+
+/** Runs the checks if the seed draws them. Call it when the faults have ended and the workload is idle. */
+export async function mustHandleSizes(load: Workload, draws: Draws): Promise<void> {
+  if (draws.pick('sizes', [true, false])) await new SizesPhase(load, draws, 'sizes').run();
+}
+
+function times<T>(length: number, make: (index: number) => T): T[] {
+  return Array.from({ length }, (_, index) => make(index));
+}
+
+/** Like `Promise.all`, but leaves no request in flight when it rejects. */
+async function all<T>(requests: readonly Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(requests);
+  return Promise.all(requests);
+}
+
+/** Compares two lists, and reports only the start of the first difference, because the items can be huge. */
+function assertSame(what: string, actual: readonly unknown[], expected: readonly unknown[]): void {
+  assert.equal(actual.length, expected.length, `${what}: expected ${expected.length} items, got ${actual.length}`);
+  const at = expected.findIndex((item, index) => item !== actual[index]);
+  const show = (item: unknown): string => `'${String(item).slice(0, 40)}' of length ${String(item).length}`;
+  assert.ok(at < 0, `${what}: expected ${show(expected[at])} as item ${at}, got ${show(actual[at])}`);
+}
+
+async function scanKeys(client: Client, prefix: string): Promise<string[]> {
+  return (await Array.fromAsync(client.scan({ prefix }), ({ key }) => key)).sort();
+}
+
+class SizesPhase extends LoadPhase {
+  protected async check(): Promise<void> {
+    const [side, other] = [this.addClient(), this.addClient()];
+    const { client } = side;
+    const prefix = side.keyIn(this.partition, 'sized');
+    const checks: Record<string, (key: string) => Promise<void>> = {
+      values: (key) => this.#checkValues(client, key),
+      keys: (key) => this.#checkKeys(client, key),
+      batch: (key) => this.#checkBatch(side, key),
+      pipeline: (key) => this.#checkPipeline(client, key),
+      waiters: (key) => this.#checkWaiters(side, other, key),
+      locks: (key) => this.#checkHeldLocks(client, key),
+      ...(this.supports(VERSION_5) && {
+        transaction: (key) => this.#checkTransaction(client, key),
+        watch: (key) => this.#checkWatch(client, other.client, key),
+      }),
+    };
+    const running = Object.entries(checks).map(([name, check]) =>
+      check(`${prefix}_${name}`).catch((error: unknown) => this.onError(name, error)),
+    );
+    await this.#injectFault();
+    await this.mustFinish('a check', Promise.all(running));
+    await this.mustFinish(
+      'deleting the keys',
+      scanKeys(client, prefix).then((keys) => client.deleteMany(keys)),
+    );
+  }
+
+  #draw(dimension: keyof typeof SIZES): number {
+    return this.draws.pick(dimension, SIZES[dimension]);
+  }
+
+  async #injectFault(): Promise<void> {
+    const role = this.draws.pick('sizes-fault-of', ['none', 'primary', 'backup']);
+    if (role === 'none') return;
+    const { delayMs, jitterMs } = this.cluster.settings.network.quality;
+    await this.world.run(this.world.random('sizes fault').float() * FAULT_WITHIN_DELAYS * (delayMs + jitterMs));
+    const seat = this.replicas[role === 'primary' ? 0 : 1];
+    if (seat !== undefined) await this.interrupt(seat, this.draws.pick('sizes-fault', ['pause', 'restart']));
+  }
+
+  /** Values are read back intact, also by a scan and by a read between two pipelined writes (R30). */
+  async #checkValues(client: Client, key: string): Promise<void> {
+    const bytes = this.#draw('value-bytes');
+    if (bytes > limits.VALUE_BYTES_MAX)
+      return assert.rejects(client.put(key, textOf(0, bytes)), { code: 'KV_TOO_LARGE' });
+    const count = Math.min(this.#draw('concurrent-values'), Math.ceil(CONCURRENT_BYTES_MAX / bytes));
+    const keys = times(count, (index) => `${key}${index}`);
+    const values = times(count, (index) => textOf(index, bytes));
+    await all(values.map((value, index) => client.put(`${key}${index}`, value)));
+    assertSame('the values', await client.getMany(keys), values);
+    assertSame('the scanned keys', await scanKeys(client, key), keys.toSorted());
+    if (bytes > CONCURRENT_BYTES_MAX) return;
+    const value = textOf(count, bytes);
+    const [, between, , last] = await all<unknown>([
+      client.put(key, value),
+      client.get(key),
+      client.put(key, 'last'),
+      client.get(key),
+    ]);
+    assertSame('the pipelined reads', [between, last], [value, 'last']);
+  }
+
+  /** Keys that differ only in their last byte have their own values and locks. */
+  async #checkKeys(client: Client, prefix: string): Promise<void> {
+    const bytes = this.#draw('key-bytes');
+    const keyOf = (index: number): string => `${prefix.padEnd(bytes - 1, 'k')}${index}`;
+    if (bytes > limits.KEY_BYTES_MAX) return assert.rejects(client.put(keyOf(0), ''), { code: 'KV_BAD_KEY' });
+    const valueBytes = Math.min(this.#draw('value-bytes'), 2 * limits.FRAGMENT_BYTES);
+    const keys = times(2, keyOf);
+    const values = times(2, (index) => textOf(index, valueBytes));
+    await client.lock(keys, { waitMs: TIMEOUT_MS }, () =>
+      all(values.map((value, index) => client.put(keyOf(index), value))),
+    );
+    assertSame('the values', await client.getMany(keys), values);
+    assertSame('the scanned keys', await scanKeys(client, prefix), keys);
+    if (this.supports(VERSION_5))
+      assertSame('the range', await Array.fromAsync(client.range({ prefix }), ({ key }) => key), keys);
+  }
+
+  /** A transaction is applied completely if it is within the limits of the cluster version, and otherwise not at all. */
+  async #checkTransaction(client: Client, prefix: string): Promise<void> {
+    const keys = times(this.#draw('transaction-writes'), (index) => `${prefix}${index}`);
+    const headBytes = atomic.OPERATION_HEAD_BYTES + atomic.TTL_BYTES;
+    const emptyBytes = keys.reduce((sum, key) => sum + headBytes + key.length, atomic.ATOMIC_COUNT_BYTES);
+    const bytes = Math.max(emptyBytes, this.#draw('transaction-bytes'));
+    const values = keys.map((_, index) => textOf(index, Math.floor((bytes - emptyBytes + index) / keys.length)));
+    const fits = (): boolean => {
+      const limit = atomic.atomicLimitsAt(this.map.settings.clusterVersion ?? 0);
+      return (
+        keys.length <= limit.operations &&
+        bytes <= limit.bytes &&
+        values.every(({ length }) => length <= limit.valueBytes)
+      );
+    };
+    const mustFit = fits(); // A restart may raise the version during the call.
+    try {
+      await client.atomic(values.map((value, index) => ({ put: `${prefix}${index}`, value })));
+    } catch (error) {
+      if (mustFit || !(error instanceof KeyvalError && ['KV_TOO_LARGE', 'KV_VERSION'].includes(error.code)))
+        throw error;
+      return assertSame('the keys of a rejected transaction', await scanKeys(client, prefix), []);
+    }
+    assert.ok(fits(), `a transaction of ${keys.length} writes and ${bytes} bytes was accepted`);
+    assertSame('the values', await client.transaction((tx) => tx.getMany(keys)), values);
+  }
+
+  /** Every write of a batch is applied, and its keys expire together. */
+  async #checkBatch(side: SideClient, prefix: string): Promise<void> {
+    const { client } = side;
+    const keys = times(this.#draw('batch-operations'), (index) => `${prefix}${index}`);
+    for (const result of await client.batch(keys.map((put) => ({ put, value: put }))))
+      if (!result.ok) throw result.error;
+    assertSame('the values', await client.getMany(keys), keys);
+    assertSame('the scanned keys', await scanKeys(client, prefix), keys.toSorted());
+    await all(keys.map((key) => client.put(key, '', { ttlMs: TTL_MS })));
+    await side.sleep(2 * TTL_MS);
+    assertSame('the keys after their TTL', await scanKeys(client, prefix), []);
+  }
+
+  /** Pipelined increments of one key are applied once each, and in order (R22, R29). */
+  async #checkPipeline(client: Client, key: string): Promise<void> {
+    const count = this.#draw('pipelined-writes');
+    assertSame(
+      'the sums',
+      await all(times(count, () => client.incr(key))),
+      times(count, (index) => BigInt(index + 1)),
+    );
+  }
+
+  /** Every waiter gets the lock, alone and with a higher token. */
+  async #checkWaiters(side: SideClient, other: SideClient, key: string): Promise<void> {
+    let isHeld = false;
+    let lastToken = 0n;
+    const hold = async ({ token }: { readonly token: bigint }): Promise<void> => {
+      assert.ok(!isHeld, 'the lock has two holders');
+      assert.ok(token > lastToken, `token ${token} was granted after ${lastToken}`);
+      [isHeld, lastToken] = [true, token];
+      await side.sleep(1);
+      isHeld = false;
+    };
+    await all(
+      times(this.#draw('lock-waiters'), (index) =>
+        (index % 2 === 0 ? side : other).client.lock(key, { waitMs: 2 * TIMEOUT_MS }, hold),
+      ),
+    );
+  }
+
+  /** The end of a session frees all of its locks. */
+  async #checkHeldLocks(client: Client, prefix: string): Promise<void> {
+    const keys = times(this.#draw('held-locks'), (index) => `${prefix}${index}`);
+    const holder = this.addClient();
+    const options = { waitMs: TIMEOUT_MS };
+    const held = await all(keys.map((key) => holder.client.lock(key, options)));
+    holder.crash(false);
+    const tokens = await all(keys.map((key) => client.lock(key, options, ({ token }) => token)));
+    assert.ok(
+      held.every(({ token }, index) => token < (tokens[index] as bigint)),
+      'a token has not increased',
+    );
+  }
+
+  /** A watcher that resumes behind a backlog receives each change once, or a reset and all keys. */
+  async #checkWatch(writer: Client, reader: Client, prefix: string): Promise<void> {
+    const bytes = this.#draw('watch-backlog-bytes') / BACKLOG_EVENTS;
+    const seen = new Map<string, unknown>();
+    const readUntilSynced = async (after?: string): Promise<string> => {
+      for await (const update of reader.watch({ prefix, after })) {
+        if (update.type === 'synced') return update.cursor;
+        if (update.type === 'reset') seen.clear();
+        for (const event of update.type === 'changes' ? update.events : []) {
+          assert.ok(event.type === 'put' && !seen.has(event.key), `unexpected ${event.type} of ${event.key}`);
+          seen.set(event.key, event.value);
+        }
+      }
+      assert.fail('the watch has ended');
+    };
+    const cursor = await readUntilSynced();
+    const values = times(BACKLOG_EVENTS, (index) => textOf(index, bytes));
+    await all(values.map((value, index) => writer.put(`${prefix}${index}`, value)));
+    await readUntilSynced(cursor);
+    assertSame(
+      'the watched values',
+      times(seen.size, (index) => seen.get(`${prefix}${index}`)),
+      values,
+    );
+  }
+}
