@@ -21,7 +21,7 @@ export const WINDOW = { values: 32, bytes: 8_388_608, share: 0.0625 } as const;
 /** The time for which a joining follower receives values before writes are paced. */
 const UNPACED_MS = 1000;
 /** The bytes that paced writes may add for each byte that the follower receives. */
-const PACED_SHARE = 1 / 2;
+const PACED_SHARE = 1 / 4;
 
 interface CatchUpUpload {
   readonly peer: Peer;
@@ -211,6 +211,7 @@ export class CatchUpUploads {
   }
 
   #onProgress(follower: Follower, receivedBytes: number): void {
+    if (!follower.isJoining) return;
     const { nowMs } = this.#context;
     const pace = this.#paceOf(follower) ?? { fromMs: nowMs + UNPACED_MS, progressAtMs: nowMs, creditBytes: 0 };
     pace.progressAtMs = nowMs;
@@ -223,12 +224,15 @@ export class CatchUpUploads {
     if (pace !== null && this.#context.nowMs >= pace.fromMs) pace.creditBytes += bytes;
   }
 
-  /** Returns null unless the follower is joining and has recently made progress. */
+  /**
+   * Returns null unless the follower is reachable and has recently made progress towards joining. A pace outlasts the
+   * moment after each change of the cluster map in which no follower may join.
+   */
   #paceOf(follower: Follower): Pace | null {
+    const { members, nowMs } = this.#context;
     const pace = this.#paces.get(follower);
-    return pace !== undefined && follower.isJoining && this.#context.nowMs - pace.progressAtMs < STALLED_MS
-      ? pace
-      : null;
+    if (pace === undefined || nowMs - pace.progressAtMs >= STALLED_MS) return null;
+    return members.peerOf(follower.member)?.healthy ? pace : null;
   }
 }
 

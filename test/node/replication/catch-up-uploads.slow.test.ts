@@ -212,3 +212,18 @@ scenario('backups accept 100 concurrent large values at the first attempt', link
   await Promise.all(clients.flatMap((client) => [0, 1, 2, 3].map((id) => client.put(`${id}`, textOf(id, 4 * LARGE)))));
   t.deepEqual(errors, Array(200).fill(null));
 });
+
+scenario(
+  'R19: small writes are not delayed by a large one that was in flight when a backup joined',
+  links(2, 1000, 65_536),
+  async (t, c) => {
+    const backup = await leaveBehind(c);
+    backup.process?.pause();
+    const large = c.sim.addClient({ timeoutMs: 30_000 }).client.put('large', textOf(0, 3 * MIB));
+    await c.until(() => nodeOf(c.primary).dataPlane.largeWrites.bytes > 0);
+    backup.process?.resume();
+    t.true(await rejoins(c, backup, 2500));
+    while (await c.waits(large)) t.false(await c.waits(c.client.put('small', 'x')));
+    t.true(isInSync(c, backup));
+  },
+);

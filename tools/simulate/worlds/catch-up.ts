@@ -26,10 +26,10 @@ const WRITES_PER_ROUND_TRIP = 1.5;
 const LINK_SHARE = 0.06;
 /** The time between writes if even that share cannot reach one write per round trip. It keeps such seeds cheap. */
 const RELAXED_INTERVAL_MS = 50;
-const WARM_UP_MS = 300;
-/** The time within which the backup must be at most `LAG_MS` behind its primary. */
-const CAUGHT_UP_MS = 10_000;
-const LAG_MS = 500;
+const WARM_UP = { ms: 100, roundTrips: 8 };
+/** The time within which the backup must be at most `LAG` behind its primary. */
+const CAUGHT_UP = { ms: 10_000, roundTrips: 60 };
+const LAG = { ms: 400, roundTrips: 3 };
 /** Earlier faults may have earned the backup a delay of a minute before it rejoins (R18). */
 const REJOINED_MS = 70_000;
 
@@ -47,7 +47,7 @@ class CatchUpPhase extends LoadPhase {
     if (backup === undefined) return;
     const writers = Array.from({ length: WRITERS }, () => this.addClient());
     this.#startWrites(writers);
-    await this.world.run(WARM_UP_MS);
+    await this.world.run(this.#msOf(WARM_UP));
     await this.interrupt(backup, this.draws.pick('catch-up-after', ['pause', 'pause', 'restart']));
     await this.#mustRejoin(backup);
     this.#isWriting = false;
@@ -55,6 +55,10 @@ class CatchUpPhase extends LoadPhase {
     const side = writers[0] as SideClient;
     const keys = Array.from({ length: KEYS * WRITERS }, (_, index) => this.#keyOf(side, index));
     await this.mustFinish('deleting the keys', side.client.deleteMany(keys));
+  }
+
+  #msOf({ ms, roundTrips }: typeof LAG): number {
+    return ms + roundTrips * this.roundTripMs;
   }
 
   #keyOf(side: SideClient, index: number): string {
@@ -76,9 +80,9 @@ class CatchUpPhase extends LoadPhase {
   }
 
   #intervalMs(bytes: number): number {
-    const { delayMs, jitterMs } = this.cluster.settings.network.quality;
-    const roundTripMs = 3 * delayMs + jitterMs; // Each direction has one to two times the delay.
-    const shortestMs = Math.max(bytes, FRAGMENT_BYTES) / (LINK_SHARE * WIDE_LINK.bytesPerMs);
+    const { roundTripMs } = this;
+    const bytesPerMs = Math.min(WIDE_LINK.bytesPerMs, WIDE_LINK.roomBytes / roundTripMs);
+    const shortestMs = Math.max(bytes, FRAGMENT_BYTES) / (LINK_SHARE * bytesPerMs);
     return Math.max(shortestMs, shortestMs < roundTripMs ? roundTripMs / WRITES_PER_ROUND_TRIP : RELAXED_INTERVAL_MS);
   }
 
@@ -98,7 +102,7 @@ class CatchUpPhase extends LoadPhase {
       earlierCommit = primary?.commit ?? Number.POSITIVE_INFINITY;
       return `${backup.host} has ${match} of the ${earlierCommit} committed entries of partition ${this.partition}`;
     };
-    await this.runUntil(RULE, CAUGHT_UP_MS, lag, LAG_MS);
+    await this.runUntil(RULE, this.#msOf(CAUGHT_UP), lag, this.#msOf(LAG));
     // A member that is set aside may follow from outside the in-sync set (H29).
     await this.runUntil(RULE, REJOINED_MS, () =>
       this.replicas.includes(backup) || this.map.members[slot]?.aside !== undefined || !isAssigned()

@@ -49,6 +49,7 @@ export abstract class LoadPhase extends RunPart {
   /** Runs the phase, unless the run has already failed, and leaves the cluster serving. */
   async run(): Promise<void> {
     const progress = new ProgressChecks(this.load);
+    this.cluster.calmOperator();
     this.cluster.network.widen(WIDE_LINK.bytesPerMs, WIDE_LINK.roomBytes);
     await progress.mustServe();
     if (this.world.breach !== null) return;
@@ -63,6 +64,12 @@ export abstract class LoadPhase extends RunPart {
 
   protected get map(): ClusterMap {
     return newestMapOf(this.cluster) as ClusterMap;
+  }
+
+  /** The average round trip. Each direction of a link has one to two times the network's delay. */
+  protected get roundTripMs(): number {
+    const { delayMs, jitterMs } = this.cluster.settings.network.quality;
+    return 3 * delayMs + jitterMs;
   }
 
   protected get primary(): PartitionPrimary | null {

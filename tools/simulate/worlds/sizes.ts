@@ -93,8 +93,8 @@ const SIZES = {
 const CONCURRENT_BYTES_MAX = 3 * QUEUE_PAUSE_BYTES;
 const BACKLOG_EVENTS = 64;
 const TTL_MS = 1000;
-/** The fault strikes within this many one-way delays, while the first requests of each check are in flight. */
-const FAULT_WITHIN_DELAYS = 40;
+/** The fault strikes within this many round trips, while the first requests of each check are in flight. */
+const FAULT_WITHIN_ROUND_TRIPS = 14;
 
 /** Returns the workload with a drawn size of its large values, which it writes during all faults. */
 export function withDrawnSizes(load: LoadSettings, draws: Draws): LoadSettings {
@@ -149,9 +149,11 @@ class SizesPhase extends LoadPhase {
         watch: (key) => this.#checkWatch(client, other.client, key),
       }),
     };
-    const running = Object.entries(checks).map(([name, check]) =>
-      check(`${prefix}_${name}`).catch((error: unknown) => this.onError(name, error)),
-    );
+    // A huge value is checked alone, because the observers would hash it again and again during the other checks.
+    const count = this.#draw('value-bytes') > CONCURRENT_BYTES_MAX ? 1 : undefined;
+    const running = Object.entries(checks)
+      .slice(0, count)
+      .map(([name, check]) => check(`${prefix}_${name}`).catch((error: unknown) => this.onError(name, error)));
     await this.#injectFault();
     await this.mustFinish('a check', Promise.all(running));
     await this.mustFinish(
@@ -167,8 +169,7 @@ class SizesPhase extends LoadPhase {
   async #injectFault(): Promise<void> {
     const role = this.draws.pick('sizes-fault-of', ['none', 'primary', 'backup']);
     if (role === 'none') return;
-    const { delayMs, jitterMs } = this.cluster.settings.network.quality;
-    await this.world.run(this.world.random('sizes fault').float() * FAULT_WITHIN_DELAYS * (delayMs + jitterMs));
+    await this.world.run(this.world.random('sizes fault').float() * FAULT_WITHIN_ROUND_TRIPS * this.roundTripMs);
     const seat = this.replicas[role === 'primary' ? 0 : 1];
     if (seat !== undefined) await this.interrupt(seat, this.draws.pick('sizes-fault', ['pause', 'restart']));
   }
@@ -264,6 +265,8 @@ class SizesPhase extends LoadPhase {
 
   /** Every waiter gets the lock, alone and with a higher token. */
   async #checkWaiters(side: SideClient, other: SideClient, key: string): Promise<void> {
+    // Each grant takes two round trips.
+    const counts = SIZES['lock-waiters'].filter((count) => 2 * count * this.roundTripMs < TIMEOUT_MS);
     let isHeld = false;
     let lastToken = 0n;
     const hold = async ({ token }: { readonly token: bigint }): Promise<void> => {
@@ -274,7 +277,7 @@ class SizesPhase extends LoadPhase {
       isHeld = false;
     };
     await all(
-      times(this.#draw('lock-waiters'), (index) =>
+      times(this.draws.pick('lock-waiters', counts), (index) =>
         (index % 2 === 0 ? side : other).client.lock(key, { waitMs: 2 * TIMEOUT_MS }, hold),
       ),
     );
