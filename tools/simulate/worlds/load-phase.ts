@@ -110,7 +110,10 @@ export abstract class LoadPhase extends RunPart {
   /** Fails the run, unless the error only says that a cluster with a memory limit is full. */
   protected onError(what: string, error: unknown): void {
     const code = error instanceof KeyvalError ? error.code : '';
-    if (code === 'KV_OUT_OF_MEMORY' && this.cluster.settings.memoryBytesMax > 0) this.counters.error(code);
+    // A retry that is rejected after a failover leaves the outcome of the first attempt unknown.
+    const last = code === 'KV_AMBIGUOUS' ? (error as KeyvalError).cause : error;
+    const isFull = last instanceof KeyvalError && last.code === 'KV_OUT_OF_MEMORY';
+    if (isFull && this.cluster.settings.memoryBytesMax > 0) this.counters.error(code);
     else this.world.fail(this.#rule, `${what}: ${code} ${String(error)}`);
   }
 

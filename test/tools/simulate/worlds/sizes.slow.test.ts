@@ -12,6 +12,7 @@ function runWorld(set: Choices): Promise<RunResult> {
     faults: [],
     set: {
       replicas: '3',
+      'age-used-operations': 'young',
       min: '2',
       partitions: '1',
       'round-trip': '4',
