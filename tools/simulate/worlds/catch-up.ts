@@ -3,8 +3,8 @@
  * small part of a link, and a backup pauses or restarts. It must soon be in sync again, and no write may fail.
  */
 import { BLOCK_BYTES_MAX } from '../../../src/base/arena.ts';
+import type { MapPartition } from '../../../src/cluster/cluster-map.ts';
 import { FRAGMENT_BYTES, INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
-import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { Draws } from './draws.ts';
@@ -49,7 +49,7 @@ class CatchUpPhase extends LoadPhase {
     this.#startWrites(writers);
     await this.world.run(this.#msOf(WARM_UP));
     await this.interrupt(backup, this.draws.pick('catch-up-after', ['pause', 'pause', 'restart']));
-    await this.#mustRejoin(backup);
+    await this.#mustRejoin();
     this.#isWriting = false;
     await this.mustFinish('the load', Promise.all(this.#writes));
     const side = writers[0] as SideClient;
@@ -91,23 +91,25 @@ class CatchUpPhase extends LoadPhase {
     this.#writes.push(write.catch((error: unknown) => this.onError(`a write of ${bytes} bytes`, error)));
   }
 
-  async #mustRejoin(backup: Seat): Promise<void> {
-    const slot = this.slotOf(backup);
-    const isAssigned = (): boolean => this.map.partitions[this.partition]?.target.includes(slot) === true;
+  /** Checks every assigned replica, because one that is set aside follows from outside the in-sync set (H29). */
+  async #mustRejoin(): Promise<void> {
+    const entry = (): MapPartition => this.map.partitions[this.partition] as MapPartition;
+    const nameOf = (slot: number): string =>
+      `the replica of partition ${this.partition} on ${this.map.members[slot]?.address}`;
     let earlierCommit = Number.POSITIVE_INFINITY;
     const lag = (): string | null => {
       const { primary } = this.primary ?? {};
-      const match = primary?.follower(slot)?.match ?? 0;
-      if (match >= earlierCommit || this.replicas[0] === backup || !isAssigned()) return null;
-      earlierCommit = primary?.commit ?? Number.POSITIVE_INFINITY;
-      return `${backup.host} has ${match} of the ${earlierCommit} committed entries of partition ${this.partition}`;
+      if (primary === undefined) return `partition ${this.partition} has no primary`;
+      const matchOf = (slot: number): number => primary.follower(slot)?.match ?? 0;
+      const late = entry().target.find((slot) => slot !== entry().primary && matchOf(slot) < earlierCommit);
+      earlierCommit = primary.commit;
+      return late === undefined ? null : `${nameOf(late)} lacks ${primary.commit - matchOf(late)} committed entries`;
     };
     await this.runUntil(RULE, this.#msOf(CAUGHT_UP), lag, this.#msOf(LAG));
-    // A member that is set aside may follow from outside the in-sync set (H29).
-    await this.runUntil(RULE, REJOINED_MS, () =>
-      this.replicas.includes(backup) || this.map.members[slot]?.aside !== undefined || !isAssigned()
-        ? null
-        : `${backup.host} has not rejoined the in-sync set of partition ${this.partition}`,
-    );
+    await this.runUntil(RULE, REJOINED_MS, () => {
+      const { target, isr } = entry();
+      const missing = target.find((slot) => !isr.includes(slot) && this.map.members[slot]?.aside === undefined);
+      return missing === undefined ? null : `${nameOf(missing)} has not rejoined the in-sync set`;
+    });
   }
 }

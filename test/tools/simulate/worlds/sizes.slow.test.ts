@@ -15,7 +15,7 @@ function runWorld(set: Choices): Promise<RunResult> {
       'age-used-operations': 'young',
       min: '2',
       partitions: '1',
-      'round-trip': '4',
+      'round-trip': '1',
       operator: 'false',
       'watch-backlog-bytes': '8192',
       'value-bytes': '65537',
