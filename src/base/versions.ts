@@ -36,3 +36,5 @@ export const VERSION_6 = 6;
 export const VERSION_7 = 7;
 /** A primary that is set aside stays in each in-sync set that would otherwise lack a second replica or zone (H29). */
 export const SECOND_REPLICA_VERSION = 8;
+/** A cancellation can undo a grant without recording an outcome, as a very old lock request requires (L5). */
+export const UNRECORDED_CANCEL_VERSION = 8;

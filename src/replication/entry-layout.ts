@@ -41,6 +41,8 @@ export const CANCEL_BYTES = 13;
 export const CANCEL_BROKEN = 13;
 export const CANCEL_TOKEN = 14;
 export const CANCEL_BY = 22;
+/** The values of `releaseGrant`. `yes` also records the request as rejected, so that a late attempt has no effect. */
+export const ReleaseGrant = { no: 0, yes: 1, unrecorded: 2 } as const;
 
 /** The layout of a `feed` entry: action u8 | `RangeKind` u8 | [owner u32] | key, channel or prefix. */
 export const FeedAction = { register: 1, drop: 2 } as const;

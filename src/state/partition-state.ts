@@ -315,11 +315,12 @@ export class PartitionState {
     const attachment = this.#referencedAttachment();
     if (attachment === null) return;
     const sequence = readI32(data, body + layout.CANCEL_SEQUENCE);
-    const takesBack = data[body + layout.CANCEL_RELEASE] !== 0;
+    const release = data[body + layout.CANCEL_RELEASE];
+    const takesBack = release !== layout.ReleaseGrant.no;
     const isBroken = end > body + layout.CANCEL_BROKEN && data[body + layout.CANCEL_BROKEN] === 1;
     if (isBroken) this.lockEntries.break(attachment, sequence);
     else this.lockEntries.cancel(attachment, sequence, takesBack);
-    if (takesBack) recordCancellation(this.attachments.outcomes, attachment.slot, sequence);
+    if (release === layout.ReleaseGrant.yes) recordCancellation(this.attachments.outcomes, attachment.slot, sequence);
   }
 
   /**

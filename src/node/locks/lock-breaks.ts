@@ -70,7 +70,7 @@ export class LockBreaks {
     const name = utf8.encode(by).subarray(0, OPERATOR_NAME_BYTES_MAX);
     let last = NONE;
     for (const { held, grants } of named)
-      for (const { sequence } of grants) last = this.append(held, sequence, grants[0] as Conversion, name);
+      for (const { sequence } of grants) last = this.#append(held, sequence, grants[0] as Conversion, name);
     this.#pending.push({ until: last + 1, key, losses: [], done });
     this.#partition.changed();
     return true;
@@ -94,8 +94,7 @@ export class LockBreaks {
     return isNamed(present) ? grants : grants.reverse();
   }
 
-  /** Appends the entry that breaks the grant `named` of the holder `held`, and returns its position. */
-  append(held: number, sequence: number, named: Conversion, by: Uint8Array): number {
+  #append(held: number, sequence: number, named: Conversion, by: Uint8Array): number {
     const { state, primary } = this.#partition;
     const { requests } = state.locks;
     const attachment = state.attachments.atSlot(requests.attachment(held));

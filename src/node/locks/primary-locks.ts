@@ -5,7 +5,7 @@
  */
 
 import { readI32, readU32, readU48, writeU32 } from '../../base/bytes.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { UNRECORDED_CANCEL_VERSION, VERSION_6 } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { LMTS, WANT } from '../../protocol/opcode.ts';
 import {
@@ -36,8 +36,6 @@ import { type LockWaitStats, LockWaits } from './lock-waits.ts';
 import { PermitGrants } from './permit-grants.ts';
 
 const NONE = -1;
-/** Takes the place of an operator's name if a cancellation breaks a grant. */
-const CANCELLER: Uint8Array = new TextEncoder().encode('its own cancellation');
 
 export class PrimaryLocks {
   readonly grants: GrantReplies;
@@ -127,40 +125,24 @@ export class PrimaryLocks {
     const sequence = readI32(bytes, end - 4);
     const firstRecorded = (sequence - RECORDS_MAX + 1) | 0;
     // A request that has waited while its session made 2^31 other writes seems to be ahead of the session's window.
-    const isFarAhead = ((sequence - attachments.outcomes.lowestUnanswered(slot)) | 0) > 2 * RECORDS_MAX;
-    const isOld = isFarAhead && isBeyondWindow(sequence, readI32(bytes, start + WRITE_LOWEST_UNANSWERED));
-    if (
-      partition.isBackedUp ||
-      (isOld ? this.#endOldRequest(attachment, sequence) : !partition.hasMemoryForRecord(slot, sequence, firstRecorded))
-    )
+    // Recording its outcome would move the window past all of the session's next writes.
+    const isOld =
+      partition.clusterVersion >= UNRECORDED_CANCEL_VERSION &&
+      ((sequence - attachments.outcomes.lowestUnanswered(slot)) | 0) > 2 * RECORDS_MAX &&
+      isBeyondWindow(sequence, readI32(bytes, start + WRITE_LOWEST_UNANSWERED));
+    if (partition.isBackedUp || !(isOld || partition.hasMemoryForRecord(slot, sequence, firstRecorded)))
       return replyFail(to, messageId, 'KV_OVERLOADED', rejectionText('KV_OVERLOADED'));
-    const position = this.#appendCancel(attachment, sequence, !isOld);
+    const position = this.#appendCancel(attachment, sequence, isOld ? 'unrecorded' : 'yes');
     partition.log.setOwner(position, to, messageId);
     partition.changed();
   }
 
-  /**
-   * Starts to end a very old wait or its late grant, without the recorded outcome that would move the session's window.
-   * Returns true if the client must repeat its cancellation, because an entry in flight may still grant the request.
-   */
-  #endOldRequest(attachment: Attachment, sequence: number): boolean {
-    const { locks } = this.#partition.state;
-    const held = locks.heldFor(attachment.slot, sequence);
-    // A break would not revert a conversion, but take the lock from a holder that relies on its previous mode.
-    if (held !== NONE && locks.previousGrantOf(held) === undefined)
-      this.breaks.append(held, sequence, locks.grantOf(held), CANCELLER);
-    if (locks.waiterOf(attachment.slot, sequence) === NONE) return false;
-    this.#appendCancel(attachment, sequence, false);
-    this.#partition.changed();
-    return true;
-  }
-
-  #appendCancel({ epoch, operation }: Attachment, sequence: number, takesBack: boolean): number {
+  #appendCancel({ epoch, operation }: Attachment, sequence: number, release: keyof typeof layout.ReleaseGrant): number {
     const body = new Uint8Array(layout.CANCEL_BYTES);
     writeU32(body, 0, epoch);
     writeU32(body, 4, operation);
     writeU32(body, layout.CANCEL_SEQUENCE, sequence);
-    body[layout.CANCEL_RELEASE] = takesBack ? 1 : 0;
+    body[layout.CANCEL_RELEASE] = layout.ReleaseGrant[release];
     return this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
@@ -176,7 +158,7 @@ export class PrimaryLocks {
     const attachment = attachments.atSlot(attachments.find(epoch, operation));
     const waiter = attachment === null ? NONE : locks.waiterOf(attachment.slot, sequence);
     if (attachment === null || waiter === NONE || !this.waits.condemn(waiter, text)) return false;
-    this.#appendCancel(attachment, sequence, false);
+    this.#appendCancel(attachment, sequence, 'no');
     partition.changed();
     return true;
   }
@@ -238,7 +220,7 @@ export class PrimaryLocks {
     for (let waiter = this.waits.takeDue(now); waiter >= 0; waiter = this.waits.takeDue(now)) {
       const attachment = attachments.atSlot(locks.requests.attachment(waiter));
       if (attachment === null || !locks.isWaiting(waiter)) continue;
-      this.#appendCancel(attachment, locks.waitSequence(waiter), false);
+      this.#appendCancel(attachment, locks.waitSequence(waiter), 'no');
       some = true;
     }
     return some;

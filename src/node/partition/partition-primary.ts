@@ -173,6 +173,10 @@ export class PartitionPrimary {
     return limitScaleOf(this.#context);
   }
 
+  get clusterVersion(): number {
+    return this.#context.clusterMap?.settings.clusterVersion ?? 0;
+  }
+
   get nowMs(): number {
     return this.#context.nowMs;
   }
