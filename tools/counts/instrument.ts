@@ -12,7 +12,7 @@ export interface Site {
 }
 
 /** The fields of an ESTree node that this file reads. */
-interface Syntax {
+export interface Syntax {
   readonly type: string;
   readonly start: number;
   readonly end: number;
@@ -28,6 +28,8 @@ interface Syntax {
   readonly typeArguments?: Syntax | null;
 }
 
+export type Insertion = [offset: number, code: string];
+
 const FUNCTION = /^(FunctionDeclaration|FunctionExpression|ArrowFunctionExpression)$/;
 const ALLOCATING_EXPRESSION = /^((New|Object|Array|Await|Function|ArrowFunction)Expression|TemplateLiteral)$/;
 /** The names of the common built-in methods that return a new object or string. */
@@ -41,12 +43,9 @@ const ALLOCATING_METHODS: ReadonlySet<string | undefined> = new Set(
  * which must be an expression whose value is an empty array.
  */
 export function instrument(source: string, counterOf: (site: Site) => string): string {
-  const insertions: [offset: number, code: string][] = [];
+  const insertions: Insertion[] = [];
   visit(parseAst(source, { lang: 'ts' }) as unknown as Syntax, null);
-  // The sort is stable, so insertions at the same offset stay nested.
-  insertions.sort(([one], [other]) => one - other);
-  const chunks = insertions.map(([offset, code], at) => source.slice(insertions[at - 1]?.[0] ?? 0, offset) + code);
-  return chunks.join('') + source.slice(insertions.at(-1)?.[0] ?? 0);
+  return withInsertions(source, insertions);
 
   function visit(node: Syntax, parent: Syntax | null): void {
     const counters = sitesOf(node, parent).map(counterOf).join(',');
@@ -58,9 +57,22 @@ export function instrument(source: string, counterOf: (site: Site) => string): s
       const offset = source.indexOf('(', (node.typeArguments ?? node.callee)?.end) + 1;
       insertions.push([offset, `...${counterOf({ kind: 'allocations', offset })},`]);
     }
-    for (const child of Object.values(node).flat()) if (typeof child?.type === 'string') visit(child, node);
+    for (const child of childrenOf(node)) visit(child, node);
     if (isWrapped) insertions.push([node.end, ')']);
   }
+}
+
+export function childrenOf(node: Syntax): Syntax[] {
+  return Object.values(node)
+    .flat()
+    .filter((child) => typeof child?.type === 'string');
+}
+
+export function withInsertions(source: string, insertions: Insertion[]): string {
+  // The sort is stable, so insertions at the same offset stay nested.
+  insertions.sort(([one], [other]) => one - other);
+  const chunks = insertions.map(([offset, code], at) => source.slice(insertions[at - 1]?.[0] ?? 0, offset) + code);
+  return chunks.join('') + source.slice(insertions.at(-1)?.[0] ?? 0);
 }
 
 /** Returns what is counted each time `node` runs. */

@@ -4,12 +4,12 @@
  */
 import { Counters, type CountersData } from '../../src/testing/world/counters.ts';
 import { Child } from '../child.ts';
-import type { Lines } from './campaign/coverage.ts';
+import type { ByFile } from './campaign/coverage.ts';
 import type { RunOptions } from './scenario/scenario.ts';
 import type { Choices } from './worlds/draws.ts';
 
 /** A larger young generation saves time, because most objects of a simulation die within a few events. */
-const NODE_OPTIONS = ['--min-semi-space-size=64', '--max-semi-space-size=64', '--disable-warning=ExperimentalWarning'];
+const NODE_OPTIONS = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
 
 export interface SeedRequest {
   readonly run: RunOptions;
@@ -23,8 +23,8 @@ export interface SeedReply {
   readonly counters: CountersData;
   readonly figures: readonly string[];
   readonly drawn: Choices;
-  /** With coverage, the lines that no earlier seed of the same process had reached. */
-  readonly reached: Lines;
+  /** With coverage, the statements that no earlier seed of the same process had reached. */
+  readonly reached: ByFile;
 }
 
 /** Runs one seed per request on `jobs` child processes. A seed that crashes its process counts as failed. */

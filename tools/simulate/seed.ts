@@ -5,7 +5,7 @@ import type { SeedReply, SeedRequest } from './jobs.ts';
 
 const FAILURE_CHARACTERS_MAX = 300;
 
-const newlyReached = process.argv.includes('--coverage') ? await recordCoverage() : null;
+const newlyReached = process.argv.includes('--coverage') ? recordCoverage() : null;
 const { answerQuestions } = await import('../child.ts');
 const { runSeed } = await import('./scenario/scenario.ts');
 
@@ -15,7 +15,7 @@ Error.stackTraceLimit = 0;
 answerQuestions(async ({ run, twice }: SeedRequest): Promise<SeedReply> => {
   const before = process.cpuUsage();
   const { breach, counters, figures, drawn } = await runSeed(run, twice);
-  const reached = (await newlyReached?.()) ?? {};
+  const reached = newlyReached?.() ?? {};
   const { user, system } = process.cpuUsage(before);
   const failure = breach && `${breach.rule}: ${breach.text}`.replaceAll(/\s+/g, ' ').slice(0, FAILURE_CHARACTERS_MAX);
   return { failure, cpuSeconds: (user + system) / 1e6, counters, figures, drawn, reached };

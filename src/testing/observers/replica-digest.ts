@@ -37,11 +37,15 @@ export function keysDigest(state: PartitionState): number {
   return selectedKeysDigest(state, false);
 }
 
+/** The buffer into which each key and its value are copied for hashing. */
+const scratch: Uint8Array = new Uint8Array(1024 * 1024);
+
 function selectedKeysDigest({ keys }: PartitionState, isEphemeral: boolean): number {
   let sum = isEphemeral ? keys.ephemeralCount : keys.persistentSize;
   for (let slot = keys.next(0); slot >= 0; slot = keys.next(slot + 1)) {
     if (keys.isEphemeral(slot) !== isEphemeral) continue;
-    const bytes = new Uint8Array(keys.keyLength(slot) + keys.valueLength(slot));
+    const length = keys.keyLength(slot) + keys.valueLength(slot);
+    const bytes = length <= scratch.length ? scratch.subarray(0, length) : new Uint8Array(length);
     keys.copyKey(slot, bytes, 0);
     keys.copyValue(slot, bytes, keys.keyLength(slot));
     const words = [keys.keyLength(slot), keys.epoch(slot), keys.operation(slot), keys.deadlineMs(slot) % 2 ** 32];
@@ -109,7 +113,7 @@ const EMPTY: Uint8Array = new Uint8Array(0);
 export function hashOf(bytes: Uint8Array, words: readonly number[]): number {
   let hash = bytes.length;
   const step = bytes.length > FULL_HASH_BYTES_MAX ? SAMPLE_STEP : 1;
-  for (let at = 0; at < bytes.length; at += step) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0;
+  for (let at = 0, end = bytes.length; at < end; at += step) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0;
   for (const word of words) hash = absorb(hash, word | 0);
   return finish(hash);
 }

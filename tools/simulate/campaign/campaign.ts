@@ -4,7 +4,7 @@ import { decimal, flag, integer, runTool, text } from '../../options.ts';
 import { runSeeds, type SeedRequest } from '../jobs.ts';
 import { DEFAULT_MIX, runOptions } from '../seed-mix.ts';
 import { FIRST_WORLD_SEED } from '../worlds/draws.ts';
-import { codeLines } from './coverage.ts';
+import { statementLines } from './coverage.ts';
 import { formatTally } from './report.ts';
 import { addResult, newTally, readTally, saveTally, sourceHash, type Tally } from './tally.ts';
 
@@ -48,6 +48,7 @@ function* requestsOf(tally: Tally, { minutes, seeds }: Options): Generator<SeedR
 async function campaign(options: Options): Promise<number> {
   const { file, jobs, allLines } = options;
   const tally = openTally(options);
+  const lines = statementLines();
   print(`The campaign in ${file} has ${tally.seeds} seeds, and its next new seed is ${tally.nextSeed}.`);
   await runSeeds(requestsOf(tally, options), { jobs, hasCoverage: true }, (seed, reply) => {
     addResult(tally, seed, reply);
@@ -55,7 +56,7 @@ async function campaign(options: Options): Promise<number> {
     if (reply.failure !== null) print(`seed ${seed}: ${reply.failure}`);
     if (tally.seeds % SEEDS_PER_PROGRESS_LINE === 0) print(`${tally.seeds} seeds have run.`);
   });
-  print(`\n${formatTally(tally, codeLines(), allLines ? Number.POSITIVE_INFINITY : FILES_LISTED)}`);
+  print(`\n${formatTally(tally, lines, allLines ? Number.POSITIVE_INFINITY : FILES_LISTED)}`);
   return Object.keys(tally.failures).length === 0 ? 0 : 1;
 }
 

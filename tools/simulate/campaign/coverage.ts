@@ -1,64 +1,89 @@
-/** Finds the lines of the cores, `state/` and `node/` that the seeds have not executed, with V8's block coverage. */
+/**
+ * Finds the statements of the cores, `state/` and `node/` that the seeds have not executed. A load hook makes each
+ * statement set a flag, because V8's own block coverage would double the time of a seed.
+ */
 import { globSync, readFileSync } from 'node:fs';
-import { Session } from 'node:inspector/promises';
-import { stripTypeScriptTypes } from 'node:module';
+import { registerHooks } from 'node:module';
 import { fileURLToPath } from 'node:url';
+import { parseAst } from 'rolldown/parseAst';
+import { childrenOf, type Insertion, type Syntax, withInsertions } from '../../counts/instrument.ts';
 
 export const ROOT: URL = new URL('../../../', import.meta.url);
 const WATCHED = 'src/{keyspace,lock,replication,raft,cluster,state,node}/**/*.ts';
-/** Matches a line up to its first word, unless the line is a comment. */
-const CODE_LINE = /^[^\w/*]*(?=\w)/;
+const STATEMENT = /^(?!Block|Empty).*Statement$|^VariableDeclaration$/;
+const STATEMENTS_MAX = 100_000;
 
-/** Line numbers by the path of their file. */
-export type Lines = Record<string, number[]>;
+/** A list of numbers for the path of each file. */
+export type ByFile = Record<string, number[]>;
 
-/** Returns the offset of the first word in each line of a file that has code, by line number. */
-function codeOffsetsOf(path: string): Map<number, number> {
-  const offsets = new Map<number, number>();
-  // Node.js replaces types with spaces, so the offsets are those of the file.
-  const lines = stripTypeScriptTypes(readFileSync(new URL(path, ROOT), 'utf8')).split('\n');
-  let offset = 0;
-  for (const [index, line] of lines.entries()) {
-    const indent = CODE_LINE.exec(line)?.[0];
-    if (indent !== undefined) offsets.set(index + 1, offset + indent.length);
-    offset += line.length + 1;
-  }
-  return offsets;
+interface Statement extends Pick<Syntax, 'start' | 'end'> {
+  /** True if the statement is the body of a branch or loop without braces. */
+  readonly needsBraces: boolean;
+}
+
+/** Returns the statements below the top level of a file, in their order. */
+function statementsOf(source: string): Statement[] {
+  const statements: Statement[] = [];
+  const visit = (parent: Syntax): void => {
+    const isList = /Block|SwitchCase/.test(parent.type);
+    for (const node of childrenOf(parent)) {
+      const isBody = /^(If|For|While|DoWhile)/.test(parent.type) && node.type !== 'VariableDeclaration';
+      if (STATEMENT.test(node.type) && (isList || isBody))
+        statements.push({ start: node.start, end: node.end, needsBraces: isBody });
+      visit(node);
+    }
+  };
+  visit(parseAst(source, { lang: 'ts' }) as unknown as Syntax);
+  return statements;
 }
 
 function watchedFiles(): string[] {
   return globSync(WATCHED, { cwd: fileURLToPath(ROOT) }).sort();
 }
 
-/** Returns all lines of the watched files that have code. */
-export function codeLines(): Lines {
-  return Object.fromEntries(watchedFiles().map((path) => [path, [...codeOffsetsOf(path).keys()]]));
+/** Returns the line number of every statement in the watched files. Its index in that list identifies a statement. */
+export function statementLines(): ByFile {
+  const linesOf = (source: string): number[] =>
+    statementsOf(source).map(({ start }) => source.slice(0, start).split('\n').length);
+  return Object.fromEntries(watchedFiles().map((path) => [path, linesOf(readFileSync(new URL(path, ROOT), 'utf8'))]));
 }
 
 /**
- * Starts recording, which must precede the first import of the watched files. The returned function lists the lines
- * that ran for the first time since its previous call.
+ * Starts recording, which must precede the first import of the watched files. The returned function lists the
+ * statements that ran for the first time since its previous call.
  */
-export async function recordCoverage(): Promise<() => Promise<Lines>> {
-  const session = new Session();
-  session.connect();
-  await session.post('Profiler.enable');
-  await session.post('Profiler.startPreciseCoverage', { callCount: true, detailed: true });
-  const unreached = new Map(watchedFiles().map((path) => [path, codeOffsetsOf(path)]));
-  return async () => {
-    const reached: Lines = {};
-    for (const { url, functions } of (await session.post('Profiler.takePreciseCoverage')).result) {
+export function recordCoverage(): () => ByFile {
+  const watched = new Set(watchedFiles());
+  const flags = new Uint8Array(STATEMENTS_MAX);
+  const unreached = new Map<number, { readonly path: string; readonly index: number }>();
+  let count = 0;
+  Object.assign(globalThis, { keyvalReached: flags });
+  registerHooks({
+    load(url, context, next) {
+      const loaded = next(url, context);
       const path = url.slice(ROOT.href.length);
-      const offsets = unreached.get(path);
-      if (offsets === undefined) continue;
-      // V8 lists a range before those that it contains, so the last one that matches is the innermost.
-      const ranges = functions.flatMap((one) => one.ranges);
-      for (const [line, at] of offsets) {
-        if (!ranges.findLast(({ startOffset, endOffset }) => startOffset <= at && at < endOffset)?.count) continue;
-        offsets.delete(line);
-        reached[path] ??= [];
-        reached[path].push(line);
-      }
+      if (!watched.has(path)) return loaded;
+      const source = String(loaded.source);
+      const insertions = statementsOf(source).flatMap(({ start, end, needsBraces }, index): Insertion[] => {
+        unreached.set(count, { path, index });
+        const mark = `keyvalReached[${count++}]=1;`;
+        return needsBraces
+          ? [
+              [start, `{${mark}`],
+              [end, '}'],
+            ]
+          : [[start, mark]];
+      });
+      return { ...loaded, source: withInsertions(source, insertions) };
+    },
+  });
+  return () => {
+    const reached: ByFile = {};
+    for (const [flag, { path, index }] of unreached) {
+      if (!flags[flag]) continue;
+      unreached.delete(flag);
+      reached[path] ??= [];
+      reached[path].push(index);
     }
     return reached;
   };

@@ -5,7 +5,7 @@ import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { usage } from '../../options.ts';
 import type { SeedReply } from '../jobs.ts';
-import { codeLines, type Lines, ROOT } from './coverage.ts';
+import { type ByFile, ROOT, statementLines } from './coverage.ts';
 
 const FORMAT = 'keyval campaign 1';
 
@@ -22,7 +22,8 @@ export interface Tally {
   readonly failures: Record<number, string>;
   /** The number of seeds for each value of each dimension. */
   readonly dimensions: Record<string, Record<string, number>>;
-  readonly unreached: Lines;
+  /** The indexes of the statements that no seed has executed. */
+  readonly unreached: ByFile;
 }
 
 export function sourceHash(): string {
@@ -33,7 +34,8 @@ export function sourceHash(): string {
 }
 
 export function newTally(source: string, nextSeed: number, pending: number[] = []): Tally {
-  const results = { seeds: 0, cpuSeconds: 0, failures: {}, dimensions: {}, unreached: codeLines() };
+  const all = Object.entries(statementLines()).map(([path, lines]) => [path, [...lines.keys()]]);
+  const results = { seeds: 0, cpuSeconds: 0, failures: {}, dimensions: {}, unreached: Object.fromEntries(all) };
   return { format: FORMAT, source, nextSeed, pending, ...results };
 }
 
@@ -64,6 +66,6 @@ export function addResult(tally: Tally, seed: number, { failure, cpuSeconds, dra
     const counts = tally.dimensions[dimension];
     tally.dimensions[dimension] = { ...counts, [value]: (counts?.[value] ?? 0) + 1 };
   }
-  for (const [path, lines] of Object.entries(reached))
-    tally.unreached[path] = tally.unreached[path]?.filter((line) => !lines.includes(line)) ?? [];
+  for (const [path, indexes] of Object.entries(reached))
+    tally.unreached[path] = tally.unreached[path]?.filter((index) => !indexes.includes(index)) ?? [];
 }

@@ -8,7 +8,7 @@ import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol
 import { majorityOf } from '../../../src/raft/quorum.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { ClusterSettings, LoadSettings } from '../../../src/testing/cluster/swarm.ts';
-import { ingredients } from '../combined/plan.ts';
+import { type Ingredient, ingredients } from '../combined/plan.ts';
 import type { RunOptions } from '../scenario/scenario.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
 import type { Draws } from './draws.ts';
@@ -33,10 +33,15 @@ export function drawRun(draws: Draws, options: RunOptions): RunOptions {
     coordination: load === 'all' && draws.pick('coordination', [false, false, false, true]),
     viaBalancer: drill === null && draws.pick('routing', [...times(7, 'direct'), 'balancer']) === 'balancer',
     hasLastingFaults: kind === 'lasting',
-    ...(kind === 'combined' && { ingredients }),
+    ...(kind === 'combined' && { ingredients: drawIngredients(draws) }),
     ...(drill !== null && { drill }),
     ...options,
   };
+}
+
+/** Returns the ingredients from which a combined run chooses. Idle minutes are rare, because they take longest. */
+function drawIngredients(draws: Draws): readonly Ingredient[] {
+  return draws.pick('may-idle', [false, false, true]) ? ingredients : ingredients.filter((one) => one !== 'idle');
 }
 
 /**

@@ -3,6 +3,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
+import { statementLines } from '../../../../tools/simulate/campaign/coverage.ts';
 import { newTally, readTally, saveTally, sourceHash } from '../../../../tools/simulate/campaign/tally.ts';
 
 const SEED = 100_000_004;
@@ -27,7 +28,8 @@ test.serial('a campaign resumes with its interrupted seed, and reports dimension
   t.deepEqual([tally?.nextSeed, tally?.pending], [SEED + 2, []]);
   const path = 'src/cluster/bootstrap-map.ts';
   const lines = readFileSync(path, 'utf8').split('\n');
-  const unreached = tally?.unreached[path]?.map((line) => lines[line - 1]).join('\n') ?? '';
+  const numbers = statementLines()[path] ?? [];
+  const unreached = tally?.unreached[path]?.map((index) => lines[Number(numbers[index]) - 1]).join('\n') ?? '';
   t.regex(unreached, /every node of --peers is a witness/);
   t.notRegex(unreached, /settingsFrom\(bootstrap\)/);
 });
