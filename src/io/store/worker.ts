@@ -5,6 +5,7 @@
 
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { type Page, StoreError } from '../../durable/store-port.ts';
+import { type Pages, perform } from './calls.ts';
 import { ChangeLog } from './change-log.ts';
 import { JournalFile } from './journal-file.ts';
 import {
@@ -33,7 +34,7 @@ function post(message: FromThread): void {
 }
 
 /** Sends and receives the pages of rows of one call, with flow control. */
-class PageChannel {
+class PageChannel implements Pages {
   readonly #id: number;
   readonly #arrived: (Page | null)[] = [];
   #bytesInFlight = 0;
@@ -85,49 +86,12 @@ async function loadDatabase(): Promise<StoreParts & { readonly database: Sqlite 
   return { database: sqlite, journal: new JournalFile(file, sqlite, log, isReadOnly), log };
 }
 
-const { database, journal, log } = await loadDatabase();
-const store = new SqlStore({ database, journal, log }, settings, user);
+const parts = await loadDatabase();
+const { database } = parts;
+const store = new SqlStore(parts, settings, user);
 const calls = new Map<number, PageChannel>();
 let sampledBytes = 0;
 let commits = 0;
-
-function perform(call: Call, pages: PageChannel): unknown {
-  switch (call.kind) {
-    case 'open':
-      return store.open(call.user);
-    case 'contents':
-      return store.contents();
-    case 'claim':
-      return store.claim(call.claims, call.verifiesLog);
-    case 'write':
-      pages.onFlow({ kind: 'page', page: call.page });
-      return store.write(call.parts, () => pages.next(), call.deferMs);
-    case 'read':
-      return store.read(call.partition, (rows) => pages.send(rows));
-    case 'drop':
-      return store.drop(call.partition, call.rescueAbove);
-    case 'startJournal':
-      return store.transact((copies) => (journal as JournalFile).start(copies));
-    case 'mergeJournal':
-      return store.transact((copies) => (journal as JournalFile).merge(call.records, copies), call.deferMs);
-    case 'mergeLog':
-      return store.mergeLog(call.deferMs);
-    case 'endJournal':
-      return store.transact((copies) => (journal as JournalFile).end(copies), call.deferMs);
-    case 'hasFiles':
-      return (journal as JournalFile).hasFiles();
-    case 'readRosters':
-      return store.readRosters();
-    case 'writeRosters':
-      return store.writeRosters(call.rosters);
-    case 'setAside':
-      return (database as Sqlite).setAside();
-    case 'beat':
-      return (database as Postgres).beat(store.user, call.serves);
-    case 'close':
-      return database.close();
-  }
-}
 
 /**
  * Executes a call and posts its result or `StoreError` to the main thread. Any other error crashes the worker, and the
@@ -138,7 +102,7 @@ async function handleCall(id: number, call: Call): Promise<void> {
   calls.set(id, pages);
   if (WRITING_CALLS.includes(call.kind)) commits += 1;
   try {
-    post({ id, kind: 'done', result: await perform(call, pages) });
+    post({ id, kind: 'done', result: await perform(store, parts, call, pages) });
     if (database.kind === 'local' && WRITING_CALLS.includes(call.kind)) database.checkpointIfNeeded();
   } catch (error) {
     if (!(error instanceof StoreError)) throw error;
