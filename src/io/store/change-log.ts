@@ -1,42 +1,27 @@
 /**
  * Decides whether changed rows go to a SQLite store's change log or directly to its tables, and merges the log into the
  * tables (S38). A row that is written directly rewrites almost a page of the B-tree. In the log, it waits until many
- * changes share that page.
+ * changes share that page. A policy (merge-policy.ts) decides how long.
  */
 import { pushAll } from '../../base/arrays.ts';
-import { DEFER_MS_DEFAULT, MERGE_BY_SIZE } from '../../base/merge-delay.ts';
+import { MERGE_BY_SIZE } from '../../base/merge-delay.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { hasLargeRows, PAGE_BYTES, ROW_BYTES_MAX, RowReader } from '../../durable/stored-rows.ts';
+import { hasLargeRows, PAGE_BYTES, RowReader } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
 import { type IndexedChunk, isWithin, type KeyRange, LOG_END, LOG_START, LogIndex, selectRows } from './log-index.ts';
 import { DamagedLog, LogTable } from './log-table.ts';
+import { type LogView, type MergePolicy, type Packing, RANGES_MAX } from './merge-policy.ts';
 import type { MergeProgress, StoreLimits } from './messages.ts';
 import { NetChanges } from './net-changes.ts';
 import { SizePolicy } from './size-policy.ts';
+import { LoadMeter, TimedPolicy } from './timed-policy.ts';
 
-/** The load is heavy while the changed rows are more than `limits.burstRows` ahead of this rate. */
-const LIGHT_ROWS_PER_MS = 0.5;
-/** The load becomes light at most this long after the last change. Backups write a partition only every 5 s. */
-const HEAVY_MS = 6000;
 /** The share of `limits.logBytes` in one key range, which a merge or a read holds in memory. */
 const RANGE_SHARE = 1 / 16;
-/**
- * However long the delay is, the log has at most this many ranges, or one for each partition if that is more. One
- * partition never has more, because older releases read its entire log into memory.
- */
-const RANGES_MAX = 32;
-/** A partition with this share of the log is expected to need several ranges. */
-const LARGE_SHARE = 1 / 8;
 /** Sorted chunks are small, because a merge rewrites those that cross the end of its range. */
 const CHUNKS_PER_RANGE = 512;
 /** A log is merged early once it has this share of its limit. */
 const URGENT_SHARE = 0.75;
-/** Each key is merged once in this share of the permitted delay, which leaves time for the merge itself. */
-const CYCLE_SHARE = 29 / 30;
-/** Merging a short log writes about this multiple of its size, because each row changes another page. */
-const SPARSE_MERGE_FACTOR = 32;
-/** Logs that are merged by size are checked for at most this long, because they grow with the store. */
-const VERIFY_MS = 10_000;
 
 /** A merge of one key range of a partition's log, which can span transactions. */
 interface Pass {
@@ -66,32 +51,38 @@ export class ChangeLog {
   readonly #direct: Set<number> = new Set();
   /** The size above which a partition's log must be merged before it takes rows that would not start a log. */
   readonly #ceilings: Map<number, number> = new Map();
-  readonly #policy: SizePolicy;
-  /** The partitions that the current round of packing has not reached. */
-  #unpacked: number[] = [];
+  readonly #view: LogView;
+  readonly #load: LoadMeter;
+  #policy: MergePolicy;
   #pass: Pass | null = null;
   #deferMs = 0;
   /** The size limit of the entire log. */
   #bytesMax = 0;
   #partitions = 1;
-  /** When the rows so far would have been written at the rate of a light load. */
-  #evenAtMs = 0;
 
   constructor(database: Database, limits: StoreLimits) {
     this.#table = new LogTable(database);
     this.#database = database;
     this.#limits = limits;
     this.#rangeBytes = limits.logBytes * RANGE_SHARE;
-    this.#policy = new SizePolicy(this.#rangeBytes, RANGES_MAX);
+    this.#load = new LoadMeter(limits.burstRows);
+    this.#view = {
+      limits,
+      rangeBytes: this.#rangeBytes,
+      indexes: this.#indexes,
+      table: this.#table,
+      partitionCount: () => this.#partitions,
+      totalBytes: () => this.#totalBytes,
+      bytesOf: (partition) => this.#bytesOf(partition),
+      intactPartitions: () => [...(this.#sizes?.keys() ?? [])].filter((partition) => !this.damaged.has(partition)),
+      isUrgent: (partition) => this.#usedShare(partition, 0) > URGENT_SHARE,
+    };
+    this.#policy = new TimedPolicy(this.#view, this.#load, this.#deferMs);
   }
 
   /** Must be called at the start of every write transaction. `deferMs` replaces the setting of the previous one. */
   async onBegin(partitions: number, deferMs: number = this.#deferMs): Promise<void> {
     this.#partitions = partitions;
-    if (deferMs < this.#deferMs)
-      for (const { chunks } of this.#indexes.values()) for (const chunk of chunks) chunk.dueMs = 0;
-    const isChanged = deferMs !== this.#deferMs;
-    this.#deferMs = deferMs;
     this.#direct.clear();
     this.#sizes = await this.#table.sizes();
     this.mayExist = this.#sizes !== null;
@@ -99,16 +90,11 @@ export class ChangeLog {
     for (const partition of this.damaged) if (!this.#sizes?.has(partition)) this.damaged.delete(partition);
     this.#totalBytes = 0;
     for (const bytes of this.#sizes?.values() ?? []) this.#totalBytes += bytes;
-    if (isChanged && this.#isBySize) await this.#measureTables();
+    if (deferMs !== this.#deferMs) await this.#selectPolicy(deferMs);
     // A previous process may have had a higher limit.
     this.#bytesMax ||= this.#totalBytes / URGENT_SHARE;
     // A lower limit applies only once the log has shrunk, because batches would otherwise wait for merges.
-    const bytesMax = this.#isBySize
-      ? Math.max(this.#limits.logBytes, 2 * this.#policy.totalBytes)
-      : Math.min(
-          this.#limits.logBytes * Math.max(1, deferMs / DEFER_MS_DEFAULT),
-          this.#rangeBytes * Math.max(RANGES_MAX, partitions),
-        );
+    const { bytesMax } = this.#policy;
     if (bytesMax > this.#bytesMax || this.#totalBytes <= bytesMax * URGENT_SHARE) this.#bytesMax = bytesMax;
   }
 
@@ -118,24 +104,15 @@ export class ChangeLog {
     for (const index of this.#indexes.values()) index.isSuspect = true;
   }
 
-  /** A table's rows count as no larger than the logged ones, so the log has at most about one row for each key. */
-  async #measureTables(): Promise<void> {
-    let [bytes, count] = [ROW_BYTES_MAX, 1];
-    for (const index of this.#indexes.values()) [bytes, count] = [bytes + index.bytes, count + index.rowCount];
-    const { usedBytes, keyCounts } = await this.#table.usage();
-    this.#policy.setTables(keyCounts, Math.max(1, usedBytes - this.#totalBytes), bytes / count);
-  }
-
-  get #isBySize(): boolean {
-    return this.#deferMs === MERGE_BY_SIZE;
-  }
-
-  get #burstMs(): number {
-    return this.#limits.burstRows / LIGHT_ROWS_PER_MS;
-  }
-
-  get #isDeferring(): boolean {
-    return this.#isBySize || (this.#deferMs > 0 && this.#evenAtMs - performance.now() >= this.#burstMs);
+  /** Applies a new setting. A shorter delay makes all logged rows due. If this fails, the previous setting stays. */
+  async #selectPolicy(deferMs: number): Promise<void> {
+    const policy: MergePolicy =
+      deferMs === MERGE_BY_SIZE ? new SizePolicy(this.#view) : new TimedPolicy(this.#view, this.#load, deferMs);
+    await policy.onSelected?.();
+    if (deferMs < this.#deferMs)
+      for (const { chunks } of this.#indexes.values()) for (const chunk of chunks) chunk.dueMs = 0;
+    this.#policy = policy;
+    this.#deferMs = deferMs;
   }
 
   /**
@@ -146,18 +123,14 @@ export class ChangeLog {
     const bytes = sizeOf(pages);
     let count = 0;
     for (const rows of pages) for (const row = new RowReader(rows); row.next(); ) count += 1;
-    const nowMs = performance.now();
-    const aheadMs = Math.max(0, this.#evenAtMs - nowMs) + count / LIGHT_ROWS_PER_MS;
-    this.#evenAtMs = nowMs + Math.min(aheadMs, this.#burstMs + HEAVY_MS);
+    this.#load.onRows(count);
     if (this.#direct.has(partition)) return false;
-    const isWorthLogging = this.#isDeferring && !hasLargeRows(pages);
+    const isWorthLogging = this.#policy.isDeferring && !hasLargeRows(pages);
     // Other rows lower the ceiling, so that the log ends even if they arrive faster than the background merges run.
     const previous = Math.min(this.#ceilings.get(partition) ?? Infinity, this.#bytesOf(partition) + this.#rangeBytes);
-    // By size, small rows raise it by the cost of merging them early, so that a mixed load forces no merges.
-    const ceiling = previous + (isWorthLogging ? bytes * (this.#isBySize ? SPARSE_MERGE_FACTOR : 1) : -bytes);
+    const ceiling = previous + (isWorthLogging ? bytes * this.#policy.ceilingFactor : -bytes);
     this.#ceilings.set(partition, ceiling);
-    const isMergeCheaper = this.#isBySize && bytes > this.#bytesOf(partition) * SPARSE_MERGE_FACTOR;
-    const drainedMax = isMergeCheaper ? 0 : ceiling;
+    const drainedMax = this.#policy.isMergeCheaper(partition, bytes) ? 0 : ceiling;
     const ownMax = isWorthLogging || this.damaged.has(partition) ? Infinity : drainedMax;
     // If the merges have not kept up, this batch waits until enough ranges are merged. That bounds the size of the log.
     const fits = (): boolean => this.#bytesOf(partition) + bytes <= ownMax && this.#usedShare(partition, bytes) <= 1;
@@ -186,23 +159,17 @@ export class ChangeLog {
     if (this.#sizes === null) await this.#table.create();
     this.#sizes ??= new Map();
     this.mayExist = true;
-    const cycleMs = Math.max(1, this.#deferMs * CYCLE_SHARE);
-    let dueMs = performance.now() + cycleMs;
     if (!this.#sizes.has(partition)) {
       this.#indexes.set(partition, new LogIndex(this.#rangeBytes));
       this.#ceilings.delete(partition);
-      // Each partition has its own moment in the cycle, so that the merges are spread evenly.
-      if (!this.#isBySize) dueMs -= (dueMs + (partition * cycleMs) / this.#partitions) % cycleMs;
     }
     const index = this.#indexOf(partition);
-    const isLoose = this.#isBySize && this.#policy.isLoose(partition, index, sizeOf(pages));
-    const isLarge = this.#isBySize
-      ? !isLoose && this.#policy.rangesOf(partition) > 1
-      : this.#bytesOf(partition) >= Math.min(this.#rangeBytes, this.#totalBytes * LARGE_SHARE);
-    const chunks = isLarge ? new NetChanges(pages).chunks(this.#rangeBytes / CHUNKS_PER_RANGE) : [Buffer.concat(pages)];
+    const { layout, dueMs } = this.#policy.place(partition, sizeOf(pages), index);
+    const chunks =
+      layout === 'sorted' ? new NetChanges(pages).chunks(this.#rangeBytes / CHUNKS_PER_RANGE) : [Buffer.concat(pages)];
     const count = index.chunks.length;
     for (const rows of chunks) await this.#insert(partition, rows, dueMs);
-    if (isLoose) pushAll(index.loose, index.chunks.slice(count));
+    if (layout === 'loose') pushAll(index.loose, index.chunks.slice(count));
     else index.loose = [];
   }
 
@@ -213,31 +180,21 @@ export class ChangeLog {
     return index;
   }
 
-  /** Replaces a log's loose chunks with a sorted run if they fill `share` of one. Otherwise it joins the small ones. */
-  async #pack(partition: number, share: number): Promise<void> {
+  /** Replaces the loose chunks that `choose` selects with their latest rows, in key order. */
+  async #pack(partition: number, choose: (index: LogIndex) => Packing): Promise<void> {
     const index = this.#indexOf(partition);
     if (index.loose.length === 0 || !this.#sizes?.has(partition) || this.damaged.has(partition)) return;
     await this.#table.reconcile(partition, index);
-    const isRun = this.#policy.fillsRun(partition, index, share);
-    const chunks = index.loose.splice(isRun ? 0 : index.loose.length - this.#policy.smallChunks(index).length);
+    const { isRun, count: packed } = choose(index);
+    const chunks = index.loose.splice(index.loose.length - packed);
+    const dueMs = chunks[0]?.dueMs ?? 0;
     const changes = new NetChanges(await this.#readRange(partition, chunks, { from: LOG_START, to: LOG_END }));
     for (const chunk of chunks) await this.#remove(partition, chunk);
     index.remove(chunks);
     const count = index.chunks.length;
     for (const rows of changes.chunks(isRun ? this.#rangeBytes / CHUNKS_PER_RANGE : Infinity))
-      await this.#insert(partition, rows, Infinity, chunks.shift()?.id);
+      await this.#insert(partition, rows, dueMs, chunks.shift()?.id);
     if (!isRun) pushAll(index.loose, index.chunks.slice(count));
-  }
-
-  /** Packs all logs in one round once any of them needs it, so that the pages that they share are freed together. */
-  async #packUntil(untilMs: number): Promise<void> {
-    const partitions = this.#intactPartitions();
-    if (this.#unpacked.length === 0 && partitions.some((one) => this.#policy.needsPacking(one, this.#indexOf(one))))
-      this.#unpacked = partitions;
-    for (let hasTime = true; this.#unpacked.length > 0 && hasTime; hasTime = performance.now() < untilMs) {
-      const partition = this.#unpacked.pop() as number;
-      await this.#pack(partition, 1 / 2).catch((error) => this.#fail(partition, error));
-    }
   }
 
   async #insert(partition: number, rows: Uint8Array, dueMs: number, previousId?: number): Promise<void> {
@@ -274,7 +231,7 @@ export class ChangeLog {
    * @throws StoreError if the log's table or columns were dropped.
    */
   async verify(): Promise<void> {
-    const untilMs = performance.now() + (this.#isBySize ? VERIFY_MS : Infinity);
+    const untilMs = performance.now() + this.#policy.verifyMs;
     for (const partition of (await this.#table.sizes())?.keys() ?? []) {
       if (performance.now() > untilMs) return;
       if (!this.damaged.has(partition) && (await this.#table.scan(partition)) !== null) this.damaged.add(partition);
@@ -325,58 +282,23 @@ export class ChangeLog {
   /** Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. */
   async mergeSlice(): Promise<MergeProgress> {
     const untilMs = performance.now() + this.#limits.sliceMs;
-    if (this.#isBySize) {
-      await this.#measureTables();
-      await this.#packUntil(untilMs);
-    }
-    // By size, one merge can make the others unnecessary.
-    const due = this.#duePartitions().slice(this.#isBySize ? -1 : 0);
+    await this.#policy.onSlice?.(untilMs, (partition, choose) =>
+      this.#pack(partition, choose).catch((error) => this.#fail(partition, error)),
+    );
+    const due = this.#duePartitions();
     for (let hasTime = true; due.length > 0 && hasTime; hasTime = performance.now() < untilMs)
       await this.#merge(due.pop() as number, untilMs);
-    if (this.#sizes?.size === 0 && !this.#isDeferring) {
+    if (this.#sizes?.size === 0 && !this.#policy.isDeferring) {
       await this.#table.drop();
       this.#sizes = null;
     }
     await this.#database.query('COMMIT');
     if (this.#sizes === null) return 'done';
-    if (due.length > 0 || this.#duePartitions().length > 0) return 'more';
-    if (!this.#isBySize) return 'later';
-    return this.#unpacked.length > 0 ? 'more' : 'idle';
+    return due.length > 0 || this.#duePartitions().length > 0 ? 'more' : this.#policy.progressWithoutMerges;
   }
 
-  #intactPartitions(): number[] {
-    return [...(this.#sizes?.keys() ?? [])].filter((partition) => !this.damaged.has(partition));
-  }
-
-  /** Returns the partitions whose logs are due. The last is that of the running pass, or else the most overdue. */
   #duePartitions(): number[] {
-    if (this.#isBySize) return this.#dueBySize();
-    const nowMs = this.#isDeferring ? performance.now() : Number.POSITIVE_INFINITY;
-    return this.#intactPartitions()
-      .map((partition) => ({ partition, dueMs: this.#dueMsOf(partition) }))
-      .filter(({ partition, dueMs }) => dueMs <= nowMs || this.#usedShare(partition, 0) > URGENT_SHARE)
-      .sort((one, other) => other.dueMs - one.dueMs)
-      .map(({ partition }) => partition);
-  }
-
-  #dueBySize(): number[] {
-    if (this.#pass !== null && !this.damaged.has(this.#pass.partition)) return [this.#pass.partition];
-    const shareOf = (partition: number): number => this.#policy.shareOf(partition, this.#bytesOf(partition));
-    return this.#intactPartitions()
-      .filter(
-        (one) =>
-          this.#policy.isDue(one, this.#bytesOf(one), this.#totalBytes) || this.#usedShare(one, 0) > URGENT_SHARE,
-      )
-      .sort((one, other) => shareOf(one) - shareOf(other));
-  }
-
-  /** A log whose age is unknown, such as that of a previous process, is due immediately. */
-  #dueMsOf(partition: number): number {
-    if (partition === this.#pass?.partition) return Number.NEGATIVE_INFINITY;
-    const index = this.#indexes.get(partition);
-    if (index === undefined || index.bytes < this.#bytesOf(partition)) return 0;
-    // Spreading the ranges lowers the peak size of the log, which a restart must read. A slower pace shortens the cycle.
-    return index.dueMs((this.#deferMs * CYCLE_SHARE * this.#rangeBytes) / (3 * index.bytes));
+    return this.#policy.duePartitions(this.#pass?.partition ?? null);
   }
 
   /**
@@ -415,7 +337,8 @@ export class ChangeLog {
     const index = this.#indexOf(partition);
     await this.#table.reconcile(partition, index);
     // Every range would rewrite the loose chunks, and they cannot be packed while a pass refers to them.
-    if (this.#isBySize && index.bytes > this.#rangeBytes) await this.#pack(partition, 0);
+    if (index.bytes > this.#rangeBytes)
+      await this.#pack(partition, ({ loose }) => ({ count: loose.length, isRun: true }));
     index.loose = [];
     const range = index.rangeFrom(index.cursor);
     const chunks = index.chunksIn(range);
