@@ -12,7 +12,10 @@ for (const [store, mode] of [
     `with a ${store} store in write-${mode} mode, killing all nodes loses only the acknowledged writes, if any, that this mode allows to be lost`,
     async (t) => {
       t.timeout(240_000);
-      const { rounds, faults } = await crashes({ store, mode, keys: 2000, rounds: 1, seconds: 0.8, port: 25_950 });
+      // One run covers both merge policies, and is killed with `store-merge=size`.
+      const changesMerge = store === 'sqlite' && mode === 'through';
+      const load = { keys: 2000, rounds: 1, seconds: 0.8, port: 25_950 };
+      const { rounds, faults } = await crashes({ store, mode, changesMerge, ...load });
       t.deepEqual(faults, []);
       t.true(rounds.every(({ answered, lost }) => answered > 0 && (mode === 'behind' || lost === 0)));
     },

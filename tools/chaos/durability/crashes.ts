@@ -5,6 +5,7 @@
  */
 
 import { setTimeout } from 'node:timers/promises';
+import type { StoreMerge } from '../../../src/base/merge-delay.ts';
 import type { Client, ConnectOptions } from '../../../src/index.ts';
 import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index.ts';
 import type { ProcessCluster } from '../../cluster/cluster.ts';
@@ -26,6 +27,9 @@ import {
 const LOOPS = 64;
 /** The workload writes and checks at most this many of the preloaded keys. The remaining keys must not change. */
 const WRITTEN_KEYS_MAX = 20_000;
+/** The settings that `changesMerge` cycles through. In five rounds, each is in force at one kill. */
+const MERGE_CYCLE: readonly StoreMerge[] = ['size', 1000, 'size', 0, 30_000];
+const CHANGES_PER_ROUND = 3;
 export const PATIENT: ConnectOptions = { timeoutMs: 120_000, connectTimeoutMs: 60_000 };
 
 export interface CrashOptions extends StoreSetup, Partitioning {
@@ -33,6 +37,8 @@ export interface CrashOptions extends StoreSetup, Partitioning {
   readonly rounds: number;
   readonly seconds: number;
   readonly port: number;
+  /** True to change `store-merge` under load in every round. */
+  readonly changesMerge?: boolean;
 }
 
 export interface Round {
@@ -84,7 +90,7 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
   const faults: string[] = [];
   const digests = [store.digestOfTables(cluster)];
   while (rounds.length < options.rounds) {
-    const { writes, killedMs } = await writeUntilKilled(kv, cluster, keys, options.seconds, rounds.length);
+    const { writes, killedMs } = await writeUntilKilled(kv, cluster, keys, options, rounds.length);
     const hasLog = store.hasChangeLog(cluster);
     digests.push(store.digestOfTables(cluster));
     const hasMerged = digests.at(-1) !== digests.at(-2);
@@ -109,8 +115,8 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
     before = after;
   }
   await untilStored(kv);
-  if (options.mergeBySize) {
-    // With this setting, a stop leaves the log unmerged, and plain SQL would read outdated rows.
+  if (options.mergeBySize || options.changesMerge) {
+    // With `size`, a stop leaves the log unmerged, and plain SQL would read outdated rows.
     await kv.admin().changeSettings({ storeMergeMs: 0 });
     await until(() => !store.hasChangeLog(cluster), {
       goal: 'the logs are merged',
@@ -158,7 +164,7 @@ async function writeUntilKilled(
   kv: Client,
   cluster: ProcessCluster,
   keys: readonly string[],
-  seconds: number,
+  { seconds, changesMerge }: CrashOptions,
   round: number,
 ): Promise<{ writes: Write[]; killedMs: number }> {
   const writes: Write[] = [];
@@ -167,7 +173,16 @@ async function writeUntilKilled(
     await writeRandomKey(kv, keys, writes, { round, loop, loops: LOOPS });
     if (writes.length > 4 * LOOPS) serves();
   });
-  await Promise.race([isServing.then(() => setTimeout(seconds * 1000 * (0.75 + Math.random() / 2))), load.done]);
+  const runRound = async (): Promise<void> => {
+    const changes = changesMerge ? CHANGES_PER_ROUND : 0;
+    const pauseMs = (seconds * 1000 * (0.75 + Math.random() / 2)) / (changes + 1);
+    await setTimeout(pauseMs);
+    for (let change = round * changes; change < (round + 1) * changes; change += 1) {
+      await kv.admin().changeSettings({ storeMergeMs: MERGE_CYCLE[change % MERGE_CYCLE.length] as StoreMerge });
+      await setTimeout(pauseMs);
+    }
+  };
+  await Promise.race([isServing.then(runRound), load.done]);
   const killedMs = nowMs();
   await cluster.kill();
   await kv.close();

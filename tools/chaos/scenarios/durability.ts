@@ -1,20 +1,26 @@
 /** The chaos scenario for durable stores. It checks that they meet their guarantees when all nodes are killed or stopped. */
+
 import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../../cluster/store.ts';
 import { spreadOf, spreadText, table } from '../../figures.ts';
-import { decimal, flag, integer, someOf, type Tool } from '../../options.ts';
+import { decimal, flag, integer, someOf, type Tool, usage } from '../../options.ts';
 import { type CrashOptions, crashes } from '../durability/crashes.ts';
 import { type StopOptions, type StopRound, stops } from '../durability/stops.ts';
 import { ONE_PARTITION_HELP, titleWith } from '../one-partition.ts';
 import type { Outcome } from '../report.ts';
 
-interface Options extends Omit<CrashOptions, keyof StoreSetup>, Pick<StopOptions, 'seed' | 'killFirst'> {
+const MERGES = ['timed', 'size', 'changing'] as const;
+
+interface Options
+  extends Omit<CrashOptions, keyof StoreSetup | 'changesMerge'>,
+    Pick<StopOptions, 'seed' | 'killFirst'> {
   readonly stores: readonly StoreSetup['store'][];
   readonly modes: readonly StoreSetup['mode'][];
-  readonly mergeBySize: boolean;
+  readonly merges: readonly (typeof MERGES)[number][];
   readonly stops: boolean;
   readonly onePartition: boolean;
 }
 
+type Setup = StoreSetup & Pick<CrashOptions, 'changesMerge'>;
 type Result = Omit<Outcome, 'title'>;
 
 export const durabilityTool: Tool<Options> = {
@@ -23,7 +29,7 @@ export const durabilityTool: Tool<Options> = {
   options: {
     stores: someOf('stores to test', STORE_KINDS),
     modes: someOf('store modes to test', STORE_MODES),
-    mergeBySize: flag('start the nodes with --store-merge size'),
+    merges: someOf('merge policies of SQLite; changing switches store-merge under load, and --stops omits it', MERGES),
     keys: integer('number of keys in the cluster', 1_000_000, 64),
     onePartition: flag(ONE_PARTITION_HELP),
     rounds: integer('number of kills or stops', 20),
@@ -38,7 +44,8 @@ export const durabilityTool: Tool<Options> = {
 };
 
 export async function runDurability(options: Options): Promise<Outcome> {
-  const setups = options.stores.flatMap((store) => options.modes.map((mode) => ({ store, mode })));
+  const setups = setupsOf(options);
+  if (setups.length === 0) throw usage('--stops does not change store-merge; use --merges timed or size');
   const title = options.stops ? 'graceful stops of all nodes' : `durable stores with ${options.keys} keys`;
   const results: Result[] = [];
   if (options.stops) {
@@ -55,8 +62,17 @@ export async function runDurability(options: Options): Promise<Outcome> {
   };
 }
 
-function nameOf({ store, mode }: StoreSetup): string {
-  return `${store}, ${mode}`;
+function setupsOf({ stores, modes, merges, stops }: Options): Setup[] {
+  const policies = merges
+    .map((merge) => ({ mergeBySize: merge === 'size', changesMerge: merge === 'changing' }))
+    .filter(({ changesMerge }) => !(stops && changesMerge));
+  return stores.flatMap((store) =>
+    modes.flatMap((mode) => (store === 'sqlite' ? policies : [{}]).map((policy) => ({ store, mode, ...policy }))),
+  );
+}
+
+function nameOf({ store, mode, mergeBySize, changesMerge }: Setup): string {
+  return `${store}, ${mode}${mergeBySize ? ', merged by size' : ''}${changesMerge ? ', changing store-merge' : ''}`;
 }
 
 async function runCrashes(options: CrashOptions): Promise<Result> {
