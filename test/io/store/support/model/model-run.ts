@@ -25,6 +25,7 @@ const FAULT_PLACES = [
   /^mergeLog (APPLY|DELETE|INSERT|COMMIT)/,
   /^mergeLog COMMIT/,
   /Journal/,
+  /^endJournal/,
   /COMMIT/,
   /DROP|CREATE|ALTER/,
 ];
@@ -71,13 +72,14 @@ class ModelRun {
       ['write', 100, () => this.#write()],
       ['wait', 50, () => this.#store.wait(load.pick([1, 200, 2000, 2000, 30_000]), load.pick([0, 1, 2, 3, 20]))],
       ['check', 6, () => this.#checkRows()],
-      ['fault', load.pick([0, 8, 24]), () => this.#planFault()],
+      ['fault', load.pick([2, 12, 30]), () => this.#planFault()],
       ['setting', load.pick([0, 4, 12]), () => this.#changeSetting()],
       ['kill', load.pick([0, 2]), () => this.#store.kill()],
       ['torn record', load.pick([0, 3]), () => this.#tearRecord()],
       ['close', load.pick([0, 2]), () => this.#close()],
       ['drop', load.pick([0, 2]), () => this.#drop()],
       ['trickle', load.pick([0, 0, 1]), () => this.#trickle()],
+      ['burst', 2, () => this.#burst()],
       ['idle', 1, () => this.#idle()],
     ];
     const actions = weights.flatMap(([name, weight, act]) => Array.from({ length: weight }, () => ({ name, act })));
@@ -92,6 +94,9 @@ class ModelRun {
       }
       await this.#idle();
       await this.#checkRows();
+      this.#deferMs = this.#deferMs === MERGE_BY_SIZE ? 30_000 : MERGE_BY_SIZE;
+      this.#store.port.setMergeDelay(this.#deferMs);
+      await this.#finishMerges();
       await this.#close();
       await this.#checkRows();
     } catch (cause) {
@@ -134,7 +139,7 @@ class ModelRun {
   #planFault(): void {
     const load = this.#load;
     const skipped = this.#random.below(load.pick([2, 8, 60]));
-    this.#store.fault ??= { kind: load.pick(['kill', 'failure'] as const), where: load.pick(FAULT_PLACES), skipped };
+    this.#store.fault = { kind: load.pick(['kill', 'failure'] as const), where: load.pick(FAULT_PLACES), skipped };
   }
 
   #changeSetting(): void {
@@ -160,6 +165,19 @@ class ModelRun {
     if (result === null || this.#store.isKilled) return this.#recover(attempted);
     assert.deepEqual(result.leftOut, isAborted ? partitions : []);
     this.#model = attempted;
+  }
+
+  /** Writes batches with no time or only one background call between them. */
+  async #burst(): Promise<void> {
+    const [count, calls] = this.#load.pick([
+      [200, 0],
+      [2, 1],
+      [30, 1],
+    ] as const);
+    for (let batches = 0; batches < 12; batches += 1) {
+      await this.#write(count);
+      await this.#store.wait(2000 * calls, calls);
+    }
   }
 
   /** Logs more small chunks than a log may have before they are packed. */
@@ -205,10 +223,15 @@ class ModelRun {
     await this.#restart();
   }
 
-  /** Checks that the merges end by themselves after a last write, and that a timed setting leaves nothing to merge. */
+  /** Ends the faults and the load with one successful write. */
   async #idle(): Promise<void> {
     this.#store.fault = null;
     for (const before = this.#model; this.#model === before; ) await this.#write(1);
+    await this.#finishMerges();
+  }
+
+  /** Checks that the merges end without further writes, and that a timed setting leaves nothing to merge. */
+  async #finishMerges(): Promise<void> {
     for (const ms of [30_000, 5000, this.#deferMs === MERGE_BY_SIZE ? 0 : this.#deferMs])
       assert(await this.#store.wait(ms, MERGE_CALLS_MAX), 'the merges do not end');
     if (this.#deferMs !== MERGE_BY_SIZE) this.#checkMerged();

@@ -34,20 +34,23 @@ export class Workload {
   readonly #random: Prng;
   readonly #keys: readonly string[];
   readonly #largeShare: number;
+  /** True if the rows fill the journal's halves, and key ranges whose merge takes several slices. */
+  readonly #isBulky: boolean;
 
   constructor(random: Prng) {
     this.#random = random;
+    this.#isBulky = this.chance(0.4);
     this.limits = {
       ...defaultLimits,
       // The sizes of the log's ranges, runs and chunks are shares of this one.
-      logBytes: 2 ** this.pick([16, 18, 19, 20, 22, 28]),
+      logBytes: 2 ** this.pick(this.#isBulky ? [21, 22] : [16, 18, 19, 20, 22, 28]),
       burstRows: this.pick([-Infinity, -Infinity, 100, defaultLimits.burstRows]),
-      sliceMs: this.pick([0, 5, defaultLimits.sliceMs]),
+      sliceMs: this.#isBulky ? 0 : this.pick([0, 5, defaultLimits.sliceMs]),
     };
     this.partitions = this.pick([[0], [0, 1], [0, 1, 255, 256]]);
     this.#largeShare = this.pick([0, 0.03, 0.2]);
     const longShare = this.pick([0, 0, 0.01, 0.2]);
-    this.#keys = Array.from({ length: this.pick([5, 100, 600, 2000]) }, (_, index) => {
+    this.#keys = Array.from({ length: this.#isBulky ? 400 : this.pick([5, 100, 600, 2000]) }, (_, index) => {
       const filler = this.pick(['\x00', 'k', '\xff']);
       if (!this.chance(longShare)) return `${filler}${index}`;
       return `${index}`[this.pick(['padStart', 'padEnd'] as const)](this.pick(LONG_KEY_BYTES), filler);
@@ -66,7 +69,7 @@ export class Workload {
   change(partition: number, before: Copy | undefined, count?: number): Change {
     const next = this.#nextMark(before?.mark);
     const isLarge = count === undefined && this.chance(this.#largeShare);
-    const isWhole = count === undefined && this.chance(0.02);
+    const isWhole = count === undefined && this.chance(0.03);
     const length = count ?? this.pick(isLarge ? [1, 1, 4] : ROW_COUNTS);
     const removedShare = this.pick([0, 0, 0.2, 0.2, 0.9]);
     const rows = new Map(before?.rows);
@@ -98,7 +101,7 @@ export class Workload {
   }
 
   #valueBytes(key: Uint8Array, isLarge: boolean): number {
-    if (!isLarge) return this.pick([0, 1, 20, 20, 127, 128]);
+    if (!isLarge) return this.pick(this.#isBulky ? [20, 1000, 1800] : [0, 1, 20, 20, 127, 128]);
     // A value above 8192 bytes is stored in pieces.
     return this.pick(this.chance(0.1) ? HUGE_VALUE_BYTES : around(ROW_BYTES_MAX - ROW_HEAD_BYTES - key.length, 8192));
   }
