@@ -170,6 +170,12 @@ export class SimCluster {
     return new MachineClock(this.world, rate, (this.#random.float() * 2 - 1) * WALL_CLOCK_ERROR_MS);
   }
 
+  /** The average round trip without faults. Each direction of a link has one to two times the network's delay. */
+  get roundTripMs(): number {
+    const { delayMs, jitterMs } = this.settings.network.quality;
+    return 3 * delayMs + jitterMs;
+  }
+
   get addresses(): string[] {
     return this.seats.map((seat) => seat.address);
   }

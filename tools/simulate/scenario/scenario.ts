@@ -161,6 +161,8 @@ const HISTORIES_MAX = 3;
 const CALM_MS = 2000;
 /** All pending requests must end within this time after the workload stops. */
 const LAST_REPLIES_MS = 40_000;
+/** A scan with tiny pages can take this many round trips, which is longer on a slow network. */
+const SCAN_ROUND_TRIPS = 400;
 /**
  * A long run is split into stages, each with its own keys. This is the time allowed between two stages for deleting the
  * keys of earlier ones. Any keys that remain are deleted after the next stage.
@@ -379,8 +381,9 @@ class Scenario {
     if (this.#sick !== null) this.#figures = [await new SickRun(this.#load, this.#sick).run(this.#untilMs)];
     else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
     await this.#combined?.mustRecover(this.#store);
-    if (this.#layoutDraws === null) await world.run(AFTER_MS);
-    else await new LayoutPromise(this.#load).check(this.#layoutDraws, () => this.#progress.mustServe());
+    const healedMs = world.nowMs;
+    if (this.#layoutDraws !== null) await new LayoutPromise(this.#load).check(this.#layoutDraws);
+    await world.run(Math.max(0, AFTER_MS - (world.nowMs - healedMs)));
     await this.#settle();
     await this.#coordination?.finish();
     await this.#progress.mustTakeWrites();
@@ -460,8 +463,9 @@ class Scenario {
   /** Stops the workload and waits until all requests have ended. */
   async #settle(): Promise<void> {
     this.#load.stop();
-    if (await this.#world.run(LAST_REPLIES_MS, () => this.#load.idle)) return;
-    this.#world.fail('progress', `a request was not answered within ${LAST_REPLIES_MS} ms, far beyond its deadline`);
+    const withinMs = Math.max(LAST_REPLIES_MS, SCAN_ROUND_TRIPS * this.#cluster.roundTripMs);
+    if (await this.#world.run(withinMs, () => this.#load.idle)) return;
+    this.#world.fail('progress', `a request was not answered within ${withinMs} ms, far beyond its deadline`);
   }
 
   /** Checks that the idle nodes retain no chunks of large values whose upload was interrupted. */

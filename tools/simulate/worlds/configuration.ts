@@ -16,8 +16,8 @@ import { drawLayout } from './layouts.ts';
 
 /** Leases and timeouts last at least this many round trips, as the manual advises. */
 const ROUND_TRIPS_PER_TIMEOUT = 10;
-/** This leaves room for jitter below the supported 500 ms. */
-const ROUND_TRIP_MS_MAX = 480;
+/** With this average round trip, the slowest links approach the supported 500 ms. */
+const ROUND_TRIP_MS_MAX = 360;
 const POLL_MS = 500;
 
 /** Completes `options` with the kind of run, its workload and its store. */
@@ -63,7 +63,7 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
   const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, 'peers'), 'majority', 'all']) : 'peers';
   const isCareful = mayDiscover && !options.ingredients && draws.pick('operator', [false, false, true]);
   // A relayed request crosses two links, which together must stay within the supported round trip.
-  const delayMs = Math.min(drawRoundTripMs(draws), ROUND_TRIP_MS_MAX / (viaBalancer ? 2 : 1)) / 2;
+  const delayMs = Math.min(drawRoundTripMs(draws), ROUND_TRIP_MS_MAX / (viaBalancer ? 2 : 1)) / 3; // See `SimCluster.roundTripMs`.
   return {
     ...chosen,
     ...layout,

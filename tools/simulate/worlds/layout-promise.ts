@@ -17,6 +17,7 @@ import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { SideClient } from '../combined/side-client.ts';
+import { ProgressChecks } from '../scenario/progress-checks.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf, writeProblemOf } from '../scenario/wholeness.ts';
 import type { Draws } from './draws.ts';
@@ -44,10 +45,9 @@ export class LayoutPromise extends RunPart {
   readonly #side: SideClient = new SideClient(this.load, { timeoutMs: CALLS_MS });
   /** The last acknowledged value of one key in each partition. */
   readonly #written: Map<string, string> = new Map();
-  #roundTripMs: number = 2 * this.cluster.settings.network.quality.delayMs;
+  #roundTripMs: number = this.cluster.roundTripMs;
 
-  /** @param mustServe Waits until all nodes serve. */
-  async check(draws: Draws, mustServe: () => Promise<void>): Promise<void> {
+  async check(draws: Draws): Promise<void> {
     const { cluster, world } = this;
     cluster.calmOperator();
     const problem = (): string | null => this.#unsettled ?? this.#exposedPartition ?? this.#exposedMajority;
@@ -61,7 +61,7 @@ export class LayoutPromise extends RunPart {
     else if (this.#survivesHungDisk(victim)) await this.#mustServe(`while the disk of ${victim.host} hangs`);
     cure();
     cluster.startAll();
-    await mustServe();
+    await new ProgressChecks(this.load).mustServe();
     await this.#mustServe('after all nodes have returned');
   }
 
