@@ -59,6 +59,7 @@ import { mustHandleSizes, withDrawnSizes } from '../worlds/sizes.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
 import { ProgressChecks } from './progress-checks.ts';
+import { ResendCheck } from './resend-check.ts';
 import { WantedCheck } from './wanted-check.ts';
 import { Workload } from './workload.ts';
 
@@ -388,6 +389,7 @@ class Scenario {
     await this.#coordination?.finish();
     await this.#progress.mustTakeWrites();
     if (this.#draws !== null) await new WantedCheck(this.#load).mustNotifyHolder();
+    if (this.#draws?.pick('resend', [false, true])) await new ResendCheck(this.#load).mustApplyOnce();
     await world.run(1000);
     this.#observer.compareStates();
     this.#checkHistory();
