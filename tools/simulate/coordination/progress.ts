@@ -4,6 +4,7 @@
  * round requires only what is possible without the store (S11).
  */
 
+import { VERSION_6 } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { STALL_MS } from '../../../src/node/durable/settling.ts';
@@ -26,6 +27,7 @@ const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as 
  */
 const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
+const FILLER_MS = 25;
 const TOP_UP_MS = 200;
 
 type Check = (prefix: string) => Promise<unknown>;
@@ -71,7 +73,9 @@ export class CoordinationProgress extends RunPart {
       const ends = cluster.seats.map((seat) => seat.store.injectFailure(mode));
       void this.#inEachPartition((key) => this.#side.attempt('progress', this.#first.delete(key)));
       await cluster.world.run(2 * STALL_MS);
-      await this.#mustPass('outage', { ...coordination, ...transactions(store.mode === 'through' ? any : mayFail) });
+      // Before version 6, changes of ephemeral keys wait for a write-through store (C21).
+      const available = store.mode === 'behind' || this.supports(VERSION_6) ? coordination : {};
+      await this.#mustPass('outage', { ...available, ...transactions(store.mode === 'through' ? any : mayFail) });
       for (const end of ends) end();
       counters.count('progressInOutages');
     }
@@ -193,7 +197,9 @@ export class CoordinationProgress extends RunPart {
    */
   async #putFillers(bytes: number): Promise<boolean> {
     const side = this.#side;
-    const puts = Array.from({ length: this.cluster.settings.partitions }, (_, id) =>
+    // A slow network needs more writes in each round to fill the memory in time.
+    const count = Math.max(this.cluster.settings.partitions, Math.floor(this.cluster.roundTripMs / FILLER_MS));
+    const puts = Array.from({ length: count }, (_, id) =>
       side.attempt('progress', this.#first.put(side.keyIn(id, `filler${this.#fillers++}`), 'x'.repeat(bytes))),
     );
     return (await Promise.all(puts)).some((result) => !(result instanceof KeyvalError));
