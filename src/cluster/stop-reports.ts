@@ -4,7 +4,7 @@
  * shutdown. A load is reported as complete only if that can be proven.
  */
 import { compareRevisions, type Revision } from '../base/revision.ts';
-import type { MapMember, MapPartition } from './cluster-map.ts';
+import type { MapMember, MapPartition, NodeId } from './cluster-map.ts';
 import { dataMembers } from './electorate.ts';
 import { type LoadQuestion, type Obstacle, REPORTS_MS, type Reached } from './load-choice.ts';
 import type { Load, StoredPartition } from './map-store.ts';
@@ -38,12 +38,14 @@ export type StopReports = ReadonlyMap<number, StopReport>;
 
 /**
  * Returns `load`, marked as complete if no acknowledged write is missing from it, or the reason to postpone it.
- * `stops` contains the members that have reported, by slot.
+ * @param stops the current reports, by slot
+ * @param earlier the last report of each node, even if it has expired or the node has stopped
  */
 export function checkLoad(
   load: Load,
   question: LoadQuestion,
   stops: ReadonlyMap<number, StopReports>,
+  earlier: ReadonlyMap<NodeId, StopReports> = new Map(),
 ): Load | Obstacle {
   const { clusterMap, partition, reports, waitedMs } = question;
   const entry = clusterMap.partitions[partition] as MapPartition;
@@ -63,6 +65,8 @@ export function checkLoad(
     reportOf(member)?.problem ??
     (reports.get(member.slot)?.isDamaged ? 'the stored copy that the file is based on is damaged' : null);
   if (newer !== undefined) return rescueBlocker(newer, problemOf(newer));
+  const absent = dataMembers(clusterMap).find(({ id }) => lacks(earlier.get(id)?.get(partition)?.rescued));
+  if (absent !== undefined && !acceptsLoss) return rescueBlocker(absent, 'it has stopped or is unreachable');
   if (load.source === null || isDamaged) return load;
 
   // The last up-to-date replica held every committed entry, so its record is an upper bound on the acknowledged writes.

@@ -5,7 +5,13 @@
 
 import { VERSION_5 } from '../../base/versions.ts';
 import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
-import { type ClusterMap, type MapMember, type MapSettings, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import {
+  type ClusterMap,
+  type MapMember,
+  type MapSettings,
+  NO_MEMBER,
+  type NodeId,
+} from '../../cluster/cluster-map.ts';
 import { allMembers, dataMembers } from '../../cluster/electorate.ts';
 import { type CopyReport, chooseLoad, type Obstacle } from '../../cluster/load-choice.ts';
 import { CHANGES_MAX, isSameChoice, type Load, type UseStoreCommand } from '../../cluster/map-store.ts';
@@ -37,6 +43,8 @@ export class StoreDuties {
   readonly #reports: Map<string, Timestamped<ReadonlyMap<number, CopyReport>>> = new Map();
   readonly #stops: Map<string, Timestamped<StopReports>> = new Map();
   readonly #rosters: Map<string, Timestamped<readonly ReportedRoster[]>> = new Map();
+  /** Each node's latest stop reports, which are retained until all partitions are loaded (S32). */
+  readonly #lastStops: Map<NodeId, StopReports> = new Map();
   /**
    * Maps each partition without a primary to its state (its epoch and whether it is lost), and to the time at which
    * that state was first seen.
@@ -62,8 +70,10 @@ export class StoreDuties {
     });
   }
 
-  onStopReports({ incarnation }: MapMember, rows: readonly StopReport[]): void {
-    this.#stops.set(incarnation, { what: new Map(rows.map((row) => [row.partition, row])), atMs: this.#context.nowMs });
+  onStopReports({ id, incarnation }: MapMember, rows: readonly StopReport[]): void {
+    const what = new Map(rows.map((row) => [row.partition, row]));
+    this.#stops.set(incarnation, { what, atMs: this.#context.nowMs });
+    this.#lastStops.set(id, what);
   }
 
   /**
@@ -168,10 +178,11 @@ export class StoreDuties {
       const skippedEpoch = this.#context.epochGuard.skippedEpoch(clusterMap);
       const question = { clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs, adoption, skippedEpoch };
       const chosen = chooseLoad(question);
-      const answer = 'why' in chosen || stops === null ? chosen : checkLoad(chosen, question, stops);
+      const answer = 'why' in chosen || stops === null ? chosen : checkLoad(chosen, question, stops, this.#lastStops);
       if ('why' in answer) rows.push({ partition, ...answer });
       else loads.push(answer);
     }
+    if (this.#seen.size === 0) this.#lastStops.clear();
     if (loads.length > 0) control.propose({ kind: 'load', changes: loads.slice(0, CHANGES_MAX), nowMs: unixMs });
     if (rows.length === 0) return;
     for (const member of clusterMap.members) if (member !== null) this.#send(member.slot, { kind: 'obstacles', rows });

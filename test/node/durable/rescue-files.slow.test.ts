@@ -285,3 +285,25 @@ scenario(
     );
   },
 );
+
+scenario(
+  'S32: a load waits for a listed rescue file while its node restarts',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    await stopDuringOutage(c);
+    const [name, bytes] = onlyFileOf(c.seats.find((seat) => filesOf(seat).size > 0) as Seat);
+    const holder = c.seats.at(-1) as Seat;
+    for (const seat of c.seats) filesOf(seat).clear();
+    filesOf(holder).set(name, bytes);
+    const mend = holder.store.injectFailure('down');
+    c.boot();
+    await c.sleep(5000);
+    t.false(holder.node?.context.control.isCommander);
+    c.sim.stopNode(holder);
+    await c.sleep(45_000);
+    t.regex(c.seats[0]?.node?.dataPlane.durability.loadBlockerOf(0)?.why ?? '', /rescue file, but it has stopped/);
+    mend();
+    await c.start();
+    t.is(await c.client.get('a'), 'new');
+  },
+);
