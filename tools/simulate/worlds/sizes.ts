@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { BLOCK_BYTES_MAX } from '../../../src/base/arena.ts';
 import { COPY_WORDS_BYTES_MAX } from '../../../src/base/bytes.ts';
 import { INLINE_KEY_BYTES_MAX } from '../../../src/base/key-index.ts';
-import { VERSION_5 } from '../../../src/base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { SHORT_TEXT_MAX } from '../../../src/client/input/codecs.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -92,6 +92,8 @@ const SIZES = {
 /** Fewer values are written concurrently if they would exceed this size. */
 const CONCURRENT_BYTES_MAX = 3 * QUEUE_PAUSE_BYTES;
 const BACKLOG_EVENTS = 64;
+/** The time that a serial step may spend on a store and on late timers. */
+const SERIAL_STEP_MS = 100;
 const TTL_MS = 1000;
 /** The fault strikes within this many round trips, while the first requests of each check are in flight. */
 const FAULT_WITHIN_ROUND_TRIPS = 14;
@@ -164,6 +166,15 @@ class SizesPhase extends LoadPhase {
 
   #draw(dimension: keyof typeof SIZES): number {
     return this.draws.pick(dimension, SIZES[dimension]);
+  }
+
+  /** Draws a number of steps that run one after another and take two round trips each, so that all end in time. */
+  #drawSerial(dimension: keyof typeof SIZES): number {
+    const stepMs = 2 * this.roundTripMs + SERIAL_STEP_MS;
+    return this.draws.pick(
+      dimension,
+      SIZES[dimension].filter((count) => count * stepMs < TIMEOUT_MS),
+    );
   }
 
   async #injectFault(): Promise<void> {
@@ -255,7 +266,8 @@ class SizesPhase extends LoadPhase {
 
   /** Pipelined increments of one key are applied once each, and in order (R22, R29). */
   async #checkPipeline(client: Client, key: string): Promise<void> {
-    const count = this.#draw('pipelined-writes');
+    // Before version 6, the client waits for each write of a key before it sends the next.
+    const count = this.supports(VERSION_6) ? this.#draw('pipelined-writes') : this.#drawSerial('pipelined-writes');
     assertSame(
       'the sums',
       await all(times(count, () => client.incr(key))),
@@ -265,8 +277,6 @@ class SizesPhase extends LoadPhase {
 
   /** Every waiter gets the lock, alone and with a higher token. */
   async #checkWaiters(side: SideClient, other: SideClient, key: string): Promise<void> {
-    // Each grant takes two round trips.
-    const counts = SIZES['lock-waiters'].filter((count) => 2 * count * this.roundTripMs < TIMEOUT_MS);
     let isHeld = false;
     let lastToken = 0n;
     const hold = async ({ token }: { readonly token: bigint }): Promise<void> => {
@@ -277,7 +287,7 @@ class SizesPhase extends LoadPhase {
       isHeld = false;
     };
     await all(
-      times(this.draws.pick('lock-waiters', counts), (index) =>
+      times(this.#drawSerial('lock-waiters'), (index) =>
         (index % 2 === 0 ? side : other).client.lock(key, { waitMs: 2 * TIMEOUT_MS }, hold),
       ),
     );
