@@ -155,7 +155,7 @@ export class Evictor {
     if (stopping || nowMs - this.#roundAtMs < intervalMs) return;
     this.#roundAtMs = nowMs;
     // A primary without a memory limit still selects the victims for its backups.
-    if (this.uses.isOn) this.uses.attachAll();
+    if (this.uses.isOn) this.uses.maintain();
     if (!this.#isActive) return;
     this.#measure();
     const excess = this.#excessBytes();

@@ -24,8 +24,10 @@ const PREVIOUS = 0;
 const NEXT = 1;
 const USED_AT = 2;
 const ENDS = 0;
-/** Times are stored in 32 bits in this unit, so an idle time is correct for 497 days. */
+/** Times are stored in 32 bits in this unit, so they wrap around after 497 days; see `capIdleTimes`. */
 const TICK_MS = 10;
+/** The number of slots that one call of `capIdleTimes` examines. */
+const CAP_STEPS = 256;
 /** The maximum number of keys that one report of the primary moves. */
 const MOVES_MAX = 1024;
 const TWO_TO_32 = 0x1_0000_0000;
@@ -59,6 +61,9 @@ export class UseOrder implements UseTracker, Victims {
   #placed: number = ENDS;
   #placingEpoch = -1;
   #placingSince = 0;
+  /** The next slot that `capIdleTimes` examines, and when its last pass ended. */
+  #capSlot = 0;
+  #cappedAtMs: number;
 
   /** Creates an order for `keys`. The keys that the table already has are not victims until `build` has added them. */
   constructor(keys: KeyTable, time: Time) {
@@ -66,6 +71,7 @@ export class UseOrder implements UseTracker, Victims {
     this.#time = time;
     this.#links.set(ENDS, ENDS);
     this.#createdAt = this.#now;
+    this.#cappedAtMs = time.nowMs;
     this.#scanSlot = keys.evictableCount === 0 ? -1 : 0;
   }
 
@@ -112,6 +118,22 @@ export class UseOrder implements UseTracker, Victims {
     this.#reportedUseMs = this.#time.nowMs - idleMs;
     for (let moves = 0; moves < MOVES_MAX && this.isBuilt && this.oldestIdleMs > idleMs + TICK_MS; moves += 1)
       this.#moveToNewest(this.#links.get(ENDS + NEXT));
+  }
+
+  /**
+   * Limits the stored idle times to `IDLE_MS_MAX`, so that they never wrap around. Call it periodically. It makes one
+   * pass over the keys every 49 days, in small steps.
+   */
+  capIdleTimes(): void {
+    if (this.#time.nowMs - this.#cappedAtMs < IDLE_MS_MAX) return;
+    const earliest = (this.#now - Math.ceil(IDLE_MS_MAX / TICK_MS)) | 0;
+    for (let left = CAP_STEPS; left > 0 && this.#capSlot < this.#keys.capacity; left -= 1) {
+      const link = linkOf(this.#capSlot++);
+      if (this.#isLinked(link) && this.#idleMsAt(link) === IDLE_MS_MAX) this.#links.set(link + USED_AT, earliest);
+    }
+    if (this.#capSlot < this.#keys.capacity) return;
+    this.#capSlot = 0;
+    this.#cappedAtMs = this.#time.nowMs;
   }
 
   startSending(): void {

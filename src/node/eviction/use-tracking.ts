@@ -48,13 +48,13 @@ export class UseTracking {
   setOn(isOn: boolean): void {
     if (isOn === this.#isOn) return;
     this.#isOn = isOn;
-    if (isOn) return this.attachAll();
+    if (isOn) return this.maintain();
     for (const replica of this.#context.replicas) if (replica !== null) replica.state.keys.uses = null;
   }
 
-  /** Gives a use order to each key table that a snapshot, a load or a new replica has brought since the last call. */
-  attachAll(): void {
-    for (const replica of this.#context.replicas) if (replica !== null) this.orderOf(replica.state.keys);
+  /** Gives a use order to each new key table, and caps the idle times of the others. Call it periodically. */
+  maintain(): void {
+    for (const replica of this.#context.replicas) if (replica !== null) this.orderOf(replica.state.keys).capIdleTimes();
   }
 
   /** Returns the use order of `keys`, which it creates if necessary. Call it only while the tracking is on. */

@@ -154,3 +154,16 @@ test('one round of LRU eviction removes a bounded number of keys, and none if th
   t.deepEqual(sharesOf(2 ** 40, [1000, 2 ** 24, 100]), [[0, 2048 * 100]]);
   t.deepEqual(sharesOf(100), []);
 });
+
+test('keys that are unused for years retain their order and the longest idle time', (t) => {
+  const table = new Table();
+  const order = table.track();
+  const names = Array.from({ length: 600 }, (_, index) => `${index}`);
+  for (const name of [...names, 'recent']) table.put(name);
+  for (let day = 50; day < 1100; day += 10) {
+    table.nowMs = day * 86_400_000;
+    table.read('recent');
+    order.capIdleTimes();
+    t.is(table.victims(IDLE_MS_MAX).join(), names.join(), `day ${day}`);
+  }
+});
