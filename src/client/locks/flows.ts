@@ -16,15 +16,20 @@ import type { Lock } from './lock.ts';
 
 /** The highest flow number. A flow number and one flag bit must fit in 32 bits on the wire. */
 const FLOW_NUMBER_MAX = 2 ** 31 - 1;
+/** Flow numbers are reused in blocks of this size, so that no individual flow has to be tracked. */
+export const BLOCK_FLOWS: number = 2 ** 20;
 
 export class Flow {
   readonly number: number;
+  /** Reserves the block of this flow's number for as long as the flow is reachable. */
+  readonly block: object;
   #heldCount = 0;
   /** Most flows hold one lock, so only the others are indexed, by `keyText`. */
   #first: HeldLock | null = null;
   #others: Map<string, HeldLock> | null = null;
 
-  constructor(number: number) {
+  constructor(number: number, block: object) {
+    this.block = block;
     this.number = number;
   }
 
@@ -150,14 +155,34 @@ export class Flows {
    */
   readonly owner: Uint8Array = new Uint8Array(OWNER_BYTES);
   #last: number = origins.flow;
+  #block: object = {};
+  readonly #blocks: Map<number, WeakRef<object>> = new Map();
+  readonly #blockCount: number;
 
-  constructor(random: Random) {
+  /** Only tests set `numberMax`. */
+  constructor(random: Random, numberMax: number = FLOW_NUMBER_MAX) {
+    this.#blockCount = (numberMax + 1) / BLOCK_FLOWS;
     random.fill(this.owner);
   }
 
   #newFlow(): Flow {
-    this.#last = (this.#last % FLOW_NUMBER_MAX) + 1;
-    return new Flow(this.#last);
+    this.#last += 1;
+    if (this.#last % BLOCK_FLOWS === 0) this.#startBlock();
+    return new Flow(this.#last, this.#block);
+  }
+
+  /**
+   * Continues in the next block in which no flow is reachable, or in the next one if there is no such block. Two flows
+   * with one number would count as one owner, which could cause a false deadlock.
+   */
+  #startBlock(): void {
+    const next = this.#last / BLOCK_FLOWS;
+    this.#blocks.set(next - 1, new WeakRef(this.#block));
+    let index = next % this.#blockCount;
+    for (let left = this.#blockCount; left > 0 && this.#blocks.get(index)?.deref(); left -= 1)
+      index = (index + 1) % this.#blockCount;
+    this.#block = this.#blocks.get(index)?.deref() ?? {};
+    this.#last = Math.max(1, index * BLOCK_FLOWS); // The number 0 means that a request has no flow.
   }
 
   /**

@@ -286,6 +286,12 @@ export class LockDeadlines {
   readonly #locks: Map<number, HeldLock> = new Map();
   readonly #entries: Map<HeldLock, { readonly id: number; readonly atMs: number }> = new Map();
   #lastId: number = origins.lockDeadline;
+  readonly #idCount: number;
+
+  /** Only tests set `idCount`. */
+  constructor(idCount: number = IDS) {
+    this.#idCount = idCount;
+  }
 
   /** The next deadline in monotonic milliseconds, or Infinity if there is none. */
   get nextMs(): number {
@@ -300,13 +306,19 @@ export class LockDeadlines {
       this.#heap.clear();
       for (const entry of this.#entries.values()) this.#heap.push(entry.atMs, entry.id);
     }
-    while (this.#heap.size > 0 && !this.#locks.has(this.#heap.peekId())) this.#heap.pop();
+    while (this.#heap.size > 0 && this.#isFirstOutdated()) this.#heap.pop();
     if (atMs === Number.POSITIVE_INFINITY) return;
-    do this.#lastId = (this.#lastId + 1) % IDS;
+    do this.#lastId = (this.#lastId + 1) % this.#idCount;
     while (this.#locks.has(this.#lastId));
     this.#entries.set(held, { id: this.#lastId, atMs });
     this.#locks.set(this.#lastId, held);
     this.#heap.push(atMs, this.#lastId);
+  }
+
+  /** Also compares the deadline, because the ID of an outdated entry may have been reused. */
+  #isFirstOutdated(): boolean {
+    const held = this.#locks.get(this.#heap.peekId());
+    return held === undefined || this.#entries.get(held)?.atMs !== this.nextMs;
   }
 
   /** Removes and yields the locks whose deadlines have passed. */

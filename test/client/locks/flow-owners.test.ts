@@ -1,7 +1,10 @@
 /** L10: tests which flow owns a lock for deadlock detection. A wrong owner would cause false deadlock reports. */
+import { setImmediate } from 'node:timers/promises';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
-import { Body, type FlowClaim, Flows } from '../../../src/client/locks/flows.ts';
+import { BLOCK_FLOWS, Body, type FlowClaim, Flows } from '../../../src/client/locks/flows.ts';
 import { HeldLock } from '../../../src/client/locks/held-lock.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
 import { LCKK } from '../../../src/protocol/opcode.ts';
@@ -112,4 +115,20 @@ test('when a lock is lost inside a critical section, its `lost` and `abort` list
     lost.lose('lease', 'it ran out');
   });
   t.deepEqual(seen, [null, null]);
+});
+
+test('flow numbers skip the block of a flow that still exists when they wrap around', async (t) => {
+  const flows = new Flows(random, 3 * BLOCK_FLOWS - 1);
+  const old = flows.begin();
+  for (let number = 2; number < 3 * BLOCK_FLOWS; number += 1) flows.begin();
+  await setImmediate();
+  setFlagsFromString('--expose-gc');
+  runInNewContext('gc')();
+  t.deepEqual([flows.begin(), old].map(numberOf), [BLOCK_FLOWS, 1]);
+});
+
+test('flow numbers restart at 1 if every block is in use', (t) => {
+  const flows = new Flows(random, BLOCK_FLOWS - 1);
+  for (let number = 1; number < BLOCK_FLOWS; number += 1) flows.begin();
+  t.is(numberOf(flows.begin()), 1);
 });
