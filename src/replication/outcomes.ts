@@ -89,6 +89,14 @@ export function isBeyondWindow(sequence: number, lowestUnanswered: number): bool
   return ((sequence - lowestUnanswered) | 0) >= RECORDS_MAX;
 }
 
+/**
+ * Returns true if `sequence` is so far ahead of `lowestUnanswered` that it must be over 2^31 writes behind it. The margin
+ * is for clients up to 0.3.0, which can exceed their window by one when they skip the number 0.
+ */
+export function isVeryOld(sequence: number, lowestUnanswered: number): boolean {
+  return ((sequence - lowestUnanswered) | 0) > 2 * RECORDS_MAX;
+}
+
 export class Outcomes {
   readonly #arena: Arena;
   #columns: Int32Array = new Int32Array(0);

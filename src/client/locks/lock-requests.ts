@@ -5,7 +5,7 @@
 
 import { onAbort } from '../../base/abort-listeners.ts';
 import { Bag } from '../../base/bag.ts';
-import { highU32, lowU32, writeU32 } from '../../base/bytes.ts';
+import { highU32, lowU32 } from '../../base/bytes.ts';
 import { LockMode } from '../../base/lock-mode.ts';
 import { hasReason, KeyvalError, reasonOf } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
@@ -23,6 +23,7 @@ import type { Key } from '../input/key-buffer.ts';
 import type { LockSettings, WaitSettings } from '../input/lock-options.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { type Fail, Operation } from '../requests/operation.ts';
+import { sequenceBytes } from '../requests/session.ts';
 import type { HeldLock } from './held-lock.ts';
 
 /** A lock grant and the request that obtained it. */
@@ -277,13 +278,6 @@ function payloadOf({ mode, flags, permits, delayMs, label }: LockSettings, flow:
  */
 function isDefiniteRejection(error: KeyvalError): boolean {
   return error.code === 'KV_LOCK_BUSY' || error.code === 'KV_DEADLOCK' || hasReason(error, 'too-early');
-}
-
-/** Encodes the sequence number by which cancel (CNCL) and watch (WANT) requests refer to an earlier lock request. */
-function sequenceBytes(sequence: number): Uint8Array {
-  const bytes = new Uint8Array(4);
-  writeU32(bytes, 0, sequence);
-  return bytes;
 }
 
 function setToken(operation: Operation, token: bigint): void {

@@ -82,6 +82,10 @@ export class Locks<V> implements LockHost<V> {
       this.#onConversionSettled(held),
     );
     this.#releases = new Releases(dispatcher, this.#requests);
+    dispatcher.session.lockSequences = (partition) => {
+      const waits = dispatcher.requests.filter((request) => request.queued && request.partition === partition);
+      return [...this.#held.at(partition), ...waits].map(({ sequence }) => sequence);
+    };
   }
 
   get(key: Key, options?: ReadOptions): Promise<V | null> {

@@ -1,15 +1,20 @@
 /** Completes requests. Each request is resolved or rejected exactly once, and all client state for it is released. */
 import { KeyvalError, rejectWithCaller, withStackLimit } from '../../errors.ts';
-import { ATOM, MGET } from '../../protocol/opcode.ts';
+import { ATOM, CNCL, MGET } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import { locksOf } from '../input/fence.ts';
 import { withKeyInMessage, withLocksInMessage } from '../input/key-in-errors.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { ambiguous, isHandledByCaller, leavesWriteInDoubt, toPublicError } from './error-classification.ts';
-import type { Operation } from './operation.ts';
-import { type Attachment, NO_SEQUENCE, type Session } from './session.ts';
+import { Operation } from './operation.ts';
+import { type Attachment, NO_SEQUENCE, type Session, sequenceBytes } from './session.ts';
 import type { Waiting } from './waiting.ts';
+
+export const FAILURES_PER_CANCEL: number = 2 ** 20;
+
+const ignore = (): void => undefined;
 
 export class Endings {
   readonly #session: Session;
@@ -61,6 +66,7 @@ export class Endings {
     const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reported;
     if (error.outcome === 'unknown' && this.#session.ordersAmbiguousWrites)
       this.#attachmentOf(operation)?.holdWritesBehind(operation.sequence);
+    if (error === reported && !isFromCaller && !operation.unknown) this.#countFailure(operation, error);
     this.forget(operation);
     if (operation.done) return;
     operation.done = true;
@@ -75,6 +81,30 @@ export class Endings {
       void this.#settleInOrder();
     }
     operation.reject(failure); // The drain may be observing this function.
+  }
+
+  /**
+   * Occasionally cancels a write that has already failed. Errors get no log entry, so 2^31 of them in a row would make the
+   * next write look like an old one (R22). A cancellation is logged, and advances the session's window on the node.
+   */
+  #countFailure(failed: Operation, { outcome, code }: KeyvalError): void {
+    const attachment = this.#attachmentOf(failed);
+    if (attachment === null || failed.done || outcome === 'unknown' || code === 'KV_CLOSED') return;
+    attachment.failures += 1;
+    if (attachment.failures < FAILURES_PER_CANCEL) return;
+    attachment.failures = 0;
+    const { key, sequence, deadlineMs, attachEpoch, attachOperation } = failed;
+    const cancel = new Operation(
+      CNCL,
+      key,
+      sequenceBytes(sequence),
+      deadlineMs + this.#session.leaseMs,
+      ignore,
+      ignore,
+    );
+    this.#waiting.retryLater(
+      Object.assign(cancel, { attachEpoch, attachOperation, shape: Shape.nothing, released: true }),
+    );
   }
 
   rejectUnknown(operation: Operation, why: string): void {

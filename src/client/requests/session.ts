@@ -3,6 +3,7 @@
  * first write there. Write sequence numbers and the lease are tracked separately for each partition (R22, L3).
  */
 
+import { writeU32 } from '../../base/bytes.ts';
 import { origins } from '../../base/origins.ts';
 import type { Random } from '../../base/ports.ts';
 import { SESSION_BYTES } from '../../protocol/client-codec.ts';
@@ -14,7 +15,11 @@ import { PauseDetector } from './pause-detector.ts';
 /** Marks a request that has no sequence number. Sequence numbers wrap around at 32 bits and skip this value. */
 export const NO_SEQUENCE = 0;
 
+/** An attachment looks for the sequence numbers that it must skip whenever it reaches a multiple of this. */
+const SCAN_INTERVAL = 2 ** 24;
+
 type PartitionListener = (partition: number) => void;
+type SequenceSource = (partition: number) => readonly number[];
 
 /** A write that was sent directly after the session's first attach request, before the attachment was known (R31). */
 export interface FirstWrite {
@@ -45,6 +50,11 @@ export class Attachment {
    * The higher sequence numbers that were acknowledged out of order. Null until the first such reply.
    */
   #acknowledged: Set<number> | null = null;
+  /** The upcoming sequence numbers that must not be assigned, or null if there are none. */
+  #reserved: Set<number> | null = null;
+  readonly #lockSequences: SequenceSource;
+  /** The number of writes that have failed since a failure last advanced the node's window. */
+  failures = 0;
   /** The sequence number that must be passed before another write is sent; see `holdWritesBehind`. */
   #barrier = NO_SEQUENCE;
   /** True if the client has treated this attachment as lost and has not attached again since. */
@@ -74,7 +84,9 @@ export class Attachment {
     partition = 0,
     hasRoom: PartitionListener = () => undefined,
     onVerified: PartitionListener = () => undefined,
+    lockSequences: SequenceSource = () => [],
   ) {
+    this.#lockSequences = lockSequences;
     this.#onVerified = onVerified;
     this.#partition = partition;
     this.#hasRoom = hasRoom;
@@ -123,9 +135,25 @@ export class Attachment {
   takeSequence(): number {
     const sequence = this.#next;
     this.#next = (this.#next + 1) | 0;
-    if (sequence !== NO_SEQUENCE) return sequence;
-    this.acknowledge(NO_SEQUENCE);
-    return this.takeSequence();
+    if ((this.#next & (SCAN_INTERVAL - 1)) === 0 || this.#reserved !== null) this.#skipReserved();
+    return sequence;
+  }
+
+  /**
+   * Skips NO_SEQUENCE and the numbers of locks and waits that are 2^32 writes old. The node identifies those by their
+   * numbers, so cancelling a new request with the same number would release the old lock (L5).
+   */
+  #skipReserved(): void {
+    const reserved = this.#reserved ?? new Set();
+    for (; ; this.#next = (this.#next + 1) | 0) {
+      // Two scans cover each number, because one can miss a lock that is just being granted.
+      if (this.#next % SCAN_INTERVAL === 0)
+        for (const sequence of [NO_SEQUENCE, ...this.#lockSequences(this.#partition)])
+          if ((sequence - this.#next) >>> 0 < 2 * SCAN_INTERVAL) reserved.add(sequence);
+      if (!reserved.delete(this.#next)) break;
+      this.acknowledge(this.#next);
+    }
+    this.#reserved = reserved.size > 0 ? reserved : null;
   }
 
   /**
@@ -164,6 +192,7 @@ export class Attachment {
     this.#next = origins.sequence;
     this.lowestUnacknowledged = origins.sequence;
     this.#acknowledged = null;
+    this.#reserved = null;
     this.#barrier = NO_SEQUENCE;
   }
 
@@ -221,6 +250,8 @@ export class Session {
   verify: PartitionListener = () => undefined;
   /** Resumes the writes that were waiting for the session to be verified in a partition. Set by `Sender`. */
   onVerified: PartitionListener = () => undefined;
+  /** Returns the sequence numbers of the session's locks and waits in a partition. Set by `Locks`. */
+  lockSequences: SequenceSource = () => [];
   #board: LeaseBoard | null = null;
 
   /** Creates a session with a random ID that starts with `owner`, the prefix shared by all sessions of this client. */
@@ -268,6 +299,7 @@ export class Session {
         partition,
         (at) => this.hasRoom(at),
         (at) => this.onVerified(at),
+        (at) => this.lockSequences(at),
       );
       if (this.#board !== null) found.share(this.#board);
       this.#attachments[partition] = found;
@@ -299,4 +331,11 @@ export class Session {
     });
     return partitions;
   }
+}
+
+/** Encodes the sequence number by which cancel (CNCL) and watch (WANT) requests refer to an earlier request. */
+export function sequenceBytes(sequence: number): Uint8Array {
+  const bytes = new Uint8Array(4);
+  writeU32(bytes, 0, sequence);
+  return bytes;
 }

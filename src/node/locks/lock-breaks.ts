@@ -101,7 +101,7 @@ export class LockBreaks {
     const body = attachment === null ? endOfDelay(state.locks, held, by) : breakOf(attachment, sequence, named, by);
     // The flag replaces the grant's recorded outcome. For a very old grant, it would move the session's window instead.
     if (attachment !== null && !state.attachments.outcomes.isOutside(attachment.slot, sequence))
-      body[layout.CANCEL_RELEASE] = 1;
+      body[layout.CANCEL_RELEASE] = layout.ReleaseGrant.yes;
     const kind = attachment === null ? EntryKind.endDelay : EntryKind.cancel;
     return primary.append(kind, this.#partition.logTimeMs(), body, 0, body.length);
   }

@@ -20,7 +20,7 @@ import {
 import type { Attachment } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
-import { isBeyondWindow, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
+import { isBeyondWindow, isVeryOld, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import { Connection } from '../connection/connection.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
@@ -128,7 +128,7 @@ export class PrimaryLocks {
     // Recording its outcome would move the window past all of the session's next writes.
     const isOld =
       partition.clusterVersion >= UNRECORDED_CANCEL_VERSION &&
-      ((sequence - attachments.outcomes.lowestUnanswered(slot)) | 0) > 2 * RECORDS_MAX &&
+      isVeryOld(sequence, attachments.outcomes.lowestUnanswered(slot)) &&
       isBeyondWindow(sequence, readI32(bytes, start + WRITE_LOWEST_UNANSWERED));
     if (partition.isBackedUp || !(isOld || partition.hasMemoryForRecord(slot, sequence, firstRecorded)))
       return replyFail(to, messageId, 'KV_OVERLOADED', rejectionText('KV_OVERLOADED'));

@@ -33,7 +33,7 @@ import { ATTACHMENT_BYTES, ATTACHMENTS_MAX } from '../../replication/attachments
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
-import { isBeyondWindow } from '../../replication/outcomes.ts';
+import { isBeyondWindow, isVeryOld } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { ApplyStatus, type PartitionState } from '../../state/partition-state.ts';
@@ -325,7 +325,7 @@ export class PartitionPrimary {
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const built = kind === WriteKind.atomic ? patchedBytesIn(bytes, keyEndOf(bytes, start), end) : 0;
     const rejection = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, built, bytes, start, end);
-    if (rejection !== null && kind === WriteKind.acquire && isBeyondWindow(sequence, lowestUnanswered)) {
+    if (rejection !== null && kind === WriteKind.acquire && isVeryOld(sequence, lowestUnanswered)) {
       // The request has waited while its session made 2^31 other writes, so its retry only seems to be ahead.
       this.#retries.joinWait(kind, attachment, sequence, to, messageId, bytes, start);
       return false;

@@ -93,3 +93,8 @@ test('L5: cancelling a wait after 2^31 other writes frees its late grant, and th
   t.deepEqual(holder.lock('l', 0), ['4 LKDK 9.11']);
   t.deepEqual(waiter.put('k', 'v'), ['7 DONE applied 9.12']);
 });
+
+test('R22: a lock request just beyond the window fails with KV_OVERLOADED, so that its client retries it', (t) => {
+  const session = new TestSession(new PartitionWorld());
+  t.regex(session.lock('l', 1000, { sequence: session.lowestUnanswered + 4096 }).join(), /KV_OVERLOADED/);
+});

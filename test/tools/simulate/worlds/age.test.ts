@@ -2,6 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { origins } from '../../../../src/base/origins.ts';
 import type { Client } from '../../../../src/client/client.ts';
+import { FAILURES_PER_CANCEL } from '../../../../src/client/requests/endings.ts';
 import { clockProblem } from '../../../../src/cluster/clock-epochs.ts';
 import { defaultSettings } from '../../../../src/node/settings.ts';
 import { OPERATIONS_PER_EPOCH_MAX } from '../../../../src/replication/primary.ts';
@@ -110,6 +111,68 @@ test('L5: a client can abort a wait that has outlived 2^31 of its writes, and co
   t.is(await settle(cluster, waiter.incr('count')), 4n);
   await settle(cluster, held.release({ confirm: true }));
   t.true((await settle(cluster, holder.lock('l', { waitMs: 0 }))).held);
+});
+
+/** Advances a session, also on the node, until `sequence` is next. That must be between 3 × 2^30 and 2^32. */
+async function ageTo(cluster: SimCluster, client: Client, sequence: number): Promise<void> {
+  for (const next of [2 ** 30, 2 ** 31, sequence - 2 ** 30, sequence - 1]) {
+    skipTo(client, next);
+    await settle(cluster, client.put('filler', ''));
+  }
+}
+
+test('R22: a client can write after more than 2^31 errors in a row', async (t) => {
+  const cluster = await start(t);
+  const { client } = cluster.addClient();
+  await settle(cluster, client.incr('count'));
+  const followers = cluster.seats.flatMap(({ node }) => node?.dataPlane.followers ?? []);
+  for (const one of followers) one.hasMemory = () => false;
+  for (const step of [1, 2, 3]) {
+    skipTo(client, step * 2 ** 30);
+    client.dispatcher.session.at(0).failures = FAILURES_PER_CANCEL - 1;
+    await t.throwsAsync(settle(cluster, client.put('k', 'v')), { code: 'KV_OUT_OF_MEMORY' });
+    await cluster.world.run(500);
+  }
+  for (const one of followers) one.hasMemory = () => true;
+  t.is(await settle(cluster, client.incr('count')), 2n);
+});
+
+test('L5: aborted requests do not end a lock or a wait that is 2^32 writes older', async (t) => {
+  const cluster = await start(t);
+  const [client, other] = [cluster.addClient().client, cluster.addClient().client];
+  const busy = await settle(cluster, other.lock('busy'));
+  await settle(cluster, client.lock('old'));
+  const wait = client.lock('busy', { waitMs: 60_000 });
+  await cluster.world.run(500);
+  await ageTo(cluster, client, 2 ** 32 - 1);
+  const aborter = new AbortController();
+  const aborted = [1, 2, 3].map(() => t.throwsAsync(client.lock('busy', { signal: aborter.signal })));
+  await cluster.world.run(500);
+  const sequences = client.dispatcher.requests.flatMap(({ queued, sequence }) => (queued ? [sequence] : []));
+  aborter.abort();
+  await Promise.all([...aborted, cluster.world.run(500)]);
+  await t.throwsAsync(settle(cluster, other.lock('old', { waitMs: 0 })), { code: 'KV_LOCK_BUSY' });
+  t.deepEqual(sequences.sort(), [-1, 2, 3, 4]);
+  await settle(cluster, busy.release());
+  t.true((await settle(cluster, wait)).held);
+});
+
+test('R22: a client acknowledges a wait only once, even if it is queued again 2^31 writes later', async (t) => {
+  const cluster = await start(t);
+  const [holder, waiter] = [cluster.addClient().client, cluster.addClient().client];
+  const held = await settle(cluster, holder.lock('l'));
+  const wait = waiter.lock('l', { waitMs: 60_000 });
+  await cluster.world.run(500);
+  await ageTo(cluster, waiter, 3.5 * 2 ** 30);
+  for (const link of waiter.dispatcher.links) link.reset();
+  await cluster.world.run(1000);
+  await settle(cluster, held.release());
+  t.true((await settle(cluster, wait)).held);
+  // A second acknowledgement would make the watermark pass the next write with the wait's number.
+  const attachment = waiter.dispatcher.session.at(0);
+  attachment.lowestUnacknowledged = 0;
+  attachment.acknowledge(0);
+  t.is(attachment.lowestUnacknowledged, 1);
 });
 
 test('L2: a cluster that has run for over ten years still trusts its clock', async (t) => {
