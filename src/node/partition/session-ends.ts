@@ -10,6 +10,7 @@
  */
 
 import { writeU32 } from '../../base/bytes.ts';
+import { UNRECORDED_CANCEL_VERSION } from '../../base/versions.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { LOSSES_MAX } from '../../lock/losses.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
@@ -21,7 +22,9 @@ import {
   CANCEL_SEQUENCE,
   DETACH_BYTES,
   DETACH_LOST,
+  ReleaseGrant,
 } from '../../replication/entry-layout.ts';
+import { isVeryOld } from '../../replication/outcomes.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 
 /**
@@ -141,8 +144,13 @@ export class SessionEnds {
 
   #appendRelease(slot: number, request: number): void {
     const body = this.#bodyFor(slot, CANCEL_BYTES);
-    writeU32(body, CANCEL_SEQUENCE, this.#locks.requests.sequence(request));
-    body[CANCEL_RELEASE] = 1;
+    const sequence = this.#locks.requests.sequence(request);
+    writeU32(body, CANCEL_SEQUENCE, sequence);
+    // The session may continue, and recording the outcome of a very old request would move its window.
+    const isOld =
+      this.#partition.clusterVersion >= UNRECORDED_CANCEL_VERSION &&
+      isVeryOld(sequence, this.#attachments.outcomes.lowestUnanswered(slot));
+    body[CANCEL_RELEASE] = isOld ? ReleaseGrant.unrecorded : ReleaseGrant.yes;
     this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 

@@ -98,3 +98,13 @@ test('R22: a lock request just beyond the window fails with KV_OVERLOADED, so th
   const session = new TestSession(new PartitionWorld());
   t.regex(session.lock('l', 1000, { sequence: session.lowestUnanswered + 4096 }).join(), /KV_OVERLOADED/);
 });
+
+test('a session can write after its primary releases a lock that it acquired 2^31 writes ago', (t) => {
+  const world = new PartitionWorld();
+  Object.defineProperty(world.primary, 'clusterVersion', { value: 8 });
+  const [holder, waiter] = contend(world);
+  ageSession(holder);
+  world.primary.sessionEnds.releaseFirst(0);
+  t.deepEqual(waiter.read(), ['2 LKDK 9.9']);
+  t.deepEqual(holder.put('k', 'v'), ['6 DONE applied 9.10']);
+});
