@@ -52,7 +52,7 @@ export class TableRollback {
 
   #check(): void {
     this.#timer = null;
-    const connected = [...this.#links].flatMap((link) => (link.up ? (this.#reported.get(link) ?? []) : []));
+    const connected = [...this.#links].flatMap((link) => this.#credibleReportOf(link) ?? []);
     const [newest] = connected.map(({ latest }) => latest).sort((one, other) => other.version - one.version);
     if (newest === undefined || newest.version === 0) return;
     if (!connected.some(({ latest, highestVersion }) => latest.version < highestVersion)) return;
@@ -70,6 +70,16 @@ export class TableRollback {
     this.#events.rolledBack(newest);
     // The adopted table may also have come from a node that is down, in which case the client must roll back further.
     if (connected.some(({ latest }) => latest.version < newest.version)) this.#checkLater();
+  }
+
+  /**
+   * Returns the report of a connected node. A node that has ignored a probe cannot vouch for the client's table, because
+   * a machine that has vanished leaves its connection open.
+   */
+  #credibleReportOf(link: NodeLink): Reported | null {
+    const reported = this.#reported.get(link);
+    if (!link.up || reported === undefined) return null;
+    return link.silentMs > ROLLBACK_AFTER_MS / 2 && reported.latest.version >= this.#router.version ? null : reported;
   }
 
   stop(): void {

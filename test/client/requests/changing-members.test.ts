@@ -158,6 +158,20 @@ test('the client reverts to an older routing table only if no connected node has
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
+test('the client reverts to an older routing table if the nodes with the newer one ignore its probe', async (t) => {
+  const world = await ClientWorld.connected({ version: 900, primaries: [0] });
+  await world.end(B).break();
+  await world.pass(1000);
+  await world.end(B).welcome({ version: 3, primaries: [1] }, 'c1');
+  await world.pass(ROLLBACK_AFTER_MS);
+  const restored = world.end(B);
+  await world.pass(ROLLBACK_AFTER_MS);
+  restored.asked();
+  void world.client.get('key').catch(() => undefined);
+  await world.rest();
+  t.is(restored.only().opcode, 'GETK');
+});
+
 test('a node with a different cluster ID is rejected while the known cluster is reachable', async (t) => {
   const world = await ClientWorld.connected({ version: 5, primaries: [1] });
   const refusals: unknown[] = [];
