@@ -107,7 +107,7 @@ export class MachineStore {
    */
   losePower(): void {
     const last = this.#progress;
-    if (last !== null)
+    if (last !== null && last.length > 0)
       this.#progress = pick(this.random, [last, this.#syncedProgress, last.slice(0, this.random.below(last.length))]);
   }
 

@@ -4,6 +4,7 @@ import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { isFlapping } from '../../../src/cluster/electorate.ts';
 import type { Fault } from '../../../src/testing/cluster/faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
 
@@ -22,6 +23,8 @@ export class Membership extends RunPart {
   }
 
   add(hasStore: boolean): boolean {
+    // A new cluster serves nothing while its members disagree about the store (S25).
+    if (!hasStore && newestMapOf(this.cluster)?.store === undefined) return false;
     this.counters.count(hasStore ? 'machinesAdded' : 'storelessAdded');
     this.cluster.addSeat(this.cluster.seats.findLast(({ isWitness }) => !isWitness)?.zone ?? '', hasStore);
     return true;

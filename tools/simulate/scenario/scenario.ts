@@ -52,7 +52,13 @@ import { SickRun } from '../sick/sick-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
 import { type Age, drawAge, withOrigins } from '../worlds/age.ts';
 import { mustCatchUp } from '../worlds/catch-up.ts';
-import { applyDrawnSettings, drawCluster, drawRun, fitLoad } from '../worlds/configuration.ts';
+import {
+  applyDrawnSettings,
+  drawCluster,
+  drawRun,
+  fitLoad,
+  withSurvivableDiskLosses,
+} from '../worlds/configuration.ts';
 import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
 import { LayoutPromise } from '../worlds/layout-promise.ts';
 import { mustHandleSizes, withDrawnSizes } from '../worlds/sizes.ts';
@@ -240,7 +246,7 @@ class Scenario {
       this.#ingredients === null
         ? { faults: this.#plan(settings, kinds, options.load === 'locks'), untilMs: this.#seconds * 1000 }
         : this.#planCombined(settings, kinds, this.#ingredients);
-    this.faults = options.faults ?? faults;
+    this.faults = options.faults ?? (this.#draws === null ? faults : withSurvivableDiskLosses(faults, settings));
     this.#untilMs = options.untilSeconds === undefined ? untilMs : options.untilSeconds * 1000;
     this.#cluster = new SimCluster(this.#world, settings, {
       started: (seat, node) => {

@@ -58,7 +58,7 @@ class CatchUpPhase extends LoadPhase {
   }
 
   #msOf({ ms, roundTrips }: typeof LAG): number {
-    return ms + roundTrips * this.roundTripMs;
+    return ms + roundTrips * this.cluster.roundTripMs;
   }
 
   #keyOf(side: SideClient, index: number): string {
@@ -80,7 +80,7 @@ class CatchUpPhase extends LoadPhase {
   }
 
   #intervalMs(bytes: number): number {
-    const { roundTripMs } = this;
+    const { roundTripMs } = this.cluster;
     const bytesPerMs = Math.min(WIDE_LINK.bytesPerMs, WIDE_LINK.roomBytes / roundTripMs);
     const shortestMs = Math.max(bytes, FRAGMENT_BYTES) / (LINK_SHARE * bytesPerMs);
     return Math.max(shortestMs, shortestMs < roundTripMs ? roundTripMs / WRITES_PER_ROUND_TRIP : RELAXED_INTERVAL_MS);

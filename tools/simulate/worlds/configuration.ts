@@ -6,6 +6,7 @@ import { STORE_KINDS } from '../../../src/cluster/map-store.ts';
 import { changeSettings } from '../../../src/cluster/settings-changes.ts';
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
 import { majorityOf } from '../../../src/raft/quorum.ts';
+import { DISK_LOSS_KINDS, type Fault } from '../../../src/testing/cluster/faults.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { ClusterSettings, LoadSettings } from '../../../src/testing/cluster/swarm.ts';
 import { type Ingredient, ingredients } from '../combined/plan.ts';
@@ -18,6 +19,8 @@ import { drawLayout } from './layouts.ts';
 const ROUND_TRIPS_PER_TIMEOUT = 10;
 /** With this average round trip, the slowest links approach the supported 500 ms. */
 const ROUND_TRIP_MS_MAX = 360;
+/** Without zones, this many initial members all vote (H14). */
+const VOTERS = 5;
 const POLL_MS = 500;
 
 /** Completes `options` with the kind of run, its workload and its store. */
@@ -27,7 +30,7 @@ export function drawRun(draws: Draws, options: RunOptions): RunOptions {
   const storeKind = drill === 'upgrade' ? 'none' : draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
   const load = kind === 'faults' ? draws.pick('load', [...times(9, 'all'), 'popular', 'popular', 'locks']) : 'all';
   return {
-    seconds: draws.pick('seconds', [10, 10, 20, 20, 20, 40]),
+    seconds: draws.pick('seconds', [3, 10, 10, 20, 20, 40]),
     load,
     store: storeKind === 'none' ? null : { kind: storeKind, mode: draws.pick('store-mode', ['behind', 'through']) },
     coordination: load === 'all' && draws.pick('coordination', [false, false, false, true]),
@@ -92,6 +95,17 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
       giveUpMs: Math.max(network.giveUpMs, 40 * delayMs),
     },
   };
+}
+
+/**
+ * Removes the disk losses that could destroy the Raft majority. Zones and large clusters have fewer voters than nodes,
+ * so only one node loses its disk there. A cluster that a mere majority has bootstrapped may have only two voters.
+ */
+export function withSurvivableDiskLosses(faults: Fault[], { nodes, zones = [], expect }: ClusterSettings): Fault[] {
+  const isPartial = expect > 0 && expect < nodes;
+  if (!isPartial && nodes <= VOTERS && zones.every((zone) => zone === '')) return faults;
+  const loser = isPartial ? undefined : faults.find(({ kind }) => DISK_LOSS_KINDS.has(kind))?.target;
+  return faults.filter(({ kind, target }) => !DISK_LOSS_KINDS.has(kind) || target === loser);
 }
 
 /** Lengthens the workload's leases and timeouts if the world's round trip requires that. */

@@ -66,12 +66,6 @@ export abstract class LoadPhase extends RunPart {
     return newestMapOf(this.cluster) as ClusterMap;
   }
 
-  /** The average round trip. Each direction of a link has one to two times the network's delay. */
-  protected get roundTripMs(): number {
-    const { delayMs, jitterMs } = this.cluster.settings.network.quality;
-    return 3 * delayMs + jitterMs;
-  }
-
   protected get primary(): PartitionPrimary | null {
     return this.replicas[0]?.node?.context.primaries[this.partition] ?? null;
   }

@@ -170,7 +170,7 @@ class SizesPhase extends LoadPhase {
 
   /** Draws a number of steps that run one after another and take two round trips each, so that all end in time. */
   #drawSerial(dimension: keyof typeof SIZES): number {
-    const stepMs = 2 * this.roundTripMs + SERIAL_STEP_MS;
+    const stepMs = 2 * this.cluster.roundTripMs + SERIAL_STEP_MS;
     return this.draws.pick(
       dimension,
       SIZES[dimension].filter((count) => count * stepMs < TIMEOUT_MS),
@@ -180,7 +180,9 @@ class SizesPhase extends LoadPhase {
   async #injectFault(): Promise<void> {
     const role = this.draws.pick('sizes-fault-of', ['none', 'primary', 'backup']);
     if (role === 'none') return;
-    await this.world.run(this.world.random('sizes fault').float() * FAULT_WITHIN_ROUND_TRIPS * this.roundTripMs);
+    await this.world.run(
+      this.world.random('sizes fault').float() * FAULT_WITHIN_ROUND_TRIPS * this.cluster.roundTripMs,
+    );
     const seat = this.replicas[role === 'primary' ? 0 : 1];
     if (seat !== undefined) await this.interrupt(seat, this.draws.pick('sizes-fault', ['pause', 'restart']));
   }
