@@ -112,7 +112,11 @@ function promotion(view: MembershipView): Change | null {
   const wanted = Math.min(up.length >= MORE_VOTERS ? MORE_VOTERS : FEW_VOTERS, voters.length + candidates.length);
   const odd = wanted % 2 === 0 ? wanted - 1 : wanted;
   // Promote the member with the longest uptime first, because those are preferred as leaders.
-  const [first] = up.filter(({ id }) => candidates.includes(id)).sort((one, other) => one.joinedAt - other.joinedAt);
+  // A standby member comes last, but must be able to complete the odd number for which it was counted.
+  const rank = ({ role, joinedAt }: MapMember): number[] => [Number(role !== 'data'), joinedAt];
+  const [first] = members
+    .filter(({ id, health }) => health === 'up' && candidates.includes(id))
+    .sort((one, other) => compareRanks(rank(one), rank(other)));
   return first !== undefined && voters.length < odd ? { kind: 'add-voter', id: first.id } : null;
 }
 

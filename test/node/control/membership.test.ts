@@ -18,6 +18,7 @@ interface Case {
   readonly lost?: readonly number[];
   /** Removed by an operator. */
   readonly leaving?: readonly number[];
+  readonly standby?: number;
   /** The zone of each slot, as one letter. */
   readonly zones?: string;
 }
@@ -60,6 +61,7 @@ function changeOf(given: Case): string {
       members: clusterMap
         .map(memberOf)
         .map(drained)
+        .map((member) => (member.id === given.standby ? { ...member, role: 'standby' } : member))
         .map((member) => ({ ...member, zone: given.zones?.[member.slot] ?? '' })),
     } as unknown as ClusterMap,
     isHeard: (id) => !silent.includes(id),
@@ -85,6 +87,12 @@ test('members that have left the cluster are removed from Raft in order: learner
 test('a voter is not removed if the remaining voters would lack a responsive majority', (t) => {
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2], silent: [2] }), 'none');
   t.is(changeOf({ voters: [1, 2, 3], clusterMap: [1, 2], silent: [3] }), 'remove 3');
+});
+
+test('a standby member is promoted after the data members, so that the number of voters is odd', (t) => {
+  const given = { clusterMap: [1, 2, 3], askingForVotes: [2, 3], standby: 2 };
+  t.is(changeOf({ ...given, voters: [1], learners: [2, 3] }), 'add-voter 3');
+  t.is(changeOf({ ...given, voters: [1, 3], learners: [2] }), 'add-voter 2');
 });
 
 test('learners are promoted only if that can result in an odd number of voters', (t) => {
