@@ -15,9 +15,10 @@ import { STALLED_MS } from './write-pace.ts';
 
 /**
  * The limits of the values whose entries a peer has not acknowledged: their number, their size, and their share of the
- * peer's memory limit. Releases up to 0.3.0 accept 64 uploads, of which new writes need some.
+ * peer's memory limit, which always allows `bytesMin`.
+ * Releases up to 0.3.0 accept 64 uploads, of which new writes need some.
  */
-export const WINDOW = { values: 32, bytes: 8_388_608, share: 0.0625 } as const;
+export const WINDOW = { values: 32, bytes: 8_388_608, share: 0.0625, bytesMin: 524_288 } as const;
 /** The time for which a joining follower receives values before writes are paced. */
 const UNPACED_MS = 1000;
 /** The bytes that paced writes may add for each byte that the follower receives. */
@@ -100,7 +101,7 @@ export class CatchUpUploads {
     }
     if (isBlocking && (mustHold || isIdle)) return true;
     const bytesMax = Math.min(WINDOW.bytes, peer.memoryLimitBytes * WINDOW.share || WINDOW.bytes);
-    return values < WINDOW.values && bytes < bytesMax;
+    return values < WINDOW.values && bytes < Math.max(bytesMax, WINDOW.bytesMin);
   }
 
   #send(partition: PartitionPrimary, follower: Follower, position: number, peer: Peer, link: Connection): void {
