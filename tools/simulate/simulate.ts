@@ -98,6 +98,7 @@ type Options = { readonly [Name in keyof typeof OPTIONS]: ReturnType<(typeof OPT
 
 async function runRange(options: Options): Promise<number> {
   const { seeds, seed, once, load, drill } = options;
+  plannedFaults(runOptions(seed, options)); // Rejects most invalid values of --set before any seed runs.
   const counters = new Counters();
   const failed: number[] = [];
   const dimensions = new Set<string>();

@@ -1,5 +1,6 @@
 /** `npm run simulate -- campaign`: runs new seeds for a given time, and adds their results to those of earlier runs. */
 import { availableParallelism } from 'node:os';
+import { counted } from '../../../src/base/counted.ts';
 import { decimal, flag, integer, runTool, text } from '../../options.ts';
 import { runSeeds, type SeedRequest } from '../jobs.ts';
 import { DEFAULT_MIX, runOptions } from '../seed-mix.ts';
@@ -31,7 +32,7 @@ function openTally({ file, seed }: Options): Tally {
   if (seed !== null || saved === null) return newTally(source, seed ?? Date.now());
   if (saved.source === source) return saved;
   const failed = Object.keys(saved.failures).map(Number);
-  print(`The code has changed, so the count restarts. The ${failed.length} seeds that failed run first.`);
+  print(`The code has changed, so the count restarts. Any seeds that failed run first.`);
   return newTally(source, saved.nextSeed, [...failed, ...saved.pending]);
 }
 
@@ -49,7 +50,7 @@ async function campaign(options: Options): Promise<number> {
   const { file, jobs, allLines } = options;
   const tally = openTally(options);
   const lines = statementLines();
-  print(`The campaign in ${file} has ${tally.seeds} seeds, and its next new seed is ${tally.nextSeed}.`);
+  print(`The campaign in ${file} has ${counted(tally.seeds, 'seed')}, and its next new seed is ${tally.nextSeed}.`);
   await runSeeds(requestsOf(tally, options), { jobs, hasCoverage: true }, (seed, reply) => {
     addResult(tally, seed, reply);
     saveTally(file, tally);

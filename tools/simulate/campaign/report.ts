@@ -1,4 +1,5 @@
 /** Formats the results of a campaign: the seeds for each dimension, the lines that no seed reached, and the failures. */
+import { counted } from '../../../src/base/counted.ts';
 import { tableText } from '../../figures.ts';
 import type { ByFile } from './coverage.ts';
 import type { Tally } from './tally.ts';
@@ -36,7 +37,7 @@ export function formatTally(tally: Tally, code: ByFile, filesMax: number): strin
       ...(files.length > filesMax ? [`  --all-lines lists the other ${files.length - filesMax} files.`] : []),
     ].join('\n'),
     ...failures,
-    `${seeds - failures.length} seeds passed and ${failures.length} failed, in ${Math.round(cpuSeconds)} s of processor time.`,
+    `${counted(seeds - failures.length, 'seed')} passed and ${failures.length} failed, in ${Math.round(cpuSeconds)} s of processor time.`,
   ].join('\n\n');
 }
 

@@ -30,7 +30,7 @@ export function drawRun(draws: Draws, options: RunOptions): RunOptions {
   const storeKind = drill === 'upgrade' ? 'none' : draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
   const load = kind === 'faults' ? draws.pick('load', [...times(9, 'all'), 'popular', 'popular', 'locks']) : 'all';
   return {
-    seconds: draws.pick('seconds', [3, 10, 10, 20, 20, 40]),
+    seconds: options.seconds ?? draws.pick('seconds', [3, 10, 10, 20, 20, 40]),
     load,
     store: storeKind === 'none' ? null : { kind: storeKind, mode: draws.pick('store-mode', ['behind', 'through']) },
     coordination: load === 'all' && draws.pick('coordination', [false, false, false, true]),

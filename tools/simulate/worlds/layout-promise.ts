@@ -148,7 +148,7 @@ export class LayoutPromise extends RunPart {
       case 'flaps':
         return flap(cluster.network, links, 1000, 2000);
       case 'stalls':
-        return freeze(world, victim, 200, 1000);
+        return freeze(world, victim, 200, pick(this.#random, [500, 1000]));
       case 'hung-disk':
         return delaySyncs([victim], Number.POSITIVE_INFINITY);
       case 'delay': {

@@ -42,7 +42,7 @@ test.serial('a campaign fails for a saved failure, and repeats that seed first a
   t.is(status, 1);
   t.true(stdout.includes(`R5: a reason\n  npm run simulate -- --replay ${SEED}`));
   saveTally(file, { ...failed, source: 'other code' });
-  t.regex(run('--seeds', '1').stdout, /^1 seeds passed and 0 failed/m);
+  t.regex(run('--seeds', '1').stdout, /^1 seed passed and 0 failed/m);
   t.is(readTally(file)?.nextSeed, SEED + 9);
 });
 
