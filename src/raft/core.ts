@@ -29,8 +29,8 @@ export interface Role {
   tick(): void;
   /** The time at which `tick` next has work to do. */
   readonly dueMs: number;
-  /** Called when the process resumes after a pause. The election timer has already been restarted. */
-  onResume?(): void;
+  /** Called when the process resumes after a pause of up to `gapMs`. The election timer already allows for it. */
+  onResume?(gapMs: number): void;
   /** Sends the messages that the role batches until the end of the event-loop turn. */
   flush?(): void;
   /** Called after more log entries have been persisted or applied. */

@@ -50,6 +50,8 @@ export class ElectionClock {
   #timeoutMs = 0;
   #rank = 0;
   #votingMs: number = Number.NEGATIVE_INFINITY;
+  /** The start of the timer as the last pause has set it. */
+  #excusedFromMs: number = Number.NaN;
 
   constructor(settings: RaftSettings, random: RandomSource, nowMs: number) {
     this.#settings = settings;
@@ -61,13 +63,15 @@ export class ElectionClock {
 
   /**
    * Updates the current time. Returns true, and restarts the election timer, if the gap since the last update shows
-   * that the process was paused.
+   * that the process was paused. Further pauses only suspend the timer, or a throttled node would never stand.
    */
   observe(nowMs: number): boolean {
     const gapMs = nowMs - this.nowMs;
     this.nowMs = Math.max(this.nowMs, nowMs);
     if (gapMs <= pauseMs(this.#settings)) return false;
-    this.#countingFromMs = this.nowMs;
+    const isRepeated = this.#countingFromMs === this.#excusedFromMs;
+    this.#countingFromMs = isRepeated ? this.#countingFromMs + gapMs - this.#settings.heartbeatMs : this.nowMs;
+    this.#excusedFromMs = this.#countingFromMs;
     return true;
   }
 

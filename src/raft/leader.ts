@@ -11,7 +11,7 @@ import { Progress } from './progress.ts';
 import type { ProposeRejection, TransferRejection } from './proposals.ts';
 import { reachedByMajority } from './quorum.ts';
 import { bytesOf, UNKNOWN_TERM } from './raft-log.ts';
-import { snapshotRetryMs } from './settings.ts';
+import { snapshotRetryMs, stickyMs } from './settings.ts';
 
 export class Leader implements Role {
   readonly name = 'leader';
@@ -288,10 +288,11 @@ export class Leader implements Role {
     }
   }
 
-  onResume(): void {
+  onResume(gapMs: number): void {
     for (const progress of this.#progress.values()) progress.heardMs = this.#core.nowMs;
     this.#heartbeat();
-    this.#actsFromRound = this.#round;
+    // Pauses that are too short for an election share a round, or frequent ones would prevent every confirmation.
+    if (this.#isConfirmed || gapMs >= stickyMs(this.#core.settings)) this.#actsFromRound = this.#round;
   }
 
   flush(): void {

@@ -145,8 +145,9 @@ export class Raft {
 
   #observe(nowMs: number): void {
     const { clock, log, vote, leader } = this.#core;
+    const gapMs = nowMs - clock.nowMs;
     const wasPaused = clock.observe(nowMs);
-    if (wasPaused) this.#role.onResume?.();
+    if (wasPaused) this.#role.onResume?.(gapMs);
     if (wasPaused || log.stable >= log.committed) this.#keptUpMs = nowMs;
     if (vote !== NO_NODE && leader === NO_NODE && !this.#isVoteDurable) clock.onVotePending();
   }

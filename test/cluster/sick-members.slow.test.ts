@@ -532,3 +532,26 @@ for (const roundTripMs of [100, 1000])
       `one read every 5 s measures the node: ${slowReads}`,
     );
   });
+
+for (const [lost, roundTripMs] of [
+  ['commander', 0],
+  ['backup', 0],
+  ['backup', 350],
+] as const) {
+  scenario(
+    `nodes that pause twice a second detect the death of the ${lost}, with a round trip of ${roundTripMs} ms`,
+    {},
+    async (t, cluster) => {
+      const { sim } = cluster;
+      await makeCommander(cluster, cluster.primary);
+      const dead = sim.seats.find((seat) => (seat === commanderOf(sim)) === (lost === 'commander')) as Seat;
+      impair(sim.network, hostPairsOf(sim), { roundTripMs });
+      await cluster.sleep(3000);
+      sim.crashNode(dead, true);
+      for (const seat of sim.seats) freeze(sim.world, seat, 250, 500);
+      await cluster.sleep(6000);
+      t.is(memberOf(cluster, dead)?.health, 'down');
+      await t.notThrowsAsync(cluster.client.put('a', 'written', { timeoutMs: 20_000 }));
+    },
+  );
+}

@@ -7,6 +7,7 @@
 import { hexOf } from '../../base/bytes.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { Commander, type ObservedMember } from '../../cluster/commander.ts';
+import { STALLED_MS } from '../../cluster/failure-detector.ts';
 import { isDrained } from '../../cluster/removals.ts';
 import { REPT, WISH } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
@@ -23,6 +24,7 @@ export class CommanderDuties {
   readonly #handOvers: HandOvers;
   readonly #health: HealthReports;
   #policy: Commander | null = null;
+  #decidedAtMs = 0;
   #leftMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext, handOvers: HandOvers, health: HealthReports) {
@@ -60,9 +62,11 @@ export class CommanderDuties {
   tick(withoutStore: readonly number[]): void {
     const { clusterMap, control, ports, nowMs, members: known } = this.#context;
     if (!control.isCommander || clusterMap === null) {
-      this.#policy = null;
+      // A leader retains its observations across a short pause, or a throttled one would never complete a timeout.
+      if (!control.isLeader || nowMs - this.#decidedAtMs > STALLED_MS) this.#policy = null;
       return;
     }
+    this.#decidedAtMs = nowMs;
     this.#policy ??= new Commander();
     const members = clusterMap.members.map((member) =>
       this.#heartbeatState(member?.slot ?? -1, member?.health === 'down'),

@@ -350,14 +350,16 @@ export class Links {
   /** Sends heartbeats and detects peers that have stopped sending theirs. */
   tick(): void {
     const { nowMs } = this.#context;
-    const paused = nowMs - this.#lastTickMs > OWN_PAUSE_MS;
+    const gapMs = nowMs - this.#lastTickMs;
+    const paused = gapMs > OWN_PAUSE_MS;
     const isKeepAliveDue = Math.floor(nowMs / KEEP_ALIVE_MS) > Math.floor(this.#lastTickMs / KEEP_ALIVE_MS);
     this.#lastTickMs = nowMs;
     if (isKeepAliveDue) wakeLongestDormant(this.#context.peers);
     for (const peer of this.#context.peers) {
       updateDormancy(this.#context, peer);
       if (peer.isDormant) continue;
-      this.#tickPeer(peer, paused);
+      if (paused) peer.resetHeartbeatTimeout(nowMs, gapMs - HEARTBEAT_MS);
+      this.#tickPeer(peer);
       if (paused || !peer.healthy || peer.roundTrips.stalls.bitsAt(nowMs) !== 0) peer.steadySinceMs = nowMs;
       if (peer.protocolVersion >= VERSION_7) this.#checkBulk(peer, isKeepAliveDue || peer.wokeAtMs === nowMs);
     }
@@ -365,9 +367,8 @@ export class Links {
     this.#discovery.tick();
   }
 
-  #tickPeer(peer: Peer, paused: boolean): void {
+  #tickPeer(peer: Peer): void {
     const { nowMs } = this.#context;
-    if (paused) peer.resetHeartbeatTimeout(nowMs);
     if (peer.control === null) {
       if (nowMs - peer.lostAtMs > FALLBACK_DIAL_MS) this.#dial(peer);
       return;

@@ -141,10 +141,13 @@ export class Peer {
     return nowMs < this.stalledUntilMs;
   }
 
-  /** Restarts the peer's heartbeat timeout after this process was paused and could not receive anything. */
-  resetHeartbeatTimeout(nowMs: number): void {
-    this.heardAtMs = nowMs;
-    this.#presumedAtMs = nowMs;
+  /**
+   * Restarts the peer's heartbeat timeout after this process was paused for `pauseMs` and could not receive anything.
+   * Further pauses in the same silence only suspend the timeout, or a throttled process would never detect a failure.
+   */
+  resetHeartbeatTimeout(nowMs: number, pauseMs: number): void {
+    this.heardAtMs = this.isPresumed ? Math.min(nowMs, this.silentSinceMs + pauseMs) : nowMs;
+    this.#presumedAtMs = this.heardAtMs;
   }
 
   /** True if the peer has sent nothing since this process resumed from a pause, so it may be dead. */

@@ -41,7 +41,7 @@ test('a pause of the Raft leader does not cause a dead member to be marked as up
   t.deepEqual(proposed.splice(0), ['down 2']);
 
   context.clusterMap = withMember(clusterMap, 2, { health: 'down' });
-  dead.resetHeartbeatTimeout(SILENT_MS + 300);
+  dead.resetHeartbeatTimeout(SILENT_MS + 300, 300);
   tick(SILENT_MS + 300);
   t.deepEqual(proposed, [], 'the member has sent nothing');
   dead.stalledUntilMs = SILENT_MS + 350;
