@@ -8,9 +8,9 @@
  */
 
 import { isNeeded } from '../../cluster/aside.ts';
-import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
-import { minOf, severityOf } from '../../cluster/electorate.ts';
+import { minOf, severityOf, successorOf } from '../../cluster/electorate.ts';
 import { STALLED_MS } from '../../cluster/failure-detector.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
@@ -191,11 +191,19 @@ export class InSyncKeeper {
    */
   #mayJoin({ primary }: PartitionPrimary, entry: MapPartition, follower: Follower): boolean {
     if (follower.inSync || follower.state !== FollowerState.following) return false;
-    if (!primary.frozen && !this.#slow.mayReturn(follower.member, this.#context.nowMs)) return false;
+    // A slow follower is better than none if writes are blocked, or if a stopping primary needs a successor (R17).
+    if (!primary.frozen && !this.#lacksSuccessor(entry) && !this.#slow.mayReturn(follower.member, this.#context.nowMs))
+      return false;
     if (follower.match <= primary.barrier) return false;
     const isWanted = entry.target.includes(follower.member) || entry.eligible.includes(follower.member);
     const peer = this.#context.members.peerOf(follower.member);
     return isWanted && peer?.healthy === true && peer.settledVersion >= entry.version;
+  }
+
+  /** Returns true if this node is stopping and has no replica to hand the partition to. */
+  #lacksSuccessor(entry: MapPartition): boolean {
+    const { clusterMap } = this.#context;
+    return clusterMap?.members[entry.primary]?.health === 'leaving' && successorOf(clusterMap, entry) === NO_MEMBER;
   }
 
   /** Returns false for a follower that is set aside, unless the partition or its durable set needs it (H29). */
