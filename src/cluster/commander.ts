@@ -79,10 +79,12 @@ export class Commander {
     const { nowMs, unixMs, withoutStore = [] } = observation;
     this.#silence.observe(clusterMap, observation);
     for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= RETRY_MS) this.#proposed.delete(key);
+    const healthCommands = this.#healthCommands(clusterMap, observation);
+    const healingCommands = this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore);
     const wanted: Command[] = [
       // A member that returns from an outage must be set aside before a primary can add it to an in-sync set.
       ...this.#sickMembers.commands(clusterMap, observation),
-      ...this.#healthCommands(clusterMap, observation),
+      ...healthCommands,
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
       // The upgrade comes first, because only cluster version 5 derives the epoch of a restarted partition from the
       // wall clock (L2).
@@ -90,7 +92,8 @@ export class Commander {
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
       ...this.#placing(clusterMap, withoutStore),
       ...ownSettings(clusterMap, observation),
-      ...this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore),
+      // A replica that left its zone just after the member's return would not be placed there again (H15).
+      ...(healthCommands.some(({ kind }) => kind === 'up') ? [] : healingCommands),
       ...this.#largePartitions.commands(clusterMap, observation),
       ...drainedMembers(clusterMap, observation),
     ];

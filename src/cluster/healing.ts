@@ -6,6 +6,7 @@
  * delay before a replica is reassigned depends on the situation (H2):
  *
  *     replace-after / 6    the partition has fewer than `min` replicas in sync, so its writes are blocked
+ *     1 s                  the same, and the member's entire zone is down
  *     replace-after        the normal case
  *     10 × replace-after   a zone or a third of the members failed together, which usually means a network outage
  *     no delay             an operator is removing the member, or write-through storage now depends on a hung disk
@@ -39,6 +40,11 @@ export const REPLACE_AFTER_MS = 60_000;
  * whose writes are blocked.
  */
 export const URGENT_FRACTION: number = 1 / 6;
+/**
+ * The delay for partitions whose writes are blocked because a zone is down. A cluster with zones is meant to survive
+ * that, so the copy must finish before the leases of locks expire.
+ */
+const ZONE_OUTAGE_MS = 1000;
 /** `replace-after` is multiplied by this factor for members that failed together. */
 const GROUP_FAILURE_FACTOR = 10;
 const GROUP_FAILURE_WINDOW_MS = 10_000;
@@ -48,6 +54,8 @@ const GROUP_FAILURE_WINDOW_MS = 10_000;
  */
 const COPIES_OUT_MAX = 2;
 const COPIES_IN_MAX = 4;
+/** Multiplies both limits for partitions that a zone outage blocks, because even an empty copy takes several heartbeats. */
+const ZONE_OUTAGE_COPIES_FACTOR = 4;
 
 interface Vacancy {
   readonly index: number;
@@ -56,6 +64,7 @@ interface Vacancy {
   readonly from: MapMember;
   /** The number of live replicas that hold all committed entries. */
   readonly alive: number;
+  readonly isBlockedByZone: boolean;
 }
 
 export class Healing {
@@ -71,7 +80,8 @@ export class Healing {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
     const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
-    const isUrgent = (one: Absentee): boolean => isAwayFor(one, clusterMap, URGENT_FRACTION);
+    const isUrgent = (one: Absentee): boolean =>
+      isAwayFor(one, clusterMap, URGENT_FRACTION) || isInZoneOutage(one, clusterMap);
     const hasHungDisk = absentees.length > 0 && clusterMap.members.some((member) => member?.aside?.reason === 'disk');
     if (leavers.length === 0 && !absentees.some(isUrgent) && !hasHungDisk) return [];
     const vacancies = vacanciesOf(clusterMap, absentees);
@@ -93,6 +103,13 @@ export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterM
   return absentMs >= waitMs && missedMs >= Math.min(waitMs, replaceAfterOf(clusterMap) * URGENT_FRACTION);
 }
 
+/** Returns true if the member has been absent for `ZONE_OUTAGE_MS`, and its zone of two or more data members is down. */
+function isInZoneOutage({ member, missedMs }: Absentee, clusterMap: ClusterMap): boolean {
+  if (member.zone === '' || missedMs < ZONE_OUTAGE_MS) return false;
+  const zone = dataMembers(clusterMap).filter((one) => one.zone === member.zone);
+  return zone.length >= 2 && zone.every(({ health }) => health === 'down');
+}
+
 /** Returns the replicas to reassign, at most one per partition, starting with the partitions that are most at risk. */
 function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Vacancy[] {
   const isTogether = detectGroupFailure(clusterMap, absentees);
@@ -100,10 +117,13 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
   const vacancies: Vacancy[] = [];
   for (const [index, partition] of clusterMap.partitions.entries()) {
     const isBelowMin = partition.isr.length < minOf(clusterMap, partition);
+    const blocksWithZone = (one?: Absentee): boolean =>
+      isBelowMin && one !== undefined && isInZoneOutage(one, clusterMap);
     const isFree = (slot: number): boolean => {
       const absentee = away.get(slot);
       if (absentee === undefined) return memberIn(clusterMap, slot)?.drainTo != null;
       if (absentee.member.drainTo !== null || dependsOnHungDisk(clusterMap, partition)) return true;
+      if (blocksWithZone(absentee)) return true;
       return isAwayFor(
         absentee,
         clusterMap,
@@ -116,7 +136,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
     // A partition without a primary has no source to copy from, so it waits for its members or for an operator (R9).
     if (from === null || partition.lost !== null || partition.primary === NO_MEMBER) continue;
     const alive = electorateOf(partition).filter((slot) => isUpDataMember(clusterMap, slot)).length;
-    vacancies.push({ index, partition, from, alive });
+    vacancies.push({ index, partition, from, alive, isBlockedByZone: blocksWithZone(away.get(from.slot)) });
   }
   const rank = ({ alive, from }: Vacancy): number => alive + (away.has(from.slot) ? 0 : NO_MEMBER);
   return vacancies.sort((one, other) => rank(one) - rank(other) || one.index - other.index);
@@ -189,13 +209,15 @@ class Assignment {
     const commands: RetargetCommand[] = [];
     const outMax = scaledLimit(this.#clusterMap, COPIES_OUT_MAX);
     const inMax = scaledLimit(this.#clusterMap, COPIES_IN_MAX);
-    for (const { index, partition, from } of vacancies) {
+    for (const { index, partition, from, isBlockedByZone } of vacancies) {
       const { primary, target, version } = partition;
       if (learnersOf(this.#clusterMap, partition).length > 0) continue; // Copy to one new replica at a time.
       const to = this.#successor(partition, from);
       if (to === NO_MEMBER) continue;
       if (!partition.isr.includes(to) && !dependsOnHungDisk(this.#clusterMap, partition)) {
-        if ((this.#copiesOut.get(primary) ?? 0) >= outMax || (this.#copiesIn.get(to) ?? 0) >= inMax) continue;
+        const factor = isBlockedByZone ? ZONE_OUTAGE_COPIES_FACTOR : 1;
+        if ((this.#copiesOut.get(primary) ?? 0) >= factor * outMax || (this.#copiesIn.get(to) ?? 0) >= factor * inMax)
+          continue;
         this.#countCopy(primary, to);
       }
       // The new member goes last, which makes it the least preferred primary.

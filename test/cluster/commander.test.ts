@@ -85,6 +85,19 @@ test('the cluster leader marks a member down after 600 ms without a heartbeat', 
   t.deepEqual(post.decide(clusterMap).commands, [down(1)(clusterMap)]);
 });
 
+test('H15: the cluster leader does not reassign the replicas of a member that it is marking up', (t) => {
+  const clusterMap = after(mapOf(4, { partitions: 8 }), down(3));
+  const post = new Post();
+  const kinds = (): string[] => post.decide(clusterMap).commands.map(({ kind }) => kind);
+  while (post.nowMs < 100_000 && !kinds().includes('retarget')) {
+    post.nowMs += 100;
+    post.hear(clusterMap, 1, 2);
+  }
+  t.true(post.nowMs < 100_000);
+  post.wait(clusterMap, 1000);
+  t.deepEqual(kinds(), ['up']);
+});
+
 test('a member that reported a stalled main thread is marked down only after two seconds', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();

@@ -148,6 +148,19 @@ test('H2: the wait before down members are replaced is ten times as long if thei
   t.is(six.replicas, 3);
 });
 
+test('H2: a partition that rejects writes gets a new replica after a second only if an entire zone is down', (t) => {
+  const four = ward(4, ['a', 'a', 'b', 'b']);
+  four.do(down(0, four.unixMs), down(1, four.unixMs));
+  four.run(SECOND);
+  t.is(four.moved, 0);
+  four.run(SECOND);
+  t.true(four.moved > 0);
+  const mixed = ward(4, ['a', 'a', 'b', 'b']);
+  mixed.do(down(0, mixed.unixMs), down(2, mixed.unixMs));
+  mixed.run(REPLACE_AFTER_MS / 6 - SECOND);
+  t.deepEqual([mixed.replicas, mixed.moved], [1, 0]);
+});
+
 test('H3: a member is replaced if several short outages add up to the --replace-after time', (t) => {
   const five = ward(5);
   for (let round = 0; round < 3; round += 1) {
