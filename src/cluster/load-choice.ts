@@ -264,7 +264,7 @@ function recoveryAdvice({ mark, member, isDamaged }: Candidate, unixMs: number):
   if (isDamaged)
     return `${command} load the intact rows of the copy on ${member.address}, which may lack writes of any age`;
   const ageSeconds = Math.max(0, Math.round((unixMs - mark.unixMs) / 1000));
-  return `${command} load the copy on ${member.address}, which is ${ageSeconds} s old`;
+  return `${command} load the copy on ${member.address}, which was last written ${ageSeconds} s ago`;
 }
 
 function sourceOf(

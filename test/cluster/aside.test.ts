@@ -69,7 +69,7 @@ test('the status says why writes wait for a member that is set aside', (t) => {
   t.regex(textOf(mapWith(2, {}, { min: 1 })), /writes wait for it because they would otherwise be on only one node$/);
   t.regex(textOf(mapWith(3, {}, inZones('abb'))), /because they would otherwise be in only one zone$/);
   t.regex(textOf(mapWith(3, {}, { min: 3 })), /because too few other replicas are in sync$/);
-  t.regex(textOf(mapWith(3, {})), /its links keep failing$/);
+  t.regex(textOf(mapWith(3, {})), /it keeps going silent$/);
 });
 
 test('H29: of two sick backups, the partition needs the one with the milder reason', (t) => {

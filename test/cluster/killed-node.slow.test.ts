@@ -70,7 +70,7 @@ test.serial('R9: a cluster rejects requests for its lost data after all nodes ar
   const refusal = await lossTold(cluster.endpoints[1] as string, 'key');
   t.regex(
     refusal,
-    /^KV_NO_QUORUM .*partition \d is lost because all of its replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
+    /^KV_NO_QUORUM .*partition \d is lost because all of its in-sync replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
   );
   await t.throwsAsync(kv.put('key', 'other', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM' });
   t.deepEqual(cluster.logged('cluster founded'), []);

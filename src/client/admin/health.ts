@@ -86,7 +86,7 @@ export function canLoseText({ canLose, goesOnWithout }: Pick<ClusterSummary, 'ca
 const SICKNESS_TEXTS: Readonly<Record<SickMember['reason'], readonly [problem: string, fix: string]>> = {
   latency: ['it replies much later than the other nodes', 'check its network, CPU and disk'],
   leases: ['it replies too late to renew read leases', 'check its network and CPU'],
-  flapping: ['its links keep failing', 'check its network'],
+  flapping: ['it keeps going silent', 'check its network, and whether its process or machine pauses'],
   disk: ['its state directory does not sync', 'check its disk'],
 };
 

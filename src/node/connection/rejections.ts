@@ -156,10 +156,10 @@ export function noPrimaryText(clusterMap: ClusterMap | null, partition: number, 
   if (whyNotLoaded !== undefined) return `partition ${partition} has no primary: ${whyNotLoaded}`;
   const lost = clusterMap.partitions[partition]?.lost ?? null;
   if (lost === null)
-    return `partition ${partition} has no primary because the nodes that hold its replicas are unavailable`;
+    return `partition ${partition} has no primary because the nodes that hold its in-sync replicas are unavailable`;
   // Restarting the partition empty would delete its keys from the store.
   if (clusterMap.store !== undefined)
     return `partition ${partition} is lost from memory and has not been loaded from the store yet`;
   const keepers = lost.keepers.length === 0 ? '' : ` (${lost.keepers.join(', ')})`;
-  return `partition ${partition} is lost because all of its replicas are gone${keepers}; to restart it without its keys, run: ${RESTART_LOST_COMMAND}`;
+  return `partition ${partition} is lost because all of its in-sync replicas are gone${keepers}; to restart it without its keys, run: ${RESTART_LOST_COMMAND}`;
 }
