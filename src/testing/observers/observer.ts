@@ -278,9 +278,9 @@ export class Observer {
   #checkTail(history: History, { partition, seat, node }: Watched, before: number, name: string): void {
     if (before === history.tail) return;
     const firstEpoch = node.clusterMap?.partitions[partition]?.firstEpoch ?? 0;
-    // The partition was reloaded from the durable store (S17).
-    const isLoaded = node.clusterMap?.store !== undefined && Number.parseInt(history.tailName, 10) < firstEpoch;
-    const hasRestarted = before === 0 && (isLoaded || firstEpoch === Number.parseInt(name, 10));
+    // The first commit can be in a later epoch than the restart, after a load from the store (S17) or a failover.
+    const isTailObsolete = Number.parseInt(history.tailName, 10) < firstEpoch;
+    const hasRestarted = before === 0 && (isTailObsolete || firstEpoch === Number.parseInt(name, 10));
     if (hasRestarted) return this.#counters.count('partitionsRevived');
     this.#fail(
       'R14',

@@ -39,6 +39,8 @@ export class Membership extends RunPart {
     const seat = candidates[1 + (target % Math.max(1, candidates.length - 1))];
     if (seat === undefined || this.leaving !== null || (!isReplaced && candidates.length <= settings.replicas))
       return false;
+    // The cluster rejects a removal that leaves fewer than `min` data nodes (H11).
+    if (candidates.length < (settings.clusterMap.own.min ?? 0)) return false;
     this.leaving = seat;
     this.#drain(seat, isReplaced ? this.cluster.addSeat(seat.zone) : null, false);
     return true;

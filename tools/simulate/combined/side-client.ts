@@ -11,6 +11,8 @@ import type { SimProcess } from '../../../src/testing/world/sim-process.ts';
 import type { Workload } from '../scenario/workload.ts';
 
 const TIMEOUT_MS = 5000;
+/** Leases and timeouts last at least this many round trips, as the manual advises. */
+export const ROUND_TRIPS_PER_TIMEOUT = 10;
 
 export class SideClient {
   readonly load: Workload;
@@ -25,7 +27,9 @@ export class SideClient {
   constructor(load: Workload, options: ConnectOptions<string> = {}) {
     const { cluster, names } = load;
     this.load = load;
-    this.#sim = cluster.addClient({ timeoutMs: TIMEOUT_MS, connectTimeoutMs: 2000, ...options });
+    const leastMs = Math.ceil(ROUND_TRIPS_PER_TIMEOUT * cluster.roundTripMs);
+    const lease = options.leaseMs === undefined ? {} : { leaseMs: Math.max(options.leaseMs, leastMs) };
+    this.#sim = cluster.addClient({ timeoutMs: TIMEOUT_MS, connectTimeoutMs: 2000, ...options, ...lease });
     this.process = this.#sim.process;
     this.name = this.process.name;
     this.client = this.#sim.client.on('warning', ({ message }) => cluster.world.trace.line(this.name, message));

@@ -9,10 +9,11 @@ import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { STALL_MS } from '../../../src/node/durable/settling.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
-import { SideClient } from '../combined/side-client.ts';
+import { ROUND_TRIPS_PER_TIMEOUT, SideClient } from '../combined/side-client.ts';
 import { RunPart } from '../scenario/run-part.ts';
 
-const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
+const TIMEOUT_MS = 30_000;
+const LEASE_MS = 10_000;
 const WITHIN_MS = 120_000;
 const TRANSACTIONS = 24;
 /**
@@ -33,9 +34,14 @@ const TOP_UP_MS = 200;
 type Check = (prefix: string) => Promise<unknown>;
 
 export class CoordinationProgress extends RunPart {
-  readonly #side: SideClient = new SideClient(this.load, CLIENT);
+  /** The competing transactions commit one after another, so a slow network needs a longer timeout. */
+  readonly #options = {
+    timeoutMs: Math.max(TIMEOUT_MS, Math.ceil(TRANSACTIONS * ROUND_TRIPS_PER_TIMEOUT * this.cluster.roundTripMs)),
+    leaseMs: LEASE_MS,
+  };
+  readonly #side: SideClient = new SideClient(this.load, this.#options);
   readonly #first: Client = this.#side.client;
-  readonly #second: Client = new SideClient(this.load, { ...CLIENT, reads: 'strict' }).client;
+  readonly #second: Client = new SideClient(this.load, { ...this.#options, reads: 'strict' }).client;
   #fillers = 0;
   #messages = 0;
   #isFilling = false;

@@ -389,7 +389,7 @@ class Scenario {
     else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
     await this.#combined?.mustRecover(this.#store);
     const healedMs = world.nowMs;
-    if (this.#layoutDraws !== null) await new LayoutPromise(this.#load).check(this.#layoutDraws);
+    if (this.#layoutDraws !== null) await this.#checkLayout(this.#layoutDraws);
     await world.run(Math.max(0, AFTER_MS - (world.nowMs - healedMs)));
     await this.#settle();
     await this.#coordination?.finish();
@@ -405,6 +405,13 @@ class Scenario {
     if (this.#draws !== null && this.#sick === null) await this.#runSizes(this.#draws);
     await this.#coordination?.mustDropFeeds();
     return this.#result();
+  }
+
+  /** Checks the layout's promise. That injects further faults, during which deadlocks may persist. */
+  async #checkLayout(draws: Draws): Promise<void> {
+    this.#observer.deadlocks.unhealed();
+    await new LayoutPromise(this.#load).check(draws);
+    this.#observer.deadlocks.healed();
   }
 
   /** Runs the loads of drawn sizes on the healed cluster. */

@@ -10,13 +10,12 @@ import { DISK_LOSS_KINDS, type Fault } from '../../../src/testing/cluster/faults
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { ClusterSettings, LoadSettings } from '../../../src/testing/cluster/swarm.ts';
 import { type Ingredient, ingredients } from '../combined/plan.ts';
+import { ROUND_TRIPS_PER_TIMEOUT } from '../combined/side-client.ts';
 import type { RunOptions } from '../scenario/scenario.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
 import type { Draws } from './draws.ts';
 import { drawLayout } from './layouts.ts';
 
-/** Leases and timeouts last at least this many round trips, as the manual advises. */
-const ROUND_TRIPS_PER_TIMEOUT = 10;
 /** With this average round trip, the slowest links approach the supported 500 ms. */
 const ROUND_TRIP_MS_MAX = 360;
 /** Without zones, this many initial members all vote (H14). */

@@ -1,6 +1,7 @@
 /** What the phases that put a load of drawn sizes on a healed cluster have in common. */
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
-import { KeyvalError } from '../../../src/errors.ts';
+import { hasReason, KeyvalError } from '../../../src/errors.ts';
+import { STALL_MS } from '../../../src/node/durable/settling.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
@@ -101,13 +102,16 @@ export abstract class LoadPhase extends RunPart {
     else seat.process?.resume();
   }
 
-  /** Fails the run, unless the error only says that a cluster with a memory limit is full. */
+  /** Fails the run, unless the error only says that a cluster with a memory limit is full, or its store is blocked. */
   protected onError(what: string, error: unknown): void {
     const code = error instanceof KeyvalError ? error.code : '';
     // A retry that is rejected after a failover leaves the outcome of the first attempt unknown.
     const last = code === 'KV_AMBIGUOUS' ? (error as KeyvalError).cause : error;
     const isFull = last instanceof KeyvalError && last.code === 'KV_OUT_OF_MEMORY';
-    if (isFull && this.cluster.settings.memoryBytesMax > 0) this.counters.error(code);
+    // A shared store stalls until the open transaction of a failed primary has timed out (S7, S12).
+    const hasWaited = this.cluster.seats.some(({ store }) => this.world.nowMs - store.waitedAtMs < STALL_MS);
+    const isStalled = hasWaited && [error, last].some((one) => hasReason(one, 'store-stall'));
+    if (isStalled || (isFull && this.cluster.settings.memoryBytesMax > 0)) this.counters.error(code);
     else this.world.fail(this.#rule, `${what}: ${code} ${String(error)}`);
   }
 
