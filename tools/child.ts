@@ -82,7 +82,8 @@ export function askProcess<T>(child: ChildProcess, question: unknown): Promise<T
 
 /** In the child process, replies to each request of the parent with the result of `answer`. */
 export function answerQuestions<Question>(answer: (question: Question) => Promise<unknown>): void {
-  const send = (message: Answer): void => void process.send?.(message);
+  // A send error is ignored. It means that the parent has just exited, which ends this process too.
+  const send = (message: Answer): void => void process.send?.(message, () => undefined);
   process.once('disconnect', () => process.exit());
   process.on('message', ({ question }: { question: Question }) => {
     answer(question).then(
