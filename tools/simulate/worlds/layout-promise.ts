@@ -50,8 +50,10 @@ export class LayoutPromise extends RunPart {
   async check(draws: Draws): Promise<void> {
     const { cluster, world } = this;
     cluster.calmOperator();
-    const problem = (): string | null => this.#unsettled ?? this.#exposedPartition ?? this.#exposedMajority;
-    await this.runUntil('layout: not spread', SPREAD_MS, problem);
+    await this.runUntil('layout: not spread', SPREAD_MS, () => {
+      this.#removeVanishedMembers();
+      return this.#unsettled ?? this.#exposedPartition ?? this.#exposedMajority;
+    });
     if (world.breach !== null || survivableLosses(this.#map).length === 0) return;
     const { isr } = pick(this.#random, this.#map.partitions);
     const victim = this.#seatOf(pick(this.#random, isr));
@@ -75,6 +77,15 @@ export class LayoutPromise extends RunPart {
 
   #limitMs(ms: number): number {
     return ms + ROUND_TRIPS * this.#roundTripMs;
+  }
+
+  /** A removed node can rejoin just before its machine is switched off. The operator then removes it with `--lost`. */
+  #removeVanishedMembers(): void {
+    const { node, machine } = commanderOf(this.cluster) ?? {};
+    if (!node?.clusterMap || machine === undefined) return;
+    for (const { slot, incarnation, address } of allMembers(node.clusterMap))
+      if (!this.cluster.addresses.includes(address))
+        node.propose({ kind: 'drop', slot, incarnation, mayLose: false, nowMs: Math.floor(machine.unixMs) });
   }
 
   /** Describes a change of members or replicas that is still in progress, or is null. */
