@@ -50,6 +50,8 @@ export class LayoutPromise extends RunPart {
   async check(draws: Draws): Promise<void> {
     const { cluster, world } = this;
     cluster.calmOperator();
+    // The operator's last change of the settings may still be in flight.
+    if (cluster.settings.isCareful) await world.run(REACTION_MS + 4 * this.#roundTripMs);
     await this.runUntil('layout: not spread', SPREAD_MS, () => {
       this.#removeVanishedMembers();
       return this.#unsettled ?? this.#exposedPartition ?? this.#exposedMajority;
