@@ -81,7 +81,7 @@ export class CombinedRun extends RunPart {
   async finishFaults(): Promise<void> {
     const { world } = this;
     this.#ballast.stopFilling();
-    if (!(await world.run(RESTARTED_MS, () => this.#restarts.pending === 0)))
+    if (!(await world.run(RESTARTED_MS, () => this.#restarts.isIdle)))
       world.fail('progress', `a node has not stopped ${RESTARTED_MS} ms after everything healed`);
     const isRemoved = (): boolean => this.#membership.leaving === null;
     // A node that has failed repeatedly is assigned no partitions for a while, so it cannot take over those of the node

@@ -34,12 +34,18 @@ const RESTORE_MS = 3000;
 export class Restarts extends RunPart {
   /** The number of cluster shutdowns and disk restores that are in progress. */
   pending = 0;
+  #waitingRestores = 0;
   readonly #events: RestartEvents;
   readonly #random: Prng = this.world.random('restarts');
 
   constructor(load: Workload, events: RestartEvents) {
     super(load);
     this.#events = events;
+  }
+
+  /** True if no shutdown or restore is in progress, and no restore is waiting for one to end. */
+  get isIdle(): boolean {
+    return this.pending + this.#waitingRestores === 0;
   }
 
   /** Sends SIGTERM to all nodes in random order, waits for them to exit, and starts them after the fault's downtime. */
@@ -82,6 +88,7 @@ export class Restarts extends RunPart {
     const restores = seats.flatMap(({ disk, store }) => [disk.backUp(), store.backUp()]);
     if (amount === 1 && settings.store?.kind === 'shared') restores.push(database.backUp());
     const restore = (): void => {
+      this.#waitingRestores -= 1;
       if (isRemoving() || seats.some(({ isRetired }) => isRetired)) return;
       cluster.world.trace.line('fault', 'all nodes are killed, and their disks are restored');
       this.pending += 1;
@@ -96,7 +103,10 @@ export class Restarts extends RunPart {
       cluster.holdStarts(RESTORE_MS + cluster.wallClockSpreadMs);
       this.#startAllAfter(0);
     };
-    return () => this.#when(() => this.pending === 0, restore);
+    return () => {
+      this.#waitingRestores += 1;
+      this.#when(() => this.pending === 0, restore);
+    };
   }
 
   /**
