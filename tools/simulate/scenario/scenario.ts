@@ -458,6 +458,8 @@ class Scenario {
   /** Ends all faults, restarts the processes that they stopped, and waits until the cluster serves. */
   async #heal(): Promise<void> {
     this.#runner.end();
+    // Removing the commander would restart the wait of a lost partition (R9), so it counts as a fault too.
+    if (this.#draws !== null && this.#world.nowMs >= this.#untilMs) this.#cluster.calmOperator();
     await this.#combined?.finishFaults();
     await this.#progress.mustServe();
     this.#observer.deadlocks.healed();
