@@ -4,7 +4,7 @@
  * event-loop turn are flushed in one socket write per node.
  */
 
-import { readU32 } from '../../base/bytes.ts';
+import { readI32, readU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock } from '../../base/ports.ts';
 import { COPIES_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
@@ -269,7 +269,7 @@ export class Sender {
     if (operation.opcode === op.CNCL || operation.opcode === op.WANT) {
       // The session's locks and waits ended with its attachment.
       if (!attachment.is(attachEpoch, attachOperation)) return this.#endings.resolve(operation, undefined);
-      return this.#writeFrame(operation, link, attachment.lowestUnacknowledged, payload);
+      return this.#writeFrame(operation, link, attachment.windowForWait(readI32(payload as Uint8Array, 0)), payload);
     }
     if (sequence !== NO_SEQUENCE && !attachment.is(attachEpoch, attachOperation) && !this.#retries.startOver(operation))
       return;
@@ -280,7 +280,8 @@ export class Sender {
     if (this.#encoder.nowMs >= attachment.trustedUntilMs && this.#holdUntilVerified(operation, attachment)) return;
     if (!assignSequence(operation, attachment)) return this.#holdBack(operation);
     if (operation.isLarge) return this.#sendLarge(operation, link, operation.source ?? (payload as Uint8Array));
-    this.#writeFrame(operation, link, attachment.lowestUnacknowledged, payload);
+    const lowest = operation.queued ? attachment.windowForWait(sequence) : attachment.lowestUnacknowledged;
+    this.#writeFrame(operation, link, lowest, payload);
   }
 
   /**

@@ -52,6 +52,8 @@ export class Attachment {
   #acknowledged: Set<number> | null = null;
   /** The upcoming sequence numbers that must not be assigned, or null if there are none. */
   #reserved: Set<number> | null = null;
+  /** The numbers of the locks and waits that are nearly 2^32 writes old or older, as of the last scan. */
+  #veryOld: Set<number> | null = null;
   readonly #lockSequences: SequenceSource;
   /** The number of writes that have failed since a failure last advanced the node's window. */
   failures = 0;
@@ -146,14 +148,27 @@ export class Attachment {
   #skipReserved(): void {
     const reserved = this.#reserved ?? new Set();
     for (; ; this.#next = (this.#next + 1) | 0) {
-      // Two scans cover each number, because one can miss a lock that is just being granted.
-      if (this.#next % SCAN_INTERVAL === 0)
-        for (const sequence of [NO_SEQUENCE, ...this.#lockSequences(this.#partition)])
-          if ((sequence - this.#next) >>> 0 < 2 * SCAN_INTERVAL) reserved.add(sequence);
+      if (this.#next % SCAN_INTERVAL === 0) this.#scan(reserved);
       if (!reserved.delete(this.#next)) break;
       this.acknowledge(this.#next);
     }
     this.#reserved = reserved.size > 0 ? reserved : null;
+  }
+
+  /** Adds the upcoming numbers to skip to `reserved`. Two scans cover each, because one can miss a new grant. */
+  #scan(reserved: Set<number>): void {
+    const inUse = this.#lockSequences(this.#partition);
+    for (const sequence of [NO_SEQUENCE, ...inUse])
+      if ((sequence - this.#next) >>> 0 < 2 * SCAN_INTERVAL) reserved.add(sequence);
+    this.#veryOld = new Set(inUse.filter((sequence) => reserved.has(sequence) || this.#veryOld?.has(sequence)));
+  }
+
+  /**
+   * Returns the start of the window to send with the retry or cancellation of a wait. A wait that is 2^32 writes old
+   * would look like a new request in the real window, so it gets one that the node recognizes as too far away.
+   */
+  windowForWait(sequence: number): number {
+    return this.#veryOld?.has(sequence) ? (sequence - SCAN_INTERVAL) | 0 : this.lowestUnacknowledged;
   }
 
   /**
@@ -193,6 +208,7 @@ export class Attachment {
     this.lowestUnacknowledged = origins.sequence;
     this.#acknowledged = null;
     this.#reserved = null;
+    this.#veryOld = null;
     this.#barrier = NO_SEQUENCE;
   }
 

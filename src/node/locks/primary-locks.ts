@@ -128,8 +128,8 @@ export class PrimaryLocks {
     // Recording its outcome would move the window past all of the session's next writes.
     const isOld =
       partition.clusterVersion >= UNRECORDED_CANCEL_VERSION &&
-      isVeryOld(sequence, attachments.outcomes.lowestUnanswered(slot)) &&
-      isBeyondWindow(sequence, readI32(bytes, start + WRITE_LOWEST_UNANSWERED));
+      isBeyondWindow(sequence, attachments.outcomes.lowestUnanswered(slot)) &&
+      isVeryOld(sequence, readI32(bytes, start + WRITE_LOWEST_UNANSWERED));
     if (partition.isBackedUp || !(isOld || partition.hasMemoryForRecord(slot, sequence, firstRecorded)))
       return replyFail(to, messageId, 'KV_OVERLOADED', rejectionText('KV_OVERLOADED'));
     const position = this.#appendCancel(attachment, sequence, isOld ? 'unrecorded' : 'yes');
