@@ -242,6 +242,7 @@ export class Conversions {
     held.mode = mode;
     if (grant.token === held.token) return;
     this.#held.setToken(held, grant.token);
+    held.previousSequence = held.sequence;
     held.sequence = operation.sequence;
   }
 }

@@ -47,6 +47,8 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   mode: number;
   /** The sequence number of the request that was granted. */
   sequence: number;
+  /** The sequence number before the last upgrade. The node finds the lock by this number too. */
+  previousSequence: number;
   handles = 1;
   /** The lock-delay in milliseconds: how long the key stays locked after the lock is lost (L13). */
   delayMs = 0;
@@ -103,6 +105,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     this.token = token;
     this.mode = mode;
     this.sequence = request.sequence;
+    this.previousSequence = request.sequence;
   }
 
   /** The holder's signal, which aborts when the lock is lost or `stop` is called. */

@@ -285,6 +285,6 @@ function setToken(operation: Operation, token: bigint): void {
   operation.operation = lowU32(token);
 }
 
-function abortedWaitError(signal: AbortSignal | undefined): KeyvalError {
+export function abortedWaitError(signal: AbortSignal | undefined): KeyvalError {
   return new KeyvalError('KV_ABORTED', 'the wait for the lock was aborted', { cause: signal?.reason });
 }

@@ -7,7 +7,7 @@
 import type { TimerHandle } from '../../base/ports.ts';
 import { captureStack, KeyvalError, usage, withCaller } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
-import { withTimeout } from '../../waiting.ts';
+import { delay, withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
@@ -30,10 +30,14 @@ import { HeldLock, HeldLocks, LockDeadlines, type LossCause } from './held-lock.
 import { notifyAll } from './listeners.ts';
 import { isHeldAfter, Lock, type LockHost } from './lock.ts';
 import type { LockCall } from './lock-call.ts';
-import { type Granted, LockRequests } from './lock-requests.ts';
+import { abortedWaitError, type Granted, LockRequests } from './lock-requests.ts';
 import { Releases } from './releases.ts';
 
 const CLOSED_TEXT = 'the client was closed';
+/** A grant waits for a renewal if less than this share of the session's lease is left (L4). */
+const LEASE_SHARE_MIN = 1 / 6;
+/** How often such a grant reads the lease, which the renewal thread extends without notifying the main thread. */
+const LEASE_POLL_MS = 10;
 
 /** The client's key-value operations that locks use to access their keys. */
 interface Keys<V> extends Pick<LockHost<V>, 'put' | 'putEphemeral' | 'delete'> {
@@ -84,7 +88,8 @@ export class Locks<V> implements LockHost<V> {
     this.#releases = new Releases(dispatcher, this.#requests);
     dispatcher.session.lockSequences = (partition) => {
       const waits = dispatcher.requests.filter((request) => request.queued && request.partition === partition);
-      return [...this.#held.at(partition), ...waits].map(({ sequence }) => sequence);
+      const grants = this.#held.at(partition).flatMap((held) => [held.sequence, held.previousSequence]);
+      return [...grants, ...waits.map(({ sequence }) => sequence)];
     };
   }
 
@@ -137,10 +142,9 @@ export class Locks<V> implements LockHost<V> {
     const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
     held.delayMs = settings.delayMs;
     held.slots = grant.slots;
-    held.leaseMs = Math.min(settings.leaseMs, this.#dispatcher.session.leaseMs);
-    // The lock's lifetime starts at the grant, not when the request was queued.
-    if (!settings.renew) held.untilMs = this.#now() + held.leaseMs;
-    this.#register(held);
+    const { leaseMs } = this.#dispatcher.session;
+    held.leaseMs = Math.min(settings.leaseMs, leaseMs);
+    if (!this.#register(held, settings, LEASE_SHARE_MIN * leaseMs)) await this.#registerAfterRenewal(held, settings);
     if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     const lock = new Lock(this, held, grant.content);
     if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
@@ -197,27 +201,50 @@ export class Locks<V> implements LockHost<V> {
    * with it (L3).
    * @throws KeyvalError KV_LOCK_LOST
    */
-  #assertAttached({ partition, attachEpoch, attachOperation }: Operation): void {
+  #assertAttached({ partition, attachEpoch, attachOperation }: Operation | HeldLock): void {
     if (this.#dispatcher.session.at(partition).is(attachEpoch, attachOperation)) return;
     throw new KeyvalError('KV_LOCK_LOST', 'the session had ended when the lock was granted');
   }
 
-  /**
-   * Starts tracking a granted lock and its lease.
-   * @throws KeyvalError KV_LOCK_LOST if the lease expired before the grant arrived.
-   */
-  #register(held: HeldLock): void {
+  /** Starts tracking a granted lock. Returns false instead if at most `leftMs` of the session's lease are left. */
+  #register(held: HeldLock, { renew }: LockSettings, leftMs: number): boolean {
     this.loseLocksIfHung(); // An earlier main-thread hang affects only the locks held before this one.
     const nowMs = this.#renewal?.hold() ?? this.#now();
-    const leaseUntilMs = this.#leaseUntilMs(held);
-    if (leaseUntilMs <= nowMs) {
-      void this.#releases.releaseSilently(held);
-      throw lateGrantError(held, this.#dispatcher.session.leaseMs);
-    }
+    const { leaseUntilMs, trustedUntilMs } = this.#dispatcher.session.at(held.partition);
+    if (leaseUntilMs <= nowMs) return false;
+    // If a renewal has arrived recently, the round trip has used up the lease, and another one would not help.
+    if (Math.max(leaseUntilMs, trustedUntilMs) <= nowMs + leftMs) return false;
     this.#held.add(held);
-    if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.set(held, held.untilMs);
-    this.#wakeBy(leaseUntilMs);
+    if (!renew) {
+      // The lock's lifetime starts at the grant, not when the request was queued.
+      held.untilMs = nowMs + held.leaseMs;
+      this.#expiries.set(held, held.untilMs);
+    }
+    this.#wakeBy(Math.min(held.untilMs, leaseUntilMs));
     if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // Held locks keep the process alive.
+    return true;
+  }
+
+  /**
+   * Renews the session, and then starts tracking a lock whose lease had nearly or entirely expired at its grant. A
+   * session outlives an outage of its partition, and the first grant afterwards can overtake the first renewal.
+   * @throws KeyvalError KV_LOCK_LOST if the session has ended or its lease stays expired; KV_ABORTED; KV_CLOSED.
+   */
+  async #registerAfterRenewal(held: HeldLock, settings: LockSettings): Promise<void> {
+    const { session, ports } = this.#dispatcher;
+    const { signal, timeoutMs } = settings;
+    const untilMs = this.#now() + Math.min(session.leaseMs, timeoutMs);
+    session.verify(held.partition);
+    for (let isLastCheck = false; !isLastCheck; ) {
+      await delay(ports.timers, LEASE_POLL_MS, signal);
+      if (this.#isClosing) throw closedError();
+      this.#assertAttached(held);
+      if (signal?.aborted) break;
+      isLastCheck = this.#now() >= untilMs;
+      if (this.#register(held, settings, isLastCheck ? 0 : LEASE_SHARE_MIN * session.leaseMs)) return;
+    }
+    void this.#releases.releaseSilently(held);
+    throw signal?.aborted ? abortedWaitError(signal) : lateGrantError(held, session.leaseMs);
   }
 
   /** Returns the lock that matches the fence's key and token, or null if this session does not hold it. */

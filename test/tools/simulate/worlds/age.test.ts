@@ -157,6 +157,51 @@ test('L5: aborted requests do not end a lock or a wait that is 2^32 writes older
   t.true((await settle(cluster, wait)).held);
 });
 
+test('L5: a client skips both sequence numbers of an upgraded lock that is 2^32 writes old', async (t) => {
+  const cluster = await start(t);
+  const { client } = cluster.addClient();
+  const old = await settle(cluster, client.lock('old', { mode: 'read' }));
+  await settle(cluster, old.convert('exclusive'));
+  await ageTo(cluster, client, 2 ** 32 - 1);
+  await settle(cluster, client.put('filler', ''));
+  t.is((await settle(cluster, client.lock('new'))).grant.sequence, 3);
+});
+
+/** Starts a wait, and ages its session until the wait's sequence number is `distance` ahead of the next one. */
+async function startVeryOldWait(t: ExecutionContext, distance: number) {
+  const cluster = await start(t);
+  const [holder, waiter] = [cluster.addClient().client, cluster.addClient().client];
+  const held = await settle(cluster, holder.lock('l'));
+  await settle(cluster, waiter.put('filler', ''));
+  skipTo(waiter, 1 + distance);
+  const aborter = new AbortController();
+  const wait = waiter.lock('l', { waitMs: 60_000, signal: aborter.signal });
+  await cluster.world.run(500);
+  await ageTo(cluster, waiter, 2 ** 32);
+  return { cluster, holder, waiter, held, wait, aborter };
+}
+
+for (const distance of [1, 5, 4096, 6000]) {
+  test(`L5: a wait that is resent ${distance} writes before it is 2^32 writes old is granted only once`, async (t) => {
+    const { cluster, holder, waiter, held, wait } = await startVeryOldWait(t, distance);
+    for (const link of waiter.dispatcher.links) link.reset();
+    await cluster.world.run(1000);
+    await settle(cluster, held.release());
+    await settle(cluster, (await settle(cluster, wait)).release({ confirm: true }));
+    t.true((await settle(cluster, holder.lock('l', { waitMs: 0 }))).held);
+  });
+
+  test(`L5: a client can abort a wait ${distance} writes before it is 2^32 writes old, and continue to write`, async (t) => {
+    const { cluster, holder, waiter, held, wait, aborter } = await startVeryOldWait(t, distance);
+    aborter.abort();
+    await t.throwsAsync(wait, { code: 'KV_ABORTED' });
+    await cluster.world.run(500);
+    for (let count = 1n; count < 9n; count += 1n) t.is(await settle(cluster, waiter.incr('count')), count);
+    await settle(cluster, held.release({ confirm: true }));
+    t.true((await settle(cluster, holder.lock('l', { waitMs: 0 }))).held);
+  });
+}
+
 test('R22: a client acknowledges a wait only once, even if it is queued again 2^31 writes later', async (t) => {
   const cluster = await start(t);
   const [holder, waiter] = [cluster.addClient().client, cluster.addClient().client];
