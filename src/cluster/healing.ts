@@ -103,9 +103,12 @@ export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterM
   return absentMs >= waitMs && missedMs >= Math.min(waitMs, replaceAfterOf(clusterMap) * URGENT_FRACTION);
 }
 
-/** Returns true if the member has been absent for `ZONE_OUTAGE_MS`, and its zone of two or more data members is down. */
-function isInZoneOutage({ member, missedMs }: Absentee, clusterMap: ClusterMap): boolean {
-  if (member.zone === '' || missedMs < ZONE_OUTAGE_MS) return false;
+/**
+ * Returns true if the member has been absent for `ZONE_OUTAGE_MS`, and its zone of two or more data members is down. The
+ * time under earlier commanders counts, because every pause of a remaining voter causes an election.
+ */
+function isInZoneOutage({ member, absentMs }: Absentee, clusterMap: ClusterMap): boolean {
+  if (member.zone === '' || absentMs < ZONE_OUTAGE_MS) return false;
   const zone = dataMembers(clusterMap).filter((one) => one.zone === member.zone);
   return zone.length >= 2 && zone.every(({ health }) => health === 'down');
 }
@@ -114,16 +117,16 @@ function isInZoneOutage({ member, missedMs }: Absentee, clusterMap: ClusterMap):
 function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Vacancy[] {
   const isTogether = detectGroupFailure(clusterMap, absentees);
   const away = new Map(absentees.map((one) => [one.member.slot, one]));
+  const withZone = absentees.filter((one) => isInZoneOutage(one, clusterMap)).map(({ member }) => member.slot);
   const vacancies: Vacancy[] = [];
   for (const [index, partition] of clusterMap.partitions.entries()) {
     const isBelowMin = partition.isr.length < minOf(clusterMap, partition);
-    const blocksWithZone = (one?: Absentee): boolean =>
-      isBelowMin && one !== undefined && isInZoneOutage(one, clusterMap);
+    const blocksWithZone = (slot: number): boolean => isBelowMin && withZone.includes(slot);
     const isFree = (slot: number): boolean => {
       const absentee = away.get(slot);
       if (absentee === undefined) return memberIn(clusterMap, slot)?.drainTo != null;
       if (absentee.member.drainTo !== null || dependsOnHungDisk(clusterMap, partition)) return true;
-      if (blocksWithZone(absentee)) return true;
+      if (blocksWithZone(slot)) return true;
       return isAwayFor(
         absentee,
         clusterMap,
@@ -136,7 +139,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
     // A partition without a primary has no source to copy from, so it waits for its members or for an operator (R9).
     if (from === null || partition.lost !== null || partition.primary === NO_MEMBER) continue;
     const alive = electorateOf(partition).filter((slot) => isUpDataMember(clusterMap, slot)).length;
-    vacancies.push({ index, partition, from, alive, isBlockedByZone: blocksWithZone(away.get(from.slot)) });
+    vacancies.push({ index, partition, from, alive, isBlockedByZone: blocksWithZone(from.slot) });
   }
   const rank = ({ alive, from }: Vacancy): number => alive + (away.has(from.slot) ? 0 : NO_MEMBER);
   return vacancies.sort((one, other) => rank(one) - rank(other) || one.index - other.index);
@@ -172,8 +175,9 @@ function detectGroupFailure(clusterMap: ClusterMap, absentees: readonly Absentee
 /** Picks new members for the replicas that need reassigning, within the limits on concurrent copies. */
 class Assignment {
   readonly #clusterMap: ClusterMap;
-  readonly #unixMs: number;
   readonly #candidates: readonly MapMember[];
+  /** The slots of the candidates that are flapping. */
+  readonly #flapping: readonly number[];
   readonly #withoutStore: readonly number[];
   /** The number of replicas assigned to each member, by slot. */
   readonly #replicaCounts = new Map<number, number>();
@@ -190,9 +194,9 @@ class Assignment {
   constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[]) {
     this.#clusterMap = clusterMap;
     this.#withoutStore = withoutStore;
-    this.#unixMs = unixMs;
     const isCandidate = ({ slot, drainTo }: MapMember): boolean => isUpDataMember(clusterMap, slot) && drainTo === null;
     this.#candidates = dataMembers(clusterMap).filter(isCandidate);
+    this.#flapping = this.#candidates.filter((member) => isFlapping(member, unixMs)).map(({ slot }) => slot);
     for (const partition of clusterMap.partitions) {
       this.#sets.add(setKeyOf(partition.target));
       for (const slot of partition.target) add(this.#replicaCounts, slot);
@@ -242,15 +246,14 @@ class Assignment {
     const zones = new Set(rest.map((slot) => memberIn(this.#clusterMap, slot)?.zone ?? ''));
     const holders = electorateOf(partition);
     const addsZone = (slot: number): boolean => addsSecondZone(this.#clusterMap, rest, slot);
-    const flapping = this.#candidates.filter((member) => isFlapping(member, this.#unixMs)).map(({ slot }) => slot);
     const isBelowMin = partition.isr.length < minOf(this.#clusterMap, partition);
     // A flapping member is better than rejecting writes, or than having them on one node or in one zone (H3).
-    const isAcceptable = (slot: number): boolean => !flapping.includes(slot) || isBelowMin || addsZone(slot);
+    const isAcceptable = (slot: number): boolean => !this.#flapping.includes(slot) || isBelowMin || addsZone(slot);
     const rank = ({ slot, zone }: MapMember): readonly number[] => [
       slot === from.drainTo ? 0 : 1,
       this.#withoutStore.includes(slot) ? 1 : 0,
       addsZone(slot) ? 0 : 1,
-      flapping.includes(slot) ? 1 : 0,
+      this.#flapping.includes(slot) ? 1 : 0,
       severityOf(this.#clusterMap, slot),
       holders.includes(slot) ? 0 : 1,
       zone !== '' && zones.has(zone) ? 1 : 0,

@@ -45,7 +45,7 @@ export function checkLoad(
   load: Load,
   question: LoadQuestion,
   stops: ReadonlyMap<number, StopReports>,
-  earlier: ReadonlyMap<NodeId, StopReports> = new Map(),
+  earlier: ReadonlyMap<NodeId, StopReports>,
 ): Load | Obstacle {
   const { clusterMap, partition, reports, waitedMs } = question;
   const entry = clusterMap.partitions[partition] as MapPartition;

@@ -161,6 +161,13 @@ test('H2: a partition that rejects writes gets a new replica after a second only
   t.deepEqual([mixed.replicas, mixed.moved], [1, 0]);
 });
 
+test('H2: a new commander does not restart the wait of a partition that a zone outage blocks', (t) => {
+  const four = ward(4, ['a', 'a', 'b', 'b']);
+  four.do(down(0, four.unixMs), down(1, four.unixMs));
+  t.deepEqual(new Healing().commands(four.clusterMap, 0, four.unixMs + SECOND - 1), []);
+  t.not(new Healing().commands(four.clusterMap, 0, four.unixMs + SECOND).length, 0);
+});
+
 test('H3: a member is replaced if several short outages add up to the --replace-after time', (t) => {
   const five = ward(5);
   for (let round = 0; round < 3; round += 1) {
