@@ -19,6 +19,8 @@ export class KnownMembers {
   readonly #incarnation: string;
   #bySlot: (Peer | null)[] = [];
   #incarnations: string[] = [];
+  /** For each partition, the slots of the members that are set aside and that its in-sync set does not need. */
+  #unneeded: (readonly number[])[] = [];
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -46,6 +48,9 @@ export class KnownMembers {
       peer.lease.mapApplied(clusterMap.version);
     });
     for (const peer of gone) this.#leave(peer, links);
+    const aside = clusterMap.members.flatMap((member) => (member?.aside ? [member.slot] : []));
+    const partitions = aside.length > 0 ? clusterMap.partitions : [];
+    this.#unneeded = partitions.map((partition) => aside.filter((slot) => !isNeeded(clusterMap, partition, slot)));
   }
 
   #leave(peer: Peer, links: Pick<Links, 'forget'>): void {
@@ -57,9 +62,7 @@ export class KnownMembers {
 
   /** Returns false if the member in `slot` is set aside, and the partition's in-sync set does not need it (H29). */
   isNeededIn(partition: number, slot: number): boolean {
-    const { clusterMap } = this.#context;
-    const entry = clusterMap?.partitions[partition];
-    return clusterMap === null || entry === undefined || isNeeded(clusterMap, entry, slot);
+    return !this.#unneeded[partition]?.includes(slot);
   }
 
   /** Checks a peer against the cluster map. Call it when the peer has logged in with a new incarnation. */

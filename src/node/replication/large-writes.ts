@@ -147,7 +147,7 @@ export class LargeWrites {
     const write = this.#writes.get(upload);
     if (write === undefined) {
       this.#catchUp.onReply(peer, upload, error === null);
-      return this.#delayed.tick();
+      return this.#delayed.startReady();
     }
     peer.pieceDrops.answered(write.begun.get(peer) ?? 0);
     if (error !== null) return this.#fail(write, error.message);
@@ -335,8 +335,8 @@ class DelayedLargeWrites {
   readonly #context: NodeContext;
   readonly #catchUp: CatchUpUploads;
   readonly #start: (request: LargeRequest) => void;
-  /** Maps the delayed writes, oldest first, to their deadlines on the monotonic clock. */
-  readonly #deadlines: Map<LargeRequest, number> = new Map();
+  /** Maps each partition's delayed writes, oldest first, to their deadlines on the monotonic clock. */
+  readonly #byPartition: Map<PartitionPrimary, Map<LargeRequest, number>> = new Map();
 
   constructor(context: NodeContext, catchUp: CatchUpUploads, start: (request: LargeRequest) => void) {
     this.#context = context;
@@ -346,30 +346,46 @@ class DelayedLargeWrites {
 
   startOrDelay(request: LargeRequest): void {
     const { memory, nowMs } = this.#context;
-    this.tick(); // The earlier writes of the partition go first.
-    if (!this.#mustWait(request)) return this.#start(request);
+    const { partition } = request;
+    this.startReady(); // The earlier writes of the partition go first.
+    if (!this.#mustWait(partition)) return this.#start(request);
     if (this.bytes >= Math.min(BYTES_MAX, memory.limits.buffers, memory.bufferBytesMax)) return reject(request);
-    this.#deadlines.set(request, nowMs + timeLeftOf(request.body));
+    const deadlines = this.#byPartition.get(partition) ?? new Map();
+    this.#byPartition.set(partition, deadlines.set(request, nowMs + timeLeftOf(request.body)));
     this.bytes += request.value.length;
   }
 
-  /** Starts the writes that need not wait any longer, and rejects those whose deadline has passed. */
-  tick(): void {
-    if (this.#deadlines.size === 0) return;
-    for (const [request, untilMs] of this.#deadlines) {
-      const leftMs = untilMs - this.#context.nowMs;
-      if (leftMs > 0 && !request.to.closed && this.#mustWait(request)) continue;
-      this.#deadlines.delete(request);
-      this.bytes -= request.value.length;
-      if (leftMs <= 0 || request.to.closed) reject(request);
-      else {
-        writeU32(request.body, 0, toTimeLeft(leftMs));
-        this.#start(request);
+  /** Starts the writes that need not wait any longer. */
+  startReady(): void {
+    if (this.#byPartition.size === 0) return;
+    for (const [partition, deadlines] of this.#byPartition) {
+      for (const request of deadlines.keys()) {
+        if (this.#mustWait(partition)) break;
+        this.#endDelay(request, deadlines);
       }
     }
   }
 
-  #mustWait({ partition }: LargeRequest): boolean {
+  /** Rejects the writes whose deadline has passed or whose client has gone, and starts those that are ready. */
+  tick(): void {
+    if (this.#byPartition.size === 0) return;
+    for (const deadlines of this.#byPartition.values())
+      for (const [request, untilMs] of deadlines)
+        if (untilMs <= this.#context.nowMs || request.to.closed) this.#endDelay(request, deadlines);
+    this.startReady();
+  }
+
+  #endDelay(request: LargeRequest, deadlines: Map<LargeRequest, number>): void {
+    const leftMs = (deadlines.get(request) as number) - this.#context.nowMs;
+    deadlines.delete(request);
+    if (deadlines.size === 0) this.#byPartition.delete(request.partition);
+    this.bytes -= request.value.length;
+    if (leftMs <= 0 || request.to.closed) return reject(request);
+    writeU32(request.body, 0, toTimeLeft(leftMs));
+    this.#start(request);
+  }
+
+  #mustWait(partition: PartitionPrimary): boolean {
     return (
       partition.writable && (retainsTooMuch(partition, this.#context.memory) || this.#catchUp.delaysWrites(partition))
     );

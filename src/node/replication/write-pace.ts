@@ -34,7 +34,6 @@ export class WritePace {
   #progressAtMs: number;
   /** The number of transfers that divide the node's reserve. */
   #sharers = 1;
-  #isNeeded: boolean;
 
   constructor(context: NodeContext, partition: PartitionPrimary, follower: Follower, snapshot: StateSnapshot) {
     this.#context = context;
@@ -45,13 +44,13 @@ export class WritePace {
     this.#from = follower.snapshotAt;
     this.#until = partition.log.next;
     this.#progressAtMs = context.nowMs;
-    this.#isNeeded = context.members.isNeededIn(partition.id, follower.member);
   }
 
   /** True if key writes must wait for the follower. No write waits for a member that is set aside and not needed. */
   get isExceeded(): boolean {
-    const { memory, nowMs } = this.#context;
-    if (nowMs - this.#progressAtMs >= STALLED_MS || !this.#isNeeded) return false;
+    const { memory, members, nowMs } = this.#context;
+    if (nowMs - this.#progressAtMs >= STALLED_MS) return false;
+    if (!members.isNeededIn(this.partition.id, this.follower.member)) return false;
     if (this.#snapshot.hasOldValues && !memory.hasMemoryForCopy(memory.limits.copyReserve / 4)) return true;
     const grown = (SHARE.sent - SHARE.started) * this.#snapshot.progress;
     const shrunk = (SHARE.sent - SHARE.replayed) * this.#replayed;
@@ -71,7 +70,6 @@ export class WritePace {
     const { follower, partition } = this;
     if (partition.ended || partition.primary.follower(follower.member) !== follower) return false;
     this.#sharers = sharers;
-    this.#isNeeded = this.#context.members.isNeededIn(partition.id, follower.member);
     partition.log.isInReserve = true;
     if (follower.state === FollowerState.needsSnapshot) return follower.snapshotAt === this.#from;
     if (follower.match >= this.#until || partition.log.first >= this.#until) return false;
