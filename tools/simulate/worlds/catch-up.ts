@@ -7,18 +7,19 @@ import type { MapPartition } from '../../../src/cluster/cluster-map.ts';
 import { FRAGMENT_BYTES, INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import type { Workload } from '../scenario/workload.ts';
-import type { Draws } from './draws.ts';
-import { LoadPhase, mostly, textOf, WIDE_LINK } from './load-phase.ts';
+import { type Draws, times } from './draws.ts';
+import { LoadPhase, textOf, WIDE_LINK } from './load-phase.ts';
 
 const RULE = 'H7: catch-up';
 const SMALL_BYTES = 100;
-const VALUE_BYTES = mostly([INLINE_VALUE_BYTES_MAX + 1], 6, [
+const VALUE_BYTES = [
+  ...times(6, INLINE_VALUE_BYTES_MAX + 1),
   SMALL_BYTES,
   BLOCK_BYTES_MAX + 1,
   INLINE_VALUE_BYTES_MAX,
   2 * FRAGMENT_BYTES + 1,
   40 * FRAGMENT_BYTES,
-]);
+];
 const WRITERS = 4;
 const KEYS = 4;
 /** The rate exceeds one write per round trip, unless that would take more than this share of a link. */

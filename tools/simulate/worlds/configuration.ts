@@ -13,7 +13,7 @@ import { type Ingredient, ingredients } from '../combined/plan.ts';
 import { ROUND_TRIPS_PER_TIMEOUT } from '../combined/side-client.ts';
 import type { RunOptions } from '../scenario/scenario.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
-import type { Draws } from './draws.ts';
+import { type Draws, times } from './draws.ts';
 import { drawLayout } from './layouts.ts';
 
 /** With this average round trip, the slowest links approach the supported 500 ms. */
@@ -154,8 +154,4 @@ export function applyDrawnSettings(draws: Draws, cluster: SimCluster): void {
     }
   };
   poll();
-}
-
-function times<const Value>(count: number, value: Value): Value[] {
-  return Array<Value>(count).fill(value);
 }

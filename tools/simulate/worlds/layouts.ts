@@ -3,7 +3,7 @@ import { HEALING_VERSION } from '../../../src/base/versions.ts';
 import type { ClusterMap, MapMember } from '../../../src/cluster/cluster-map.ts';
 import { allMembers, dataMembers, wantedMin } from '../../../src/cluster/electorate.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
-import type { Draws } from './draws.ts';
+import { type Draws, times } from './draws.ts';
 
 interface Layout {
   /** One character for each data node: its zone, or `-` if it has none. */
@@ -35,7 +35,7 @@ const LAYOUTS: Readonly<Record<string, Layout>> = {
 const DOMAINS_FOR_FAILOVER = 3;
 
 export function drawLayout(draws: Draws): Pick<ClusterSettings, 'nodes' | 'zones' | 'witness'> {
-  const names = Object.entries(LAYOUTS).flatMap(([name, { weight }]) => Array<string>(weight).fill(name));
+  const names = Object.entries(LAYOUTS).flatMap(([name, { weight }]) => times(weight, name));
   const { data, witness = '' } = LAYOUTS[draws.pick('layout', names)] as Layout;
   // The node with the first address usually becomes the first commander.
   const isFirst = witness !== '' && draws.pick('witness', ['first', 'last']) === 'first';

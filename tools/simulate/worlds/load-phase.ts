@@ -22,11 +22,6 @@ export function around(...thresholds: readonly number[]): number[] {
   return thresholds.flatMap((size) => [size - 1, size, size + 1]);
 }
 
-/** Returns a list in which each of `common` is `times` as likely as each of `rare`. */
-export function mostly(common: readonly number[], times: number, rare: readonly number[]): number[] {
-  return [...common.flatMap((size) => Array<number>(times).fill(size)), ...rare];
-}
-
 /** Returns ASCII text that depends on `id`. Its period is odd, so that a misplaced chunk changes it. */
 export function textOf(id: number, bytes: number): string {
   return ''.padEnd(bytes, `${id}:abcdefghijklmnopqrstuvwxyz`.slice(0, 23));

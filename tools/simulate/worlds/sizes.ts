@@ -29,8 +29,8 @@ import { CHANGED_KEYS_PART_MAX, LIST_PART_MAX } from '../../../src/state/snapsho
 import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import type { Workload } from '../scenario/workload.ts';
-import type { Draws } from './draws.ts';
-import { around, LoadPhase, mostly, TIMEOUT_MS, textOf } from './load-phase.ts';
+import { type Draws, times } from './draws.ts';
+import { around, LoadPhase, TIMEOUT_MS, textOf } from './load-phase.ts';
 
 const MEDIUM_BYTES = around(
   limits.LOGGED_VALUE_BYTES_MAX,
@@ -41,20 +41,18 @@ const MEDIUM_BYTES = around(
 
 /** The values of each dimension. Expensive ones are rare. */
 const SIZES = {
-  'value-bytes': mostly(
-    [
+  'value-bytes': [
+    ...times(
+      8,
       0,
       ...around(COPY_WORDS_BYTES_MAX, SHORT_TEXT_MAX, GROUP_BYTES),
       ...MEDIUM_BYTES,
       ...around(limits.SCAN_PAGE_BYTES_MAX, QUEUE_PAUSE_BYTES),
-    ],
-    8,
-    [
-      ...around(limits.CLIENT_FRAME_LENGTH_MAX, IN_FLIGHT_BYTES_MAX),
-      limits.VALUE_BYTES_MAX,
-      limits.VALUE_BYTES_MAX + 1,
-    ],
-  ),
+    ),
+    ...around(limits.CLIENT_FRAME_LENGTH_MAX, IN_FLIGHT_BYTES_MAX),
+    limits.VALUE_BYTES_MAX,
+    limits.VALUE_BYTES_MAX + 1,
+  ],
   'concurrent-values': [1, ...around(UPLOADS_PER_CONNECTION_MAX, LARGE_REPLIES_MAX)],
   'key-bytes': around(
     COPY_WORDS_BYTES_MAX,
@@ -64,29 +62,28 @@ const SIZES = {
     BLOCK_BYTES_MAX,
     limits.KEY_BYTES_MAX,
   ),
-  'transaction-writes': mostly(
-    [1, 2, ...around(atomic.ATOMIC_OPERATIONS_MAX)],
-    6,
-    around(CHANGED_KEYS_PART_MAX, atomic.ATOMIC_LIMITS.operations),
-  ),
-  'transaction-bytes': mostly(
-    [0, ...around(limits.LOGGED_REPLY_BYTES_MAX, atomic.ATOMIC_VALUE_BYTES_MAX)],
-    2,
-    around(atomic.ATOMIC_BYTES_MAX, atomic.ATOMIC_LIMITS.bytes),
-  ),
-  'batch-operations': mostly(
-    around(GROUP_ENTRIES, NODE_ENTRIES_MAX),
-    6,
-    around(limits.BATCH_FRAMES_MAX, EXPIRIES_IN_FLIGHT_MAX),
-  ),
-  'pipelined-writes': mostly(around(GROUP_ENTRIES, CONGESTED_ENTRIES), 8, around(limits.UNANSWERED_WRITES_MAX)),
-  'lock-waiters': mostly([2, ...around(LIST_PART_MAX, UNCOUNTED_MAX)], 4, around(CONGESTED_ENTRIES)),
-  'held-locks': mostly(around(SINGLE_ENTRY_LOCKS_MAX), 6, around(CONGESTED_ENTRIES)),
-  'watch-backlog-bytes': mostly(
-    [CHUNK_BYTES_MAX, POLL_REPLY_BYTES].flatMap((bytes) => [bytes / 2, 2 * bytes]),
-    4,
-    [2 * BATCH_BYTES_MAX],
-  ),
+  'transaction-writes': [
+    ...times(6, 1, 2, ...around(atomic.ATOMIC_OPERATIONS_MAX)),
+    ...around(CHANGED_KEYS_PART_MAX, atomic.ATOMIC_LIMITS.operations),
+  ],
+  'transaction-bytes': [
+    ...times(2, 0, ...around(limits.LOGGED_REPLY_BYTES_MAX, atomic.ATOMIC_VALUE_BYTES_MAX)),
+    ...around(atomic.ATOMIC_BYTES_MAX, atomic.ATOMIC_LIMITS.bytes),
+  ],
+  'batch-operations': [
+    ...times(6, ...around(GROUP_ENTRIES, NODE_ENTRIES_MAX)),
+    ...around(limits.BATCH_FRAMES_MAX, EXPIRIES_IN_FLIGHT_MAX),
+  ],
+  'pipelined-writes': [
+    ...times(8, ...around(GROUP_ENTRIES, CONGESTED_ENTRIES)),
+    ...around(limits.UNANSWERED_WRITES_MAX),
+  ],
+  'lock-waiters': [...times(4, 2, ...around(LIST_PART_MAX, UNCOUNTED_MAX)), ...around(CONGESTED_ENTRIES)],
+  'held-locks': [...times(6, ...around(SINGLE_ENTRY_LOCKS_MAX)), ...around(CONGESTED_ENTRIES)],
+  'watch-backlog-bytes': [
+    ...times(4, ...[CHUNK_BYTES_MAX, POLL_REPLY_BYTES].flatMap((bytes) => [bytes / 2, 2 * bytes])),
+    2 * BATCH_BYTES_MAX,
+  ],
 } as const;
 
 /** Fewer values are written concurrently if they would exceed this size. */
@@ -112,7 +109,7 @@ export async function mustHandleSizes(load: Workload, draws: Draws): Promise<voi
   if (draws.pick('sizes', [true, false])) await new SizesPhase(load, draws, 'sizes').run();
 }
 
-function times<T>(length: number, make: (index: number) => T): T[] {
+function listOf<T>(length: number, make: (index: number) => T): T[] {
   return Array.from({ length }, (_, index) => make(index));
 }
 
@@ -193,8 +190,8 @@ class SizesPhase extends LoadPhase {
     if (bytes > limits.VALUE_BYTES_MAX)
       return assert.rejects(client.put(key, textOf(0, bytes)), { code: 'KV_TOO_LARGE' });
     const count = Math.min(this.#draw('concurrent-values'), Math.ceil(CONCURRENT_BYTES_MAX / bytes));
-    const keys = times(count, (index) => `${key}${index}`);
-    const values = times(count, (index) => textOf(index, bytes));
+    const keys = listOf(count, (index) => `${key}${index}`);
+    const values = listOf(count, (index) => textOf(index, bytes));
     await all(values.map((value, index) => client.put(`${key}${index}`, value)));
     assertSame('the values', await client.getMany(keys), values);
     assertSame('the scanned keys', await scanKeys(client, key), keys.toSorted());
@@ -215,8 +212,8 @@ class SizesPhase extends LoadPhase {
     const keyOf = (index: number): string => `${prefix.padEnd(bytes - 1, 'k')}${index}`;
     if (bytes > limits.KEY_BYTES_MAX) return assert.rejects(client.put(keyOf(0), ''), { code: 'KV_BAD_KEY' });
     const valueBytes = Math.min(this.#draw('value-bytes'), 2 * limits.FRAGMENT_BYTES);
-    const keys = times(2, keyOf);
-    const values = times(2, (index) => textOf(index, valueBytes));
+    const keys = listOf(2, keyOf);
+    const values = listOf(2, (index) => textOf(index, valueBytes));
     await client.lock(keys, { waitMs: TIMEOUT_MS }, () =>
       all(values.map((value, index) => client.put(keyOf(index), value))),
     );
@@ -228,7 +225,7 @@ class SizesPhase extends LoadPhase {
 
   /** A transaction is applied completely if it is within the limits of the cluster version, and otherwise not at all. */
   async #checkTransaction(client: Client, prefix: string): Promise<void> {
-    const keys = times(this.#draw('transaction-writes'), (index) => `${prefix}${index}`);
+    const keys = listOf(this.#draw('transaction-writes'), (index) => `${prefix}${index}`);
     const headBytes = atomic.OPERATION_HEAD_BYTES + atomic.TTL_BYTES;
     const emptyBytes = keys.reduce((sum, key) => sum + headBytes + key.length, atomic.ATOMIC_COUNT_BYTES);
     const bytes = Math.max(emptyBytes, this.#draw('transaction-bytes'));
@@ -256,7 +253,7 @@ class SizesPhase extends LoadPhase {
   /** Every write of a batch is applied, and its keys expire together. */
   async #checkBatch(side: SideClient, prefix: string): Promise<void> {
     const { client } = side;
-    const keys = times(this.#draw('batch-operations'), (index) => `${prefix}${index}`);
+    const keys = listOf(this.#draw('batch-operations'), (index) => `${prefix}${index}`);
     for (const result of await client.batch(keys.map((put) => ({ put, value: put }))))
       if (!result.ok) throw result.error;
     assertSame('the values', await client.getMany(keys), keys);
@@ -272,8 +269,8 @@ class SizesPhase extends LoadPhase {
     const count = this.supports(VERSION_6) ? this.#draw('pipelined-writes') : this.#drawSerial('pipelined-writes');
     assertSame(
       'the sums',
-      await all(times(count, () => client.incr(key))),
-      times(count, (index) => BigInt(index + 1)),
+      await all(listOf(count, () => client.incr(key))),
+      listOf(count, (index) => BigInt(index + 1)),
     );
   }
 
@@ -289,7 +286,7 @@ class SizesPhase extends LoadPhase {
       isHeld = false;
     };
     await all(
-      times(this.#drawSerial('lock-waiters'), (index) =>
+      listOf(this.#drawSerial('lock-waiters'), (index) =>
         (index % 2 === 0 ? side : other).client.lock(key, { waitMs: 2 * TIMEOUT_MS }, hold),
       ),
     );
@@ -297,7 +294,7 @@ class SizesPhase extends LoadPhase {
 
   /** The end of a session frees all of its locks. */
   async #checkHeldLocks(client: Client, prefix: string): Promise<void> {
-    const keys = times(this.#draw('held-locks'), (index) => `${prefix}${index}`);
+    const keys = listOf(this.#draw('held-locks'), (index) => `${prefix}${index}`);
     const holder = this.addClient();
     const options = { waitMs: TIMEOUT_MS };
     const held = await all(keys.map((key) => holder.client.lock(key, options)));
@@ -325,12 +322,12 @@ class SizesPhase extends LoadPhase {
       assert.fail('the watch has ended');
     };
     const cursor = await readUntilSynced();
-    const values = times(BACKLOG_EVENTS, (index) => textOf(index, bytes));
+    const values = listOf(BACKLOG_EVENTS, (index) => textOf(index, bytes));
     await all(values.map((value, index) => writer.put(`${prefix}${index}`, value)));
     await readUntilSynced(cursor);
     assertSame(
       'the watched values',
-      times(seen.size, (index) => seen.get(`${prefix}${index}`)),
+      listOf(seen.size, (index) => seen.get(`${prefix}${index}`)),
       values,
     );
   }
