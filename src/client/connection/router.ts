@@ -46,7 +46,7 @@ export class Router {
    * Returns the partitions that have a new primary, or null if the table was ignored.
    */
   learn(table: RoutingTable, linkOf: (address: string) => NodeLink, acceptOlder: boolean): readonly number[] | null {
-    if (this.#table !== null && !this.#shouldAccept(table, this.#table.version, acceptOlder)) return null;
+    if (this.#table !== null && !this.#shouldAccept(table, this.#table, acceptOlder)) return null;
     const before = Array.from(this.#primaries, (_, partition) => this.linkOf(partition));
     this.#table = table;
     this.#shift = partitionShift(table.partitions);
@@ -63,9 +63,11 @@ export class Router {
     return changed;
   }
 
-  #shouldAccept({ version }: RoutingTable, known: number, acceptOlder: boolean): boolean {
-    if (version > known) return true;
-    return version === known ? acceptOlder || this.#hinted : acceptOlder && version > 0;
+  #shouldAccept(table: RoutingTable, known: RoutingTable, acceptOlder: boolean): boolean {
+    const { version } = table;
+    if (version !== known.version) return version > known.version || (acceptOlder && version > 0);
+    // A cluster whose disks were restored uses some versions again, for other routes.
+    return acceptOlder || this.#hinted || (version > 0 && !routesAlike(table, known));
   }
 
   partitionOf(key: KeyBuffer): number {
@@ -131,6 +133,11 @@ export class Router {
   ownedBy(link: NodeLink, among: readonly number[]): number[] {
     return among.filter((partition) => this.linkOf(partition) === link);
   }
+}
+
+/** Returns true if two routing tables have the same members and primaries. */
+export function routesAlike(one: RoutingTable, other: RoutingTable): boolean {
+  return one.members.join() === other.members.join() && one.primaries.join() === other.primaries.join();
 }
 
 /**

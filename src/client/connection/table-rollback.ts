@@ -8,7 +8,7 @@
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 import type { RoutingTable } from '../../protocol/hello-codec.ts';
 import type { NodeLink } from './node-link.ts';
-import type { Router } from './router.ts';
+import { type Router, routesAlike } from './router.ts';
 
 export const ROLLBACK_AFTER_MS = 5000;
 
@@ -86,8 +86,4 @@ export class TableRollback {
     this.#timer?.cancel();
     this.#timer = null;
   }
-}
-
-function routesAlike(one: RoutingTable, other: RoutingTable): boolean {
-  return one.members.join() === other.members.join() && one.primaries.join() === other.primaries.join();
 }

@@ -140,6 +140,14 @@ test('the client adopts an older routing table if a node keeps reporting it, as 
   t.is(world.end(B).only().opcode, 'GETK');
 });
 
+test('the client adopts other routes with its current version, as a restored cluster can produce', async (t) => {
+  const world = await ClientWorld.connected({ version: 900, primaries: [0] });
+  await world.end(B).push({ version: 900, primaries: [1] });
+  void world.client.get('key').catch(() => undefined);
+  await world.rest();
+  t.is(world.end(B).only().opcode, 'GETK');
+});
+
 test('the client reverts to an older routing table only if no connected node has the newer one', async (t) => {
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   await world.end(B).break();

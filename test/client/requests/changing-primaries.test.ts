@@ -281,10 +281,9 @@ test('R24: closing the client during a failover that does not end fails an in-fl
   t.is(await put, 'KV_AMBIGUOUS');
 });
 
-test('the client ignores a pushed routing table that is not newer than its own', async (t) => {
+test('the client ignores a pushed routing table that is older than its own', async (t) => {
   const world = await ClientWorld.connected({ version: 5, primaries: [0] });
   await world.end(B).push({ version: 4, primaries: [1] });
-  await world.end(B).push({ version: 5, primaries: [1] });
   void world.client.get('key').catch(() => undefined);
   await world.rest();
   t.is(world.end(A).only().opcode, 'GETK');
