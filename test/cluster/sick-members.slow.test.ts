@@ -555,3 +555,14 @@ for (const [lost, roundTripMs] of [
     },
   );
 }
+
+scenario('a commander commits a proposal that arrived during its short pause', {}, async (t, cluster) => {
+  const commander = commanderOf(cluster.sim) as Seat;
+  const follower = cluster.seats.find((seat) => seat !== commander) as Seat;
+  commander.process?.pause();
+  follower.node?.propose({ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs: 77_000 });
+  await cluster.sleep(300);
+  commander.process?.resume(true);
+  await cluster.sleep(500);
+  t.is(cluster.map.settings.replaceAfterMs, 77_000);
+});

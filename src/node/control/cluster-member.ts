@@ -30,6 +30,9 @@ import { RaftDriver } from './raft-driver.ts';
 import { RemovalNotices, removalError, removalText } from './removal-notices.ts';
 import { type Opened, stateError } from './state-keeper.ts';
 
+/** The most commands that wait for the confirmation of a leader. The senders of further ones retry. */
+const UNCONFIRMED_MAX = 256;
+
 /** The maximum number of commands in one entry. It bounds the entry's size and the time that a member takes to apply it. */
 const BATCH_COMMANDS_MAX = 1024;
 /** A longer round trip is the result of an outage, and does not extend Raft's timeouts further. */
@@ -43,6 +46,11 @@ export class ClusterMember {
   readonly #absences: Absences = new Absences();
   readonly #joinRequests: JoinRequests;
   readonly #queue: CommandQueue = new CommandQueue();
+  /**
+   * The commands that arrived after a pause of this leader, before a majority had confirmed it. Their retries would be
+   * dropped too, because messages and timers pile up during every pause.
+   */
+  readonly #unconfirmed: Command[] = [];
   readonly #notices: RemovalNotices;
   /** True once this node has been removed from the cluster and has stopped following the Raft log. */
   #hasLeft = false;
@@ -192,8 +200,9 @@ export class ClusterMember {
     const bytes = encodeCommand(command);
     // An entry that cannot be decoded would stop every member, and again after each restart.
     const result = decodeCommand(bytes) === null ? { refused: 'a field is out of range' } : this.#driver.propose(bytes);
-    if ('refused' in result)
-      this.ports.log.write('debug', 'proposal lost', { kind: command.kind, why: result.refused });
+    if (!('refused' in result)) return;
+    if (result.refused === 'unconfirmed' && this.#unconfirmed.length < UNCONFIRMED_MAX) this.#unconfirmed.push(command);
+    else this.ports.log.write('debug', 'proposal lost', { kind: command.kind, why: result.refused });
   }
 
   /**
@@ -377,6 +386,8 @@ export class ClusterMember {
     const { raft } = this;
     if (raft.mayAct) this.#actedMs = this.ports.clock.monotonicMs();
     this.leadership.observe(raft);
+    if (this.#unconfirmed.length > 0 && (raft.mayAct || raft.role !== 'leader'))
+      for (const command of this.#unconfirmed.splice(0)) this.#append(command);
     if (this.#queue.size > 0 && (raft.commit === raft.lastIndex || raft.role !== 'leader')) this.#appendQueued();
     if (raft.leader === this.#leader) return;
     this.#leader = raft.leader;
