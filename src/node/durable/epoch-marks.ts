@@ -28,13 +28,19 @@ const UNSTORED_MS = 1000;
 
 type SetChange = DurableSetsCommand['changes'][number];
 
+interface Watermark {
+  readonly incarnation: string;
+  readonly position: number;
+  readonly revision: Revision;
+}
+
 export class EpochWatermarks {
   readonly partition: DurablePartition;
   readonly primary: PartitionPrimary;
   /** The settled log position that was last sent to the followers. */
   sentPosition = 0;
   /** Maps a node to the log position that its store has reached, and to the incarnation that reported this position. */
-  readonly #marks: Map<NodeId, { readonly incarnation: string; readonly position: number }> = new Map();
+  readonly #marks: Map<NodeId, Watermark> = new Map();
   #highest: Revision = NO_REVISION;
   #highestBefore: Revision = NO_REVISION;
   /**
@@ -52,7 +58,7 @@ export class EpochWatermarks {
   }
 
   onWatermark({ id, incarnation }: MapMember, position: number, revision: Revision): void {
-    this.#marks.set(id, { incarnation, position });
+    this.#marks.set(id, { incarnation, position, revision });
     if (compareRevisions(revision, this.#highest) > 0) this.#highest = revision;
   }
 
@@ -141,14 +147,25 @@ export class EpochWatermarks {
    * interval. With local stores the floor trails by one interval, so that slower members can reach it. With a shared
    * store it is the latest watermark.
    */
-  floorChange(isShared: boolean): FloorsCommand['changes'][number] | null {
+  floorChange({ store }: ClusterMap): FloorsCommand['changes'][number] | null {
     const { id, stored, replica } = this.partition;
-    const { epoch, operation } = isShared ? this.#highest : this.#highestBefore;
-    this.#highestBefore = this.#highest;
+    const { epoch, operation } = store?.kind === 'shared' ? this.#highest : this.#highestBefore;
+    this.#highestBefore = store?.mode === 'through' ? this.#highestSettled() : this.#highest;
     const floor = { epoch, operation, logMs: this.primary.logTimeMs() };
     const hasDeadlines = replica.state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
     return hasDeadlines || compareRevisions(floor, stored.floor) > 0
       ? { partition: id, epoch: this.primary.epoch, floor }
       : null;
+  }
+
+  /**
+   * Returns the highest watermark that is settled. In `through` mode, no later write has been acknowledged, so losing the
+   * only store with such a write must not block the load.
+   */
+  #highestSettled(): Revision {
+    let highest = this.#highestBefore;
+    for (const { position, revision } of this.#marks.values())
+      if (position <= this.partition.settled && compareRevisions(revision, highest) > 0) highest = revision;
+    return highest;
   }
 }

@@ -5,6 +5,7 @@
  * have crashed, and a successor may never start its epoch. The node keeps replicating and voting while it waits, so
  * that the other nodes can still elect a primary, commit these writes and store them.
  */
+import { origins } from '../../base/origins.ts';
 import { delay } from '../../waiting.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from './durable-partition.ts';
@@ -159,7 +160,8 @@ export class FinalFlush {
       // In write-through mode a write is stored before it is acknowledged, so only writes from before the switch to
       // that mode matter.
       if (partition.replica.gate !== null) required = Math.min(required, partition.inheritedUntil);
-      return required > Math.max(FIRST_ENTRY, this.basePosition(partition), this.#storedByOthers(partition));
+      const first = origins.logPosition + FIRST_ENTRY;
+      return required > Math.max(first, this.basePosition(partition), this.#storedByOthers(partition));
     });
   }
 

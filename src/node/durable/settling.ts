@@ -78,7 +78,7 @@ export class Settling {
     const isFirst = isShared && resendsAll && epochs.some(({ partition }) => partition.stored.floor.operation === 0);
     if (!isFirst && nowMs - this.#floorsAtMs < FLOORS_MS) return;
     this.#floorsAtMs = nowMs;
-    const floors = epochs.flatMap((marks) => marks.floorChange(isShared) ?? []);
+    const floors = epochs.flatMap((marks) => marks.floorChange(clusterMap) ?? []);
     for (const changes of chunkChanges(floors)) control.propose({ kind: 'floors', changes });
   }
 

@@ -149,6 +149,24 @@ scenario(
 );
 
 scenario(
+  'S16: a partition is loaded without an operator after the only store with an unacknowledged write is lost',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const { backups } = c;
+    await c.client.put('a', 'acknowledged');
+    await c.stored();
+    const mend = c.suffer('full', backups);
+    await t.throwsAsync(c.client.put('a', 'unacknowledged', { timeoutMs: 2000 }), { code: 'KV_AMBIGUOUS' });
+    await c.sleep(FLOOR_MS);
+    c.kill();
+    mend();
+    c.boot(backups);
+    await c.sleep(100_000);
+    t.is(await c.client.get('a'), 'acknowledged');
+  },
+);
+
+scenario(
   'S16: a partition is not loaded from an outdated replica while the up-to-date stores are unavailable',
   { store: LOCAL_THROUGH },
   async (t, c) => {
