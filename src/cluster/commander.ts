@@ -80,7 +80,7 @@ export class Commander {
     this.#silence.observe(clusterMap, observation);
     for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= RETRY_MS) this.#proposed.delete(key);
     const healthCommands = this.#healthCommands(clusterMap, observation);
-    const healingCommands = this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore);
+    const healingCommands = this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore, observation.full);
     const wanted: Command[] = [
       // A member that returns from an outage must be set aside before a primary can add it to an in-sync set.
       ...this.#sickMembers.commands(clusterMap, observation),

@@ -30,7 +30,7 @@ import {
   minOf,
   severityOf,
 } from './electorate.ts';
-import { StalledRemoval } from './placing.ts';
+import { StalledCopies } from './placing.ts';
 import { addsSecondZone } from './zones.ts';
 
 /** The default for `replace-after`, the time that a member may be down before its replicas are reassigned. */
@@ -69,13 +69,14 @@ interface Vacancy {
 
 export class Healing {
   readonly #absences = new Absences();
-  readonly #stalledRemoval = new StalledRemoval();
+  readonly #stalledCopies = new StalledCopies();
 
   commands(
     clusterMap: ClusterMap,
     nowMs: number,
     unixMs: number,
     withoutStore: readonly number[] = [],
+    full: readonly number[] = [],
   ): RetargetCommand[] {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
@@ -83,10 +84,11 @@ export class Healing {
     const isUrgent = (one: Absentee): boolean =>
       isAwayFor(one, clusterMap, URGENT_FRACTION) || isInZoneOutage(one, clusterMap);
     const hasHungDisk = absentees.length > 0 && clusterMap.members.some((member) => member?.aside?.reason === 'disk');
-    if (leavers.length === 0 && !absentees.some(isUrgent) && !hasHungDisk) return [];
-    const vacancies = vacanciesOf(clusterMap, absentees);
+    const mayReassign = leavers.length > 0 || absentees.some(isUrgent) || hasHungDisk;
+    const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees) : [];
     if (vacancies.length > 0) return new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
-    return absentees.length === 0 ? this.#stalledRemoval.commands(clusterMap, nowMs, withoutStore) : [];
+    if (absentees.length > 0 || leavers.length + full.length === 0) return [];
+    return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full);
   }
 }
 

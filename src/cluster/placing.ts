@@ -1,9 +1,10 @@
 /**
- * Rebalances the replicas after members or placement settings have changed, and when the removal of a member stalls.
+ * Rebalances the replicas after members or placement settings have changed, and when a copy stalls.
  *
  * The commander computes the placement, because in the reducer every improvement would need a new cluster version (H18,
  * H23). Replicas that an operator has moved stay where they are until the next placement.
  */
+import { haveSameItems } from '../base/arrays.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { PlaceCommand, RetargetCommand } from './commands.ts';
 import { dataMembers, learnersOf } from './electorate.ts';
@@ -52,43 +53,56 @@ function isAssignable({ partitions }: ClusterMap, member: MapMember | null): boo
   return member.health !== 'down' || partitions.some(({ target }) => target.includes(member.slot));
 }
 
-/** A removal has stalled when no partition has changed for this long. */
+/** A removal has stalled when no replica has been assigned or has caught up for this long. */
 export const STALLED_MS = 10_000;
+/** The same time for a copy to a full member. It is longer, because a rebalance undoes the operator's moves. */
+export const FULL_STALLED_MS = 60_000;
 /** The tolerance for the rebalance. Members may differ from an even share only by rounding. */
 const ROUNDING = 1;
 
 /**
- * Unblocks a member removal that has stalled because the successor lacks the memory for its new replicas (H10). A
- * successor takes the partitions of the departing member in addition to its own, which may not fit in a nearly full
- * cluster. The partitions are rebalanced after the removal anyway, so the commander rebalances early when the removal
- * stalls.
+ * Rebalances the partitions if a member lacks the memory for replicas above its even share (H10). That happens to a
+ * successor, which takes the partitions of the departing member in addition to its own, and within the tolerance of the
+ * normal placement.
  */
-export class StalledRemoval {
+export class StalledCopies {
   #partitions: ClusterMap['partitions'] = [];
   #changedAtMs = 0;
 
   /**
-   * Returns the commands that rebalance the partitions if the removal has stalled. Call it regularly while a member is
-   * being removed and all its partitions have been reassigned.
+   * Returns the commands that rebalance the partitions if a copy has stalled. Call it regularly while no replica needs
+   * to be reassigned, and a member is full or being removed.
+   * @param full the slots of the members that have reached their memory limit
    */
-  commands(clusterMap: ClusterMap, nowMs: number, withoutStore: readonly number[]): RetargetCommand[] {
-    if (clusterMap.partitions !== this.#partitions) {
-      this.#partitions = clusterMap.partitions;
-      this.#changedAtMs = nowMs;
-    }
-    if (nowMs - this.#changedAtMs < STALLED_MS || !hasOverloadedLearner(clusterMap)) return [];
+  commands(
+    clusterMap: ClusterMap,
+    nowMs: number,
+    withoutStore: readonly number[],
+    full: readonly number[],
+  ): RetargetCommand[] {
+    if (!haveSameReplicas(clusterMap.partitions, this.#partitions)) this.#changedAtMs = nowMs;
+    this.#partitions = clusterMap.partitions;
+    const isRemoving = clusterMap.members.some((member) => member?.drainTo != null);
+    if (nowMs - this.#changedAtMs < (isRemoving ? STALLED_MS : FULL_STALLED_MS)) return [];
     this.#changedAtMs = nowMs;
+    if (!overloadedLearners(clusterMap).some((slot) => isRemoving || full.includes(slot))) return [];
     return balancedTargets(clusterMap, withoutStore, ROUNDING).map((change) => ({ kind: 'retarget', ...change }));
   }
 }
 
-/**
- * Returns true if a member that is still catching up on a partition is assigned more than an even share of the
- * replicas.
- */
-function hasOverloadedLearner(clusterMap: ClusterMap): boolean {
+/** Compares the assignments and in-sync sets. A cluster with a store gets a new list of partitions with every floor. */
+function haveSameReplicas(one: ClusterMap['partitions'], other: ClusterMap['partitions']): boolean {
+  if (one === other) return true;
+  return one.every(({ target, isr }, id) => {
+    const known = other[id];
+    return known !== undefined && haveSameItems(target, known.target) && haveSameItems(isr, known.isr);
+  });
+}
+
+/** Returns the members that are still catching up on a partition, and are assigned more than an even share. */
+function overloadedLearners(clusterMap: ClusterMap): number[] {
   const assigned = clusterMap.partitions.flatMap(({ target }) => target);
   const share = Math.ceil(assigned.length / dataMembers(clusterMap).filter(({ drainTo }) => drainTo === null).length);
   const learners = new Set(clusterMap.partitions.flatMap((partition) => learnersOf(clusterMap, partition)));
-  return [...learners].some((learner) => assigned.filter((slot) => slot === learner).length > share);
+  return [...learners].filter((learner) => assigned.filter((slot) => slot === learner).length > share);
 }

@@ -4,7 +4,7 @@ import test from 'ava';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { Healing } from '../../src/cluster/healing.ts';
-import { placingOf, STALLED_MS } from '../../src/cluster/placing.ts';
+import { FULL_STALLED_MS, placingOf, STALLED_MS } from '../../src/cluster/placing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { drainedMembers } from '../../src/cluster/removals.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
@@ -91,7 +91,7 @@ test('H10: when moving replicas off a departing member stalls and the receiving 
   const clusterMap = { ...start, partitions };
   const healing = new Healing();
   t.deepEqual(healing.commands(clusterMap, 0, NOW_MS), []);
-  t.deepEqual(healing.commands(clusterMap, STALLED_MS - 1, NOW_MS), []);
+  t.deepEqual(healing.commands({ ...clusterMap, partitions: [...partitions] }, STALLED_MS - 1, NOW_MS), []);
   const balanced = after(clusterMap, ...healing.commands(clusterMap, STALLED_MS, NOW_MS));
   const assigned = balanced.partitions.flatMap(({ target }) => target);
   t.deepEqual(
@@ -100,6 +100,25 @@ test('H10: when moving replicas off a departing member stalls and the receiving 
   );
   healing.commands(balanced, 2 * STALLED_MS, NOW_MS);
   t.deepEqual(healing.commands(balanced, 4 * STALLED_MS, NOW_MS), [], 'an even assignment is left alone');
+});
+
+test('H10: a copy to a member with more than its share is reassigned after a minute, but only if that member is full', (t) => {
+  const start = mapOf(5, { partitions: 4, replicas: 2 });
+  const targets = ['01', '31', '43', '14'].map((slots) => Array.from(slots, Number));
+  const partitions = start.partitions.map((entry, index) => {
+    const target = targets[index] as number[];
+    return { ...entry, target, primary: target[0] as number, isr: index === 0 ? [0] : target };
+  });
+  const clusterMap = { ...start, partitions };
+  const replicasAfter = (ms: number, full: readonly number[]): number => {
+    const healing = new Healing();
+    healing.commands(clusterMap, 0, NOW_MS, [], full);
+    const changed = after(clusterMap, ...healing.commands(clusterMap, ms, NOW_MS, [], full));
+    return changed.partitions.filter(({ target }) => target.includes(1)).length;
+  };
+  t.is(replicasAfter(FULL_STALLED_MS - 1, [1]), 3);
+  t.is(replicasAfter(FULL_STALLED_MS, [3]), 3);
+  t.true(replicasAfter(FULL_STALLED_MS, [1]) <= 2);
 });
 
 test('S12: a stopped member is not removed while it has the only persisted copy of a partition', (t) => {

@@ -60,7 +60,7 @@ export class CommanderDuties {
    * @param withoutStore the slots of the members that run without the cluster's store
    */
   tick(withoutStore: readonly number[]): void {
-    const { clusterMap, control, ports, nowMs, members: known } = this.#context;
+    const { clusterMap, control, memory, ports, nowMs, members: known } = this.#context;
     if (!control.isCommander || clusterMap === null) {
       // A leader retains its observations across a short pause, or a throttled one would never complete a timeout.
       if (!control.isLeader || nowMs - this.#decidedAtMs > STALLED_MS) this.#policy = null;
@@ -78,6 +78,7 @@ export class CommanderDuties {
       self: known.self,
       members,
       withoutStore,
+      full: [...members.keys()].filter((slot) => (slot === known.self ? memory.full : known.peerOf(slot)?.memoryFull)),
       reports: clusterMap.members.map((_, slot) => this.#health.of(slot)),
     });
     for (const command of commands) this.#context.control.propose(command);
