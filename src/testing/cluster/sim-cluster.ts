@@ -60,6 +60,8 @@ export class Seat {
   incarnations = 0;
   /** True if the machine is permanently out of service, so its node is never started again. */
   isRetired = false;
+  /** True if the operator will switch the machine off once its node has been removed. */
+  isLeaving = false;
 
   constructor({ world, settings, database }: SimCluster, index: number, zone: string, machine: MachineClock) {
     this.index = index;
@@ -294,13 +296,13 @@ export class SimCluster {
 
   /**
    * Handles a node's fatal error by ending its process and restarting it later, as a supervisor would. A node that was
-   * removed from the cluster restarts immediately with an empty disk.
+   * removed from the cluster restarts immediately with an empty disk, unless its machine is leaving.
    */
   #onFatalError(seat: Seat, incarnation: NodeIncarnation, error: KeyvalError): void {
     this.world.trace.line(incarnation.process.name, `exits: ${error.message}`);
     this.world.schedule(null, 0, () => {
       if (seat.incarnation !== incarnation) return;
-      if (hasReason(error, 'removed')) return this.replaceDisk(seat);
+      if (hasReason(error, 'removed')) return seat.isLeaving ? this.removeSeat(seat) : this.replaceDisk(seat);
       this.crashNode(seat, false);
       this.world.schedule(null, RESTART_MS, () => this.startNode(seat));
     });

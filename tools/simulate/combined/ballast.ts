@@ -98,6 +98,7 @@ export class Ballast {
         () => undefined,
       );
     await Promise.all(written.map(([key]) => client.delete(key, TIMEOUT)));
+    for (const [key] of written) this.#written.delete(key);
   }
 }
 

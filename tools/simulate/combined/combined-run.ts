@@ -7,6 +7,7 @@ import { FLAPPING_MS } from '../../../src/cluster/electorate.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { FaultAction } from '../../../src/testing/cluster/fault-runner.ts';
 import type { CombinedFaultKind } from '../../../src/testing/cluster/faults.ts';
+import { ProgressChecks } from '../scenario/progress-checks.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { StoreRun } from '../store/store-run.ts';
@@ -23,6 +24,8 @@ import { SideClient } from './side-client.ts';
  */
 const RESTARTED_MS = 120_000;
 const REMOVED_MS = 90_000;
+/** The time for a rejected snapshot, which is retried or reassigned after about a minute. */
+const COPIED_MS = 90_000;
 const VERIFIED_MS = 120_000;
 
 export class CombinedRun extends RunPart {
@@ -77,8 +80,11 @@ export class CombinedRun extends RunPart {
     idle: () => this.load.pause(),
   };
 
-  /** Waits for the node shutdowns, disk restores and member removals that are still in progress after the faults. */
-  async finishFaults(): Promise<void> {
+  /**
+   * Waits for the node shutdowns, disk restores and member removals that are still in progress after the faults.
+   * @param mayOverfill true for a drawn layout, whose nodes may not hold the keys once the members have changed
+   */
+  async finishFaults(mayOverfill: boolean): Promise<void> {
     const { world } = this;
     this.#ballast.stopFilling();
     if (!(await world.run(RESTARTED_MS, () => this.#restarts.isIdle)))
@@ -88,8 +94,24 @@ export class CombinedRun extends RunPart {
     // that is being removed. Wait longer in that case.
     if (!(await world.run(REMOVED_MS, isRemoved)) && this.#membership.hasFlappingMember)
       await world.run(FLAPPING_MS, isRemoved);
+    if (mayOverfill && !isRemoved()) await this.#freeMemoryUnless(isRemoved);
     if (!isRemoved())
       world.fail('progress', `${this.#membership.leaving?.host} is not removed after everything healed`);
+    if (!mayOverfill) return;
+    await new ProgressChecks(this.load).mustServe(() => this.#lacksMemory);
+    await this.#freeMemoryUnless(() => this.cluster.serving);
+  }
+
+  /** True if a node reports that a partition does not fit into its memory. */
+  get #lacksMemory(): boolean {
+    return this.cluster.seats.some(({ node }) => (node?.dataPlane.catchUp.receiver.partitionsWithoutMemory ?? 0) > 0);
+  }
+
+  /** Deletes keys, as the status advises, if a partition still does not fit after the commander could have rebalanced. */
+  async #freeMemoryUnless(isDone: () => boolean): Promise<void> {
+    if (!this.#lacksMemory || (await this.world.run(COPIED_MS, isDone))) return;
+    await this.#verifyAndDeleteBallast();
+    await this.world.run(COPIED_MS, isDone);
   }
 
   /**
@@ -97,10 +119,14 @@ export class CombinedRun extends RunPart {
    * written to fill the memory are intact.
    */
   async mustRecover(store: StoreRun | null): Promise<void> {
-    const { world } = this;
     this.#expiry.stopWriting();
     await store?.mustCatchUp();
     this.#stopChurn?.();
+    await this.#verifyAndDeleteBallast();
+  }
+
+  async #verifyAndDeleteBallast(): Promise<void> {
+    const { world } = this;
     let isVerified = false;
     this.#ballast.verifyAndDelete().then(
       () => {

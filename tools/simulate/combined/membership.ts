@@ -42,6 +42,7 @@ export class Membership extends RunPart {
     // The cluster rejects a removal that leaves fewer than `min` data nodes (H11).
     if (candidates.length < (settings.clusterMap.own.min ?? 0)) return false;
     this.leaving = seat;
+    seat.isLeaving = true;
     this.#drain(seat, isReplaced ? this.cluster.addSeat(seat.zone) : null, false);
     return true;
   }

@@ -30,9 +30,10 @@ const LOST: ReadonlySet<string> = new Set(['KV_LOCK_LOST', 'KV_NO_SESSION']);
 const MEDIUM_VALUE: string = 'x'.repeat(20_000);
 
 export class ProgressChecks extends RunPart {
-  async mustServe(): Promise<void> {
+  /** Waits until all nodes serve, or until `needsOperator` returns true. */
+  async mustServe(needsOperator?: () => boolean): Promise<void> {
     const withinMs = HEALED_MS + (this.cluster.settings.store === undefined ? 0 : LOADED_MS);
-    if (await this.world.run(withinMs, () => this.cluster.serving)) return;
+    if (await this.world.run(withinMs, () => this.cluster.serving || needsOperator?.() === true)) return;
     const obstacles = this.cluster.seats.flatMap(({ host, node }) => {
       if (node === null) return [`${host} is not running`];
       const stuck = node.context.primaries.flatMap((one) =>

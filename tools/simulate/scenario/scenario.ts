@@ -460,7 +460,7 @@ class Scenario {
     this.#runner.end();
     // Removing the commander would restart the wait of a lost partition (R9), so it counts as a fault too.
     if (this.#draws !== null && this.#world.nowMs >= this.#untilMs) this.#cluster.calmOperator();
-    await this.#combined?.finishFaults();
+    await this.#combined?.finishFaults(this.#draws !== null);
     await this.#progress.mustServe();
     this.#observer.deadlocks.healed();
   }

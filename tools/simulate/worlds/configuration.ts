@@ -90,10 +90,15 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
     network: {
       quality: { ...network.quality, delayMs },
       // TCP's window and its patience grow with the round trip.
-      roomBytes: Math.max(network.roomBytes, Math.floor(delayMs) * 4096),
+      roomBytes: Math.max(network.roomBytes, windowFor(delayMs)),
       giveUpMs: Math.max(network.giveUpMs, 40 * delayMs),
     },
   };
+}
+
+/** Returns the size to which TCP's window grows on a link with this delay in each direction. */
+export function windowFor(delayMs: number): number {
+  return Math.floor(delayMs) * 4096;
 }
 
 /**

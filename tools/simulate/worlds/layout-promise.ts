@@ -20,6 +20,7 @@ import { SideClient } from '../combined/side-client.ts';
 import { ProgressChecks } from '../scenario/progress-checks.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf, writeProblemOf } from '../scenario/wholeness.ts';
+import { windowFor } from './configuration.ts';
 import type { Draws } from './draws.ts';
 import { type Loss, survivableLosses } from './layouts.ts';
 
@@ -167,6 +168,7 @@ export class LayoutPromise extends RunPart {
       case 'delay': {
         const roundTripMs = pick(this.#random, [60, 200]);
         this.#roundTripMs += roundTripMs;
+        cluster.network.widen(0, windowFor(roundTripMs / 2));
         return impair(cluster.network, links, { roundTripMs });
       }
     }
