@@ -211,10 +211,15 @@ export class SimCluster {
     this.#startsHeldUntilMs = this.world.nowMs + forMs;
   }
 
+  /** The time until nodes may start again. */
+  get startsHeldMs(): number {
+    return Math.max(0, this.#startsHeldUntilMs - this.world.nowMs);
+  }
+
   /** Starts the machine's node, unless it is already running. */
   startNode(seat: Seat): void {
     if (seat.process !== null && seat.process.state !== 'dead') return;
-    const heldMs = this.#startsHeldUntilMs - this.world.nowMs;
+    const heldMs = this.startsHeldMs;
     if (heldMs > 0) return void this.world.schedule(null, heldMs + 1, () => this.startNode(seat));
     try {
       this.#launchNode(seat);

@@ -32,7 +32,8 @@ const MEDIUM_VALUE: string = 'x'.repeat(20_000);
 export class ProgressChecks extends RunPart {
   /** Waits until all nodes serve, or until `needsOperator` returns true. */
   async mustServe(needsOperator?: () => boolean): Promise<void> {
-    const withinMs = HEALED_MS + (this.cluster.settings.store === undefined ? 0 : LOADED_MS);
+    const { startsHeldMs, settings } = this.cluster;
+    const withinMs = startsHeldMs + HEALED_MS + (settings.store === undefined ? 0 : LOADED_MS);
     if (await this.world.run(withinMs, () => this.cluster.serving || needsOperator?.() === true)) return;
     const obstacles = this.cluster.seats.flatMap(({ host, node }) => {
       if (node === null) return [`${host} is not running`];
