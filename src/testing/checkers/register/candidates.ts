@@ -35,8 +35,10 @@ export class Candidates {
   /** Returns the read-only operations among `enabled` that can be linearized immediately, in any order. */
   observers(enabled: readonly RegisterOperation[]): RegisterOperation[] {
     const until = this.#freeUntil(enabled);
+    // An operation that sets the current TTL again is no read, because it could also apply to a later value.
     return enabled.filter(
-      (operation) => !operation.changes && operation.call <= until && this.#changesNothing(operation),
+      (operation) =>
+        !operation.changes && !operation.renews && operation.call <= until && this.#changesNothing(operation),
     );
   }
 
