@@ -54,8 +54,8 @@ const GROUP_FAILURE_WINDOW_MS = 10_000;
  */
 const COPIES_OUT_MAX = 2;
 const COPIES_IN_MAX = 4;
-/** Multiplies both limits for partitions that a zone outage blocks, because even an empty copy takes several heartbeats. */
-const ZONE_OUTAGE_COPIES_FACTOR = 4;
+/** Multiplies both limits for partitions that reject writes, because even an empty copy takes several round trips. */
+const BELOW_MIN_COPIES_FACTOR = 4;
 
 interface Vacancy {
   readonly index: number;
@@ -64,7 +64,7 @@ interface Vacancy {
   readonly from: MapMember;
   /** The number of live replicas that hold all committed entries. */
   readonly alive: number;
-  readonly isBlockedByZone: boolean;
+  readonly isBelowMin: boolean;
 }
 
 export class Healing {
@@ -123,12 +123,11 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
   const vacancies: Vacancy[] = [];
   for (const [index, partition] of clusterMap.partitions.entries()) {
     const isBelowMin = partition.isr.length < minOf(clusterMap, partition);
-    const blocksWithZone = (slot: number): boolean => isBelowMin && withZone.includes(slot);
     const isFree = (slot: number): boolean => {
       const absentee = away.get(slot);
       if (absentee === undefined) return memberIn(clusterMap, slot)?.drainTo != null;
       if (absentee.member.drainTo !== null || dependsOnHungDisk(clusterMap, partition)) return true;
-      if (blocksWithZone(slot)) return true;
+      if (isBelowMin && withZone.includes(slot)) return true;
       return isAwayFor(
         absentee,
         clusterMap,
@@ -141,7 +140,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
     // A partition without a primary has no source to copy from, so it waits for its members or for an operator (R9).
     if (from === null || partition.lost !== null || partition.primary === NO_MEMBER) continue;
     const alive = electorateOf(partition).filter((slot) => isUpDataMember(clusterMap, slot)).length;
-    vacancies.push({ index, partition, from, alive, isBlockedByZone: blocksWithZone(from.slot) });
+    vacancies.push({ index, partition, from, alive, isBelowMin });
   }
   const rank = ({ alive, from }: Vacancy): number => alive + (away.has(from.slot) ? 0 : NO_MEMBER);
   return vacancies.sort((one, other) => rank(one) - rank(other) || one.index - other.index);
@@ -215,13 +214,13 @@ class Assignment {
     const commands: RetargetCommand[] = [];
     const outMax = scaledLimit(this.#clusterMap, COPIES_OUT_MAX);
     const inMax = scaledLimit(this.#clusterMap, COPIES_IN_MAX);
-    for (const { index, partition, from, isBlockedByZone } of vacancies) {
+    for (const { index, partition, from, isBelowMin } of vacancies) {
       const { primary, target, version } = partition;
       if (learnersOf(this.#clusterMap, partition).length > 0) continue; // Copy to one new replica at a time.
       const to = this.#successor(partition, from);
       if (to === NO_MEMBER) continue;
       if (!partition.isr.includes(to) && !dependsOnHungDisk(this.#clusterMap, partition)) {
-        const factor = isBlockedByZone ? ZONE_OUTAGE_COPIES_FACTOR : 1;
+        const factor = isBelowMin ? BELOW_MIN_COPIES_FACTOR : 1;
         if ((this.#copiesOut.get(primary) ?? 0) >= factor * outMax || (this.#copiesIn.get(to) ?? 0) >= factor * inMax)
           continue;
         this.#countCopy(primary, to);

@@ -161,6 +161,13 @@ test('H2: a partition that rejects writes gets a new replica after a second only
   t.deepEqual([mixed.replicas, mixed.moved], [1, 0]);
 });
 
+test('H4: a member sends up to 8 partitions at a time if they reject writes', (t) => {
+  const four = new Ward(mapOf(4, { partitions: PARTITIONS, replicas: 2 }));
+  four.do(down(3, four.unixMs));
+  four.run(REPLACE_AFTER_MS / 2);
+  t.deepEqual([four.out, four.replicas], [8, 2]);
+});
+
 test('H2: a new commander does not restart the wait of a partition that a zone outage blocks', (t) => {
   const four = ward(4, ['a', 'a', 'b', 'b']);
   four.do(down(0, four.unixMs), down(1, four.unixMs));
