@@ -40,8 +40,9 @@ export class Router {
   }
 
   /**
-   * Adopts a routing table if it is newer than the current one. With `acceptOlder`, an older table is adopted too,
-   * unless it predates the cluster's bootstrap. `linkOf` returns the link for an address.
+   * Adopts a routing table if it is newer than the current one, or has other routes under the same version. With
+   * `acceptOlder`, an older table is adopted too, unless it predates the cluster's bootstrap.
+   * `linkOf` returns the link for an address.
    *
    * Returns the partitions that have a new primary, or null if the table was ignored.
    */

@@ -34,6 +34,8 @@ import { abortedWaitError, type Granted, LockRequests } from './lock-requests.ts
 import { Releases } from './releases.ts';
 
 const CLOSED_TEXT = 'the client was closed';
+const BROKEN_TEXT =
+  'an operator broke it or another client stole it; its node reports that it is no longer held with this token';
 /** A grant waits for a renewal if less than this share of the session's lease is left (L4). */
 const LEASE_SHARE_MIN = 1 / 6;
 /** How often such a grant reads the lease, which the renewal thread extends without notifying the main thread. */
@@ -228,23 +230,36 @@ export class Locks<V> implements LockHost<V> {
   /**
    * Renews the session, and then starts tracking a lock whose lease had nearly or entirely expired at its grant. A
    * session outlives an outage of its partition, and the first grant afterwards can overtake the first renewal.
-   * @throws KeyvalError KV_LOCK_LOST if the session has ended or its lease stays expired; KV_ABORTED; KV_CLOSED.
+   * @throws KeyvalError KV_LOCK_LOST if the lock or its session has ended, or the lease stays expired;
+   *   KV_ABORTED; KV_CLOSED.
    */
   async #registerAfterRenewal(held: HeldLock, settings: LockSettings): Promise<void> {
     const { session, ports } = this.#dispatcher;
     const { signal, timeoutMs } = settings;
     const untilMs = this.#now() + Math.min(session.leaseMs, timeoutMs);
     session.verify(held.partition);
-    for (let isLastCheck = false; !isLastCheck; ) {
-      await delay(ports.timers, LEASE_POLL_MS, signal);
-      if (this.#isClosing) throw closedError();
-      this.#assertAttached(held);
-      if (signal?.aborted) break;
-      isLastCheck = this.#now() >= untilMs;
-      if (this.#register(held, settings, isLastCheck ? 0 : LEASE_SHARE_MIN * session.leaseMs)) return;
+    let suspicions = this.#breakSuspicions;
+    try {
+      for (let isLastCheck = false; !isLastCheck; ) {
+        await delay(ports.timers, LEASE_POLL_MS, signal);
+        if (suspicions !== this.#breakSuspicions) {
+          suspicions = this.#breakSuspicions;
+          const limit = { timers: ports.timers, ms: Math.max(0, untilMs - this.#now()), signal };
+          if ((await withTimeout(this.#requests.isHeld(held), limit)) === false)
+            throw new KeyvalError('KV_LOCK_LOST', `the lock on ${held.name} was granted, but ${BROKEN_TEXT}`);
+        }
+        if (this.#isClosing) throw closedError();
+        this.#assertAttached(held);
+        if (signal?.aborted) throw abortedWaitError(signal);
+        isLastCheck = this.#now() >= untilMs;
+        if (this.#register(held, settings, isLastCheck ? 0 : LEASE_SHARE_MIN * session.leaseMs)) return;
+      }
+      throw lateGrantError(held, session.leaseMs);
+    } catch (error) {
+      const isAttached = session.at(held.partition).is(held.attachEpoch, held.attachOperation);
+      if (isAttached && !this.#dispatcher.closed) void this.#releases.releaseSilently(held);
+      throw error;
     }
-    void this.#releases.releaseSilently(held);
-    throw signal?.aborted ? abortedWaitError(signal) : lateGrantError(held, session.leaseMs);
   }
 
   /** Returns the lock that matches the fence's key and token, or null if this session does not hold it. */
@@ -473,10 +488,7 @@ export class Locks<V> implements LockHost<V> {
     this.#requests.isHeld(held).then((isHeld) => {
       if (!isHeld && held.state === 'storing') held.mayBeBroken = true;
       if (isHeld || held.state !== 'held' || held.token !== token || held.endConversion !== null) return;
-      held.lose(
-        'broken',
-        'an operator broke it or another client stole it; its node reports that it is no longer held with this token',
-      );
+      held.lose('broken', BROKEN_TEXT);
       this.#drop(held);
       // The query may have come too early, so release the lock in case the node does hold it.
       void this.#releases.releaseSilently(held);

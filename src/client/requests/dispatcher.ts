@@ -399,10 +399,7 @@ export class Dispatcher implements LinkOwner {
     this.submit(ping);
   }
 
-  /**
-   * Switches to the routing table `table` if it is newer than the current one. With `acceptOlder`, an older table is
-   * accepted too.
-   */
+  /** Switches to the routing table `table` if `Router.learn` adopts it. */
   #switchToTable(table: RoutingTable, acceptOlder: boolean): void {
     const changed = this.#updateRouter(table, acceptOlder);
     if (changed === null) return;

@@ -1,5 +1,7 @@
 /** L4: a grant that ends an outage can arrive before the first renewal of the session. */
 import test from 'ava';
+import { codes } from '../../../src/errors.ts';
+import { LostCause } from '../../../src/protocol/client-codec.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
 import { A, type Asked, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../support/world.ts';
@@ -22,7 +24,7 @@ async function grantAfter(outageMs: number, signal = new AbortController().signa
   await pass(outageMs);
   await node.say(op.LKDK, request.messageId, number(8, ATTACHMENT + 5n), NOTHING_THERE);
   const [renewal] = node.asked() as [Asked];
-  return { client: world.client, node, call, renewal, pass };
+  return { world, node, call, renewal, pass };
 }
 
 for (const outageMs of [LEASE_MS - 10, 2 * LEASE_MS]) {
@@ -63,9 +65,20 @@ test('a late grant is released if the call is aborted before the renewal', async
   t.true((await pass(10)).includes('ULKK'));
 });
 
-test('a late grant fails with KV_CLOSED if the client closes before the renewal', async (t) => {
-  const { client, call, pass } = await grantAfter(LEASE_MS);
-  void client.close();
-  await pass(20);
+test('a late grant fails with KV_LOCK_LOST if it is broken before the renewal', async (t) => {
+  const { world, node, call, renewal } = await grantAfter(LEASE_MS);
+  await node.say(op.LOST, 0, number(2, 0), number(8, ATTACHMENT + 5n), LostCause.broken);
+  await node.kept(renewal, [0], []);
+  await world.pass(10);
+  await node.fail(node.only(), codes.KV_NOT_HELD.wire);
+  await t.throwsAsync(call, { code: 'KV_LOCK_LOST', message: /an operator broke it/ });
+});
+
+test('a late grant is released while close() waits for other calls', async (t) => {
+  const { world, node, call, renewal, pass } = await grantAfter(LEASE_MS);
+  void world.client.get('other').catch(() => undefined);
+  void world.client.close();
+  await node.kept(renewal, [0], []);
+  t.true((await pass(20)).includes('ULKK'));
   await t.throwsAsync(call, { code: 'KV_CLOSED' });
 });
