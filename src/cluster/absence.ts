@@ -4,7 +4,7 @@
  * Absence accumulates while a member is down and decays at a tenth of that rate while it is up, so a member that
  * returns for one second every minute still counts as absent. The cluster map records absence in wall-clock time. The
  * commander continues the count on its own monotonic clock, and replaces a member only after it has itself observed the
- * absence for a while.
+ * absence for a while, unless the outage of its zone blocks writes (H2).
  */
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 

@@ -87,8 +87,7 @@ export class Healing {
     const mayReassign = leavers.length > 0 || absentees.some(isUrgent) || hasHungDisk;
     const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees) : [];
     if (vacancies.length > 0) return new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
-    if (absentees.length > 0 || leavers.length + full.length === 0) return [];
-    return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full);
+    return absentees.length === 0 ? this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full) : [];
   }
 }
 
@@ -110,7 +109,7 @@ export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterM
  * time under earlier commanders counts, because every pause of a remaining voter causes an election.
  */
 function isInZoneOutage({ member, absentMs }: Absentee, clusterMap: ClusterMap): boolean {
-  if (member.zone === '' || absentMs < ZONE_OUTAGE_MS) return false;
+  if (member.zone === '' || absentMs - member.absentMs < ZONE_OUTAGE_MS) return false;
   const zone = dataMembers(clusterMap).filter((one) => one.zone === member.zone);
   return zone.length >= 2 && zone.every(({ health }) => health === 'down');
 }

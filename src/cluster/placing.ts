@@ -71,7 +71,7 @@ export class StalledCopies {
 
   /**
    * Returns the commands that rebalance the partitions if a copy has stalled. Call it regularly while no replica needs
-   * to be reassigned, and a member is full or being removed.
+   * to be reassigned.
    * @param full the slots of the members that have reached their memory limit
    */
   commands(
@@ -84,8 +84,9 @@ export class StalledCopies {
     this.#partitions = clusterMap.partitions;
     const isRemoving = clusterMap.members.some((member) => member?.drainTo != null);
     if (nowMs - this.#changedAtMs < (isRemoving ? STALLED_MS : FULL_STALLED_MS)) return [];
-    this.#changedAtMs = nowMs;
+    if (!isRemoving && full.length === 0) return [];
     if (!overloadedLearners(clusterMap).some((slot) => isRemoving || full.includes(slot))) return [];
+    this.#changedAtMs = nowMs;
     return balancedTargets(clusterMap, withoutStore, ROUNDING).map((change) => ({ kind: 'retarget', ...change }));
   }
 }
@@ -100,7 +101,7 @@ function haveSameReplicas(one: ClusterMap['partitions'], other: ClusterMap['part
 }
 
 /** Returns the members that are still catching up on a partition, and are assigned more than an even share. */
-function overloadedLearners(clusterMap: ClusterMap): number[] {
+export function overloadedLearners(clusterMap: ClusterMap): number[] {
   const assigned = clusterMap.partitions.flatMap(({ target }) => target);
   const share = Math.ceil(assigned.length / dataMembers(clusterMap).filter(({ drainTo }) => drainTo === null).length);
   const learners = new Set(clusterMap.partitions.flatMap((partition) => learnersOf(clusterMap, partition)));

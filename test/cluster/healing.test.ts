@@ -170,6 +170,9 @@ test('H4: a member sends up to 8 partitions at a time if they reject writes', (t
 
 test('H2: a new commander does not restart the wait of a partition that a zone outage blocks', (t) => {
   const four = ward(4, ['a', 'a', 'b', 'b']);
+  // An earlier outage must not shorten the wait.
+  four.do(down(0, four.unixMs), up(0, four.unixMs + 5 * SECOND));
+  four.run(10 * SECOND);
   four.do(down(0, four.unixMs), down(1, four.unixMs));
   t.deepEqual(new Healing().commands(four.clusterMap, 0, four.unixMs + SECOND - 1), []);
   t.not(new Healing().commands(four.clusterMap, 0, four.unixMs + SECOND).length, 0);

@@ -148,9 +148,11 @@ export class EpochWatermarks {
    * store it is the latest watermark.
    */
   floorChange({ store }: ClusterMap): FloorsCommand['changes'][number] | null {
-    const { id, stored, replica } = this.partition;
+    const { id, stored, replica, settled, inheritedUntil } = this.partition;
     const { epoch, operation } = store?.kind === 'shared' ? this.#highest : this.#highestBefore;
-    this.#highestBefore = store?.mode === 'through' ? this.#highestSettled() : this.#highest;
+    // Writes from before a switch to `through` mode were acknowledged without being settled.
+    const isThrough = store?.mode === 'through' && settled >= inheritedUntil;
+    this.#highestBefore = isThrough ? this.#highestSettled() : this.#highest;
     const floor = { epoch, operation, logMs: this.primary.logTimeMs() };
     const hasDeadlines = replica.state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
     return hasDeadlines || compareRevisions(floor, stored.floor) > 0

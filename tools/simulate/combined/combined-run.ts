@@ -4,6 +4,7 @@
  */
 
 import { FLAPPING_MS } from '../../../src/cluster/electorate.ts';
+import { overloadedLearners } from '../../../src/cluster/placing.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { FaultAction } from '../../../src/testing/cluster/fault-runner.ts';
 import type { CombinedFaultKind } from '../../../src/testing/cluster/faults.ts';
@@ -107,9 +108,17 @@ export class CombinedRun extends RunPart {
     return this.cluster.seats.some(({ node }) => (node?.dataPlane.catchUp.receiver.partitionsWithoutMemory ?? 0) > 0);
   }
 
+  /** True if a full node awaits a partition above its even share, and no zone explains that (H10). */
+  get #needsRebalance(): boolean {
+    return this.cluster.seats.some(({ node, zone }) => {
+      if (zone !== '' || !node?.clusterMap || !node.context.memory.full) return false;
+      return overloadedLearners(node.clusterMap).includes(node.context.members.self);
+    });
+  }
+
   /** Deletes keys, as the status advises, if a partition still does not fit after the commander could have rebalanced. */
   async #freeMemoryUnless(isDone: () => boolean): Promise<void> {
-    if (!this.#lacksMemory || (await this.world.run(COPIED_MS, isDone))) return;
+    if (!this.#lacksMemory || (await this.world.run(COPIED_MS, isDone)) || this.#needsRebalance) return;
     await this.#verifyAndDeleteBallast();
     await this.world.run(COPIED_MS, isDone);
   }
