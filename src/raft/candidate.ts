@@ -105,6 +105,7 @@ export class Candidate extends Campaign {
   constructor(core: Core, isTransfer: boolean) {
     super(core);
     this.#isTransfer = isTransfer;
+    core.clock.candidacies += 1;
   }
 
   protected request(to: NodeId): Message {
@@ -118,6 +119,7 @@ export class Candidate extends Campaign {
   }
 
   protected won(): void {
+    this.core.clock.candidacies = 0;
     this.core.transitions.lead();
   }
 }

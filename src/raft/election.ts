@@ -14,6 +14,8 @@ export interface RandomSource {
 }
 
 const TWO_TO_32 = 0x1_0000_0000;
+/** The random part of the timeout grows by two round trips with each split vote, up to this many. */
+const BACKOFF_ROUND_TRIPS_MAX = 6;
 
 /**
  * Returns the number of voters that should try to become leader before `self`. Voters are ranked in `seniority` order
@@ -46,9 +48,12 @@ export class ElectionClock {
   heardMs: number;
   /** The round-trip time to the other voters. Candidates that start less than this far apart can split the vote. */
   roundTripMs = 0;
+  /** The number of terms for which this node has stood since it last knew a leader. */
+  candidacies = 0;
   #countingFromMs: number;
   #timeoutMs = 0;
   #rank = 0;
+  #backoffMs = 0;
   #votingMs: number = Number.NEGATIVE_INFINITY;
   /** The start of the timer as the last pause has set it. */
   #excusedFromMs: number = Number.NaN;
@@ -78,6 +83,8 @@ export class ElectionClock {
   /** Records that a message from the leader has arrived, and restarts the election timer. */
   onLeaderContact(): void {
     this.heardMs = this.nowMs;
+    this.candidacies = 0;
+    this.#backoffMs = 0;
     this.#countingFromMs = this.nowMs;
   }
 
@@ -104,10 +111,13 @@ export class ElectionClock {
   randomizeTimeout(rank: number): void {
     this.#rank = rank;
     this.#timeoutMs = electionTimeoutMs(this.#settings, rank, this.#random);
+    // Pauses can cancel the distance between two ranks, and on a long link the jitter is too short to separate them.
+    const spreadMs = Math.min(2 * (this.candidacies - 1), BACKOFF_ROUND_TRIPS_MAX) * this.roundTripMs;
+    this.#backoffMs = spreadMs > 0 ? (this.#random.u32() / TWO_TO_32) * spreadMs : 0;
   }
 
   get dueMs(): number {
-    return this.#countingFromMs + this.#timeoutMs + this.#rank * this.roundTripMs;
+    return this.#countingFromMs + this.#timeoutMs + this.#rank * this.roundTripMs + this.#backoffMs;
   }
 
   get isDue(): boolean {

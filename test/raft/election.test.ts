@@ -50,3 +50,16 @@ test('the election timer ignores a clock reading that is earlier than the previo
   clock.observe(100);
   t.is(clock.nowMs, 1000);
 });
+
+test('each split vote widens the random part of the timeout by two round trips, until a leader is known', (t) => {
+  const clock = new ElectionClock({ ...defaultRaftSettings, jitterMs: 0 }, { u32: () => 2 ** 31 }, 0);
+  clock.roundTripMs = 400;
+  const timeouts = [1, 2, 3, 4, 5].map((candidacies) => {
+    clock.candidacies = candidacies;
+    clock.restart(0);
+    return clock.dueMs;
+  });
+  t.deepEqual(timeouts, [600, 1000, 1400, 1800, 1800]);
+  clock.onLeaderContact();
+  t.deepEqual([clock.dueMs, clock.candidacies], [600, 0]);
+});
