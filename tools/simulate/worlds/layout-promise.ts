@@ -95,6 +95,11 @@ export class LayoutPromise extends RunPart {
   get #unsettled(): string | null {
     const { cluster } = this;
     if (!cluster.serving) return 'a node does not serve';
+    // A node retries its store only some seconds after the last failure.
+    const failing = cluster.seats.find(
+      ({ node, store }) => store.choice && node?.dataPlane.durability.status()?.failure,
+    );
+    if (failing !== undefined) return `the store of ${failing.host} still fails`;
     const map = this.#map;
     const changing = allMembers(map).find(({ health, drainTo }) => health !== 'up' || drainTo !== null);
     if (changing !== undefined) return `${changing.address} is down or leaving`;
