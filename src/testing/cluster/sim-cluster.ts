@@ -62,6 +62,8 @@ export class Seat {
   isRetired = false;
   /** True if the operator will switch the machine off once its node has been removed. */
   isLeaving = false;
+  /** The cluster map that the machine's node had when it last ended. */
+  lastMap: Node['clusterMap'] = null;
 
   constructor({ world, settings, database }: SimCluster, index: number, zone: string, machine: MachineClock) {
     this.index = index;
@@ -321,6 +323,7 @@ export class SimCluster {
     if (seat.incarnation === null) return;
     this.world.trace.line(seat.incarnation.process.name, silently ? 'loses power' : 'is killed');
     this.#events.ended(seat.incarnation.node);
+    seat.lastMap = seat.incarnation.node.clusterMap;
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;
     seat.disk.crash(silently);

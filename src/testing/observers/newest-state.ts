@@ -1,6 +1,7 @@
 /** Gives the checks access to the partition states and cluster maps of a simulated cluster's nodes. */
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { electorateOf } from '../../cluster/electorate.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
@@ -16,11 +17,14 @@ export function newestStateOf(cluster: SimCluster, partition: number): Partition
 }
 
 /**
- * Returns the state of the replica with the newest log, or null if there is no replica or that log has unapplied
- * entries. Just after a primary dies, an acknowledged write may be in a log without being applied on any surviving
- * replica.
+ * Returns the state of the replica with the newest log, or null if no up-to-date replica is running or that log has
+ * unapplied entries. Just after a primary dies, an acknowledged write may be in a log without being applied on any
+ * surviving replica.
  */
 export function settledStateOf(cluster: SimCluster, partition: number): PartitionState | null {
+  const entry = committedMapOf(cluster)?.partitions[partition];
+  const upToDate = entry === undefined ? [] : electorateOf(entry);
+  if (!cluster.seats.some(({ node }) => node !== null && upToDate.includes(node.context.members.self))) return null;
   const newest = furthestOf(cluster, partition, ({ core }) => core.last);
   return newest === null || newest.applied < newest.log.next ? null : newest.state;
 }
@@ -38,11 +42,17 @@ function furthestOf(
   return replicas.sort((one, other) => compareRevisions(revisionOf(other), revisionOf(one)))[0] ?? null;
 }
 
-/** Returns the newest cluster map that any node has applied, or null if no node has one. */
+/** Returns the newest cluster map that a running node has applied, or null if no node has one. */
 export function newestMapOf({ seats }: SimCluster): ClusterMap | null {
   return (
     seats.flatMap(({ node }) => node?.clusterMap ?? []).sort((one, other) => other.version - one.version)[0] ?? null
   );
+}
+
+/** Like `newestMapOf`, but includes the nodes that have ended and have not started again. */
+export function committedMapOf({ seats }: SimCluster): ClusterMap | null {
+  const maps = seats.flatMap(({ node, lastMap }) => (node === null ? lastMap : node.clusterMap) ?? []);
+  return maps.sort((one, other) => other.version - one.version)[0] ?? null;
 }
 
 /** Calls `watch` with each partition state that `node` creates from now on, so that a check can hook into it. */

@@ -10,6 +10,7 @@ import type { BatchPart } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { committedMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
 import type { StoreEvents } from '../../../src/testing/store/machine-store.ts';
 import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
@@ -30,8 +31,6 @@ export class CopyWatch extends RunPart<RunContext> {
   /** For each primary, a change that has not reached the durable store yet, and the time at which it was first seen. */
   readonly #unstoredChanges: WeakMap<PartitionPrimary, { readonly position: number; readonly atMs: number }> =
     new WeakMap();
-  /** The node that was last started on each machine, even if it has ended. */
-  readonly #lastNodes: WeakMap<Seat, Node> = new WeakMap();
 
   constructor(load: RunContext, loads: LoadWatch) {
     super(load);
@@ -41,7 +40,6 @@ export class CopyWatch extends RunPart<RunContext> {
 
   started(seat: Seat, node: Node): void {
     seat.store.events = { writing: (part, isAdvanced) => this.#writing(seat, node, part, isAdvanced) };
-    this.#lastNodes.set(seat, node);
     this.#loads.started(seat, node);
   }
 
@@ -103,8 +101,7 @@ export class CopyWatch extends RunPart<RunContext> {
   answered(partition: number, revision: Revision): void {
     const { seats, world } = this.cluster;
     // A reply can outlive all nodes that knew the durable set with which it was sent.
-    const maps = seats.flatMap((seat) => this.#lastNodes.get(seat)?.clusterMap ?? []);
-    const [clusterMap] = maps.sort((one, other) => other.version - one.version);
+    const clusterMap = committedMapOf(this.cluster);
     if (clusterMap?.store?.mode !== 'through') return;
     const lacking = seats.filter(({ store }) => compareRevisions(store.database.highestOf(partition), revision) < 0);
     const durable = clusterMap.store.partitions[partition]?.durable.map((id) => memberOf(clusterMap, id)?.address);
