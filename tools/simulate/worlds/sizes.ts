@@ -131,6 +131,13 @@ async function scanKeys(client: Client, prefix: string): Promise<string[]> {
   return (await Array.fromAsync(client.scan({ prefix }), ({ key }) => key)).sort();
 }
 
+/** Returns true if a transaction has exceeded a limit. After an attempt without a reply, the code is KV_AMBIGUOUS (R24). */
+function isRejectedForSize(error: unknown): boolean {
+  if (!(error instanceof KeyvalError)) return false;
+  if (error.code === 'KV_AMBIGUOUS') return error.message.includes('but the limit is');
+  return error.code === 'KV_TOO_LARGE' || error.code === 'KV_VERSION';
+}
+
 class SizesPhase extends LoadPhase {
   protected async check(): Promise<void> {
     const [side, other] = [this.addClient(), this.addClient()];
@@ -242,8 +249,7 @@ class SizesPhase extends LoadPhase {
     try {
       await client.atomic(values.map((value, index) => ({ put: `${prefix}${index}`, value })));
     } catch (error) {
-      if (mustFit || !(error instanceof KeyvalError && ['KV_TOO_LARGE', 'KV_VERSION'].includes(error.code)))
-        throw error;
+      if (mustFit || !isRejectedForSize(error)) throw error;
       return assertSame('the keys of a rejected transaction', await scanKeys(client, prefix), []);
     }
     assert.ok(fits(), `a transaction of ${keys.length} writes and ${bytes} bytes was accepted`);
