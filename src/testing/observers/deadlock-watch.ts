@@ -8,6 +8,7 @@
  * This file deliberately has its own simple implementation of the wait-for graph, independent of the detector's.
  */
 import { isCompatible } from '../../base/lock-mode.ts';
+import { VERSION_7 } from '../../base/versions.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -126,13 +127,17 @@ export class DeadlockWatch {
    * still connected are considered.
    */
   #findCycles(): string[][] {
-    const waits = [...this.#waits().values()].filter((wait) => wait.owner !== '' && this.#isClientConnected(wait));
+    const waits = [...this.#waits().values()].filter((wait) => wait.owner !== '' && this.#isReportable(wait));
     return waits.map((wait) => findCycleThrough(wait, waits)).filter((cycle) => cycle !== null);
   }
 
-  #isClientConnected({ partition, request }: Wait): boolean {
-    const primaries = this.#cluster.seats.flatMap(({ node }) => node?.context.primaries[partition] ?? []);
-    return primaries.find(({ serving }) => serving)?.locks.waits.isConnected(request) === true;
+  #isReportable({ partition, request }: Wait): boolean {
+    const { context } = this.#cluster.seats.find(({ node }) => node?.context.primaries[partition]?.serving)?.node ?? {};
+    const primary = context?.primaries[partition];
+    if (!context || !primary) return false;
+    // A primary reports waits only under its read lease, which covers long round trips from version 7 (R12).
+    if (primary.clusterVersion < VERSION_7 && primary.lease.untilAsOf(context.nowMs) <= context.nowMs) return false;
+    return primary.locks.waits.isConnected(request);
   }
 
   // ---- reading the lock state
