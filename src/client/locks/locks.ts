@@ -21,6 +21,7 @@ import {
 } from '../input/lock-options.ts';
 import type { DeleteOptions, PutOptions, ReadOptions } from '../input/request-options.ts';
 import type { Renewal } from '../renewal/renewal.ts';
+import { OUTAGE_MS } from '../requests/availability.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
@@ -37,7 +38,7 @@ const CLOSED_TEXT = 'the client was closed';
 const BROKEN_TEXT =
   'an operator broke it or another client stole it; its node reports that it is no longer held with this token';
 /** A grant waits for a renewal if less than this share of the session's lease is left (L4). */
-const LEASE_SHARE_MIN = 1 / 6;
+const GRANT_LEASE_SHARE = 1 / 6;
 /** How often such a grant reads the lease, which the renewal thread extends without notifying the main thread. */
 const LEASE_POLL_MS = 10;
 
@@ -146,7 +147,7 @@ export class Locks<V> implements LockHost<V> {
     held.slots = grant.slots;
     const { leaseMs } = this.#dispatcher.session;
     held.leaseMs = Math.min(settings.leaseMs, leaseMs);
-    if (!this.#register(held, settings, LEASE_SHARE_MIN * leaseMs)) await this.#registerAfterRenewal(held, settings);
+    if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs)) await this.#registerAfterRenewal(held, settings);
     if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     const lock = new Lock(this, held, grant.content);
     if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
@@ -214,7 +215,8 @@ export class Locks<V> implements LockHost<V> {
     const nowMs = this.#renewal?.hold() ?? this.#now();
     const { leaseUntilMs, trustedUntilMs } = this.#dispatcher.session.at(held.partition);
     if (leaseUntilMs <= nowMs) return false;
-    // If a renewal has arrived recently, the round trip has used up the lease, and another one would not help.
+    // `trustedUntilMs` counts from the arrival of the last renewal. With a long round trip, even a new lease is nearly
+    // over, so waiting for another renewal would not help.
     if (Math.max(leaseUntilMs, trustedUntilMs) <= nowMs + leftMs) return false;
     this.#held.add(held);
     if (!renew) {
@@ -234,9 +236,10 @@ export class Locks<V> implements LockHost<V> {
    *   KV_ABORTED; KV_CLOSED.
    */
   async #registerAfterRenewal(held: HeldLock, settings: LockSettings): Promise<void> {
-    const { session, ports } = this.#dispatcher;
-    const { signal, timeoutMs } = settings;
-    const untilMs = this.#now() + Math.min(session.leaseMs, timeoutMs);
+    const { session, ports, availability } = this.#dispatcher;
+    const { signal, timeoutMs, failFast = this.#dispatcher.failsFast } = settings;
+    const outageMs = failFast ? OUTAGE_MS + availability.allowanceMs : Number.POSITIVE_INFINITY;
+    const untilMs = this.#now() + Math.min(session.leaseMs, timeoutMs, outageMs);
     session.verify(held.partition);
     let suspicions = this.#breakSuspicions;
     try {
@@ -252,7 +255,7 @@ export class Locks<V> implements LockHost<V> {
         this.#assertAttached(held);
         if (signal?.aborted) throw abortedWaitError(signal);
         isLastCheck = this.#now() >= untilMs;
-        if (this.#register(held, settings, isLastCheck ? 0 : LEASE_SHARE_MIN * session.leaseMs)) return;
+        if (this.#register(held, settings, isLastCheck ? 0 : GRANT_LEASE_SHARE * session.leaseMs)) return;
       }
       throw lateGrantError(held, session.leaseMs);
     } catch (error) {

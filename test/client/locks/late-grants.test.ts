@@ -1,5 +1,7 @@
 /** L4: a grant that ends an outage can arrive before the first renewal of the session. */
 import test from 'ava';
+import type { LockOptions } from '../../../src/client/input/lock-options.ts';
+import { OUTAGE_MS } from '../../../src/client/requests/availability.ts';
 import { codes } from '../../../src/errors.ts';
 import { LostCause } from '../../../src/protocol/client-codec.ts';
 import * as op from '../../../src/protocol/opcode.ts';
@@ -9,7 +11,7 @@ import { A, type Asked, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../suppor
 const LEASE_MS = 1200;
 
 /** Requests a lock from a node that renews nothing for `outageMs` and then grants it. */
-async function grantAfter(outageMs: number, signal = new AbortController().signal) {
+async function grantAfter(outageMs: number, options: LockOptions = {}) {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS });
   await world.attach(A, 'job');
   const node = world.end(A);
@@ -17,7 +19,7 @@ async function grantAfter(outageMs: number, signal = new AbortController().signa
     for (let passed = 0; passed < ms; passed += 10) await world.pass(10);
     return node.asked().map(({ opcode }) => opcode);
   };
-  const call = world.client.lock('job', { signal });
+  const call = world.client.lock('job', options);
   call.catch(() => undefined);
   await world.rest();
   const request = node.only();
@@ -56,9 +58,26 @@ test('a late grant fails with KV_LOCK_LOST if no renewal succeeds within one lea
   await t.throwsAsync(call, { code: 'KV_LOCK_LOST', message: /granted after its lease/ });
 });
 
+test('a late grant with failFast waits for a renewal only as long as a failover takes', async (t) => {
+  const leaseMs = 2 * OUTAGE_MS;
+  const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs });
+  await world.attach(A, 'job');
+  const node = world.end(A);
+  const pass = async (ms: number) => {
+    for (let passed = 0; passed < ms; passed += 10) await world.pass(10);
+  };
+  await pass(leaseMs - 1500);
+  const call = world.client.lock('job', { failFast: true }).catch((error) => error.code);
+  await pass(1400);
+  const request = node.asked().find(({ opcode }) => opcode === 'LCKK') as Asked;
+  await node.say(op.LKDK, request.messageId, number(8, ATTACHMENT + 5n), NOTHING_THERE);
+  await pass(OUTAGE_MS + 10);
+  t.is(await Promise.race([call, 'pending']), 'KV_LOCK_LOST');
+});
+
 test('a late grant is released if the call is aborted before the renewal', async (t) => {
   const aborter = new AbortController();
-  const { node, call, renewal, pass } = await grantAfter(LEASE_MS, aborter.signal);
+  const { node, call, renewal, pass } = await grantAfter(LEASE_MS, { signal: aborter.signal });
   aborter.abort();
   await t.throwsAsync(call, { code: 'KV_ABORTED' });
   await node.kept(renewal, [0], []);
