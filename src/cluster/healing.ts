@@ -121,7 +121,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
   const withZone = absentees.filter((one) => isInZoneOutage(one, clusterMap)).map(({ member }) => member.slot);
   const vacancies: Vacancy[] = [];
   for (const [index, partition] of clusterMap.partitions.entries()) {
-    const isBelowMin = partition.isr.length < minOf(clusterMap, partition);
+    const isBelowMin = hasTooFewInSync(clusterMap, partition);
     const isFree = (slot: number): boolean => {
       const absentee = away.get(slot);
       if (absentee === undefined) return memberIn(clusterMap, slot)?.drainTo != null;
@@ -151,6 +151,10 @@ function dependsOnHungDisk(clusterMap: ClusterMap, partition: MapPartition): boo
   const up = partition.target.filter((slot) => isUpDataMember(clusterMap, slot));
   const working = up.filter((slot) => memberIn(clusterMap, slot)?.aside?.reason !== 'disk');
   return working.length < Math.min(up.length, minOf(clusterMap, partition));
+}
+
+function hasTooFewInSync(clusterMap: ClusterMap, partition: MapPartition): boolean {
+  return partition.isr.length < minOf(clusterMap, partition);
 }
 
 /**
@@ -246,7 +250,7 @@ class Assignment {
     const zones = new Set(rest.map((slot) => memberIn(this.#clusterMap, slot)?.zone ?? ''));
     const holders = electorateOf(partition);
     const addsZone = (slot: number): boolean => addsSecondZone(this.#clusterMap, rest, slot);
-    const isBelowMin = partition.isr.length < minOf(this.#clusterMap, partition);
+    const isBelowMin = hasTooFewInSync(this.#clusterMap, partition);
     // A flapping member is better than rejecting writes, or than having them on one node or in one zone (H3).
     const isAcceptable = (slot: number): boolean => !this.#flapping.includes(slot) || isBelowMin || addsZone(slot);
     const rank = ({ slot, zone }: MapMember): readonly number[] => [

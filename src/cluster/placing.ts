@@ -68,6 +68,7 @@ const ROUNDING = 1;
 export class StalledCopies {
   #partitions: ClusterMap['partitions'] = [];
   #changedAtMs = 0;
+  #overloaded: { readonly clusterMap: ClusterMap; readonly slots: readonly number[] } | null = null;
 
   /**
    * Returns the commands that rebalance the partitions if a copy has stalled. Call it regularly while no replica needs
@@ -85,7 +86,9 @@ export class StalledCopies {
     const isRemoving = clusterMap.members.some((member) => member?.drainTo != null);
     if (nowMs - this.#changedAtMs < (isRemoving ? STALLED_MS : FULL_STALLED_MS)) return [];
     if (!isRemoving && full.length === 0) return [];
-    if (!overloadedLearners(clusterMap).some((slot) => isRemoving || full.includes(slot))) return [];
+    if (this.#overloaded?.clusterMap !== clusterMap)
+      this.#overloaded = { clusterMap, slots: overloadedLearners(clusterMap) };
+    if (!this.#overloaded.slots.some((slot) => isRemoving || full.includes(slot))) return [];
     this.#changedAtMs = nowMs;
     return balancedTargets(clusterMap, withoutStore, ROUNDING).map((change) => ({ kind: 'retarget', ...change }));
   }

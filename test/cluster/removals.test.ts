@@ -119,6 +119,14 @@ test('H10: a copy to a member with more than its share is reassigned after a min
   t.is(replicasAfter(FULL_STALLED_MS - 1, [1]), 3);
   t.is(replicasAfter(FULL_STALLED_MS, [3]), 3);
   t.true(replicasAfter(FULL_STALLED_MS, [1]) <= 2);
+
+  const healing = new Healing();
+  const earlier = partitions.map((entry, index) => (index === 1 ? { ...entry, isr: [3] } : entry));
+  healing.commands({ ...start, partitions: earlier }, 0, NOW_MS, [], [1]);
+  const commandsAt = (ms: number) => healing.commands(clusterMap, ms, NOW_MS, [], [1]);
+  t.deepEqual(commandsAt(FULL_STALLED_MS), [], 'a replica that catches up restarts the wait');
+  t.deepEqual(commandsAt(2 * FULL_STALLED_MS - 1), []);
+  t.like(commandsAt(2 * FULL_STALLED_MS)[0], { kind: 'retarget' });
 });
 
 test('S12: a stopped member is not removed while it has the only persisted copy of a partition', (t) => {
