@@ -3,8 +3,9 @@
  * the extra faults and clients to the scenario, and checks that the cluster recovers.
  */
 
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { FLAPPING_MS } from '../../../src/cluster/electorate.ts';
-import { overloadedLearners } from '../../../src/cluster/placing.ts';
+import { balancedTargets, overloadedLearners } from '../../../src/cluster/placing.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { FaultAction } from '../../../src/testing/cluster/fault-runner.ts';
 import type { CombinedFaultKind } from '../../../src/testing/cluster/faults.ts';
@@ -27,6 +28,8 @@ const RESTARTED_MS = 120_000;
 const REMOVED_MS = 90_000;
 /** The time for a rejected snapshot, which is retried or reassigned after about a minute. */
 const COPIED_MS = 90_000;
+/** A lack of memory that ended this long ago no longer explains a delay. */
+const FITS_MS = 30_000;
 const VERIFIED_MS = 120_000;
 
 export class CombinedRun extends RunPart {
@@ -111,14 +114,21 @@ export class CombinedRun extends RunPart {
   /** True if a full node awaits a partition above its even share, and no zone explains that (H10). */
   get #needsRebalance(): boolean {
     return this.cluster.seats.some(({ node, zone }) => {
-      if (zone !== '' || !node?.clusterMap || !node.context.memory.full) return false;
-      return overloadedLearners(node.clusterMap).includes(node.context.members.self);
+      if (!node?.clusterMap || !node.context.memory.full) return false;
+      const { self } = node.context.members;
+      return overloadedLearners(node.clusterMap).includes(self) && (zone === '' || canShed(node.clusterMap, self));
     });
   }
 
   /** Deletes keys, as the status advises, if a partition still does not fit after the commander could have rebalanced. */
   async #freeMemoryUnless(isDone: () => boolean): Promise<void> {
-    if (!this.#lacksMemory || (await this.world.run(COPIED_MS, isDone)) || this.#needsRebalance) return;
+    if (!this.#lacksMemory) return;
+    let lackedAtMs = this.world.nowMs;
+    const isDoneOrFits = (): boolean => {
+      if (this.#lacksMemory) lackedAtMs = this.world.nowMs;
+      return isDone() || this.world.nowMs - lackedAtMs > FITS_MS;
+    };
+    if ((await this.world.run(COPIED_MS, isDoneOrFits)) || this.#needsRebalance) return;
     await this.#verifyAndDeleteBallast();
     await this.world.run(COPIED_MS, isDone);
   }
@@ -158,4 +168,11 @@ function nothing(): void {
 
 function ifDone(isDone: boolean): (() => void) | null {
   return isDone ? nothing : null;
+}
+
+/** Returns true if the zones allow an even placement in which the member has fewer replicas. */
+function canShed(clusterMap: ClusterMap, slot: number): boolean {
+  const changes = balancedTargets(clusterMap, [], 1);
+  const before = changes.filter(({ partition }) => clusterMap.partitions[partition]?.target.includes(slot));
+  return changes.filter(({ target }) => target.includes(slot)).length < before.length;
 }
