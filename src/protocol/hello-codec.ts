@@ -26,6 +26,7 @@
  * In the table, an empty address is an unused member slot, and 0xffff as `self` or `primary` means no member.
  */
 
+import { haveSameItems } from '../base/arrays.ts';
 import { ByteReader } from '../base/byte-reader.ts';
 import { VERSION_5, VERSION_7 } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
@@ -126,6 +127,15 @@ export interface RoutingTable {
   readonly members: readonly string[];
   /** For each partition, the index of its primary in `members`, or NO_MEMBER if it currently has none. */
   readonly primaries: Uint16Array;
+}
+
+/** Returns true if two routing tables have the same members and primaries. */
+export function haveSameRoutes(one: RoutingTable, other: RoutingTable): boolean {
+  return (
+    one.partitions === other.partitions &&
+    haveSameItems(one.members, other.members) &&
+    one.primaries.every((primary, partition) => primary === other.primaries[partition])
+  );
 }
 
 export interface Welcome {

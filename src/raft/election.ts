@@ -2,7 +2,7 @@
  * The Raft election timer. By default, a follower starts an election after 600 ms without a message from the leader,
  * plus 100 ms and a round trip for each voter with a longer uptime, plus a random 0 to 50 ms. The timer restarts when
  * the process resumes from a pause, because the node could not receive heartbeats during the pause. Timing affects
- * only availability, never safety.
+ * only availability, never safety. After a split vote, a candidate also waits for a random number of round trips.
  */
 
 import type { NodeId } from './messages.ts';

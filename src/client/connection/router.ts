@@ -4,10 +4,11 @@
  * A redirect (MOVD) from a node overrides the table as a hint. The hint may be more or less recent than the table, so
  * it is dropped as soon as a table of the same or a newer version arrives.
  */
+
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import type { Random } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { NO_MEMBER, type RoutingTable } from '../../protocol/hello-codec.ts';
+import { haveSameRoutes, NO_MEMBER, type RoutingTable } from '../../protocol/hello-codec.ts';
 import type { KeyBuffer } from '../input/key-buffer.ts';
 import type { NodeLink } from './node-link.ts';
 
@@ -68,7 +69,7 @@ export class Router {
     const { version } = table;
     if (version !== known.version) return version > known.version || (acceptOlder && version > 0);
     // A cluster whose disks were restored uses some versions again, for other routes.
-    return acceptOlder || this.#hinted || (version > 0 && !routesAlike(table, known));
+    return acceptOlder || this.#hinted || (version > 0 && !haveSameRoutes(table, known));
   }
 
   partitionOf(key: KeyBuffer): number {
@@ -134,11 +135,6 @@ export class Router {
   ownedBy(link: NodeLink, among: readonly number[]): number[] {
     return among.filter((partition) => this.linkOf(partition) === link);
   }
-}
-
-/** Returns true if two routing tables have the same members and primaries. */
-export function routesAlike(one: RoutingTable, other: RoutingTable): boolean {
-  return one.members.join() === other.members.join() && one.primaries.join() === other.primaries.join();
 }
 
 /**

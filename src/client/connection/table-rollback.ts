@@ -6,9 +6,9 @@
  * node had reported a newer one before, and no connected node has reported the client's version for several seconds.
  */
 import type { TimerHandle, Timers } from '../../base/ports.ts';
-import type { RoutingTable } from '../../protocol/hello-codec.ts';
+import { haveSameRoutes, type RoutingTable } from '../../protocol/hello-codec.ts';
 import type { NodeLink } from './node-link.ts';
-import { type Router, routesAlike } from './router.ts';
+import type { Router } from './router.ts';
 
 export const ROLLBACK_AFTER_MS = 5000;
 
@@ -57,7 +57,7 @@ export class TableRollback {
     if (newest === undefined || newest.version === 0) return;
     if (!connected.some(({ latest, highestVersion }) => latest.version < highestVersion)) return;
     if (newest.version >= this.#router.version) {
-      if (connected.every(({ latest }) => routesAlike(latest, newest))) return;
+      if (connected.every(({ latest }) => haveSameRoutes(latest, newest))) return;
       // The nodes that reported the client's current routing table may be down, and an idle connection would not reveal
       // that.
       for (const link of this.#links) if (link.up) this.#events.probe(link);

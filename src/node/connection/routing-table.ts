@@ -1,5 +1,4 @@
 /** Builds the routing table, from which clients learn the primary of each partition. */
-import { haveSameItems } from '../../base/arrays.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { routingOf } from '../../cluster/electorate.ts';
 import type { RoutingTable } from '../../protocol/hello-codec.ts';
@@ -20,14 +19,4 @@ export function tableOf(
   }
   const { version, addresses, primaries } = routingOf(clusterMap);
   return { version, partitions: primaries.length, self, members: addresses, primaries };
-}
-
-/** Returns whether two routing tables are equal apart from their version. */
-export function haveSameRoutes(one: RoutingTable, other: RoutingTable): boolean {
-  return (
-    one.self === other.self &&
-    one.partitions === other.partitions &&
-    haveSameItems(one.members, other.members) &&
-    one.primaries.every((primary, partition) => primary === other.primaries[partition])
-  );
 }

@@ -47,8 +47,8 @@ export class ClusterMember {
   readonly #joinRequests: JoinRequests;
   readonly #queue: CommandQueue = new CommandQueue();
   /**
-   * The commands that arrived after a pause of this leader, before a majority had confirmed it. Their retries would be
-   * dropped too, because messages and timers pile up during every pause.
+   * The commands that wait until a majority has confirmed this leader after a pause. They must not be dropped, because
+   * a leader that pauses regularly receives each retry right after a pause too.
    */
   readonly #unconfirmed: Command[] = [];
   readonly #notices: RemovalNotices;

@@ -6,10 +6,9 @@
  * If the cluster map changes without affecting routing, the table is pushed only to clients whose requests were
  * rejected, because a retry may now succeed.
  */
-import { encodeTable, type RoutingTable } from '../../protocol/hello-codec.ts';
+import { encodeTable, haveSameRoutes, type RoutingTable } from '../../protocol/hello-codec.ts';
 import { TABL } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
-import { haveSameRoutes } from '../connection/routing-table.ts';
 import type { NodeContext } from '../context.ts';
 
 /** The number of clients that receive the routing table in one batch. A batch takes 1–2 ms, mostly in system calls. */
@@ -44,7 +43,7 @@ export class TablePushes {
   endOfTurn(): void {
     const table = this.#context.table;
     if (table === this.#table) return;
-    const hasNewRoutes = !haveSameRoutes(table, this.#table);
+    const hasNewRoutes = table.self !== this.#table.self || !haveSameRoutes(table, this.#table);
     this.#table = table;
     for (const connection of this.#connections) {
       if (connection.routes && (hasNewRoutes || connection.turnedAway)) this.#add(connection);

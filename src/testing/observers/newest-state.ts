@@ -44,14 +44,15 @@ function furthestOf(
 
 /** Returns the newest cluster map that a running node has applied, or null if no node has one. */
 export function newestMapOf({ seats }: SimCluster): ClusterMap | null {
-  return (
-    seats.flatMap(({ node }) => node?.clusterMap ?? []).sort((one, other) => other.version - one.version)[0] ?? null
-  );
+  return newestOf(seats.flatMap(({ node }) => node?.clusterMap ?? []));
 }
 
 /** Like `newestMapOf`, but includes the nodes that have ended and have not started again. */
 export function committedMapOf({ seats }: SimCluster): ClusterMap | null {
-  const maps = seats.flatMap(({ node, lastMap }) => (node === null ? lastMap : node.clusterMap) ?? []);
+  return newestOf(seats.flatMap(({ node, lastMap }) => (node === null ? lastMap : node.clusterMap) ?? []));
+}
+
+function newestOf(maps: ClusterMap[]): ClusterMap | null {
   return maps.sort((one, other) => other.version - one.version)[0] ?? null;
 }
 

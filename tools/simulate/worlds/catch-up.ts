@@ -13,7 +13,7 @@ import { LoadPhase, textOf, WIDE_LINK } from './load-phase.ts';
 const RULE = 'H7: catch-up';
 const SMALL_BYTES = 100;
 const VALUE_BYTES = [
-  ...times(6, INLINE_VALUE_BYTES_MAX + 1),
+  ...times(6, [INLINE_VALUE_BYTES_MAX + 1]),
   SMALL_BYTES,
   BLOCK_BYTES_MAX + 1,
   INLINE_VALUE_BYTES_MAX,

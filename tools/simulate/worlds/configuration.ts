@@ -24,16 +24,21 @@ const POLL_MS = 500;
 
 /** Completes `options` with the kind of run, its workload and its store. */
 export function drawRun(draws: Draws, options: RunOptions): RunOptions {
-  const kind = draws.pick('run', [...times(5, 'faults'), ...times(4, 'combined'), ...times(2, 'lasting'), 'drill']);
+  const kind = draws.pick('run', [
+    ...times(5, ['faults']),
+    ...times(4, ['combined']),
+    ...times(2, ['lasting']),
+    'drill',
+  ]);
   const drill = kind === 'drill' ? draws.pick('drill', ['replace', 'zones', 'upgrade', 'outage']) : null;
   const storeKind = drill === 'upgrade' ? 'none' : draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
-  const load = kind === 'faults' ? draws.pick('load', [...times(9, 'all'), 'popular', 'popular', 'locks']) : 'all';
+  const load = kind === 'faults' ? draws.pick('load', [...times(9, ['all']), 'popular', 'popular', 'locks']) : 'all';
   return {
     seconds: options.seconds ?? draws.pick('seconds', [3, 10, 10, 20, 20, 40]),
     load,
     store: storeKind === 'none' ? null : { kind: storeKind, mode: draws.pick('store-mode', ['behind', 'through']) },
     coordination: load === 'all' && draws.pick('coordination', [false, false, false, true]),
-    viaBalancer: drill === null && draws.pick('routing', [...times(7, 'direct'), 'balancer']) === 'balancer',
+    viaBalancer: drill === null && draws.pick('routing', [...times(7, ['direct']), 'balancer']) === 'balancer',
     hasLastingFaults: kind === 'lasting',
     ...(kind === 'combined' && { ingredients: drawIngredients(draws) }),
     ...(drill !== null && { drill }),
@@ -53,23 +58,23 @@ function drawIngredients(draws: Draws): readonly Ingredient[] {
 export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSettings): ClusterSettings {
   const { clusterMap, network, store, viaBalancer } = chosen;
   const layout = options.nodes === undefined ? drawLayout(draws) : { nodes: options.nodes };
-  const replicas = draws.pick('replicas', [1, 2, 2, ...times(6, 3), 4, 5, 7]);
-  const drawnMin = draws.pick('min', [...times(4, 'auto'), 1, 2, 3]);
+  const replicas = draws.pick('replicas', [1, 2, 2, ...times(6, [3]), 4, 5, 7]);
+  const drawnMin = draws.pick('min', [...times(4, ['auto']), 1, 2, 3]);
   const min = drawnMin === 'auto' ? null : Math.min(drawnMin, replicas);
   // Version 5 added relays, and the guarantees across restarts that the checks of stores and combined runs rely on.
   const oldest = store || viaBalancer || options.ingredients ? VERSION_5 : PROTOCOL_VERSION_OLDEST;
   const older = Array.from({ length: PROTOCOL_VERSION - oldest }, (_, at) => oldest + at);
-  const version = draws.pick('version', [...older, ...times(older.length + 2, PROTOCOL_VERSION)]);
+  const version = draws.pick('version', [...older, ...times(older.length + 2, [PROTOCOL_VERSION])]);
   const isUpgraded = version < PROTOCOL_VERSION && draws.pick('upgrade', ['rolling', 'rolling', 'none']) === 'rolling';
   const mayDiscover = layout.nodes > 1 && version >= VERSION_5;
-  const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, 'peers'), 'majority', 'all']) : 'peers';
+  const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, ['peers']), 'majority', 'all']) : 'peers';
   const isCareful = mayDiscover && !options.ingredients && draws.pick('operator', [false, false, true]);
   // A relayed request crosses two links, which together must stay within the supported round trip.
   const delayMs = Math.min(drawRoundTripMs(draws), ROUND_TRIP_MS_MAX / (viaBalancer ? 2 : 1)) / 3; // See `SimCluster.roundTripMs`.
   return {
     ...chosen,
     ...layout,
-    partitions: draws.pick('partitions', [...times(5, 1), ...times(4, 2), ...times(4, 4), 8, 8, 32]),
+    partitions: draws.pick('partitions', [...times(5, [1]), ...times(4, [2]), ...times(4, [4]), 8, 8, 32]),
     replicas,
     isUpgraded,
     upgradedFrom: version,
@@ -120,11 +125,11 @@ export function fitLoad(draws: Draws, load: LoadSettings): LoadSettings {
 
 function drawRoundTripMs(draws: Draws): number {
   return draws.pick('round-trip', [
-    ...times(4, 0.2),
-    ...times(3, 1),
+    ...times(4, [0.2]),
+    ...times(3, [1]),
     4,
     4,
-    ...times(4, 10),
+    ...times(4, [10]),
     40,
     40,
     200,

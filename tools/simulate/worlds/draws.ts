@@ -41,6 +41,6 @@ export class Draws {
 }
 
 /** Lists each value `count` times, which makes `Draws.pick` choose it that many times as often. */
-export function times<const Value>(count: number, ...values: readonly Value[]): Value[] {
+export function times<const Value>(count: number, values: readonly Value[]): Value[] {
   return values.flatMap((value) => Array<Value>(count).fill(value));
 }

@@ -35,7 +35,7 @@ const LAYOUTS: Readonly<Record<string, Layout>> = {
 const DOMAINS_FOR_FAILOVER = 3;
 
 export function drawLayout(draws: Draws): Pick<ClusterSettings, 'nodes' | 'zones' | 'witness'> {
-  const names = Object.entries(LAYOUTS).flatMap(([name, { weight }]) => times(weight, name));
+  const names = Object.entries(LAYOUTS).flatMap(([name, { weight }]) => times(weight, [name]));
   const { data, witness = '' } = LAYOUTS[draws.pick('layout', names)] as Layout;
   // The node with the first address usually becomes the first commander.
   const isFirst = witness !== '' && draws.pick('witness', ['first', 'last']) === 'first';

@@ -42,13 +42,12 @@ const MEDIUM_BYTES = around(
 /** The values of each dimension. Expensive ones are rare. */
 const SIZES = {
   'value-bytes': [
-    ...times(
-      8,
+    ...times(8, [
       0,
       ...around(COPY_WORDS_BYTES_MAX, SHORT_TEXT_MAX, GROUP_BYTES),
       ...MEDIUM_BYTES,
       ...around(limits.SCAN_PAGE_BYTES_MAX, QUEUE_PAUSE_BYTES),
-    ),
+    ]),
     ...around(limits.CLIENT_FRAME_LENGTH_MAX, IN_FLIGHT_BYTES_MAX),
     limits.VALUE_BYTES_MAX,
     limits.VALUE_BYTES_MAX + 1,
@@ -63,25 +62,25 @@ const SIZES = {
     limits.KEY_BYTES_MAX,
   ),
   'transaction-writes': [
-    ...times(6, 1, 2, ...around(atomic.ATOMIC_OPERATIONS_MAX)),
+    ...times(6, [1, 2, ...around(atomic.ATOMIC_OPERATIONS_MAX)]),
     ...around(CHANGED_KEYS_PART_MAX, atomic.ATOMIC_LIMITS.operations),
   ],
   'transaction-bytes': [
-    ...times(2, 0, ...around(limits.LOGGED_REPLY_BYTES_MAX, atomic.ATOMIC_VALUE_BYTES_MAX)),
+    ...times(2, [0, ...around(limits.LOGGED_REPLY_BYTES_MAX, atomic.ATOMIC_VALUE_BYTES_MAX)]),
     ...around(atomic.ATOMIC_BYTES_MAX, atomic.ATOMIC_LIMITS.bytes),
   ],
   'batch-operations': [
-    ...times(6, ...around(GROUP_ENTRIES, NODE_ENTRIES_MAX)),
+    ...times(6, around(GROUP_ENTRIES, NODE_ENTRIES_MAX)),
     ...around(limits.BATCH_FRAMES_MAX, EXPIRIES_IN_FLIGHT_MAX),
   ],
-  'pipelined-writes': [
-    ...times(8, ...around(GROUP_ENTRIES, CONGESTED_ENTRIES)),
-    ...around(limits.UNANSWERED_WRITES_MAX),
-  ],
-  'lock-waiters': [...times(4, 2, ...around(LIST_PART_MAX, UNCOUNTED_MAX)), ...around(CONGESTED_ENTRIES)],
-  'held-locks': [...times(6, ...around(SINGLE_ENTRY_LOCKS_MAX)), ...around(CONGESTED_ENTRIES)],
+  'pipelined-writes': [...times(8, around(GROUP_ENTRIES, CONGESTED_ENTRIES)), ...around(limits.UNANSWERED_WRITES_MAX)],
+  'lock-waiters': [...times(4, [2, ...around(LIST_PART_MAX, UNCOUNTED_MAX)]), ...around(CONGESTED_ENTRIES)],
+  'held-locks': [...times(6, around(SINGLE_ENTRY_LOCKS_MAX)), ...around(CONGESTED_ENTRIES)],
   'watch-backlog-bytes': [
-    ...times(4, ...[CHUNK_BYTES_MAX, POLL_REPLY_BYTES].flatMap((bytes) => [bytes / 2, 2 * bytes])),
+    ...times(
+      4,
+      [CHUNK_BYTES_MAX, POLL_REPLY_BYTES].flatMap((bytes) => [bytes / 2, 2 * bytes]),
+    ),
     2 * BATCH_BYTES_MAX,
   ],
 } as const;
