@@ -167,6 +167,25 @@ scenario(
 );
 
 scenario(
+  'S16: after a switch to write-through, the floor covers an earlier write that only one store has',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stored();
+    const { primary, backups } = c;
+    const mendPrimary = c.suffer('full', [primary]);
+    c.suffer('full', backups);
+    const revision = await c.client.put('a', '2');
+    await c.roll(LOCAL_THROUGH);
+    t.is(c.map.store?.mode, 'through');
+    mendPrimary();
+    await c.sleep(2 * FLOOR_MS);
+    const { epoch = 0, operation = 0 } = c.map.store?.partitions[0]?.floor ?? {};
+    t.true((BigInt(epoch) << 32n) + BigInt(operation) >= revision);
+  },
+);
+
+scenario(
   'S16: a partition is not loaded from an outdated replica while the up-to-date stores are unavailable',
   { store: LOCAL_THROUGH },
   async (t, c) => {
