@@ -86,8 +86,11 @@ export class Healing {
     const hasHungDisk = absentees.length > 0 && clusterMap.members.some((member) => member?.aside?.reason === 'disk');
     const mayReassign = leavers.length > 0 || absentees.some(isUrgent) || hasHungDisk;
     const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees) : [];
-    if (vacancies.length > 0) return new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
-    return absentees.length === 0 ? this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full) : [];
+    const commands = vacancies.length > 0 ? new Assignment(clusterMap, unixMs, withoutStore).give(vacancies) : [];
+    if (commands.length > 0 || absentees.length > 0) return commands;
+    // The remaining replicas wait for the running copies, which only a lack of memory can block.
+    if (vacancies.length > 0 && full.length === 0) return [];
+    return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full);
   }
 }
 

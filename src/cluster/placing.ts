@@ -71,8 +71,8 @@ export class StalledCopies {
   #overloaded: { readonly clusterMap: ClusterMap; readonly slots: readonly number[] } | null = null;
 
   /**
-   * Returns the commands that rebalance the partitions if a copy has stalled. Call it regularly while no replica needs
-   * to be reassigned.
+   * Returns the commands that rebalance the partitions if a copy has stalled. Call it regularly while no replica can
+   * be reassigned.
    * @param full the slots of the members that have reached their memory limit
    */
   commands(

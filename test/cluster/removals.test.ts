@@ -102,6 +102,23 @@ test('H10: when moving replicas off a departing member stalls and the receiving 
   t.deepEqual(healing.commands(balanced, 4 * STALLED_MS, NOW_MS), [], 'an even assignment is left alone');
 });
 
+test('H10: a removal is rebalanced if copies to a full member block the remaining partitions', (t) => {
+  const start = after(mapOf(6, { partitions: 16 }), drain(2, 5));
+  const partitions = start.partitions.map((entry, index) => {
+    const isr = index < 8 ? [1, 4, 0] : [3, 5, 2];
+    return { ...entry, target: index < 8 || index === 15 ? isr : [3, 5, 0], primary: isr[0] as number, isr };
+  });
+  const clusterMap = { ...start, partitions };
+  const replicasAfterStall = (full: readonly number[]): number => {
+    const healing = new Healing();
+    t.deepEqual(healing.commands(clusterMap, 0, NOW_MS, [], full), []);
+    const changed = after(clusterMap, ...healing.commands(clusterMap, STALLED_MS, NOW_MS, [], full));
+    return changed.partitions.filter(({ target }) => target.includes(0)).length;
+  };
+  t.is(replicasAfterStall([]), 15);
+  t.true(replicasAfterStall([0]) <= 10);
+});
+
 test('H10: a copy to a member with more than its share is reassigned after a minute, but only if that member is full', (t) => {
   const start = mapOf(5, { partitions: 4, replicas: 2 });
   const targets = ['01', '31', '43', '14'].map((slots) => Array.from(slots, Number));
