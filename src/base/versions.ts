@@ -36,5 +36,7 @@ export const VERSION_6 = 6;
 export const VERSION_7 = 7;
 /** A primary that is set aside stays in each in-sync set that would otherwise lack a second replica or zone (H29). */
 export const SECOND_REPLICA_VERSION = 8;
+/** An upgrade from a version that ignored zones gives each partition a second zone (H15). */
+export const ZONED_UPGRADE_VERSION = 8;
 /** A cancellation can undo a grant without recording an outcome, as a very old lock request requires (L5). */
 export const UNRECORDED_CANCEL_VERSION = 8;

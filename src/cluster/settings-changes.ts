@@ -2,12 +2,13 @@
  * Applies the commands that change cluster-wide settings: the cluster version and the options that an operator can set.
  */
 
-import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, ZONED_UPGRADE_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, DEFAULT_PRIMARIES, type MapMember, type MapSettings } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type { SettingsCommand, UpgradeCommand } from './commands.ts';
 import { dataMembers, wantedMin } from './electorate.ts';
 import { canBeLeftOut } from './upgrade.ts';
+import { addsSecondZone } from './zones.ts';
 
 /**
  * Raises the cluster version. The command must list the current incarnation of every member that it does not explicitly
@@ -37,13 +38,23 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
     draft.changePartitions((partition) => ({ ...partition, min }));
   }
   if (settings.clusterVersion < HEALING_VERSION && clusterVersion >= HEALING_VERSION) {
-    // An upgrade must not copy data, so the placement changes only if every member already hosts every partition.
+    // An upgrade copies data only to give a partition a second zone. Otherwise, the placement changes only if every
+    // member already hosts every partition.
     const keepAll = dataMembers(clusterMap).length <= settings.replicas;
     const primaries = keepAll ? DEFAULT_PRIMARIES : settings.primaries;
     draft.settings = { ...draft.settings, primaries };
-    if (keepAll) draft.unplacedSince = draft.version;
+    if (keepAll || (clusterVersion >= ZONED_UPGRADE_VERSION && lacksSecondZone(clusterMap)))
+      draft.unplacedSince = draft.version;
   }
   return { clusterMap: draft.finish(), refused: null };
+}
+
+/** Returns true if a partition has all of its replicas in one zone, although another zone could hold one of them. */
+function lacksSecondZone(clusterMap: ClusterMap): boolean {
+  const members = dataMembers(clusterMap);
+  return clusterMap.partitions.some(
+    ({ target }) => target.length > 1 && members.some(({ slot }) => addsSecondZone(clusterMap, target, slot)),
+  );
 }
 
 export function changeSettings(

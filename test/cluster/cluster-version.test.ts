@@ -227,3 +227,21 @@ test('H18: from protocol version 3 on, when a replica is reassigned to a node th
   t.deepEqual(inSyncAt(SETTINGS_VERSION), [0, 1]);
   t.deepEqual(inSyncAt(HEALING_VERSION), [0, 1, 2]);
 });
+
+test('H15: an upgrade from a version that ignored zones moves a replica only if its partition has a single zone', (t) => {
+  const targetAfter = (zones: readonly string[], protocolVersion: number): readonly number[] => {
+    const members = zones.map((zone, index) => ({ ...founderOf(index + 1), zone, protocolVersion: 1 }));
+    const before = mapWith(4, { target: [0, 1] }, { clusterVersion: 1, members, replicas: 2 });
+    return partitionOf(placed(upgraded(before, { ...usual, protocolVersion }))).target;
+  };
+  const zones = ['a', 'a', 'b', 'b'];
+  t.deepEqual(
+    targetAfter(zones, PROTOCOL_VERSION)
+      .map((slot) => zones[slot])
+      .sort(),
+    ['a', 'b'],
+  );
+  t.deepEqual(targetAfter(['a', 'b', 'a', 'b'], PROTOCOL_VERSION), [0, 1]);
+  t.deepEqual(targetAfter(['', '', '', ''], PROTOCOL_VERSION), [0, 1]);
+  t.deepEqual(targetAfter(zones, VERSION_7), [0, 1], 'released nodes must compute the same map');
+});
