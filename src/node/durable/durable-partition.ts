@@ -131,6 +131,15 @@ export class DurablePartition {
     };
   }
 
+  /**
+   * Returns the Unix time of `markTimes`, or 0 if that time is only an estimate. A snapshot from a primary that does not
+   * serve yet can lack writes that were acknowledged before the snapshot's time.
+   */
+  confirmedUnixMs(): number {
+    const { unixMs } = this.markTimes();
+    return this.#upToDateAtMs === null ? 0 : unixMs;
+  }
+
   /** The rows that the database rejected. Their keys exist only in memory (S13). */
   get refused(): readonly RejectedRow[] {
     return this.#refused;

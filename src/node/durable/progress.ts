@@ -62,7 +62,7 @@ export class Progress {
         operation,
         position: one.notes.lastChange,
         logMs: one.logTimeMs(),
-        unixMs: one.markTimes().unixMs,
+        unixMs: one.confirmedUnixMs(),
       });
     }
     this.#file?.write(this.#encode());

@@ -265,7 +265,8 @@ export class StoreSession {
       this.damaged.add(partition);
       this.#lost.add(partition);
     }
-    this.#inDoubt.clear();
+    // Only a claim waits for a commit that is still running, so the other copies may yet change.
+    for (const { partition } of claims) this.#inDoubt.delete(partition);
   }
 
   /**
@@ -304,6 +305,7 @@ export class StoreSession {
     if (result.leftOut.length < batch.parts.length) this.onWritten();
     for (const { partition, to, isWhole } of batch.parts) {
       if (result.leftOut.includes(partition)) continue;
+      this.#inDoubt.delete(partition);
       let refused = to.refused;
       for (const row of result.refused) if (row.partition === partition) refused += 1;
       const before = this.copies.get(partition);

@@ -69,3 +69,12 @@ test('R24: a large put that is rejected and retried violates no invariant (regre
   const { breach } = await runScenario({ seed: 64, seconds: 6, faults: [] });
   t.is(breach, null);
 });
+
+for (const [seed, title] of [
+  [100_012_512, 'S8: a commit that ends after its primary has changed is not reported as an outside change'],
+  [100_013_905, 'S21: a new replica of a partition that is not serving does not raise completeUntil'],
+] as const) {
+  test(`${title} (regression, seed ${seed})`, async (t) => {
+    t.is((await runScenario({ seed, drawsRun: true })).breach, null);
+  });
+}
