@@ -92,6 +92,13 @@ class CatchUpPhase extends LoadPhase {
     this.#writes.push(write.catch((error: unknown) => this.onError(`a write of ${bytes} bytes`, error)));
   }
 
+  /** Returns the replicas that must catch up. A partition with all its replicas need not move to a full node (H6). */
+  #awaited({ target, isr }: MapPartition): readonly number[] {
+    if (isr.length < this.map.settings.replicas) return target;
+    const full = this.cluster.seats.filter(({ node }) => node?.dataPlane.catchUp.receiver.partitionsWithoutMemory);
+    return target.filter((slot) => isr.includes(slot) || !full.some((seat) => this.slotOf(seat) === slot));
+  }
+
   /** Checks every assigned replica, because one that is set aside follows from outside the in-sync set (H29). */
   async #mustRejoin(): Promise<void> {
     const entry = (): MapPartition => this.map.partitions[this.partition] as MapPartition;
@@ -102,14 +109,16 @@ class CatchUpPhase extends LoadPhase {
       const { primary } = this.primary ?? {};
       if (primary === undefined) return `partition ${this.partition} has no primary`;
       const matchOf = (slot: number): number => primary.follower(slot)?.match ?? 0;
-      const late = entry().target.find((slot) => slot !== entry().primary && matchOf(slot) < earlierCommit);
+      const late = this.#awaited(entry()).find((slot) => slot !== entry().primary && matchOf(slot) < earlierCommit);
       earlierCommit = primary.commit;
       return late === undefined ? null : `${nameOf(late)} lacks ${primary.commit - matchOf(late)} committed entries`;
     };
     await this.runUntil(RULE, this.#msOf(CAUGHT_UP), lag, this.#msOf(LAG));
     await this.runUntil(RULE, REJOINED_MS, () => {
-      const { target, isr } = entry();
-      const missing = target.find((slot) => !isr.includes(slot) && this.map.members[slot]?.aside === undefined);
+      const { isr } = entry();
+      const missing = this.#awaited(entry()).find(
+        (slot) => !isr.includes(slot) && this.map.members[slot]?.aside === undefined,
+      );
       return missing === undefined ? null : `${nameOf(missing)} has not rejoined the in-sync set`;
     });
   }

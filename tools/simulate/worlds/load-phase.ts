@@ -1,5 +1,6 @@
 /** What the phases that put a load of drawn sizes on a healed cluster have in common. */
-import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import type { ClusterMap, MapPartition } from '../../../src/cluster/cluster-map.ts';
+import { minOf } from '../../../src/cluster/electorate.ts';
 import { hasReason, KeyvalError } from '../../../src/errors.ts';
 import { STALL_MS } from '../../../src/node/durable/settling.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
@@ -33,6 +34,8 @@ export abstract class LoadPhase extends RunPart {
   protected readonly partition: number;
   readonly #rule: string;
   readonly #sides: SideClient[] = [];
+  /** When a node returns without which the partition has fewer than `min` stores. */
+  #storeReturnsAtMs: number = Number.NEGATIVE_INFINITY;
 
   /** @param rule The name of the invariant that a failure reports. */
   constructor(load: Workload, draws: Draws, rule: string) {
@@ -90,10 +93,16 @@ export abstract class LoadPhase extends RunPart {
     const slot = this.slotOf(seat);
     const isKilled = how === 'restart' && this.map.partitions.every(({ isr }) => isr.some((other) => other !== slot));
     this.world.trace.line('fault', `${this.#rule}: ${seat.host} is absent for ${ABSENCE_MS} ms`);
+    const entry = this.map.partitions[this.partition] as MapPartition;
+    if (this.map.store?.kind === 'local' && entry.isr.length <= minOf(this.map, entry))
+      this.#storeReturnsAtMs = this.world.nowMs + ABSENCE_MS;
     if (isKilled) this.cluster.crashNode(seat, false);
     else seat.process?.pause();
     await this.world.run(ABSENCE_MS);
-    if (isKilled) this.cluster.startNode(seat);
+    // If the cluster was upgraded without the node, the operator has to upgrade it too (H19).
+    const isOutdated = (this.map.members[slot]?.protocolVersion ?? 0) < this.map.settings.clusterVersion;
+    if (isOutdated && !isKilled) this.cluster.crashNode(seat, false);
+    if (isOutdated || isKilled) this.cluster.startNode(seat);
     else seat.process?.resume();
   }
 
@@ -105,7 +114,8 @@ export abstract class LoadPhase extends RunPart {
     const isFull = last instanceof KeyvalError && last.code === 'KV_OUT_OF_MEMORY';
     // A shared store stalls until the open transaction of a failed primary has timed out (S7, S12).
     const hasWaited = this.cluster.seats.some(({ store }) => this.world.nowMs - store.waitedAtMs < STALL_MS);
-    const isStalled = hasWaited && [error, last].some((one) => hasReason(one, 'store-stall'));
+    const lackedStore = this.world.nowMs - this.#storeReturnsAtMs < STALL_MS;
+    const isStalled = (hasWaited || lackedStore) && [error, last].some((one) => hasReason(one, 'store-stall'));
     if (isStalled || (isFull && this.cluster.settings.memoryBytesMax > 0)) this.counters.error(code);
     else this.world.fail(this.#rule, `${what}: ${code} ${String(error)}`);
   }
