@@ -21,7 +21,6 @@ import {
 } from '../input/lock-options.ts';
 import type { DeleteOptions, PutOptions, ReadOptions } from '../input/request-options.ts';
 import type { Renewal } from '../renewal/renewal.ts';
-import { OUTAGE_MS } from '../requests/availability.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
@@ -233,13 +232,12 @@ export class Locks<V> implements LockHost<V> {
    * Renews the session, and then starts tracking a lock whose lease had nearly or entirely expired at its grant. A
    * session outlives an outage of its partition, and the first grant afterwards can overtake the first renewal.
    * @throws KeyvalError KV_LOCK_LOST if the lock or its session has ended, or the lease stays expired;
-   *   KV_ABORTED; KV_CLOSED.
+   *   KV_UNREACHABLE if the call fails fast; KV_ABORTED; KV_CLOSED.
    */
   async #registerAfterRenewal(held: HeldLock, settings: LockSettings): Promise<void> {
     const { session, ports, availability } = this.#dispatcher;
     const { signal, timeoutMs, failFast = this.#dispatcher.failsFast } = settings;
-    const outageMs = failFast ? OUTAGE_MS + availability.allowanceMs : Number.POSITIVE_INFINITY;
-    const untilMs = this.#now() + Math.min(session.leaseMs, timeoutMs, outageMs);
+    const untilMs = this.#now() + Math.min(session.leaseMs, timeoutMs);
     session.verify(held.partition);
     let suspicions = this.#breakSuspicions;
     try {
@@ -256,6 +254,8 @@ export class Locks<V> implements LockHost<V> {
         if (signal?.aborted) throw abortedWaitError(signal);
         isLastCheck = this.#now() >= untilMs;
         if (this.#register(held, settings, isLastCheck ? 0 : GRANT_LEASE_SHARE * session.leaseMs)) return;
+        if (failFast && availability.isBlocked({ partition: held.partition, link: null, isStale: false }))
+          throw unrenewedGrantError(held);
       }
       throw lateGrantError(held, session.leaseMs);
     } catch (error) {
@@ -641,6 +641,11 @@ export class Locks<V> implements LockHost<V> {
 function lateGrantError({ name }: HeldLock, leaseMs: number): KeyvalError {
   const text = `the lock on ${name} was granted after its lease of ${leaseMs} ms had expired; if the round trip to its node is slow, increase leaseMs`;
   return new KeyvalError('KV_LOCK_LOST', text);
+}
+
+function unrenewedGrantError({ name, partition }: HeldLock): KeyvalError {
+  const text = `the lock on ${name} was granted, but partition ${partition} became unavailable before its lease was renewed; try again later`;
+  return new KeyvalError('KV_UNREACHABLE', text);
 }
 
 function firstLimitOf({ limits }: HeldLock): { readonly ms: number; readonly atMs: number } {

@@ -72,7 +72,7 @@ test('a late grant with failFast waits for a renewal only as long as a failover 
   const request = node.asked().find(({ opcode }) => opcode === 'LCKK') as Asked;
   await node.say(op.LKDK, request.messageId, number(8, ATTACHMENT + 5n), NOTHING_THERE);
   await pass(OUTAGE_MS + 10);
-  t.is(await Promise.race([call, 'pending']), 'KV_LOCK_LOST');
+  t.is(await Promise.race([call, 'pending']), 'KV_UNREACHABLE');
 });
 
 test('a late grant is released if the call is aborted before the renewal', async (t) => {
