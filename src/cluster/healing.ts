@@ -88,9 +88,7 @@ export class Healing {
     const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees) : [];
     const commands = vacancies.length > 0 ? new Assignment(clusterMap, unixMs, withoutStore).give(vacancies) : [];
     if (commands.length > 0 || absentees.length > 0) return commands;
-    // The remaining replicas wait for the running copies, which only a lack of memory can block.
-    if (vacancies.length > 0 && full.length === 0) return [];
-    return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full);
+    return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full, vacancies.length > 0);
   }
 }
 

@@ -74,21 +74,24 @@ export class StalledCopies {
    * Returns the commands that rebalance the partitions if a copy has stalled. Call it regularly while no replica can
    * be reassigned.
    * @param full the slots of the members that have reached their memory limit
+   * @param hasVacancies true if further replicas wait for the running copies, which may just be slow
    */
   commands(
     clusterMap: ClusterMap,
     nowMs: number,
     withoutStore: readonly number[],
     full: readonly number[],
+    hasVacancies: boolean,
   ): RetargetCommand[] {
     if (!haveSameReplicas(clusterMap.partitions, this.#partitions)) this.#changedAtMs = nowMs;
     this.#partitions = clusterMap.partitions;
     const isRemoving = clusterMap.members.some((member) => member?.drainTo != null);
     if (nowMs - this.#changedAtMs < (isRemoving ? STALLED_MS : FULL_STALLED_MS)) return [];
-    if (!isRemoving && full.length === 0) return [];
+    const isFinishingRemoval = isRemoving && !hasVacancies;
+    if (!isFinishingRemoval && full.length === 0) return [];
     if (this.#overloaded?.clusterMap !== clusterMap)
       this.#overloaded = { clusterMap, slots: overloadedLearners(clusterMap) };
-    if (!this.#overloaded.slots.some((slot) => isRemoving || full.includes(slot))) return [];
+    if (!this.#overloaded.slots.some((slot) => isFinishingRemoval || full.includes(slot))) return [];
     this.#changedAtMs = nowMs;
     return balancedTargets(clusterMap, withoutStore, ROUNDING).map((change) => ({ kind: 'retarget', ...change }));
   }

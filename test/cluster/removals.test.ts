@@ -116,6 +116,7 @@ test('H10: a removal is rebalanced if copies to a full member block the remainin
     return changed.partitions.filter(({ target }) => target.includes(0)).length;
   };
   t.is(replicasAfterStall([]), 15);
+  t.is(replicasAfterStall([2]), 15, 'the departing member may be full');
   t.true(replicasAfterStall([0]) <= 10);
 });
 
