@@ -143,7 +143,7 @@ scenario(
     await fill(c, 0.85);
     c.sim.removeSeat(c.backups[0]);
     const lacking = (): Seat | undefined =>
-      c.seats.find(({ node }) => node?.dataPlane.catchUp.receiver.partitionsWithoutMemory);
+      c.seats.find(({ node }) => node?.dataPlane.catchUp.receiver.partitionsWithoutMemory.size);
     await c.until(() => lacking() !== undefined);
     await c.sleep(120_000);
     const node = nodeOf(lacking() as Seat);
@@ -155,7 +155,7 @@ scenario(
       attempts.add(`${node.dataPlane.catchUp.receiver.lastSliceMs}`);
     }
     t.true(
-      attempts.size <= 2 * node.dataPlane.catchUp.receiver.partitionsWithoutMemory + 1,
+      attempts.size <= 2 * node.dataPlane.catchUp.receiver.partitionsWithoutMemory.size + 1,
       `${attempts.size} attempts`,
     );
     t.true(c.seats.every((seat) => usageOf(seat) < 0.96));
@@ -290,7 +290,7 @@ scenario('H6: a new node whose memory limit is too low for its share does not st
     await c.sleep(1);
   }
   await c.sleep(30_000);
-  t.true(nodeOf(added).dataPlane.catchUp.receiver.partitionsWithoutMemory > 0);
+  t.true(nodeOf(added).dataPlane.catchUp.receiver.partitionsWithoutMemory.size > 0);
   for (let key = 0; key < 20; key += 1) t.true(await isAccepted(c.client.put(`small ${key}`, 'x')));
 });
 
@@ -311,7 +311,7 @@ for (const nodes of [1, 2, 3])
       for (const event of ['join', 'restart']) {
         c.kill([added]);
         c.boot([added]);
-        await c.until(() => (added.node?.dataPlane.catchUp.receiver.partitionsWithoutMemory ?? 0) > 0);
+        await c.until(() => (added.node?.dataPlane.catchUp.receiver.partitionsWithoutMemory.size ?? 0) > 0);
         await c.sleep(20_000);
         for (let key = 0; key < 20; key += 1) t.true(await isAccepted(c.client.put(`small ${key}`, 'x')), event);
       }

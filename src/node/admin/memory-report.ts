@@ -74,7 +74,7 @@ export class MemoryReport {
   /** Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. */
   copyObstacles(): string[] {
     const reasons: string[] = [];
-    const count = this.#receiver.partitionsWithoutMemory;
+    const count = this.#receiver.partitionsWithoutMemory.size;
     if (count > 0)
       reasons.push(
         `${counted(count, 'partition does', 'partitions do')} not fit into this node's memory; raise --max-memory, add a node or delete keys`,

@@ -84,7 +84,7 @@ function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes:
     eviction: context.clusterMap?.settings.eviction ?? 'none',
     evictedKeys: dataPlane.evictor.evictedKeys,
     ...(context.memory.pinnedBytes !== null && { unevictableBytes: Math.round(context.memory.pinnedBytes) }),
-    partitionsWithoutMemory: dataPlane.catchUp.receiver.partitionsWithoutMemory,
+    partitionsWithoutMemory: dataPlane.catchUp.receiver.partitionsWithoutMemory.size,
   };
 }
 

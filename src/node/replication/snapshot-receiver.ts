@@ -68,9 +68,9 @@ export class SnapshotReceiver {
     this.#allowance = new CopyAllowance(context);
   }
 
-  /** The number of partitions assigned to this node whose last snapshot it rejected for lack of memory. */
-  get partitionsWithoutMemory(): number {
-    return this.#withoutMemory.size;
+  /** The partitions assigned to this node whose last snapshot it rejected for lack of memory. */
+  get partitionsWithoutMemory(): ReadonlySet<number> {
+    return this.#withoutMemory;
   }
 
   get bytes(): number {

@@ -28,7 +28,7 @@ const RESTARTED_MS = 120_000;
 const REMOVED_MS = 90_000;
 /** The time for a rejected snapshot, which is retried or reassigned after about a minute. */
 const COPIED_MS = 90_000;
-/** A lack of memory that ended this long ago no longer explains a delay. */
+/** A lack of memory that ended this long ago no longer explains a delay. A rejected snapshot counts until its retry. */
 const FITS_MS = 30_000;
 const VERIFIED_MS = 120_000;
 
@@ -108,7 +108,9 @@ export class CombinedRun extends RunPart {
 
   /** True if a node reports that a partition does not fit into its memory. */
   get #lacksMemory(): boolean {
-    return this.cluster.seats.some(({ node }) => (node?.dataPlane.catchUp.receiver.partitionsWithoutMemory ?? 0) > 0);
+    return this.cluster.seats.some(
+      ({ node }) => (node?.dataPlane.catchUp.receiver.partitionsWithoutMemory.size ?? 0) > 0,
+    );
   }
 
   /** True if a full node awaits a partition above its even share, and no zone explains that (H10). */

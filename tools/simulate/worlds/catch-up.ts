@@ -95,7 +95,9 @@ class CatchUpPhase extends LoadPhase {
   /** Returns the replicas that must catch up. A partition with all its replicas need not move to a full node (H6). */
   #awaited({ target, isr }: MapPartition): readonly number[] {
     if (isr.length < this.map.settings.replicas) return target;
-    const full = this.cluster.seats.filter(({ node }) => node?.dataPlane.catchUp.receiver.partitionsWithoutMemory);
+    const full = this.cluster.seats.filter(({ node }) =>
+      node?.dataPlane.catchUp.receiver.partitionsWithoutMemory.has(this.partition),
+    );
     return target.filter((slot) => isr.includes(slot) || !full.some((seat) => this.slotOf(seat) === slot));
   }
 
