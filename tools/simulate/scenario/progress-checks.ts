@@ -8,6 +8,7 @@ import type { LockOptions } from '../../../src/client/input/lock-options.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { partitionWithoutPrimary } from '../../../src/node/admin/readiness.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
+import { PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
 import type { Follower } from '../../../src/replication/follower.ts';
 import { RunPart } from './run-part.ts';
 
@@ -35,6 +36,7 @@ export class ProgressChecks extends RunPart {
     const { startsHeldMs, settings } = this.cluster;
     const withinMs = startsHeldMs + HEALED_MS + (settings.store === undefined ? 0 : LOADED_MS);
     if (await this.world.run(withinMs, () => this.cluster.serving || needsOperator?.() === true)) return;
+    if (this.world.breach === null && this.#upgradeSkippedNodes()) return this.mustServe(needsOperator);
     const obstacles = this.cluster.seats.flatMap(({ host, node }) => {
       if (node === null) return [`${host} is not running`];
       const stuck = node.context.primaries.flatMap((one) =>
@@ -46,6 +48,18 @@ export class ProgressChecks extends RunPart {
       );
     });
     this.world.fail('progress', `not serving ${withinMs} ms after everything healed: ${obstacles.join('; ')}`);
+  }
+
+  /** Upgrades the nodes without which the cluster was upgraded, as their log advises (H19). Returns true if any were. */
+  #upgradeSkippedNodes(): boolean {
+    const { isUpgraded, upgradedFrom = PROTOCOL_VERSION_OLDEST, nodes } = this.cluster.settings;
+    if (!isUpgraded || !this.supports(upgradedFrom + 1)) return false;
+    const skipped = this.cluster.seats.slice(0, nodes).filter(({ node, incarnations }) => node && incarnations === 1);
+    for (const seat of skipped) {
+      this.cluster.crashNode(seat, false);
+      this.cluster.startNode(seat);
+    }
+    return skipped.length > 0;
   }
 
   /** Checks that every client can write to all partitions, acquire every lock and transfer large values. */

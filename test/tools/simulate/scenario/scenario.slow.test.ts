@@ -73,6 +73,7 @@ test('R24: a large put that is rejected and retried violates no invariant (regre
 for (const [seed, title] of [
   [100_012_512, 'S8: a commit that ends after its primary has changed is not reported as an outside change'],
   [100_013_905, 'S21: a new replica of a partition that is not serving does not raise completeUntil'],
+  [100_020_265, 'H19: a node that was isolated during an upgrade rejoins after its own upgrade'],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, drawsRun: true })).breach, null);
