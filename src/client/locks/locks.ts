@@ -240,20 +240,24 @@ export class Locks<V> implements LockHost<V> {
     const untilMs = this.#now() + Math.min(session.leaseMs, timeoutMs);
     session.verify(held.partition);
     let suspicions = this.#breakSuspicions;
+    let query: Promise<boolean> | null = null;
     try {
       for (let isLastCheck = false; !isLastCheck; ) {
         await delay(ports.timers, LEASE_POLL_MS, signal);
-        if (suspicions !== this.#breakSuspicions) {
-          suspicions = this.#breakSuspicions;
-          const limit = { timers: ports.timers, ms: Math.max(0, untilMs - this.#now()), signal };
-          if ((await withTimeout(this.#requests.isHeld(held), limit)) === false)
+        if (suspicions !== this.#breakSuspicions) query = this.#requests.isHeld(held);
+        suspicions = this.#breakSuspicions;
+        if (query !== null) {
+          const isHeld = await withTimeout(query, { timers: ports.timers, ms: LEASE_POLL_MS, signal });
+          if (isHeld === false)
             throw new KeyvalError('KV_LOCK_LOST', `the lock on ${held.name} was granted, but ${BROKEN_TEXT}`);
+          if (isHeld === true) query = null;
         }
         if (this.#isClosing) throw closedError();
         this.#assertAttached(held);
         if (signal?.aborted) throw abortedWaitError(signal);
         isLastCheck = this.#now() >= untilMs;
-        if (this.#register(held, settings, isLastCheck ? 0 : GRANT_LEASE_SHARE * session.leaseMs)) return;
+        const leftMs = isLastCheck ? 0 : GRANT_LEASE_SHARE * session.leaseMs;
+        if ((query === null || isLastCheck) && this.#register(held, settings, leftMs)) return;
         if (failFast && availability.isBlocked({ partition: held.partition, link: null, isStale: false }))
           throw unrenewedGrantError(held);
       }

@@ -58,22 +58,24 @@ test('a late grant fails with KV_LOCK_LOST if no renewal succeeds within one lea
   await t.throwsAsync(call, { code: 'KV_LOCK_LOST', message: /granted after its lease/ });
 });
 
-test('a late grant with failFast waits for a renewal only as long as a failover takes', async (t) => {
-  const leaseMs = 2 * OUTAGE_MS;
-  const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs });
-  await world.attach(A, 'job');
-  const node = world.end(A);
-  const pass = async (ms: number) => {
-    for (let passed = 0; passed < ms; passed += 10) await world.pass(10);
-  };
-  await pass(leaseMs - 1500);
-  const call = world.client.lock('job', { failFast: true }).catch((error) => error.code);
-  await pass(1400);
-  const request = node.asked().find(({ opcode }) => opcode === 'LCKK') as Asked;
-  await node.say(op.LKDK, request.messageId, number(8, ATTACHMENT + 5n), NOTHING_THERE);
-  await pass(OUTAGE_MS + 10);
-  t.is(await Promise.race([call, 'pending']), 'KV_UNREACHABLE');
-});
+for (const awaited of ['a renewal', 'the check for a break'])
+  test(`a late grant with failFast waits for ${awaited} only as long as a failover takes`, async (t) => {
+    const leaseMs = 2 * OUTAGE_MS;
+    const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs });
+    await world.attach(A, 'job');
+    const node = world.end(A);
+    const pass = async (ms: number) => {
+      for (let passed = 0; passed < ms; passed += 10) await world.pass(10);
+    };
+    await pass(leaseMs - 1500);
+    const call = world.client.lock('job', { failFast: true }).catch((error) => error.code);
+    await pass(1400);
+    const request = node.asked().find(({ opcode }) => opcode === 'LCKK') as Asked;
+    await node.say(op.LKDK, request.messageId, number(8, ATTACHMENT + 5n), NOTHING_THERE);
+    if (awaited !== 'a renewal') await node.say(op.LOST, 0, number(2, 0), number(8, ATTACHMENT + 5n), LostCause.broken);
+    await pass(OUTAGE_MS + 10);
+    t.is(await Promise.race([call, 'pending']), 'KV_UNREACHABLE');
+  });
 
 test('a late grant is released if the call is aborted before the renewal', async (t) => {
   const aborter = new AbortController();
