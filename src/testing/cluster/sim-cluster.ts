@@ -58,6 +58,8 @@ export class Seat {
   memoryBytesMax: number | null = null;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
+  /** The protocol version of the build that was started last. */
+  protocolVersion = 0;
   /** True if the machine is permanently out of service, so its node is never started again. */
   isRetired = false;
   /** True if the operator will switch the machine off once its node has been removed. */
@@ -262,6 +264,7 @@ export class SimCluster {
     const hasMemberList = isInitialMember && expect === 0;
     const protocolVersion =
       isUpgraded && isInitialMember && seat.incarnations === 1 ? upgradedFrom : clusterMap.own.protocolVersion;
+    seat.protocolVersion = protocolVersion;
     // Every second start passes a different on-loss option, to test that a node's own options do not override the
     // cluster-wide setting.
     const onLoss =

@@ -8,7 +8,6 @@ import type { LockOptions } from '../../../src/client/input/lock-options.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { partitionWithoutPrimary } from '../../../src/node/admin/readiness.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
-import { PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
 import type { Follower } from '../../../src/replication/follower.ts';
 import { RunPart } from './run-part.ts';
 
@@ -52,9 +51,7 @@ export class ProgressChecks extends RunPart {
 
   /** Upgrades the nodes without which the cluster was upgraded, as their log advises (H19). Returns true if any were. */
   #upgradeSkippedNodes(): boolean {
-    const { isUpgraded, upgradedFrom = PROTOCOL_VERSION_OLDEST, nodes } = this.cluster.settings;
-    if (!isUpgraded || !this.supports(upgradedFrom + 1)) return false;
-    const skipped = this.cluster.seats.slice(0, nodes).filter(({ node, incarnations }) => node && incarnations === 1);
+    const skipped = this.cluster.seats.filter((seat) => seat.node !== null && this.isOutdated(seat));
     for (const seat of skipped) {
       this.cluster.crashNode(seat, false);
       this.cluster.startNode(seat);

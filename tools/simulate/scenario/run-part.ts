@@ -1,7 +1,7 @@
 /** The base classes of the checks, faults and client loops that make up a simulation run. */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
-import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Seat, SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
 import type { World } from '../../../src/testing/world/world.ts';
@@ -34,6 +34,11 @@ export abstract class RunPart<Load extends RunContext = Workload> {
   /** Returns true if the cluster has been upgraded to at least the protocol version `version`. */
   protected supports(version: number): boolean {
     return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= version;
+  }
+
+  /** Returns true if the cluster was upgraded without this node, so the operator has to upgrade it too (H19). */
+  protected isOutdated({ protocolVersion }: Seat): boolean {
+    return this.supports(protocolVersion + 1);
   }
 
   /**

@@ -34,7 +34,7 @@ export abstract class LoadPhase extends RunPart {
   protected readonly partition: number;
   readonly #rule: string;
   readonly #sides: SideClient[] = [];
-  /** When a node returns without which the partition has fewer than `min` stores. */
+  /** The end of the last interruption that left the partition with fewer than `min` stores. */
   #storeReturnsAtMs: number = Number.NEGATIVE_INFINITY;
 
   /** @param rule The name of the invariant that a failure reports. */
@@ -99,8 +99,7 @@ export abstract class LoadPhase extends RunPart {
     if (isKilled) this.cluster.crashNode(seat, false);
     else seat.process?.pause();
     await this.world.run(ABSENCE_MS);
-    // If the cluster was upgraded without the node, the operator has to upgrade it too (H19).
-    const isOutdated = (this.map.members[slot]?.protocolVersion ?? 0) < this.map.settings.clusterVersion;
+    const isOutdated = this.isOutdated(seat);
     if (isOutdated && !isKilled) this.cluster.crashNode(seat, false);
     if (isOutdated || isKilled) this.cluster.startNode(seat);
     else seat.process?.resume();
