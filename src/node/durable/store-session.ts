@@ -265,7 +265,7 @@ export class StoreSession {
       this.damaged.add(partition);
       this.#lost.add(partition);
     }
-    // Only a claim waits for a commit that is still running, so the other copies may yet change.
+    // A claim waits for a running commit, so it resolves the doubt. After a plain read, the batch can still commit.
     for (const { partition } of claims) this.#inDoubt.delete(partition);
   }
 
