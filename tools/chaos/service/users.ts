@@ -2,18 +2,40 @@
  * Simulates the users of the example service during one fault. They use every feature of every service instance at a
  * fixed rate, whether or not their earlier requests have completed, and record what they see.
  */
+import { Agent, type IncomingHttpHeaders, type RequestOptions, request } from 'node:http';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Copy } from './copy.ts';
 import type { Claim, Feature, Probe, Visit } from './observations.ts';
 import type { Site } from './site.ts';
 
 const REQUEST_MS_MAX = 60_000;
+/** An idle connection is closed after this time, which is shorter than the keep-alive timeout of the service. */
+const IDLE_MS = 3000;
 /** The simulated users read timestamps that are updated regularly. A timestamp older than this counts as stale data. */
 export const FRESH_MS = 2500;
 
 interface Reply {
-  readonly headers: Headers;
+  readonly status: number | undefined;
+  readonly headers: IncomingHttpHeaders;
   readonly text: string;
+}
+
+const agent = new Agent({ keepAlive: true, timeout: IDLE_MS });
+
+/** Sends an HTTP request. The CPU time and the garbage collections of `fetch` would be measured as slow pages. */
+function send(url: string, options: RequestOptions): Promise<Reply> {
+  const { promise, resolve, reject } = Promise.withResolvers<Reply>();
+  const sent = request(url, { ...options, agent }, (response) => {
+    const chunks: string[] = [];
+    response.setEncoding('utf8').on('error', reject);
+    response.on('data', (chunk: string) => chunks.push(chunk));
+    response.on('end', () =>
+      resolve({ status: response.statusCode, headers: response.headers, text: chunks.join('') }),
+    );
+  });
+  sent.on('error', reject).end();
+  const timer = setTimeout(() => sent.destroy(new Error(`no response within ${REQUEST_MS_MAX} ms`)), REQUEST_MS_MAX);
+  return promise.finally(() => clearTimeout(timer));
 }
 
 export class Users {
@@ -81,7 +103,7 @@ export class Users {
   }
 
   async #fillCart(copy: Copy, id: string): Promise<Results> {
-    const cookie = (await this.#request(copy, 'POST', `/cart/${id}`))?.headers.get('set-cookie')?.split(';')[0];
+    const cookie = (await this.#request(copy, 'POST', `/cart/${id}`))?.headers['set-cookie']?.[0]?.split(';')[0];
     const cart = cookie === undefined ? null : await this.#request(copy, 'GET', '/cart', { cookie });
     return { sessions: cart?.text === JSON.stringify([id]) };
   }
@@ -99,7 +121,7 @@ export class Users {
     const [before, after] = [JSON.parse(first.text), JSON.parse(second.text)];
     return {
       cache: before.product.loadedAt === after.product.loadedAt,
-      'rate limit': second.headers.has('x-ratelimit-remaining'),
+      'rate limit': 'x-ratelimit-remaining' in second.headers,
       ...this.#freshness(copy, 'settings', Number(after.banner)),
     };
   }
@@ -143,13 +165,12 @@ export class Users {
     if (!copy.isListening) return null;
     const visit = { copy: copy.options.name, page: `/${path.split('/')[1]}`, sentMs: performance.now() };
     try {
-      const response = await fetch(copy.url + path, { method, headers, signal: AbortSignal.timeout(REQUEST_MS_MAX) });
-      const text = await response.text();
-      const failure = response.status === 200 ? null : `${response.status} ${text.slice(0, 100)}`;
+      const reply = await send(copy.url + path, { method, headers });
+      const failure = reply.status === 200 ? null : `${reply.status} ${reply.text.slice(0, 100)}`;
       this.visits.push({ ...visit, doneMs: performance.now(), failure });
-      return failure === null ? { headers: response.headers, text } : null;
+      return failure === null ? reply : null;
     } catch (error) {
-      this.visits.push({ ...visit, doneMs: performance.now(), failure: String((error as Error).cause ?? error) });
+      this.visits.push({ ...visit, doneMs: performance.now(), failure: String(error) });
       return null;
     }
   }
