@@ -15,6 +15,7 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/chaos/full-disk.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
   'test/tools/chaos/sick-run.slow.test.ts',
+  'test/tools/package/deb.slow.test.ts', // Beside other files, lintian can exceed its time limit.
   'test/tools/package/node-versions.slow.test.ts',
 ];
 /** The slow real-time files whose tests start together, because they mostly wait. In all others, tests run serially. */
