@@ -8,7 +8,7 @@ import { bytes as keyKind } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
 import { captureStack, KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
-import { turnEnd, withTimeout } from '../waiting.ts';
+import { withTimeout } from '../waiting.ts';
 import { CachedReads } from './cache/cached-reads.ts';
 import type { Client } from './client.ts';
 import { runWithoutContext } from './connection/async-context.ts';
@@ -162,7 +162,7 @@ export class ClientCore<V> {
     const settings = { ...withLease(this.settings, leaseMs), isLeaseFlexible: true };
     const shared = { cache: this.#cache, order: this.dispatcher.order, drain: this.drain };
     const session = this.#openRelated(settings, shared);
-    if (this.#closing !== null) session.#locks.endWaits();
+    if (this.#closing !== null) session.#locks.endWaits(this.drain.lockGate);
     return session;
   }
 
@@ -409,12 +409,16 @@ export class ClientCore<V> {
     const leftMs = (): number => Math.min(Math.max(0, this.#drainLimit.untilMs - clock.monotonicMs()), 2 ** 31 - 1);
     for (const listener of this.#closeListeners) runWithoutContext(listener);
     this.#watchRoutes?.close();
-    for (const session of [this, ...this.#sessions]) session.#locks.endWaits();
-    if (this.hasAdapter && this.drain.state !== 'ended') void this.drain.track(() => turnEnd(timers));
+    this.#endLockWaits();
+    if (this.hasAdapter && this.drain.state !== 'ended') {
+      const adapterCalls = this.drain.enter([]);
+      timers.atTurnEnd(() => adapterCalls[Symbol.dispose]());
+    }
     // Unless a callback may still need the vine, its elections must not deliver another result.
     const vineEnd = this.#vine !== null && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
     const others = (): Dispatcher[] => [...this.#sessions].map(({ dispatcher }) => dispatcher);
     const isSilent = this.drain.state === 'open' && (await this.drain.run(this.dispatcher, others, leftMs));
+    this.#endLockWaits(); // Nested lock calls may still be waiting.
     if (this.#vine !== null) {
       const ended = vineEnd ?? endClientVine(this.#vine, this);
       await (this.#drainLimit.isGiven ? withTimeout(ended, { timers, ms: leftMs() }) : ended);
@@ -422,6 +426,10 @@ export class ClientCore<V> {
     const leaveMs = isSilent ? 0 : this.#leaveMs;
     const ms = Math.min(leaveMs, leftMs() + this.#drainLimit.reserveMs, this.closingTime.leftMs(4 / 5));
     await Promise.all([this.#sessions.close(ms), this.#endSession(ms)]);
+  }
+
+  #endLockWaits(): void {
+    for (const session of [this, ...this.#sessions]) session.#locks.endWaits(this.drain.lockGate);
   }
 
   /** Ends the session, which releases its locks, and closes the connections, all within `ms`. */

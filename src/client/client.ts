@@ -4,7 +4,7 @@
  */
 
 import { EventEmitter } from 'node:events';
-import { describeValue, number, OptionTable } from '../base/option-table.ts';
+import { describeValue, flag, number, OptionTable } from '../base/option-table.ts';
 import { NO_USER } from '../base/shares.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -106,7 +106,20 @@ import type { MirrorOptions, WatchOptions } from './watch/updates.ts';
 import { mirrorWatchOptions, Watch } from './watch/watch.ts';
 import { WebLockManager } from './web-locks/web-lock-manager.ts';
 
-const closeTable = new OptionTable<Pick<RequestOptions, 'timeoutMs'>>('close', { timeoutMs: number });
+const closeTable = new OptionTable<Omit<CloseOptions, 'signal'>>('close', {
+  timeoutMs: number,
+  allowNestedLocks: flag,
+});
+
+/** The options of {@link Client.close}. */
+export interface CloseOptions {
+  /** How long closing may take, in milliseconds. The default is the client's `timeoutMs`. */
+  readonly timeoutMs?: number;
+  /** Whether running callbacks may take further locks, whose signals start unaborted. The default is false. */
+  readonly allowNestedLocks?: boolean;
+  /** This is ignored, so that a shutdown hook can pass its argument to `close`. */
+  readonly signal?: unknown;
+}
 
 /**
  * A client of a keyval cluster. Create one with {@link connect} and share it across your program. It keeps a connection
@@ -1405,8 +1418,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
 
   /**
    * Closes the client. It ends lock waits and watches, aborts the signals of running callbacks, and lets those callbacks
-   * and the earlier requests finish. Until then, leases are renewed and calls still work, except for new locks. It then
-   * releases the locks, which report a loss, and later calls fail with KV_CLOSED.
+   * and the earlier requests finish. Until then, leases are renewed and calls still work, but new locks need
+   * `allowNestedLocks`. It then releases the locks, which report a loss, and later calls fail with KV_CLOSED.
    *
    * It takes at most `timeoutMs`, by default that of the client, and does not wait for an outage to end. A callback that
    * is still running by then loses its lock with its lock-delay. A callback that awaits this call continues when all
@@ -1422,20 +1435,27 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * }
    * ```
    */
-  close(options?: { readonly timeoutMs?: number }): Promise<void>;
+  close(options?: CloseOptions): Promise<void>;
   /** Closes the client within its default timeout. In this form, the method can be an event listener. */
   close(): Promise<void>;
-  close(given?: RequestOptions): Promise<void> {
+  close(given?: CloseOptions & { readonly err?: unknown; readonly manual?: unknown }): Promise<void> {
     // An exit listener receives the exit code.
     if (typeof given === 'number' && given > 255)
       this.#core.warn(usage(`close(${given}) ignores its argument; use close({ timeoutMs: ${given} })`));
-    const options = given?.constructor === Object ? given : undefined;
+    // Shutdown hooks such as close-with-grace pass these three fields. The object may come from another realm.
+    const {
+      signal: _signal,
+      err: _err,
+      manual: _manual,
+      ...options
+    } = given?.constructor?.name === 'Object' ? given : {};
     try {
       this.#requester.bounds(options, closeTable);
     } catch (error) {
       return Promise.reject(error);
     }
-    return this.#core.close(options?.timeoutMs);
+    this.#core.drain.allowsNestedLocks ||= options.allowNestedLocks === true;
+    return this.#core.close(options.timeoutMs);
   }
 
   /** @internal Closes a node's own client without waiting for its requests, whose callers have gone. */

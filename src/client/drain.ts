@@ -31,11 +31,16 @@ const IDLE_MS = 20_000;
 /** The lowest expected bandwidth. A node cannot reply to a request before it has received all of it. */
 const BYTES_PER_MS_MIN = 8;
 
+/** The running call in whose async context another call was made, if there is one. */
+export type Caller = RunningCall | undefined;
+/** Returns the error with which a closing client rejects a caller's lock request, or null if it admits the request. */
+export type LockGate = (caller: Caller) => KeyvalError | null;
+
 /** A call that `close` waits for until it is disposed, with the locks that its callback holds. */
 export class RunningCall implements Disposable {
   readonly locks: readonly { readonly grant: HeldLock }[];
   readonly #calls: Bag<RunningCall>;
-  parent: RunningCall | undefined = contexts.getStore()?.call;
+  parent: Caller = contexts.getStore()?.call;
   place = -1;
   /** Whether `close` is awaited in the callback's context, and whether that is known to be the callback itself. */
   awaitsClose: 'no' | 'perhaps' | 'yes' = 'no';
@@ -43,6 +48,7 @@ export class RunningCall implements Disposable {
   trustsContext = false;
   /** True if the owner of the call signals the callback when the client closes. */
   stopsItself = false;
+  hasCallback = false;
   /** What the callback returned. If that is the promise of `close`, the callback has certainly finished. */
   result: unknown;
   onEnd: (() => void) | null = null;
@@ -54,6 +60,7 @@ export class RunningCall implements Disposable {
   }
 
   run<T>(callback: () => T, body: Body | undefined = contexts.getStore()?.body): Promise<Awaited<T>> {
+    this.hasCallback = true;
     // A callback may return the promise of `close`, which must be awaited in this context too.
     return contexts.run({ body, call: this }, () => {
       this.result = callback();
@@ -63,10 +70,7 @@ export class RunningCall implements Disposable {
 
   stop(): void {
     if (this.stopsItself) return;
-    for (const { grant } of this.locks)
-      grant.stop(
-        new KeyvalError('KV_CLOSED', `the client is closing; finish the work under the lock on ${grant.name}`),
-      );
+    for (const { grant } of this.locks) grant.interrupt();
   }
 
   [Symbol.dispose](): void {
@@ -83,6 +87,8 @@ export class Drain {
   state: 'open' | 'draining' | 'ended' = 'open';
   /** True if an outage ended the drain while callbacks still held locks and had time left. */
   isInterrupted = false;
+  /** True if running callbacks may acquire further locks until the drain ends. */
+  allowsNestedLocks = false;
   readonly #calls: Bag<RunningCall> = new Bag();
   #idle: PromiseWithResolvers<void> = Promise.withResolvers();
 
@@ -90,8 +96,21 @@ export class Drain {
   enter(locks: RunningCall['locks']): RunningCall {
     if (this.state === 'ended') throw new KeyvalError('KV_CLOSED', 'the client was closed');
     const call = new RunningCall(this.#calls, locks);
-    if (this.state === 'draining') call.stop();
+    if (this.state === 'draining' && this.lockGate(call.parent) !== null) call.stop();
     return call;
+  }
+
+  readonly lockGate: LockGate = (caller) => {
+    let call = this.state === 'ended' ? undefined : caller;
+    while (call !== undefined && !this.#calls.has(call)) call = call.parent;
+    if (call !== undefined && this.allowsNestedLocks) return null;
+    const advice = '; to let running callbacks take further locks, call close({ allowNestedLocks: true })';
+    return new KeyvalError('KV_CLOSED', `the client was closed${call === undefined ? '' : advice}`);
+  };
+
+  /** True while `close` is waiting for a callback. */
+  get awaitsCallback(): boolean {
+    return this.state === 'draining' && this.#calls.all().some(({ hasCallback }) => hasCallback);
   }
 
   /** Runs `callback` as a call that `close` waits for, and returns its result. */

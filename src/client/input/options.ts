@@ -96,6 +96,11 @@ export interface ConnectOptions<V = string> {
    */
   readonly releaseOnExit?: boolean | 'exit';
   /**
+   * Whether callbacks that re-enter the same exclusive lock always run one after another, which is recommended. By
+   * default, the next callback enters with a warning when the previous one has run for 3 seconds.
+   */
+  readonly strictTurns?: boolean;
+  /**
    * The default consistency level of reads. If unset, it is `cached` when `nearCache` is on, and otherwise the nodes'
    * `--reads`.
    */
@@ -162,6 +167,7 @@ export const connectionKinds: Kinds<ConnectionOptions> = {
   leaseMs: number,
   renewal: text,
   hangBudgetMs: number,
+  strictTurns: flag,
   releaseOnExit: { words: "true, false or 'exit'", accepts: (value) => typeof value === 'boolean' || value === 'exit' },
   tls: anything,
   directRouting: flag,
@@ -200,6 +206,7 @@ export interface ClientSettings<V> {
   /** True if `hangBudgetMs` was not specified, so that it follows the lease. */
   readonly isHangBudgetDefault: boolean;
   readonly releaseOnExit: boolean | 'exit';
+  readonly strictTurns: boolean;
   /** The `ReadsFlag` for reads that do not specify a consistency level. */
   readonly readFlags: number;
   readonly nearCache: NearCacheSettings | null;
@@ -246,6 +253,7 @@ export function clientSettings<V>(
     hangBudgetMs: hangBudgetOf(options.hangBudgetMs ?? defaultHangBudget(leaseMs)),
     isHangBudgetDefault: options.hangBudgetMs === undefined,
     releaseOnExit: options.releaseOnExit ?? 'exit',
+    strictTurns: options.strictTurns ?? false,
     readFlags: readFlagsOf(options.reads, nearCache === null ? ReadsFlag.byNode : CACHED_READ),
     nearCache,
     tls: tlsSettingsOf(options.tls, hasTlsScheme(endpoints)),

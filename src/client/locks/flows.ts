@@ -19,6 +19,9 @@ const FLOW_NUMBER_MAX = 2 ** 31 - 1;
 /** Flow numbers are reused in blocks of this size, so that no individual flow has to be tracked. */
 export const BLOCK_FLOWS: number = 2 ** 20;
 
+/** The remedy for a call that has merely inherited the async context of a lock's callback. */
+export const FLOW_ADVICE = 'if the call belongs to an unrelated request, wrap it in kv.flow()';
+
 export class Flow {
   readonly number: number;
   /** Reserves the block of this flow's number for as long as the flow is reachable. */

@@ -14,7 +14,7 @@ import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, modeName } from '../input/lock-options.ts';
 import { addCallerToReason, throwIfAborted } from '../requests/aborts.ts';
-import { Body, type FlowClaim } from './flows.ts';
+import { Body, FLOW_ADVICE, type FlowClaim } from './flows.ts';
 import type { HeldLock } from './held-lock.ts';
 import { Lock } from './lock.ts';
 import { LockGroup } from './lock-group.ts';
@@ -83,6 +83,7 @@ export class LockCall<V> {
       running.trustsContext = isReentrant;
       const result = await running.run(() => callback(lock as never), body);
       lock.throwIfLost(); // It is not an error if the callback released the lock itself.
+      if (this.#form === 'withLock') lock.throwIfInterrupted();
       return result;
     } catch (error) {
       throw addCallerToReason(error, lock);
@@ -183,13 +184,13 @@ export class LockCall<V> {
     // A nested call may name the outermost handle, and must not wait for the turn in which it runs.
     const enclosing = this.#context?.locksOn(held.keyText, held.flows) ?? [];
     const parent = enclosing.find((lock) => lock.isInside(outer)) ?? outer;
-    const hasEnded = await new Promise((resolve) => {
-      const unlisten = signal && onAbort(signal, () => resolve(false));
-      void inner
-        .awaitTurn(parent, { timers: this.#core.dispatcher.ports.timers, ms: PATIENCE_MS })
-        .then(resolve)
-        .then(unlisten);
-    });
+    const { settings, dispatcher } = this.#core;
+    const limit = settings.strictTurns ? null : { timers: dispatcher.ports.timers, ms: PATIENCE_MS };
+    const { promise, resolve } = Promise.withResolvers<boolean | undefined>();
+    const subscriptions = [signal, held.signal].map((one) => one && onAbort(one, () => resolve(false)));
+    void inner.awaitTurn(parent, limit).then(resolve);
+    const hasEnded = await promise;
+    for (const unsubscribe of subscriptions) unsubscribe?.();
     throwIfAborted(signal);
     inner.assertHeld();
     if (!hasEnded) this.#core.warn(longTurnWarning(held));
@@ -197,7 +198,7 @@ export class LockCall<V> {
 }
 
 function selfWaitWarning({ name }: HeldLock): KeyvalError {
-  const text = `a call has waited ${PATIENCE_MS} ms for the lock on ${name}, which its own caller seems to hold; pass the lock to that code as an argument, or re-enter it with { within: lock }; if the call belongs to an unrelated request, wrap it in kv.flow()`;
+  const text = `a call has waited ${PATIENCE_MS} ms for the lock on ${name}, which its own caller seems to hold; pass the lock to that code as an argument, or re-enter it with { within: lock }; ${FLOW_ADVICE}`;
   return usage(text);
 }
 
@@ -207,11 +208,11 @@ function reentryWarning({ name }: HeldLock): KeyvalError {
 }
 
 function longTurnWarning({ name }: HeldLock): KeyvalError {
-  const text = `two callbacks that re-entered the lock on ${name} now run concurrently, because the first has run for ${PATIENCE_MS} ms and may be waiting for the second; await one before you start the next`;
+  const text = `two callbacks that re-entered the lock on ${name} now run concurrently, because the first has run for ${PATIENCE_MS} ms and may be waiting for the second; connect with strictTurns: true so that they never overlap, or await one before you start the next`;
   return usage(text);
 }
 
 function selfDeadlock({ name, mode }: HeldLock, wanted: number): KeyvalError {
-  const text = `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead`;
+  const text = `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead; ${FLOW_ADVICE}`;
   return new KeyvalError('KV_DEADLOCK', text);
 }

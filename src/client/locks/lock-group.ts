@@ -43,6 +43,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   /** The locks, indexed by `keyText`. The map is built when a nested call first tries to re-enter a lock. */
   #byKey: Map<string, Lock<V, Input>> | null = null;
   #isPartlyReleased = false;
+  #wasSignalRead = false;
 
   /** @internal Applications get lock groups by passing several keys to `Client.lock`. */
   constructor(locks: readonly Lock<V, Input>[]) {
@@ -52,7 +53,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   }
 
   #observe(lock: Lock<V, Input>): void {
-    const { signal } = lock;
+    const signal = lock.grant.stopSignal;
     if (signal.aborted) this.#loss.abort(signal.reason);
     const unsubscribe = onAbort(signal, () => this.#loss.abort(signal.reason));
     lock.onRelease((isFinal) => {
@@ -66,6 +67,11 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
    * leases.
    */
   get signal(): AbortSignal {
+    this.#wasSignalRead = true;
+    return this.#checkedSignal();
+  }
+
+  #checkedSignal(): AbortSignal {
     for (const host of this.#hosts) host.checkLeases();
     return this.#loss.signal;
   }
@@ -88,7 +94,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
 
   /** True until any lock of the group is released or lost. */
   get held(): boolean {
-    if (this.#isPartlyReleased || this.signal.aborted) return this.locks.every(({ held }) => held);
+    if (this.#isPartlyReleased || this.#checkedSignal().aborted) return this.locks.every(({ held }) => held);
     // Process exit releases all locks without aborting their signals, so one lock is also checked directly.
     return this.locks[0]?.held === true;
   }
@@ -111,6 +117,11 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   /** @internal Throws KV_LOCK_LOST if any lock of the group was lost. A released lock does not count as lost. */
   throwIfLost(): void {
     for (const lock of this.locks) lock.throwIfLost();
+  }
+
+  /** @internal Throws KV_LOCK_LOST if `close` aborted a signal of the group that the holder has read. */
+  throwIfInterrupted(): void {
+    for (const lock of this.locks) lock.throwIfInterrupted(this.#wasSignalRead);
   }
 
   /**

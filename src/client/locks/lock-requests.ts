@@ -19,11 +19,13 @@ import {
 } from '../../protocol/write.ts';
 import { afterOrOnAbort, nextDelayMs } from '../../waiting.ts';
 import { type Grant, Shape } from '../connection/reply-decoders.ts';
+import type { Caller, LockGate } from '../drain.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockSettings, WaitSettings } from '../input/lock-options.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { type Fail, Operation } from '../requests/operation.ts';
 import { sequenceBytes } from '../requests/session.ts';
+import { contexts } from './flows.ts';
 import type { HeldLock } from './held-lock.ts';
 
 /** A lock grant and the request that obtained it. */
@@ -47,6 +49,7 @@ interface LockAttempt {
   readonly settings: LockSettings;
   readonly payload: Uint8Array | null;
   readonly untilMs: number;
+  readonly caller: Caller;
 }
 
 /**
@@ -66,8 +69,10 @@ const NO_WAIT: WaitSettings = { waitMs: 0, timeoutMs: 0, fetch: false, signal: u
 export class LockRequests {
   readonly #dispatcher: Dispatcher;
   readonly #waiting: Bag<Operation> = new Bag();
-  /** For each request that waits for a retry, the function that fails it. */
-  readonly #delayed: Set<Fail> = new Set();
+  /** For each request that waits for a retry, the function that fails it, and its caller. */
+  readonly #delayed: Map<Fail, Caller> = new Map();
+  /** The callers of the requests in `#waiting` that were made inside a callback. */
+  readonly #callers: WeakMap<Operation, Caller> = new WeakMap();
 
   constructor(dispatcher: Dispatcher) {
     this.#dispatcher = dispatcher;
@@ -78,15 +83,15 @@ export class LockRequests {
   }
 
   /** Requests a lock and resolves with its grant. `flow` is the requesting flow's `Flow.tag`, or 0 outside a flow. */
-  acquire(key: Key, settings: LockSettings, flow: number): Promise<Granted> {
+  acquire(key: Key, settings: LockSettings, flow: number, caller?: Caller): Promise<Granted> {
     const payload = payloadOf(settings, flow);
     const nowMs = this.#now();
-    const wanted = { key, settings, payload, untilMs: nowMs + settings.waitMs };
+    const wanted = { key, settings, payload, untilMs: nowMs + settings.waitMs, caller };
     return new Promise((resolve, reject) => this.#begin(wanted, nowMs, settings.waitMs, resolve, reject));
   }
 
   #begin(wanted: LockAttempt, nowMs: number, waitMs: number, resolve: (granted: Granted) => void, reject: Fail): void {
-    const { key, settings, payload, untilMs } = wanted;
+    const { key, settings, payload, caller } = wanted;
     const fail = (error: KeyvalError): void => {
       this.#waiting.delete(operation);
       if (!isDefiniteRejection(error) || operation.unknown) {
@@ -94,7 +99,7 @@ export class LockRequests {
         settings.progress?.onCancel?.(cancelled);
       }
       const retry = (leftMs: number): void => this.#begin(wanted, this.#now(), leftMs, resolve, reject);
-      this.#retryLater(error, untilMs, settings.signal, retry, reject);
+      this.#retryLater(error, wanted, retry, reject);
     };
     const granted = (grant: unknown): void => {
       this.#waiting.delete(operation);
@@ -104,6 +109,7 @@ export class LockRequests {
     operation.minLeaseMs = settings.minLeaseMs;
     operation.progress = settings.progress;
     this.#waiting.add(operation);
+    if (caller !== undefined) this.#callers.set(operation, caller);
     this.#submit(operation, settings, waitMs, nowMs);
   }
 
@@ -113,8 +119,7 @@ export class LockRequests {
    */
   #retryLater(
     error: KeyvalError,
-    untilMs: number,
-    signal: AbortSignal | undefined,
+    { untilMs, settings: { signal }, caller }: LockAttempt,
     retry: (waitMs: number) => void,
     reject: Fail,
   ): void {
@@ -135,7 +140,7 @@ export class LockRequests {
       if (isAborted) reject(abortedWaitError(signal));
       else retry(Math.max(0, untilMs - this.#now()));
     });
-    this.#delayed.add(fail);
+    this.#delayed.set(fail, caller);
   }
 
   /** Requests an upgrade of a held lock to a stronger mode. */
@@ -143,6 +148,7 @@ export class LockRequests {
     const pending = this.#convert(held, mode, this.#now() + settings.timeoutMs, settings);
     const forget = (): boolean => this.#waiting.delete(pending.operation);
     this.#waiting.add(pending.operation);
+    this.#callers.set(pending.operation, contexts.getStore()?.call);
     pending.granted.then(forget, forget);
     return pending;
   }
@@ -179,11 +185,17 @@ export class LockRequests {
   }
 
   /**
-   * Fails all pending lock requests locally. The session is about to close, which removes them from the nodes' queues.
+   * Fails the pending lock requests that `gate` rejects.
    */
-  giveUpAll(error: KeyvalError): void {
-    for (const operation of this.#waiting.all()) this.giveUp(operation, error);
-    for (const fail of [...this.#delayed]) fail(error);
+  giveUpAll(gate: LockGate): void {
+    for (const operation of this.#waiting.all()) {
+      const error = gate(this.#callers.get(operation));
+      if (error !== null) this.giveUp(operation, error);
+    }
+    for (const [fail, caller] of [...this.#delayed]) {
+      const error = gate(caller);
+      if (error !== null) fail(error);
+    }
   }
 
   giveUp(operation: Operation, error: KeyvalError): void {

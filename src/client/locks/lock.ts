@@ -115,6 +115,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #scoped: (LockValues<V, Input> & { readonly key: Key }) | null = null;
   readonly #held: HeldLock;
   #released = false;
+  #wasSignalRead = false;
   /**
    * True if this was the last handle of a re-entered lock to be released, so that its release actually freed the lock.
    */
@@ -151,13 +152,19 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
 
   /**
    * @internal Waits for this handle's turn among those that re-enter `parent`. A turn lasts until its handle is released,
-   * but at most `limit.ms`. Resolves with true unless the previous turn has reached that limit.
+   * but at most `limit.ms`. Without a limit, it also includes the turns that started inside it. Resolves with true unless
+   * the previous turn has reached the limit.
    */
-  awaitTurn(parent: Lock<unknown>, limit: { timers: Pick<Timers, 'after'>; ms: number }): Promise<true | undefined> {
+  awaitTurn(
+    parent: Lock<unknown>,
+    limit: { timers: Pick<Timers, 'after'>; ms: number } | null,
+  ): Promise<true | undefined> {
     const previous = parent.#lastTurn ?? Promise.resolve(true as const);
     const { promise: ended, resolve: end } = Promise.withResolvers<true>();
     this.#turn = { parent, end };
-    parent.#lastTurn = previous.then(() => withTimeout(ended, limit));
+    parent.#lastTurn = previous.then(() =>
+      limit === null ? ended.then(() => this.#lastTurn ?? true) : withTimeout(ended, limit),
+    );
     return previous;
   }
 
@@ -231,6 +238,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    * Reading this property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */
   get signal(): AbortSignal {
+    this.#wasSignalRead = true;
     if (!this.#released && this.#held.state !== 'lost') this.#host.leaseHolds(this.#held);
     return this.#held.stopSignal;
   }
@@ -291,6 +299,12 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   /** @internal Throws KV_LOCK_LOST if the lock was lost. A released lock does not count as lost. */
   throwIfLost(): void {
     if (!this.held && !this.#released && this.#held.signal.aborted) throw captureStack(this.#held.signal.reason);
+  }
+
+  /** @internal Throws KV_LOCK_LOST if `close` aborted the signal, and the holder read it and may have stopped early. */
+  throwIfInterrupted(wasGroupSignalRead = false): void {
+    const error = this.#wasSignalRead || wasGroupSignalRead ? this.#held.interruptionError() : null;
+    if (error !== null) throw error;
   }
 
   /**

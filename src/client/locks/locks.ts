@@ -9,6 +9,7 @@ import { captureStack, KeyvalError, usage, withCaller } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import { delay, withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
+import type { LockGate } from '../drain.ts';
 import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -25,7 +26,7 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
 import { Conversions, isUnstored, UNREAD } from './conversions.ts';
-import type { Flows } from './flows.ts';
+import { contexts, FLOW_ADVICE, type Flows } from './flows.ts';
 import { HeldLock, HeldLocks, LockDeadlines, type LossCause } from './held-lock.ts';
 import { notifyAll } from './listeners.ts';
 import { isHeldAfter, Lock, type LockHost } from './lock.ts';
@@ -67,8 +68,8 @@ export class Locks<V> implements LockHost<V> {
   readonly #held: HeldLocks = new HeldLocks();
   readonly #expiries: LockDeadlines = new LockDeadlines();
   readonly #limits: LockDeadlines = new LockDeadlines();
-  /** True once the session has started to close. No more locks are acquired after that. */
-  #isClosing = false;
+  /** Once the session has started to close, this decides which callers may still acquire locks. */
+  #gate: LockGate | null = null;
   /**
    * Counts the events that suggest that an operator may have broken locks. If it changes while a lock request is in
    * flight, the granted lock is verified with the node.
@@ -128,18 +129,24 @@ export class Locks<V> implements LockHost<V> {
   async acquire(key: Key, settings: LockSettings, call: LockCall<V> | null): Promise<Lock<V>> {
     const outer = call?.findOuter(key, settings.mode);
     if (call && outer) return (outer.grant.owner as Locks<V>).#reenter(outer, settings, call);
-    if (this.#isClosing) throw closedError();
+    const caller = contexts.getStore()?.call;
+    const rejection = this.#gate?.(caller);
+    if (rejection) throw rejection;
     const flow = call?.claim?.flow ?? null;
     const suspicions = this.#breakSuspicions;
     this.#releases.onLockRequested();
     let granted: Granted;
     try {
-      granted = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
+      granted = await this.#requests.acquire(key, settings, flow?.tag ?? 0, caller);
     } catch (error) {
-      throw withCaller(error);
+      throw withCaller(flow === null ? error : withFlowAdvice(error as KeyvalError));
     }
     const { grant, operation } = granted;
-    if (this.#isClosing) throw closedError(); // Closing the session releases the lock.
+    if (this.#gate?.(caller)) {
+      // The end of the session would release the lock too late for a running callback that needs it.
+      if (caller !== undefined) void this.#requests.cancel(operation);
+      throw closedError();
+    }
     this.#assertAttached(operation);
     const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
     held.delayMs = settings.delayMs;
@@ -252,7 +259,7 @@ export class Locks<V> implements LockHost<V> {
             throw new KeyvalError('KV_LOCK_LOST', `the lock on ${held.name} was granted, but ${BROKEN_TEXT}`);
           if (isHeld === true) query = null;
         }
-        if (this.#isClosing) throw closedError();
+        if (this.#gate?.(contexts.getStore()?.call)) throw closedError();
         this.#assertAttached(held);
         if (signal?.aborted) throw abortedWaitError(signal);
         isLastCheck = this.#now() >= untilMs;
@@ -596,12 +603,12 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /**
-   * Fails all pending lock requests and rejects new ones. A request that was retried after the end-of-session message
-   * could acquire a lock that outlives the client.
+   * Fails the pending lock requests and rejects new ones, unless `gate` admits their caller. A request that was
+   * retried after the end-of-session message could acquire a lock that outlives the client.
    */
-  endWaits(): void {
-    this.#isClosing = true;
-    this.#requests.giveUpAll(closedError());
+  endWaits(gate: LockGate): void {
+    this.#gate = gate;
+    this.#requests.giveUpAll(gate);
   }
 
   /** Records that these partitions have acknowledged the end of the session. */
@@ -615,7 +622,7 @@ export class Locks<V> implements LockHost<V> {
    * may still be in flight.
    */
   abandon(): void {
-    this.#isClosing = true;
+    this.#gate = closedError;
     for (const held of this.#held.all()) {
       if (held.delayMs > 0 && held.state === 'held') this.#releaseLost(held);
       held.state = 'released';
@@ -666,6 +673,12 @@ function holdLimitError({ name, exceededMs, leaseMs }: HeldLock): KeyvalError {
 function renewMismatchError({ name }: HeldLock): KeyvalError {
   const text = `this flow holds the lock on ${name} with renew: false and cannot re-enter it with automatic renewal; pass renew: false to both calls or to neither`;
   return usage(text);
+}
+
+/** Adds the remedy to a deadlock between flows, and returns any other error unchanged. */
+function withFlowAdvice(error: KeyvalError): KeyvalError {
+  const { code, message, cycle } = error;
+  return cycle?.length ? new KeyvalError(code, `${message}; ${FLOW_ADVICE}`, { cycle }) : error;
 }
 
 export function closedError(): KeyvalError {

@@ -35,6 +35,7 @@ const CLAIM_LIMITS = 10;
 const TAKEOVERS_MAX = 3;
 const REFRESH_PAUSE_MS = 1000;
 const RECHECK_MS = 1000;
+const CLOSE_CHECK_MS = 100;
 const table = new OptionTable<CachedOptions>('cached', {
   ...requestKinds,
   ttlMs: number,
@@ -201,9 +202,11 @@ export class CachedCalls {
       }
     } catch (error) {
       lock = release(lock);
-      if (revision !== awaited && !isBypassed(error)) await entry.unclaim(revision);
+      // A closing client rejects the lock, but a running callback may need the value to finish.
+      const isNeeded = (error as KeyvalError | null)?.code === 'KV_CLOSED' && this.#core.drain.awaitsCallback;
+      if (revision !== awaited && !isNeeded && !isBypassed(error)) await entry.unclaim(revision);
       flight.revision = revision;
-      this.#bypass(entry, error);
+      if (!isNeeded) this.#bypass(entry, error);
     } finally {
       preparing[Symbol.dispose]();
     }
@@ -232,7 +235,7 @@ export class CachedCalls {
     lock: Lock<unknown> | null,
   ): Promise<{ result: Result; isStored: boolean }> {
     const { entry, compute, storedMs, limitMs } = job;
-    const { drain, dispatcher, settings, onClose } = this.#core;
+    const { drain, dispatcher, onClose } = this.#core;
     const { timers } = dispatcher.ports;
     const work = drain.track(async () => {
       let isStored = false;
@@ -247,20 +250,27 @@ export class CachedCalls {
       }
     });
     const closing = Promise.withResolvers<Awaited<typeof work>>();
-    const timeoutError = (): KeyvalError =>
-      new KeyvalError('KV_CLOSED', `the client was closed during the computation of ${formatKey(entry.key)}`);
-    const unlisten = onClose(() =>
-      closing.resolve(withTimeout(work, { timers, ms: Math.min(settings.timeoutMs, limitMs), timeoutError })),
-    );
+    const unlisten = onClose(() => closing.resolve(this.#untilClosed(job, work)));
     const limit = { timers, ms: limitMs, timeoutError: () => lateError(entry, limitMs) };
     return withTimeout(Promise.race([work, closing.promise]), limit).finally(unlisten);
+  }
+
+  /** Waits for a computation of a closing client, for one timeout or as long as `close` waits for it. */
+  async #untilClosed<T extends object>({ entry, limitMs }: Job, work: Promise<T>): Promise<T> {
+    const { drain, dispatcher, settings } = this.#core;
+    for (let ms = Math.min(settings.timeoutMs, limitMs); ; ms = CLOSE_CHECK_MS) {
+      const result = await withTimeout(work, { timers: dispatcher.ports.timers, ms });
+      if (result !== undefined) return result;
+      if (drain.state === 'ended')
+        throw new KeyvalError('KV_CLOSED', `the client was closed during the computation of ${formatKey(entry.key)}`);
+    }
   }
 
   /** Replaces a stale value. After a failure it retains the lock for a while, so that all processes pause. */
   async #refresh(job: Job, revision: bigint): Promise<void> {
     const { entry } = job;
     const name = `${revision}/${keyText(entry.key)}`;
-    if (this.#refreshes.has(name)) return;
+    if (this.#refreshes.has(name) || this.#core.drain.state !== 'open') return;
     this.#refreshes.add(name);
     using call = new CallScope(this.#core, 'a refresh', undefined);
     let lock: Lock<unknown> | null = null;

@@ -20,7 +20,11 @@ export class CallScope implements Disposable {
   #interruption: unknown;
 
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
-  constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
+  constructor(
+    core: Pick<RecipeCore<unknown>, 'dispatcher' | 'onClose'>,
+    subject: string,
+    signal: AbortSignal | undefined,
+  ) {
     this.#ports = core.dispatcher.ports;
     this.#backoff = new Backoff(OUTAGE_BACKOFF, this.#ports.random);
     const onClose = (): void =>

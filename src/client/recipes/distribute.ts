@@ -267,7 +267,7 @@ class Member<V, I extends string | number> {
     const backoff = new Backoff(RESTART_BACKOFF, random);
     const warnOfItem = limitWarnings(clock, core.warn, ({ message }) => `${subject}: ${message}`);
     // When the client closes, `run` stops the workers in slices.
-    const host = { dispatcher: core.dispatcher, drain: core.drain, onClose: () => () => undefined };
+    const host = { dispatcher: core.dispatcher, onClose: () => () => undefined };
     while (this.#isAssigned(item)) {
       using worker = new CallScope(host, subject, undefined);
       this.#workers.set(item, worker);

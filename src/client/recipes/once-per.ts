@@ -8,6 +8,7 @@ import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { contexts } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix } from './names.ts';
@@ -100,7 +101,10 @@ export async function oncePer(
   const { periodMs: _period, atMostOnce: _once, ...lockOptions } = options;
   // The options are checked here, because a period that is used up needs no lock.
   const { timeoutMs, failFast } = lockSettings(lockOptions, core.settings);
-  using call = new CallScope(core, `the run of ${formatKey(name)}`, options.signal);
+  // A nested call that may still lock outlasts the start of `close`. If its body is running, its lock signals it.
+  const caller = contexts.getStore()?.call;
+  const onClose: typeof core.onClose = (listener) => core.onClose(() => core.drain.lockGate(caller) && listener());
+  using call = new CallScope({ dispatcher: core.dispatcher, onClose }, `the run of ${formatKey(name)}`, options.signal);
   const { signal } = call;
   try {
     if (await marker.isDone({ timeoutMs, failFast, signal })) return false;

@@ -148,13 +148,16 @@ export class WebLockRequest {
     lock.on('lost', ({ error }) => isRunning && this.#lose(this.#lostError(error)));
     if (!lock.held) return;
     using running = this.#host.core.drain.enter([lock]);
+    const { stopSignal } = lock.grant;
     const onStop = (): void => {
-      if (lock.held) this.#loss.abort(this.#lostError(lock.signal.reason));
+      if (lock.held) this.#loss.abort(this.#lostError(stopSignal.reason));
     };
-    if (lock.signal.aborted) onStop();
-    else onAbort(lock.signal, onStop);
+    if (stopSignal.aborted) onStop();
+    else onAbort(stopSignal, onStop);
     holders.set(this.#key, others.add(this));
-    const outcome = running.run(async () => callback(new GrantedWebLock(name, mode, lock, this.#loss.signal)));
+    const outcome = running
+      .run(async () => callback(new GrantedWebLock(name, mode, lock, this.#loss.signal)))
+      .then((result) => this.#unlessInterrupted(lock, result));
     await outcome.then(ignore, ignore);
     const wasHeld = lock.held; // This checks the lease, and reports a loss that no timer has detected yet.
     isRunning = false;
@@ -162,6 +165,16 @@ export class WebLockRequest {
     if (others.size === 0) holders.delete(this.#key);
     if (wasHeld) await this.#release(lock);
     outcome.then(this.#result.resolve, this.#result.reject);
+  }
+
+  /** Returns the callback's result, or throws an AbortError if the callback may have stopped because of `close`. */
+  #unlessInterrupted(lock: Lock<unknown>, result: unknown): unknown {
+    try {
+      lock.throwIfInterrupted();
+      return result;
+    } catch (error) {
+      throw this.#lostError(error as KeyvalError);
+    }
   }
 
   /**
@@ -233,7 +246,7 @@ class GrantedWebLock implements WebLock {
   }
 
   get signal(): AbortSignal {
-    void this.#lock.held; // This checks the lease, so that a synchronous loop notices an expiry.
+    void this.#lock.signal; // This records the read and checks the lease, so that a synchronous loop notices an expiry.
     return this.#signal;
   }
 
