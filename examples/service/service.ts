@@ -232,6 +232,6 @@ try {
   // Requests in flight get half a second. Closing the client then signals the tasks, waits for the current
   // runs and the pending writes, and releases the locks.
   await Promise.race([once(server.close(), 'close'), sleep(500)]);
-  await kv.close();
+  await kv.close({ allowNestedLocks: true });
   server.closeAllConnections();
 }
