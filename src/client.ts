@@ -77,8 +77,7 @@ export { type AcquireOptions, Semaphore } from './client/recipes/semaphore.ts';
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
 export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';
 export type { ScannedEntry } from './client/requests/scan-entries.ts';
-export type { AtomicOperation } from './client/transactions/operations.ts';
-export type { AtomicResult } from './client/transactions/run.ts';
+export type { AtomicOperation, AtomicResult } from './client/transactions/operations.ts';
 export { Transaction, type TransactionEntry, type TransactionPutOptions } from './client/transactions/transaction.ts';
 export { Mirror, type MirrorEvents } from './client/watch/mirror.ts';
 export {

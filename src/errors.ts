@@ -234,7 +234,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     lock,
-    'The lock request is part of a deadlock; release the locks you hold and retry. The message lists the waits.',
+    'The lock request is part of a deadlock; release the locks you hold and retry, or wrap unrelated calls in kv.flow(). The message lists the waits.',
   ),
   KV_STORE: row(
     35,
@@ -284,6 +284,10 @@ export type Trait =
   | 'outage'
   /** The cause may pass, so an idempotent step is worth repeating. */
   | 'transient'
+  /** Memory, a lock or a watch is in too much demand. A long-running recipe warns and tries again. */
+  | 'contended'
+  /** A retry does not help, but the call is valid, so a cache returns its value without storing it. */
+  | 'unstorable'
   /** The request ended without a reply, so a node may have executed it. */
   | 'unanswered'
   /** The node did not execute the request, but another node may. */
@@ -297,14 +301,16 @@ const classes = {
   unserved: ['transient', 'outage', 'unavailable', 'retried'],
   timeout: ['transient', 'outage', 'unavailable', 'unanswered'],
   interrupted: ['transient', 'outage', 'unavailable'],
-  lagging: ['transient', 'outage'],
+  lagging: ['transient', 'outage', 'contended'],
   // An operator may have to free memory, so a full node is reported instead of being outlasted silently.
-  full: ['transient'],
+  full: ['transient', 'contended'],
   // A recipe recovers from these two with a new connection or lock. Repeating only the step does not help.
   garbled: ['outage', 'unanswered'],
   fenced: ['outage', 'committed'],
   cancelled: ['unanswered'],
   decided: ['committed'],
+  busy: ['committed', 'contended'],
+  unstorable: ['unstorable'],
   permanent: [],
 } as const;
 
@@ -315,12 +321,12 @@ const classOf: Readonly<Record<Code, readonly Trait[]>> = {
   KV_UNKNOWN_OPCODE: classes.permanent,
   KV_BAD_REQUEST: classes.permanent,
   KV_BAD_KEY: classes.permanent,
-  KV_TOO_LARGE: classes.permanent,
+  KV_TOO_LARGE: classes.unstorable,
   KV_VERSION: classes.permanent,
   KV_WRONG_CLUSTER: classes.permanent,
   KV_UNAUTHORIZED: classes.permanent,
   KV_CONFIG_MISMATCH: classes.permanent,
-  KV_RESTARTED: classes.permanent,
+  KV_RESTARTED: classes.unstorable,
   KV_UNREACHABLE: classes.unreachable,
   KV_NO_QUORUM: classes.unserved,
   KV_AMBIGUOUS: classes.interrupted,
@@ -331,7 +337,7 @@ const classOf: Readonly<Record<Code, readonly Trait[]>> = {
   KV_NOT_FOUND: classes.permanent,
   KV_CONFLICT: classes.decided,
   KV_NOT_INTEGER: classes.decided,
-  KV_LOCK_BUSY: classes.decided,
+  KV_LOCK_BUSY: classes.busy,
   KV_LOCK_LOST: classes.interrupted,
   KV_NOT_HELD: classes.decided,
   KV_NO_SESSION: classes.interrupted,

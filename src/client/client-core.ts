@@ -3,6 +3,7 @@
  * views send their requests through it, and recipes are built on it.
  */
 
+import type { EventEmitter } from 'node:events';
 import { largestOf } from '../base/arrays.ts';
 import { bytes as keyKind } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
@@ -10,7 +11,6 @@ import { captureStack, KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { withTimeout } from '../waiting.ts';
 import { CachedReads } from './cache/cached-reads.ts';
-import type { Client } from './client.ts';
 import { runWithoutContext } from './connection/async-context.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { Drain } from './drain.ts';
@@ -28,7 +28,7 @@ import { emitSafely } from './locks/listeners.ts';
 import type { Lock } from './locks/lock.ts';
 import type { LockCall } from './locks/lock-call.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
-import { closedError, Locks } from './locks/locks.ts';
+import { closedError, type Keys, Locks } from './locks/locks.ts';
 import { IDLE_MS_MAX } from './order/blocked-requests.ts';
 import { CallOrder, type Reservation } from './order/call-order.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
@@ -38,6 +38,7 @@ import { ClosingTime } from './requests/closing-time.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
 import { clientVine, endClientVine } from './vine/client-vine.ts';
+import type { ElectionClient } from './vine/cluster-election.ts';
 import { WatchRoutes } from './watch/routes.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
@@ -54,6 +55,8 @@ export interface SharedParts {
   readonly drain?: Drain;
 }
 
+/** The part of the public client that its session uses. */
+type Facade<V> = EventEmitter & Keys<V> & ElectionClient<V>;
 type Acquired<V> = Lock<V> | LockGroup<V>;
 type CreateSession = <T>(settings: ClientSettings<T>, shared: SharedParts) => ClientCore<T>;
 
@@ -62,7 +65,7 @@ export class ClientCore<V> {
   #defaultLockSettings: LockSettings;
   /** The current settings. They change if the cluster lowers the lease. */
   settings: ClientSettings<V>;
-  readonly #client: Client<V>;
+  readonly #client: Facade<V>;
   readonly #createSession: CreateSession;
   readonly #ports: ClientPorts;
   readonly dispatcher: Dispatcher;
@@ -97,7 +100,7 @@ export class ClientCore<V> {
   hasAdapter = false;
 
   constructor(
-    client: Client<V>,
+    client: Facade<V>,
     settings: ClientSettings<V>,
     ports: ClientPorts,
     shared: SharedParts,

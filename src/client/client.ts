@@ -89,14 +89,8 @@ import { Operation } from './requests/operation.ts';
 import { Requester } from './requests/requester.ts';
 import { listEntries, type RangeOptions, type ScanOptions } from './requests/scan.ts';
 import type { ScannedEntry } from './requests/scan-entries.ts';
-import type { AtomicOperation } from './transactions/operations.ts';
-import {
-  type AcceptValues,
-  type AtomicResult,
-  runAtomic,
-  runTransaction,
-  type TransactionParts,
-} from './transactions/run.ts';
+import type { AtomicOperation, AtomicResult } from './transactions/operations.ts';
+import { type AcceptValues, runAtomic, runTransaction, type TransactionParts } from './transactions/run.ts';
 import type { Transaction } from './transactions/transaction.ts';
 import { Transactions } from './transactions/transactions.ts';
 import type { StreamParts } from './watch/feed-stream.ts';
@@ -896,6 +890,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /**
    * Like `lock` with a callback, but any code in the async context of `body` re-enters the lock. Connection pools and
    * queues can run an unrelated request in that context, which then holds the lock too.
+   * @throws KeyvalError KV_LOCK_LOST also if `body` read the lock's signal and `close` aborted it.
    * @deprecated Use `lock` with the same arguments, and re-enter with the option `within`.
    */
   withLock<T>(key: Key, body: Body<Lock<V>, T>): Promise<T>;

@@ -4,8 +4,7 @@
  */
 
 import { describeValue } from '../base/option-table.ts';
-import type { AtomicOperation } from '../client/transactions/operations.ts';
-import type { AtomicResult } from '../client/transactions/run.ts';
+import type { AtomicOperation, AtomicResult } from '../client/transactions/operations.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
 import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';

@@ -1,6 +1,13 @@
 /** Lists the architecture rules that the source tree must satisfy, each keyed by a one-line description. */
 import { headerCommentRule, spreadRule } from './form-rules.ts';
-import { clientEntryRule, cycleRule, layerRule, packageRule, subfolderCycleRule } from './import-rules.ts';
+import {
+  clientCycleRule,
+  clientEntryRule,
+  cycleRule,
+  layerRule,
+  packageRule,
+  subfolderCycleRule,
+} from './import-rules.ts';
 import type { Rule } from './source-tree.ts';
 import { coreWordRule, messageRule, simulatedWordRule, timerRule } from './word-rules.ts';
 
@@ -15,6 +22,7 @@ export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule
     ["the client's entry point loads no server code and no package", clientEntryRule],
     ['run-time imports form no cycle between files', cycleRule],
     ['run-time imports form no cycle between the subfolders of client/ or node/', subfolderCycleRule],
+    ['an import cycle in the client has at most 20 files, counting type imports', clientCycleRule(20)],
     ['core modules are synchronous and use no clock, random numbers or process state', coreWordRule],
     ['protocol/, node/ and client/ get time and random numbers only from injected interfaces', simulatedWordRule],
     ['only io/ sets real timers', timerRule],

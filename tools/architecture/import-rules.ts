@@ -5,7 +5,7 @@
 import { isBuiltin } from 'node:module';
 import type { Import } from './imports.ts';
 import { clientEdges, covers, ioModules, type Layer, layerOf } from './layers.ts';
-import { at, type SourceFile, type SourceTree, type Violation } from './source-tree.ts';
+import { at, type Rule, type SourceFile, type SourceTree, type Violation } from './source-tree.ts';
 
 /** Reports the imports that layers.ts does not allow. That file lists what each part of src/ may import. */
 export function layerRule(tree: SourceTree): Violation[] {
@@ -123,6 +123,21 @@ export function subfolderCycleRule(tree: SourceTree): Violation[] {
     .map(({ file, from, to }) => at(file, 0, `the folders ${from}/ and ${to}/ import each other`));
 }
 
+/** Reports each group of more than `filesMax` files of the client that all import each other, also through types. */
+export function clientCycleRule(filesMax: number): Rule {
+  return (tree) => {
+    const imports = new Map([...tree].map(([path, file]) => [path, new Set(file.imports.map(({ target }) => target))]));
+    const files = [...tree.values()].filter(({ path }) => path.startsWith('client/'));
+    const reachable = new Map(files.map(({ path }) => [path, reachableFrom(imports, path)]));
+    const reaches = (from: SourceFile, to: SourceFile): boolean => reachable.get(from.path)?.has(to.path) === true;
+    return files.flatMap((file) => {
+      const cycle = files.filter((other) => reaches(file, other) && reaches(other, file)).map(({ path }) => path);
+      const isReported = cycle.length > filesMax && cycle[0] === file.path;
+      return isReported ? [at(file, 0, `${cycle.length} files import each other: ${cycle.join(', ')}`)] : [];
+    });
+  };
+}
+
 function parentOf(subfolder: string): string {
   return subfolder.split('/')[0] as string;
 }
@@ -134,8 +149,8 @@ function subfolderOf(path: string): string | null {
   return rest.length === 0 ? `${parent}/.` : `${parent}/${subfolder}`;
 }
 
-function reachableFrom(dependencies: ReadonlyMap<string, ReadonlySet<string>>, subfolder: string): Set<string> {
-  const found = new Set([subfolder]);
+function reachableFrom(dependencies: ReadonlyMap<string, ReadonlySet<string>>, start: string): Set<string> {
+  const found = new Set([start]);
   for (const one of found) for (const below of dependencies.get(one) ?? []) found.add(below);
   return found;
 }

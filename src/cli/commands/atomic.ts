@@ -1,7 +1,6 @@
 /** `keyval atomic [FILE]` runs a list of operations, given as JSON, as one transaction. */
 import type { Fence } from '../../client/input/fence.ts';
-import type { AtomicOperation } from '../../client/transactions/operations.ts';
-import type { AtomicResult } from '../../client/transactions/run.ts';
+import type { AtomicOperation, AtomicResult } from '../../client/transactions/operations.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../../documents/atomic-json.ts';
 import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { readSmallFile } from '../../io/fs/files.ts';

@@ -20,7 +20,6 @@ import type {
 } from '../../protocol/cluster-facts.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { delay } from '../../waiting.ts';
-import type { TextView } from '../client.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
@@ -39,6 +38,7 @@ import {
   type LocksOptions,
 } from './lock-admin.ts';
 import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
+import type { AdminView } from './schedules.ts';
 import { listSchedules, type ScheduleList, type SchedulesOptions } from './schedules.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
@@ -143,12 +143,12 @@ export class ClusterAdmin {
   readonly #dispatcher: Dispatcher;
   readonly #bounds: () => Bounds;
   readonly #lockAdmin: LockAdmin;
-  readonly #view: TextView;
+  readonly #view: AdminView;
   readonly #options: RequestOptions | undefined;
   #chosen: NodeLink | undefined;
 
   /** @internal Applications get an instance from `Client.admin`. */
-  constructor(view: TextView, bounds: () => Bounds, options?: RequestOptions) {
+  constructor(view: AdminView, bounds: () => Bounds, options?: RequestOptions) {
     const { dispatcher } = view;
     this.#view = view;
     this.#options = options;

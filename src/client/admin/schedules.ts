@@ -1,11 +1,11 @@
 /** Lists schedules. It reads their index and one key for each, so the cost does not depend on the other keys. */
 import { number, OptionTable, text } from '../../base/option-table.ts';
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
-import type { TextView } from '../client.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
 import { ERROR_LENGTH_MAX } from '../recipes/callback-failures.ts';
 import { nameProblem, requireInteger } from '../recipes/names.ts';
 import { CRASH_TEXT, OVERDUE_MS, parseState, type ScheduleAttempt, scheduleKeys } from '../recipes/schedule-state.ts';
+import type { StateView } from '../recipes/state-view.ts';
 
 /** The options of `ClusterAdmin.schedules`. */
 export interface SchedulesOptions {
@@ -41,9 +41,14 @@ const table = new OptionTable<SchedulesOptions>('schedules', { prefix: text, lim
 export const SCHEDULES_LISTED_MAX = 10_000;
 const CONCURRENT_READS = 64;
 
+/** @internal The part of a client that administration uses. */
+export interface AdminView extends Pick<StateView, 'dispatcher' | 'get' | 'delete' | 'range'> {
+  admin(options?: RequestOptions): { lock(key: string): Promise<{ readonly lock: object | null }> };
+}
+
 /** @internal */
 export async function listSchedules(
-  view: TextView,
+  view: AdminView,
   options: SchedulesOptions,
   request: RequestOptions | undefined,
   read: (key: string) => Promise<string | null> = (key) => view.get(key, request),

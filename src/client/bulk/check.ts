@@ -10,7 +10,7 @@
 import { KeyvalError } from '../../errors.ts';
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { ClusterAdmin } from '../admin/cluster-admin.ts';
-import type { TextView } from '../client.ts';
+import type { AdminView } from '../admin/schedules.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -208,7 +208,7 @@ function describeLag(replies: readonly Reply[]): string | null {
 }
 
 /** @internal Checks all partitions, several concurrently, and yields the results in partition order. */
-export async function* checkReplicas(view: TextView, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
+export async function* checkReplicas(view: AdminView, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
   const { dispatcher } = view;
   const scope = await CheckScope.load(new ClusterAdmin(view, boundsOf));
   const { partitions } = dispatcher.router;

@@ -8,7 +8,6 @@ import { anything, describeValue, flag, number, OptionTable } from '../../base/o
 import type { Timers } from '../../base/ports.ts';
 import { captureStack, KeyvalError, usage } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
-import type { ClientView } from '../client.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -27,12 +26,13 @@ import {
   type ReadOptions,
   validateOptions,
 } from '../input/request-options.ts';
+import type { KeyAccess } from '../key-access.ts';
 import type { HeldLock, LockLoss, LockWanted } from './held-lock.ts';
 
 /** The operations that a `Lock` handle delegates to the session that holds the lock. */
 export interface LockHost<V, Input = V> {
   /** @internal Reads and writes bytes on the session's connections, where a release cannot overtake a write. */
-  readonly bytes: ClientView<Uint8Array>;
+  readonly bytes: KeyAccess<Uint8Array>;
   /** Returns true while the lock's lease has not expired. */
   leaseHolds(held: HeldLock): boolean;
   /** Checks the leases of all locks in the session, and marks the expired locks as lost. */

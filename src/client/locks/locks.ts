@@ -43,7 +43,7 @@ const GRANT_LEASE_SHARE = 1 / 6;
 const LEASE_POLL_MS = 10;
 
 /** The client's key-value operations that locks use to access their keys. */
-interface Keys<V> extends Pick<LockHost<V>, 'put' | 'putEphemeral' | 'delete'> {
+export interface Keys<V> extends Pick<LockHost<V>, 'put' | 'putEphemeral' | 'delete'> {
   /** @internal */
   readonly namespaceHost: Pick<LockHost<V>, 'bytes'>;
   /** The default request timeout, in milliseconds. */

@@ -7,8 +7,9 @@ import { encodeValue } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { WriteOptions } from '../input/request-options.ts';
+import type { AtomicResult } from '../transactions/operations.ts';
 import { type AtomicOperation, otherValueError, withIndex } from '../transactions/operations.ts';
-import type { AcceptValues, AtomicResult } from '../transactions/run.ts';
+import type { AcceptValues } from '../transactions/run.ts';
 import { limitValidation, type NamespaceHost, sendValidated } from './host.ts';
 import { type Scope, whenAll } from './scope.ts';
 

@@ -42,9 +42,8 @@ import { type BatchOperation, type BatchResult, runBatch } from '../requests/bat
 import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
 import type { RangeOptions, ScanOptions } from '../requests/scan.ts';
 import type { ScannedEntry } from '../requests/scan-entries.ts';
-import type { AtomicOperation } from '../transactions/operations.ts';
+import type { AtomicOperation, AtomicResult } from '../transactions/operations.ts';
 import { valueStep } from '../transactions/operations.ts';
-import type { AtomicResult } from '../transactions/run.ts';
 import type { Transaction } from '../transactions/transaction.ts';
 import type { Mirror } from '../watch/mirror.ts';
 import { messageOf, type SubscribeOptions, type Subscription, type SubscriptionUpdate } from '../watch/subscription.ts';

@@ -8,7 +8,6 @@ import { number, OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
-import type { TextView } from '../client.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
@@ -16,6 +15,7 @@ import type { Lock } from '../locks/lock.ts';
 import { BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
 import { countMismatchError, requireInteger, requireName, statePrefix } from './names.ts';
+import type { StateView } from './state-view.ts';
 
 /** The options of `Barrier.wait`. */
 export interface BarrierWaitOptions {
@@ -51,10 +51,10 @@ export class Barrier {
   /** Unlike `name`, it includes the prefix of a namespace. */
   readonly #fullName: string;
   readonly #core: RecipeCore<unknown>;
-  readonly #view: TextView;
+  readonly #view: StateView;
 
   /** @internal Applications call `Client.barrier`. */
-  constructor(core: RecipeCore<unknown>, view: TextView, name: string, count: number, relativeName: string = name) {
+  constructor(core: RecipeCore<unknown>, view: StateView, name: string, count: number, relativeName: string = name) {
     requireName('barrier', name);
     requireInteger('barrier', 'the count', count, COUNT_MAX);
     this.#core = core;
@@ -115,7 +115,7 @@ defineInspect(Barrier, ({ name, count }) => ({ name, count }));
 /** The state of one `wait` call, which outlasts the loss of its arrival. */
 class Participant {
   readonly key: string;
-  readonly #view: TextView;
+  readonly #view: StateView;
   readonly #barrier: Pick<Barrier, 'name' | 'count'>;
   readonly #prefix: string;
   readonly #gateKey: string;
@@ -128,7 +128,7 @@ class Participant {
   #arrived = 1;
   #watch: BarrierWatch | null = null;
 
-  constructor(view: TextView, barrier: Pick<Barrier, 'name' | 'count'>, id: string) {
+  constructor(view: StateView, barrier: Pick<Barrier, 'name' | 'count'>, id: string) {
     this.#view = view;
     this.#barrier = barrier;
     this.#prefix = statePrefix(barrier.name, 'barrier');
@@ -230,7 +230,7 @@ class Participant {
 }
 
 /** The watches of each client, by their count and prefix. */
-const watchesByView: WeakMap<TextView, Map<string, BarrierWatch>> = new WeakMap();
+const watchesByView: WeakMap<StateView, Map<string, BarrierWatch>> = new WeakMap();
 
 /** The one watch with which all of a client's participants follow a barrier, so that each event is decoded only once. */
 class BarrierWatch {
@@ -244,7 +244,7 @@ class BarrierWatch {
   readonly #aborter: AbortController = new AbortController();
 
   /** Returns the client's watch of a barrier, and starts it if necessary. The caller must then iterate over `states`. */
-  static of(view: TextView, prefix: string, count: number): BarrierWatch {
+  static of(view: StateView, prefix: string, count: number): BarrierWatch {
     const watches = watchesByView.get(view) ?? new Map<string, BarrierWatch>();
     watchesByView.set(view, watches);
     const name = `${count} ${prefix}`;
@@ -257,7 +257,7 @@ class BarrierWatch {
     return watch;
   }
 
-  async #run(view: TextView, prefix: string, count: number): Promise<void> {
+  async #run(view: StateView, prefix: string, count: number): Promise<void> {
     let state = new BarrierState(prefix, count);
     for await (const update of view.watch({ prefix, signal: this.#aborter.signal })) {
       if (update.type === 'changes') for (const event of update.events) state.apply(event);

@@ -334,5 +334,5 @@ function lateError({ key }: CachedEntry, waitMs: number): KeyvalError {
 function isBypassed(error: unknown): error is KeyvalError {
   if (!(error instanceof KeyvalError)) return false;
   const { code } = error;
-  return hasTrait(code, 'outage') || hasTrait(code, 'transient') || code === 'KV_TOO_LARGE' || code === 'KV_RESTARTED';
+  return hasTrait(code, 'outage') || hasTrait(code, 'transient') || hasTrait(code, 'unstorable');
 }

@@ -7,7 +7,7 @@
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue, number, OptionTable, signal } from '../../base/option-table.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { hasTrait, KeyvalError, usage } from '../../errors.ts';
 import { Backoff, type BackoffPolicy, delay, withTimeout } from '../../waiting.ts';
 import type { Client } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -65,7 +65,6 @@ const SETTLE_ROUNDS_MAX = 5;
 /** How many items start or stop in one turn of the event loop. */
 const SLICE = 100;
 const RESTART_BACKOFF: BackoffPolicy = { baseMs: 500, capMs: 30_000 };
-const CURABLE_CODES: readonly string[] = ['KV_OUT_OF_MEMORY', 'KV_LAGGING', 'KV_LOCK_BUSY'];
 
 /** Returns the hash of each item, and throws KV_USAGE if the list is invalid. */
 function hashItems<I>(subject: string, list: unknown): Map<I, number> {
@@ -361,7 +360,7 @@ class Member<V, I extends string | number> {
 
   /** Returns true if a later attempt can succeed, and warns unless an outage explains the error. */
   #tolerate(error: KeyvalError): boolean {
-    if (!CURABLE_CODES.includes(error.code)) return isOutage(error);
+    if (!hasTrait(error.code, 'contended')) return isOutage(error);
     this.#warn(error);
     return true;
   }

@@ -2,7 +2,6 @@
 
 import { anything, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -17,6 +16,7 @@ import type { Watch } from '../watch/watch.ts';
 import { CallScope, unavailableError, unwrapAbort } from './call-scope.ts';
 import { clientValues, type EphemeralValues } from './ephemeral-values.ts';
 import { requireBody, requireName } from './names.ts';
+import type { StateView } from './state-view.ts';
 import { statesOf } from './states.ts';
 
 /** The options of `lead`. `leaseMs`, `delayMs` and `label` have the same meaning as for a lock. */
@@ -80,7 +80,7 @@ const GRACE_MS = 400;
 /** @internal Campaigns and runs `body` until it returns during a term, or throws an error that no outage explains. */
 export async function lead<V, T>(
   core: ClientCore<V>,
-  view: TextView,
+  view: StateView,
   name: string,
   options: LeadOptions<V>,
   body: (leadership: Leadership<V>) => Promise<T> | T,
@@ -197,7 +197,7 @@ async function campaign<V>(
 
 /** Runs the body once. Returns LOST instead of its result or error if the leadership was lost in the meantime. */
 async function runTerm<V, T>(
-  view: TextView,
+  view: StateView,
   lock: Lock<V>,
   signal: AbortSignal,
   body: (leadership: Leadership<V>) => Promise<T> | T,
@@ -225,7 +225,7 @@ async function runTerm<V, T>(
  * Returns true if `error` reports a rejected fence and the cluster cannot confirm the leadership. The error can arrive
  * before the notice that the leadership is lost, but it may also concern another lock.
  */
-async function isFencedOut(view: TextView, lock: Lock<unknown>, error: unknown): Promise<boolean> {
+async function isFencedOut(view: StateView, lock: Lock<unknown>, error: unknown): Promise<boolean> {
   if (!keyvalErrorsIn(error).some(({ code }) => code === 'KV_FENCED')) return false;
   return view.touch(lock.grant.key, { fence: lock }).then(() => false, isOutage);
 }

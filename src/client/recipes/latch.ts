@@ -6,13 +6,13 @@
 import { number, OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
-import type { TextView } from '../client.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
 import { CallScope, type RecipeCore, unavailableError } from './call-scope.ts';
 import { countMismatchError, DURATION_MS_MAX, escapeId, requireInteger, requireName, statePrefix } from './names.ts';
+import type { StateView } from './state-view.ts';
 import { statesOf } from './states.ts';
 
 /** The options of `latch`. */
@@ -54,7 +54,7 @@ export class Latch {
   /** Unlike `name`, it includes the prefix of a namespace. */
   readonly #fullName: string;
   readonly #core: RecipeCore<unknown>;
-  readonly #view: TextView;
+  readonly #view: StateView;
   readonly #ttlMs: number;
   readonly #prefix: string;
   readonly #roundKey: string;
@@ -63,7 +63,7 @@ export class Latch {
   /** @internal Applications call `Client.latch`. */
   constructor(
     core: RecipeCore<unknown>,
-    view: TextView,
+    view: StateView,
     name: string,
     count: number,
     options: LatchOptions,

@@ -2,7 +2,6 @@
 import { flag, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
-import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -12,6 +11,7 @@ import { contexts } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix } from './names.ts';
+import type { StateView } from './state-view.ts';
 
 /** The options of `oncePer`. Apart from `periodMs` and `atMostOnce`, they have the same meaning as for a lock. */
 export interface OncePerOptions
@@ -54,12 +54,12 @@ const table = new OptionTable<OncePerOptions>('oncePer', {
 /** @internal The key that records whether a job has run in one period. The lock on the job's name guards it. */
 export class PeriodMarker {
   readonly period: number;
-  readonly #view: TextView;
+  readonly #view: StateView;
   readonly #key: string;
   readonly #ttlMs: number;
   readonly #atMostOnce: boolean;
 
-  constructor(view: TextView, name: string, options: Pick<OncePerOptions, 'periodMs' | 'atMostOnce'>, unixMs: number) {
+  constructor(view: StateView, name: string, options: Pick<OncePerOptions, 'periodMs' | 'atMostOnce'>, unixMs: number) {
     requireName('oncePer', name);
     requireInteger('oncePer', 'periodMs', options?.periodMs, DURATION_MS_MAX);
     const { periodMs, atMostOnce = false } = options;
@@ -89,7 +89,7 @@ export class PeriodMarker {
 /** @internal Runs `body` unless the current period is used up, and returns whether it ran. */
 export async function oncePer(
   core: ClientCore<unknown>,
-  view: TextView,
+  view: StateView,
   name: string,
   options: OncePerOptions,
   body: (run: PeriodRun) => unknown,

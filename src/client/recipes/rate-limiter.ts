@@ -11,13 +11,13 @@ import {
   ratePayload,
   TokenBucket,
 } from '../../protocol/token-bucket.ts';
-import type { TextView } from '../client.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
 import { bucketKey, counterKey, DURATION_MS_MAX, requireInteger, requireName } from './names.ts';
+import type { StateView } from './state-view.ts';
 
 /** The options of `rateLimiter`. */
 export interface RateLimiterOptions {
@@ -86,13 +86,13 @@ export class RateLimiter {
   readonly capacity: number;
   /** Unlike `name`, it includes the prefix of a namespace. */
   readonly #fullName: string;
-  readonly #view: TextView;
+  readonly #view: StateView;
   readonly #failFast: boolean | undefined;
   /** Null for a fixed window. */
   readonly #bucket: BucketShape | null;
 
   /** @internal Applications call `Client.rateLimiter`. */
-  constructor(view: TextView, name: string, options: RateLimiterOptions, relativeName: string = name) {
+  constructor(view: StateView, name: string, options: RateLimiterOptions, relativeName: string = name) {
     requireName('rateLimiter', name);
     validateOptions(limiterTable, options);
     requireInteger('rateLimiter', 'limit', options?.limit, Number.MAX_SAFE_INTEGER);

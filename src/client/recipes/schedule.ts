@@ -5,7 +5,6 @@
 import { flag, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { Backoff, delay, type Instant, instantAt, withTimeout } from '../../waiting.ts';
-import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import type { RunningCall } from '../drain.ts';
@@ -22,6 +21,7 @@ import { type PeriodRun, runJob } from './once-per.ts';
 import { type Caller, failed, observe, type Plan, plan, SKEW_MS_MAX, type Started } from './schedule-plan.ts';
 import { CRASH_TEXT, parseState, type ScheduleAttempt, type ScheduleState, scheduleKeys } from './schedule-state.ts';
 import { parseTimes, type Times } from './schedule-times.ts';
+import type { StateView } from './state-view.ts';
 
 /** The options of `schedule`, which needs either `cron` or `everyMs`. The options of a lock apply to each run. */
 export type ScheduleOptions = Pick<LockOptions, 'leaseMs' | 'maxHoldMs' | 'delayMs' | 'label'> & {
@@ -75,7 +75,7 @@ const SILENT_TRIES_MAX = 12;
 /** @internal Runs the occurrences that this process wins, until the call ends. */
 export async function schedule(
   core: ClientCore<unknown>,
-  view: TextView,
+  view: StateView,
   name: string,
   options: ScheduleOptions,
   body: Body,
@@ -94,7 +94,7 @@ export async function schedule(
 
 interface Job {
   readonly core: ClientCore<unknown>;
-  readonly view: TextView;
+  readonly view: StateView;
   readonly name: string;
   readonly relativeName: string;
   readonly subject: string;

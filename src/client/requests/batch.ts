@@ -4,10 +4,10 @@
  */
 import { anything, describeValue, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import type { Client } from '../client.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
+import type { KeyAccess } from '../key-access.ts';
 
 /** A batch operation that reads the key `get`. Its result has `value`. */
 interface Get {
@@ -88,7 +88,7 @@ export type BatchResult<V> =
   | { readonly ok: false; readonly error: KeyvalError };
 
 /** A client or namespace, which reads values of type `V` and writes values of type `Input`. */
-type BatchTarget<V, Input> = Pick<Client<Input>, 'put' | 'delete' | 'incr' | 'expire'> & {
+type BatchTarget<V, Input> = Pick<KeyAccess<Input>, 'put' | 'delete' | 'incr' | 'expire'> & {
   get(key: Key, options?: RequestOptions): Promise<V | null>;
 };
 

@@ -117,6 +117,16 @@ export type AtomicOperation<V, Output = V> =
   | Increment
   | Publish<V>;
 
+/** The result of an `atomic` call. */
+export interface AtomicResult<V> {
+  /** The new revision of every key whose value was written. Without writes, it is the revision of the state that was read. */
+  readonly revision: bigint;
+  /** The new value of the key of the first `incr`, or null if there is no `incr`. */
+  readonly sum: bigint | null;
+  /** The results of the `get` operations, in their order, with null for each key that does not exist. */
+  readonly values: (V | null)[];
+}
+
 /** An encoded operation. `key` has one Latin-1 character per byte, so it can also be the key of a `Map`. */
 export interface Step {
   readonly kind: number;

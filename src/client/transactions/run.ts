@@ -1,4 +1,5 @@
 /** Runs `atomic` and `transaction`, and repeats them in turns when a key that they have read changes (C4, C39). */
+
 import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, rejectWithCaller, usage } from '../../errors.ts';
@@ -12,6 +13,7 @@ import { OwnWrites } from '../requests/own-writes.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
 import { commitWrites } from './buffered-writes.ts';
 import { Contention, type ContentionParts } from './contention.ts';
+import type { AtomicResult } from './operations.ts';
 import {
   type AtomicOperation,
   encodeSteps,
@@ -33,16 +35,6 @@ const RETRY_MS = { base: 1, cap: 50 } as const;
 const ATOMIC_ADVICE =
   'a get makes atomic read first and retry if that key changes; remove the get (the result has the sum of an incr), or raise timeoutMs';
 const TRANSACTION_ADVICE = 'raise timeoutMs, make the callback faster, or use atomic with incr for a counter';
-
-/** The result of an `atomic` call. */
-export interface AtomicResult<V> {
-  /** The new revision of every key whose value was written. Without writes, it is the revision of the state that was read. */
-  readonly revision: bigint;
-  /** The new value of the key of the first `incr`, or null if there is no `incr`. */
-  readonly sum: bigint | null;
-  /** The results of the `get` operations, in their order, with null for each key that does not exist. */
-  readonly values: (V | null)[];
-}
 
 export interface TransactionParts<V> extends TransactionLink, ContentionParts {
   readonly codec: Codec<V>;

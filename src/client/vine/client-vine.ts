@@ -1,16 +1,15 @@
 /** Creates `kv.vine`, a client's access to the cluster's gossiped map and elections. */
 import { SharedVine } from '../../gossip/vine/shared-vine.ts';
-import type { Client } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { limitWarnings } from '../requests/error-classification.ts';
-import { ClusterElections } from './cluster-election.ts';
+import { ClusterElections, type ElectionClient } from './cluster-election.ts';
 import { RemoteMap } from './remote-map.ts';
 
 /**
  * Creates the vine of a client.
  * @param openClient Opens a second client with the same credentials and string values, which is used for elections.
  */
-export function clientVine<V>(core: ClientCore<V>, openClient: () => Client): SharedVine<true> {
+export function clientVine<V>(core: ClientCore<V>, openClient: () => ElectionClient): SharedVine<true> {
   const { dispatcher, settings, warn } = core;
   const { clock, timers, random } = dispatcher.ports;
   // All clients in a process share the same default name. Add a random suffix so that each one gets its own vote.

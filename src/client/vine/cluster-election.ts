@@ -17,8 +17,9 @@ import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } f
 import { canonicalChoice } from '../../gossip/vine/values.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
 import { delay } from '../../waiting.ts';
-import type { Client } from '../client.ts';
 import { runWithoutContext } from '../connection/async-context.ts';
+import type { LockOptions } from '../input/lock-options.ts';
+import type { KeyAccess } from '../key-access.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage } from '../requests/error-classification.ts';
 
@@ -30,8 +31,14 @@ const LOCK_WAIT_MS = 10_000;
 /** Identifies the election whose `quorum` listener is running in the current async context. */
 const runningListener = new AsyncLocalStorage<ClusterElection>();
 
+/** The client with which elections store and lock their ballot boxes. */
+export interface ElectionClient<V = string> extends Pick<KeyAccess<V>, 'getEntry' | 'cas'> {
+  lock(key: string, options: LockOptions): Promise<Lock<V>>;
+  close(): Promise<void>;
+}
+
 export interface Voter {
-  readonly kv: Client;
+  readonly kv: ElectionClient;
   readonly name: string;
   readonly clock: Clock;
   readonly timers: Timers;
@@ -293,11 +300,11 @@ function parseBox(key: string, text: string): BallotBox {
  */
 export class ClusterElections implements ElectionBackend {
   readonly #voter: Omit<Voter, 'kv'>;
-  readonly #openClient: () => Client;
+  readonly #openClient: () => ElectionClient;
   readonly #running: Map<ClusterElection, Promise<unknown>> = new Map();
-  #kv: Client | null = null;
+  #kv: ElectionClient | null = null;
 
-  constructor(voter: Omit<Voter, 'kv'>, openClient: () => Client) {
+  constructor(voter: Omit<Voter, 'kv'>, openClient: () => ElectionClient) {
     this.#voter = voter;
     this.#openClient = openClient;
   }

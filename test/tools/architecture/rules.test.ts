@@ -174,6 +174,18 @@ test('two folders that import each other are reported, even without a cycle betw
   t.deepEqual(judge(rooms('import type')), []);
 });
 
+test('a cycle of type imports in the client is reported if it has more than 20 files', (t) => {
+  const ring = (length: number) =>
+    Object.fromEntries(
+      Array.from({ length }, (_, at) => [
+        `client/${at}.ts`,
+        `${comment}import type { A } from './${(at + 1) % length}.ts';`,
+      ]),
+    );
+  t.deepEqual(judge(ring(20)), []);
+  t.regex(judge(ring(21)).join('\n'), /^\S+ 21 files import each other: [^\n]+$/);
+});
+
 test('an import cycle is reported unless one of its imports is type-only', (t) => {
   const circle = (kind: string): Record<string, string> => ({
     'lock/a.ts': `${comment}${kind} { b } from './b.ts';`,

@@ -3,7 +3,7 @@
  * preceding state. The result that the client receives must match the result of that replay.
  */
 
-import type { AtomicResult } from '../../../src/client/transactions/run.ts';
+import type { AtomicResult } from '../../../src/client/transactions/operations.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import { GROUPS, type KeyGroup, transactionalKeysOf } from './keys.ts';
