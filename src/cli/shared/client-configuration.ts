@@ -20,6 +20,12 @@ import { type RawValues, Values } from './values.ts';
  */
 export const CLIENT_FILE_VARIABLE = 'KEYVAL_CLIENT_CONFIG';
 
+/**
+ * The connection timeout if `--timeout` is not set. It is long enough for a node that is just starting or 500 ms
+ * away, and short enough for interactive use.
+ */
+export const CONNECT_TIMEOUT_MS = 3000;
+
 function fileOption(name: string, environment: string, describe: string): ConfigOption {
   return { name, environment, kind: path(), defaultValue: null, describe };
 }
@@ -74,7 +80,7 @@ export const clientOptionTable: readonly ConfigOption[] = [
     name: 'timeout',
     kind: time(1),
     defaultValue: null,
-    defaultText: '2s to connect, 5s per request',
+    defaultText: `${CONNECT_TIMEOUT_MS / 1000}s to connect, 5s per request`,
     describe: 'timeout for connecting and for each request',
   },
   { name: 'output', kind: choice(formats), defaultValue: 'table', describe: 'output format' },

@@ -5,15 +5,10 @@ import type { Client } from '../../client/client.ts';
 import { connect } from '../../client/index.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
+import { CONNECT_TIMEOUT_MS } from './client-configuration.ts';
 import { note } from './streams.ts';
 import { userOptionsOf } from './user-options.ts';
 import type { Values } from './values.ts';
-
-/**
- * The connection timeout if `--timeout` is not set. It is long enough for a node that is just starting or 500 ms
- * away, and short enough for interactive use.
- */
-const CONNECT_TIMEOUT_MS = 3000;
 
 /** A client that treats values as raw bytes, so that the CLI passes them through unchanged. */
 export type BytesClient = Client<Uint8Array>;
