@@ -9,6 +9,8 @@ const find = (...patterns: string[]): string[] => globSync(patterns, { cwd: root
 
 /** A placeholder, and the files that the reader of "Adding an operation" creates. */
 const EXAMPLES = ['src/cli/NAME.ts', 'src/protocol/copy-value-codec.ts', 'src/state/operations/copy.ts'];
+/** A key prefix and a test's imaginary file, which only look like paths in src/. */
+const LOOKALIKES = ['vine/elections/', 'lock/table.ts'];
 const COMMENTS = /^ *\/?\*.*|(?:^| )\/\/ .*/gm;
 
 const texts = [
@@ -29,6 +31,18 @@ test('every path below src/, tools/ or test/ that the docs or a comment mention 
   t.true(paths.length > 100);
   t.deepEqual(
     paths.filter(({ name }) => !EXAMPLES.includes(name) && globSync(name, { cwd: root }).length === 0),
+    [],
+  );
+});
+
+test('every path relative to src/ that the docs or a comment mention exists', (t) => {
+  const folders = new Set(find('src/*/*').map((path) => path.split('/')[1]));
+  const paths = mentionsOf(/(?<![\w/.-])((?:[\w-]+\/)+[\w.*-]+\.tsx?\b|(?:[\w-]+\/){2,}(?![\w.*-]))/g).filter(
+    ({ name }) => folders.has(name.split('/')[0]) && !LOOKALIKES.includes(name),
+  );
+  t.true(paths.length > 100);
+  t.deepEqual(
+    paths.filter(({ name }) => find(`src/${name}`).length === 0),
     [],
   );
 });

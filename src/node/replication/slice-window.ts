@@ -3,7 +3,7 @@
  *
  * Slices share the network and both nodes' event loops with client requests. The amount by which a slice's round trip
  * exceeds the fastest one therefore approximates the delay that the snapshot adds to requests (as in
- * bulk/row-window.ts). The window shrinks while this delay is above a target and grows otherwise. A window of less than
+ * node/bulk/row-window.ts). The window shrinks while this delay is above a target and grows otherwise. A window of less than
  * one slice becomes a pause between slices.
  *
  * A long link needs a larger window, and its jitter exceeds the target. There, the window changes once per round trip,
