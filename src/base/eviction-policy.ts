@@ -1,5 +1,5 @@
 /** The values of the cluster setting `eviction` (C33). */
-import { VERSION_5, VERSION_6 } from './versions.ts';
+import { EVICTION_VERSION, LRU_EVICTION_VERSION } from './versions.ts';
 
 export const EVICTION_POLICIES = ['none', 'lru', 'ttl'] as const;
 
@@ -12,5 +12,5 @@ export function evictsKeys(policy: string | undefined): boolean {
 
 /** Returns the lowest cluster version in which the setting can have the value `policy`. */
 export function versionOfEviction(policy: EvictionPolicy): number {
-  return policy === 'lru' ? VERSION_6 : VERSION_5;
+  return policy === 'lru' ? LRU_EVICTION_VERSION : EVICTION_VERSION;
 }

@@ -7,7 +7,13 @@
 import { assert } from '../base/assert.ts';
 import { DEFER_MS_DEFAULT } from '../base/merge-delay.ts';
 import { origins } from '../base/origins.ts';
-import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
+import {
+  DOWNTIME_VERSION,
+  HEALING_VERSION,
+  SETTINGS_VERSION,
+  SICK_MEMBERS_VERSION,
+  STORE_MERGE_VERSION,
+} from '../base/versions.ts';
 import { usage } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
@@ -80,12 +86,12 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? DEFAULT_PRIMARIES);
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
-  if (clusterVersion < VERSION_5) return settings;
+  if (clusterVersion < DOWNTIME_VERSION) return settings;
   return {
     ...settings,
     countsDowntime: true,
-    ...(clusterVersion >= VERSION_6 && storeMergeMs !== 0 && { storeMergeMs }),
-    ...(clusterVersion >= VERSION_7 && { slowNodes: 'set-aside' }),
+    ...(clusterVersion >= STORE_MERGE_VERSION && storeMergeMs !== 0 && { storeMergeMs }),
+    ...(clusterVersion >= SICK_MEMBERS_VERSION && { slowNodes: 'set-aside' }),
   };
 }
 

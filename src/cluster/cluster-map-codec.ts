@@ -7,7 +7,18 @@
  * settings, the members, the partitions and the top-level array.
  */
 
-import { HEALING_VERSION, STORE_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
+import {
+  DOWNTIME_VERSION,
+  HEALING_VERSION,
+  LEASE_BOUNDS_VERSION,
+  MERGE_BY_SIZE_VERSION,
+  OPTIONAL_SETTINGS_VERSION,
+  PUBLISH_RELAY_VERSION,
+  SICK_MEMBERS_VERSION,
+  STANDBY_VERSION,
+  STORE_MERGE_VERSION,
+  STORE_VERSION,
+} from '../base/versions.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -48,7 +59,7 @@ import { itemsOfStore, readStore } from './store-codec.ts';
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 
 const FORMAT_OLDEST = 1;
-const FORMAT: number = VERSION_5;
+const FORMAT: number = OPTIONAL_SETTINGS_VERSION;
 const LIST_MAX: number = SLOT_MAX;
 
 export function encodeMap(clusterMap: ClusterMap): Uint8Array {
@@ -58,7 +69,7 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   const items = [format, clusterMap.version, itemsOfSettings(clusterMap.settings, format), members, partitions];
   if (format < HEALING_VERSION) return bytesOfJson(items);
   const store = format < STORE_VERSION ? [] : itemsOfStore(clusterMap.store);
-  const leases = format < VERSION_5 ? [] : [itemOfLeaseBounds(clusterMap.leases)];
+  const leases = format < LEASE_BOUNDS_VERSION ? [] : [itemOfLeaseBounds(clusterMap.leases)];
   return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store, ...leases]);
 }
 
@@ -73,7 +84,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const unplacedSince = format < HEALING_VERSION ? 0 : fields.integer(version);
   const removed = format < HEALING_VERSION ? [] : fields.integers(NODE_ID_MAX, REMOVED_MAX);
   const store = format < STORE_VERSION ? null : readStore(fields);
-  const leases = format < VERSION_5 ? null : readLeaseBounds(fields, version);
+  const leases = format < LEASE_BOUNDS_VERSION ? null : readLeaseBounds(fields, version);
   if (!fields.isComplete || settings === null) return null;
   const members = rows.map((row) => row.member);
   const clusterMap: ClusterMap = {
@@ -95,7 +106,7 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   if (format === 1) return items;
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
   const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
-  if (format < VERSION_5) return withHealing;
+  if (format < DOWNTIME_VERSION) return withHealing;
   return [...withHealing, settings.countsDowntime ? 1 : 0, ...itemsOfOptionalSettings(settings)];
 }
 
@@ -113,12 +124,13 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     clusterVersion: format === 1 ? 1 : fields.integer(VERSION_MAX, format),
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
-    ...(format >= VERSION_5 && fields.flag() ? { countsDowntime: true } : {}),
-    ...(format < VERSION_5 || fields.isAtEnd ? {} : readOptionalSettings(fields, 1)),
+    ...(format >= DOWNTIME_VERSION && fields.flag() ? { countsDowntime: true } : {}),
+    ...(format < OPTIONAL_SETTINGS_VERSION || fields.isAtEnd ? {} : readOptionalSettings(fields, 1)),
   };
-  if (settings.storeMergeMs && settings.clusterVersion < VERSION_6) return null;
-  const needsVersion7 = settings.slowNodes || settings.usesRelay || settings.storeMergeMs === 'size';
-  if (needsVersion7 && settings.clusterVersion < VERSION_7) return null;
+  if (settings.storeMergeMs && settings.clusterVersion < STORE_MERGE_VERSION) return null;
+  if (settings.storeMergeMs === 'size' && settings.clusterVersion < MERGE_BY_SIZE_VERSION) return null;
+  if (settings.usesRelay && settings.clusterVersion < PUBLISH_RELAY_VERSION) return null;
+  if (settings.slowNodes && settings.clusterVersion < SICK_MEMBERS_VERSION) return null;
   return fields.isComplete ? settings : null;
 }
 
@@ -153,7 +165,7 @@ function readRow(value: unknown, slot: number, format: number): { readonly membe
     former: fields.text(PREVIOUS_INCARNATION),
     address: fields.text(ADDRESS),
     zone: fields.text(ZONE),
-    role: fields.choice(format < VERSION_5 ? ROLES : MEMBER_ROLES),
+    role: fields.choice(format < STANDBY_VERSION ? ROLES : MEMBER_ROLES),
     joinedAt: fields.integer(),
     health: fields.choice(HEALTHS),
     failuresMs: fields.integers(UNIX_MS_MAX, LIST_MAX),
@@ -207,7 +219,8 @@ function isConsistent(clusterMap: ClusterMap): boolean {
     areDistinct(present.map((member) => member.id)) &&
     areDistinct(present.map((member) => member.address)) &&
     present.every((member) => member.joinedAt <= clusterMap.version) &&
-    (clusterMap.settings.clusterVersion >= VERSION_7 || !present.some((member) => member.aside ?? member.warning)) &&
+    (clusterMap.settings.clusterVersion >= SICK_MEMBERS_VERSION ||
+      !present.some((member) => member.aside ?? member.warning)) &&
     clusterMap.partitions.every((partition) => isValidPartition(partition, clusterMap))
   );
 }

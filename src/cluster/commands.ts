@@ -6,7 +6,20 @@
 
 import { type EvictionPolicy, versionOfEviction } from '../base/eviction-policy.ts';
 import type { StoreMerge } from '../base/merge-delay.ts';
-import { HEALING_VERSION, SETTINGS_VERSION, STORE_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
+import {
+  COMMAND_BATCHES_VERSION,
+  DOWNTIME_VERSION,
+  HEALING_VERSION,
+  LEASE_BOUNDS_VERSION,
+  MERGE_BY_SIZE_VERSION,
+  PUBLISH_RELAY_VERSION,
+  RAISED_EPOCHS_VERSION,
+  SETTINGS_VERSION,
+  SICK_MEMBERS_VERSION,
+  STANDBY_VERSION,
+  STORE_MERGE_VERSION,
+  STORE_VERSION,
+} from '../base/versions.ts';
 import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
@@ -230,22 +243,26 @@ export function versionNeededBy(command: Command): number {
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
     case 'sickness':
-      return VERSION_7;
+      return SICK_MEMBERS_VERSION;
     case 'batch':
-      return VERSION_6;
+      return COMMAND_BATCHES_VERSION;
     case 'admit':
+      return STANDBY_VERSION;
     case 'raise-epochs':
+      return RAISED_EPOCHS_VERSION;
     case 'lease-bounds':
-      return VERSION_5;
+      return LEASE_BOUNDS_VERSION;
     case 'place':
     case 'drain':
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
-      if (command.slowNodes !== undefined || command.usesRelay || command.storeMergeMs === 'size') return VERSION_7;
-      if (command.storeMergeMs !== undefined) return VERSION_6;
+      if (command.slowNodes !== undefined) return SICK_MEMBERS_VERSION;
+      if (command.usesRelay) return PUBLISH_RELAY_VERSION;
+      if (command.storeMergeMs === 'size') return MERGE_BY_SIZE_VERSION;
+      if (command.storeMergeMs !== undefined) return STORE_MERGE_VERSION;
       if (command.eviction !== undefined) return versionOfEviction(command.eviction);
-      if (command.countsDowntime !== undefined) return VERSION_5;
+      if (command.countsDowntime !== undefined) return DOWNTIME_VERSION;
       return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null
         ? SETTINGS_VERSION
         : HEALING_VERSION;

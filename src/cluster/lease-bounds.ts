@@ -4,7 +4,7 @@
  * still assume that they hold their locks. The primary raises the bound before it accepts a longer lease, and lowers it
  * when no lock needs it (node/locks/lease-gate.ts).
  */
-import { VERSION_5 } from '../base/versions.ts';
+import { LEASE_BOUNDS_VERSION } from '../base/versions.ts';
 import {
   type Applied,
   type ClusterMap,
@@ -95,7 +95,7 @@ export function withLongestLeases(clusterMap: ClusterMap): ClusterMap {
 
 /** Returns the `leases` field for the first cluster map of a brand-new cluster, in which no locks exist yet. */
 export function firstLeaseBounds(clusterVersion: number, partitions: number): Pick<ClusterMap, 'leases'> {
-  if (clusterVersion < VERSION_5) return {};
+  if (clusterVersion < LEASE_BOUNDS_VERSION) return {};
   return { leases: Array.from({ length: partitions }, () => ({ leaseMs: 0, formerLeaseMs: 0, version: 0 })) };
 }
 

@@ -2,7 +2,7 @@
  * Applies the commands that change a partition. Each command is conditional on the partition version that its proposer
  * saw (R1). The handlers return the updated partition, or a string with the reason for the rejection.
  */
-import { VERSION_5 } from '../base/versions.ts';
+import { RAISED_EPOCHS_VERSION } from '../base/versions.ts';
 import { epochAtClock } from './clock-epochs.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
@@ -156,7 +156,8 @@ function revive(clusterMap: ClusterMap, partition: MapPartition, command: Revive
   if (primary === undefined) return 'no data member is up';
   // The cluster map may have been restored from a backup, in which case higher epochs than it records were already used
   // (L2).
-  const usedEpoch = clusterMap.settings.clusterVersion < VERSION_5 ? 0 : epochAtClock(clusterMap, command.nowMs);
+  const usedEpoch =
+    clusterMap.settings.clusterVersion < RAISED_EPOCHS_VERSION ? 0 : epochAtClock(clusterMap, command.nowMs);
   return restarted(clusterMap, { ...partition, epoch: Math.max(partition.epoch, usedEpoch) }, primary, command.nowMs);
 }
 

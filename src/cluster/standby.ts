@@ -6,7 +6,7 @@
  * A member that restarts retains its assignments regardless of its store, because a rolling restart is how the store is
  * changed or removed.
  */
-import { VERSION_5 } from '../base/versions.ts';
+import { STANDBY_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { JoinCommand } from './commands.ts';
 import { electorateOf, memberAt, memberOf } from './electorate.ts';
@@ -17,7 +17,8 @@ import type { StoreChoice } from './map-store.ts';
  * member.
  */
 export function roleAtJoin(clusterMap: ClusterMap, { id, address, role }: JoinCommand): MapMember['role'] {
-  if (role !== 'data' || clusterMap.store === undefined || clusterMap.settings.clusterVersion < VERSION_5) return role;
+  if (role !== 'data' || clusterMap.store === undefined || clusterMap.settings.clusterVersion < STANDBY_VERSION)
+    return role;
   const previous = memberOf(clusterMap, id) ?? memberAt(clusterMap, address);
   return previous?.role === 'data' && hasData(clusterMap, previous) ? 'data' : 'standby';
 }

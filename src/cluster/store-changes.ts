@@ -3,7 +3,7 @@
  * partitions, each change is applied or ignored independently.
  */
 import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
-import { VERSION_5 } from '../base/versions.ts';
+import { ADOPTING_EPOCH_VERSION, FLOOR_TIME_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isUpDataMember, memberIn, minOf } from './electorate.ts';
 import {
@@ -41,7 +41,7 @@ export function changeStore(clusterMap: ClusterMap, command: StoreCommand): Appl
         const higher = compareRevisions(floor, stored.floor) > 0 ? floor : stored.floor;
         // Replace the log time even with a lower value, because a previous primary's clock may have been ahead of the
         // current one's (R23).
-        const isReplaced = clusterMap.settings.clusterVersion >= VERSION_5;
+        const isReplaced = clusterMap.settings.clusterVersion >= FLOOR_TIME_VERSION;
         const logMs = isReplaced ? floor.logMs : Math.max(floor.logMs, stored.floor.logMs);
         return { stored: { ...stored, floor: { ...higher, logMs } } };
       });
@@ -166,7 +166,7 @@ function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: Use
   // has no copy yet (S14).
   const operation = before === undefined ? 0 : 1;
   const isAdopted = adopts && before === undefined;
-  const isMarked = isAdopted && rest.settings.clusterVersion >= VERSION_5;
+  const isMarked = isAdopted && rest.settings.clusterVersion >= ADOPTING_EPOCH_VERSION;
   const stored = rest.partitions.map(({ epoch }) => ({
     ...neverStored(clusterMap, epoch),
     floor: { epoch: isMarked ? ADOPTING_EPOCH : epoch, operation, logMs: 0 },

@@ -17,7 +17,12 @@
 import { compareBytes } from '../base/byte-order.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
 import { hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
-import { VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
+import {
+  LARGE_TRANSACTIONS_VERSION,
+  PATCH_VERSION,
+  TRANSACTION_TTL_VERSION,
+  TRANSACTIONS_VERSION,
+} from '../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
 import {
   hasValidParts,
@@ -106,7 +111,7 @@ const BASE_LIMITS: AtomicLimits = {
 export const ATOMIC_LIMITS: AtomicLimits = { operations: 4096, bytes: 1792 * 1024, valueBytes: 1024 * 1024 };
 
 export function atomicLimitsAt(clusterVersion: number): AtomicLimits {
-  return clusterVersion >= VERSION_7 ? ATOMIC_LIMITS : BASE_LIMITS;
+  return clusterVersion >= LARGE_TRANSACTIONS_VERSION ? ATOMIC_LIMITS : BASE_LIMITS;
 }
 
 export const ATOMIC_COUNT_BYTES = 2;
@@ -220,8 +225,8 @@ export function operationsIn(bytes: Uint8Array, start: number, limit: number): A
 export function versionOfOperations(bytes: Uint8Array, start: number, limit: number): number {
   let kind = 0;
   for (const operation = operationsIn(bytes, start, limit); operation.next(); ) kind = Math.max(kind, operation.kind);
-  if (kind >= AtomicKind.patch) return VERSION_7;
-  return kind >= AtomicKind.checkEntry ? VERSION_6 : VERSION_5;
+  if (kind >= AtomicKind.patch) return PATCH_VERSION;
+  return kind >= AtomicKind.checkEntry ? TRANSACTION_TTL_VERSION : TRANSACTIONS_VERSION;
 }
 
 /** Returns the total length of the values that the patches among the valid operations at `bytes[start]` build. */
@@ -254,7 +259,7 @@ export function describeExcess(version: number, bytes: Uint8Array, start: number
 
 function excessText(count: number, limit: number, unit: string): string | null {
   if (count <= limit) return null;
-  return `the request has ${count} ${unit}, but the limit is ${limit} below cluster version ${VERSION_7}; split it, or upgrade all nodes`;
+  return `the request has ${count} ${unit}, but the limit is ${limit} below cluster version ${LARGE_TRANSACTIONS_VERSION}; split it, or upgrade all nodes`;
 }
 
 /** Encodes a list of operations that only checks that `key` exists. */

@@ -28,7 +28,7 @@
 
 import { haveSameItems } from '../base/arrays.ts';
 import { ByteReader } from '../base/byte-reader.ts';
-import { VERSION_5, VERSION_7 } from '../base/versions.ts';
+import { CONNECTION_RELAY_VERSION, TICKETS_VERSION, WELCOME_COMMANDER_VERSION } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
@@ -209,7 +209,7 @@ export function decodeHello(bytes: Uint8Array): Hello {
   const owner = peer !== null || reader.isAtEnd ? null : reader.bytes(OWNER_BYTES);
   const hello = { versionOldest, version, role, flags, nonce, cluster, name, owner, peer };
   // Callers older than version 5 were allowed to set flags that were undefined then, so those flags are ignored.
-  const known = owner === null ? 0 : flags & (version >= VERSION_5 ? 0xff : HelloFlag.user);
+  const known = owner === null ? 0 : flags & (version >= CONNECTION_RELAY_VERSION ? 0xff : HelloFlag.user);
   const texts = OPTIONAL_TEXTS.flatMap(([field, flag]) => ((known & flag) === 0 ? [] : [[field, reader.text()]]));
   return { ...hello, ...Object.fromEntries(texts) };
 }
@@ -284,7 +284,7 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
     }
     return;
   }
-  if (welcome.version < VERSION_5 || welcome.commander === undefined) return;
+  if (welcome.version < WELCOME_COMMANDER_VERSION || welcome.commander === undefined) return;
   writeText(writer, welcome.commander);
   if (welcome.maxLeaseMs !== undefined) writer.u32(welcome.maxLeaseMs);
 }
@@ -304,11 +304,11 @@ export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome 
     clusterId: reader.isAtEnd ? '' : reader.text(),
     address: reader.isAtEnd ? '' : reader.text(),
   };
-  const isOld = welcome.version < VERSION_5;
+  const isOld = welcome.version < WELCOME_COMMANDER_VERSION;
   if ((isOld && !mayBeRelayed) || reader.isAtEnd) return welcome;
   const commander = reader.text();
   const additions = reader.isAtEnd ? { commander } : { commander, maxLeaseMs: reader.u32() };
-  const mayHaveTickets = welcome.version >= VERSION_7;
+  const mayHaveTickets = welcome.version >= TICKETS_VERSION;
   const relayedBy = (mayBeRelayed || mayHaveTickets) && !reader.isAtEnd ? reader.text() : null;
   const relay = mayBeRelayed && relayedBy !== null && (relayedBy !== '' || reader.isAtEnd) ? { relayedBy } : {};
   const tickets = new Map<number, Ticket>();

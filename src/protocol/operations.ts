@@ -6,7 +6,16 @@
  * docs/internals/adding-an-operation.md.
  */
 
-import { EXPIRE_VERSION, GOSSIP_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../base/versions.ts';
+import {
+  EXPIRE_VERSION,
+  GOSSIP_VERSION,
+  LOGGED_READS_VERSION,
+  RANGE_VERSION,
+  ROW_BATCHES_VERSION,
+  TOKEN_BUCKETS_VERSION,
+  TRANSACTIONS_VERSION,
+  WATCH_VERSION,
+} from '../base/versions.ts';
 import { FAILED_BYTES, FAILED_REASON, multiGetKeys, transactionKeys } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
@@ -59,7 +68,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The client sends a GETK in this form if it is pipelined with writes of its key (R30).
   GETL: {
     feature: 'a read with a log entry', entryKind: WriteKind.read, payload: Payload.none, flags: follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: null, permission: 'read', minVersion: VERSION_7, minVersionWithSpan: VERSION_7,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read', minVersion: LOGGED_READS_VERSION, minVersionWithSpan: LOGGED_READS_VERSION,
     reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read',
@@ -80,7 +89,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   },
   PUTS: {
     feature: 'writing a batch of rows', entryKind: WriteKind.putRows, payload: Payload.keys, flags: 0,
-    keyOffset: WRITE_KEY, keys: rowKeys, permission: 'write', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: WRITE_KEY, keys: rowKeys, permission: 'write', minVersion: ROW_BATCHES_VERSION, minVersionWithSpan: ROW_BATCHES_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + PUT_COUNTS_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
@@ -109,21 +118,21 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   },
   RATE: {
     feature: 'a token bucket or a block of a rate limiter', entryKind: WriteKind.rate, payload: Payload.rate, flags: follows,
-    keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: VERSION_6, minVersionWithSpan: VERSION_6,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: TOKEN_BUCKETS_VERSION, minVersionWithSpan: TOKEN_BUCKETS_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
   },
   ATOM: {
     feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | group | follows,
-    keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key', minVersion: TRANSACTIONS_VERSION, minVersionWithSpan: TRANSACTIONS_VERSION,
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
   },
   MGET: {
     feature: 'a transaction', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.READ_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: codec.READ_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: TRANSACTIONS_VERSION, minVersionWithSpan: TRANSACTIONS_VERSION,
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
@@ -131,14 +140,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The client sends an MGET in this form if it is pipelined with writes of its keys (R30).
   MGTL: {
     feature: 'a read with a log entry', entryKind: WriteKind.multiRead, payload: Payload.keys, flags: follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: VERSION_7, minVersionWithSpan: VERSION_7,
+    keyOffset: WRITE_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: LOGGED_READS_VERSION, minVersionWithSpan: LOGGED_READS_VERSION,
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
   },
   POLL: {
     feature: 'watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: POLL_RANGE, keys: null, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: POLL_RANGE, keys: null, permission: 'read', minVersion: WATCH_VERSION, minVersionWithSpan: WATCH_VERSION,
     reply: op.PLLD, replyBytesMin: POLLED_SECTIONS, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
     mayFailFast: 'never', callerRetries: 'if-rejected', keepsProcess: 'always', callOrder: 'none',
@@ -146,7 +155,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // UNPL refers only to a poll on the same connection.
   UNPL: {
     feature: 'closing a watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'none', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: null, keys: null, permission: 'none', minVersion: WATCH_VERSION, minVersionWithSpan: WATCH_VERSION,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
@@ -211,7 +220,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   },
   RNGE: {
     feature: 'range', entryKind: null, payload: null, flags: 0,
-    keyOffset: RANGE_PREFIX, keys: null, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: RANGE_PREFIX, keys: null, permission: 'read', minVersion: RANGE_VERSION, minVersionWithSpan: RANGE_VERSION,
     reply: op.RNGD, replyBytesMin: RANGED_SKIPPED, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',

@@ -3,7 +3,7 @@
  * whose export fails is exported again (S26).
  */
 import { highU32, lowU32 } from '../../base/bytes.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { PACKED_EXPORT_VERSION } from '../../base/versions.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { type ExportedPage, type ExportOptions, exportPartition } from '../../client/bulk/export.ts';
@@ -30,7 +30,7 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
   using lossWatch = new DataLossWatch(client, limits, cluster);
   const writer = await beginBackup(job, cluster.id, client.partitions);
   const pagesOf = (partition: number, options: ExportOptions): AsyncIterable<ExportedPage> =>
-    cluster.clusterVersion >= VERSION_5
+    cluster.clusterVersion >= PACKED_EXPORT_VERSION
       ? exportPartition(client.dispatcher, partition, options, deadlineOf, ExportFlag.packed)
       : packed(client.exportPartition(partition, options));
   if (!(await new ExportRun({ ...job, pagesOf, target: new BackupTarget(writer, output) }).run())) return false;

@@ -4,7 +4,7 @@
  * decrease. The guard asks the cluster to raise its epochs, which form the high bits of a revision. If the cluster
  * cannot do that, the guard only checks that they are already high enough (S26).
  */
-import { VERSION_5 } from '../../base/versions.ts';
+import { RAISED_EPOCHS_VERSION } from '../../base/versions.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
 import { KeyvalError } from '../../errors.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
@@ -18,7 +18,7 @@ export interface GuardOptions extends LoaderOptions {
   readonly note: (line: string) => void;
 }
 
-const OLD_CLUSTER = `raising them requires cluster version ${VERSION_5}, so upgrade all nodes first`;
+const OLD_CLUSTER = `raising them requires cluster version ${RAISED_EPOCHS_VERSION}, so upgrade all nodes first`;
 
 export class RevisionGuard {
   readonly #client: Pick<BytesClient, 'admin'>;
@@ -36,7 +36,7 @@ export class RevisionGuard {
     this.#client = client;
     this.#cluster = cluster;
     this.#options = options;
-    this.#raiseFailure = cluster.clusterVersion < VERSION_5 ? OLD_CLUSTER : null;
+    this.#raiseFailure = cluster.clusterVersion < RAISED_EPOCHS_VERSION ? OLD_CLUSTER : null;
   }
 
   /** Registers a partition of the backup. */

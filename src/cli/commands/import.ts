@@ -1,7 +1,7 @@
 /** `keyval import` loads keys from a file, standard input or a Redis server into the cluster. */
 import { counted } from '../../base/counted.ts';
 import { redactCredentials } from '../../base/secret.ts';
-import { VERSION_7 } from '../../base/versions.ts';
+import { COLLECTIONS_VERSION } from '../../base/versions.ts';
 import { type Code, ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { fileInfo, namesIn, readChunks } from '../../io/fs/long-files.ts';
 import { parseReason } from '../../protocol/error-texts.ts';
@@ -231,8 +231,8 @@ async function importInto(
 /** @throws KeyvalError KV_VERSION if a node could take collections for strings (Y5). */
 async function requireCollections(client: BytesClient, options: LoaderOptions): Promise<void> {
   const { clusterVersion } = await clusterStateOf(client, options);
-  if (clusterVersion >= VERSION_7) return;
-  const problem = `an import from Redis requires cluster version ${VERSION_7}, but the cluster is at version ${clusterVersion}`;
+  if (clusterVersion >= COLLECTIONS_VERSION) return;
+  const problem = `an import from Redis requires cluster version ${COLLECTIONS_VERSION}, but the cluster is at version ${clusterVersion}`;
   throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes first`);
 }
 

@@ -3,7 +3,7 @@
 import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
-import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import { MERGE_BY_SIZE_VERSION, STORE_MERGE_VERSION } from '../../base/versions.ts';
 import { KeyvalError, rejectWithCaller, usage, withCaller } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -287,7 +287,7 @@ export class ClusterAdmin {
     if (Number.isInteger(replicas) && replicas > 1 && !options.force)
       requireCapacity(await this.memoryInfo(), { replicas });
     const isBySize = change.storeMergeMs === 'size';
-    const needed = isBySize ? VERSION_7 : VERSION_6;
+    const needed = isBySize ? MERGE_BY_SIZE_VERSION : STORE_MERGE_VERSION;
     const { ttlDowntime, eviction, storeMergeMs, slowNodes } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',

@@ -6,7 +6,7 @@
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
 import { isCatchingUp } from '../../protocol/error-texts.ts';
 import type { OptionMismatch, StuckLockFacts } from '../../protocol/node-facts.ts';
@@ -15,7 +15,7 @@ import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
 export const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
 /**
- * Nodes with a protocol version below VERSION_5 do not send snapshots while their memory use is above this
+ * Nodes with a protocol version below SNAPSHOT_MEMORY_VERSION do not send snapshots while their memory use is above this
  * fraction of `--max-memory`.
  */
 const LEGACY_SNAPSHOT_MEMORY_FRACTION = 0.9;
@@ -188,7 +188,7 @@ export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryPr
   const add = (code: MemoryProblem['code'], text: string): void => void problems.push({ code, text });
   if (state === 'high') add('memory-high', `${uses}; writes are rejected at the limit`);
   if (state === 'full') add('memory-full', `${uses} and is full`);
-  if (protocol < VERSION_5 && share > LEGACY_SNAPSHOT_MEMORY_FRACTION)
+  if (protocol < SNAPSHOT_MEMORY_VERSION && share > LEGACY_SNAPSHOT_MEMORY_FRACTION)
     add(
       'memory-blocks-upgrade',
       `${uses}; above 90 % its version cannot copy data to a restarted node, so delete keys before a rolling upgrade`,

@@ -6,7 +6,7 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { VERSION_5, VERSION_7 } from '../../base/versions.ts';
+import { GROUP_FENCES_VERSION, LOCK_FLAGS_VERSION } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { describeExcess, versionOfOperations } from '../../protocol/atomic-codec.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
@@ -191,9 +191,9 @@ export class Operation {
 
   /** The oldest protocol version of a node that understands this request. */
   get version(): number {
-    if (this.fence?.locks !== undefined) return VERSION_7;
+    if (this.fence?.locks !== undefined) return GROUP_FENCES_VERSION;
     if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
-      return VERSION_5;
+      return LOCK_FLAGS_VERSION;
     const { payload } = this;
     if ((this.opcode === ATOM || this.opcode === MGET) && payload)
       return versionOfOperations(payload, 0, payload.length);

@@ -7,7 +7,14 @@
 import { readI32, readU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock } from '../../base/ports.ts';
-import { COPIES_VERSION, VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import {
+  COPIES_VERSION,
+  FAST_REJECTION_VERSION,
+  LARGE_TRANSACTIONS_VERSION,
+  LOGGED_READS_VERSION,
+  TURN_ROUND_TRIP_VERSION,
+  TURNS_VERSION,
+} from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
@@ -122,11 +129,11 @@ export class Sender {
     if (!link.up) return this.#waitFor(operation, link);
     if (link.version < PROTOCOL_VERSION && link.version < operation.version)
       return this.#retries.failed(operation, tooOld(link));
-    const excess = link.version < VERSION_7 ? operation.excessAt(link.version) : null;
+    const excess = link.version < LARGE_TRANSACTIONS_VERSION ? operation.excessAt(link.version) : null;
     if (excess !== null) return this.#retries.failed(operation, new KeyvalError('KV_TOO_LARGE', excess));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
-    if (operation.opcode === op.ATOM && link.version < VERSION_6) operation.turnId = 0;
+    if (operation.opcode === op.ATOM && link.version < TURNS_VERSION) operation.turnId = 0;
     this.#sendWrite(operation, link);
   }
 
@@ -237,7 +244,7 @@ export class Sender {
       return this.#endings.reject(read, new KeyvalError('KV_UNREACHABLE', text, { cause: read.lastError }));
     }
     // With an older primary, the cluster is too old to have logged an attempt.
-    if (!isCurrent || link.version < VERSION_7) {
+    if (!isCurrent || link.version < LOGGED_READS_VERSION) {
       Object.assign(read, { isLogged: false, attempts: 0 }, isCurrent ? {} : { sequence: NO_SEQUENCE });
       return this.attempt(read);
     }
@@ -251,9 +258,9 @@ export class Sender {
     if (operation.isLogged) return this.#sendLoggedRead(operation, link);
     this.#recordAttempt(operation, link);
     operation.sentAtMs = this.#encoder.nowMs;
-    if ((operation.flags & TurnFlag.named) !== 0 && link.version >= VERSION_7)
+    if ((operation.flags & TurnFlag.named) !== 0 && link.version >= TURN_ROUND_TRIP_VERSION)
       operation.flags |= roundTripFlags(link.roundTripMs);
-    this.#encoder.multiGet(link.frames, operation, link.version >= VERSION_6);
+    this.#encoder.multiGet(link.frames, operation, link.version >= TURNS_VERSION);
   }
 
   #sendBody(operation: Operation, link: NodeLink): void {
@@ -457,7 +464,7 @@ function assignSequence(operation: Operation, attachment: Attachment): boolean {
  */
 function allowsFastRejection({ opcode, flags, span, unknown, keyUse }: Operation, link: NodeLink): boolean {
   const isConditional = opcode === op.LCKK ? span === 0 : (flags & WriteFlag.ifRevision) !== 0;
-  if (!isConditional || unknown || link.version < VERSION_5) return false;
+  if (!isConditional || unknown || link.version < FAST_REJECTION_VERSION) return false;
   return keyUse === null || (keyUse.previous === null && keyUse.next === null);
 }
 

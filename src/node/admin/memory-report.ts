@@ -1,7 +1,7 @@
 /** Reports a node's memory state to operators through `keyval status`, `/readyz` and log warnings. */
 
 import { counted } from '../../base/counted.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { fullReplicaText } from '../../protocol/error-texts.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -152,11 +152,11 @@ export class MemoryReport {
    */
   #findOlderPrimary(): string {
     const { clusterMap, members, backups } = this.#context;
-    if (clusterMap === null || clusterMap.settings.clusterVersion >= VERSION_5) return '';
+    if (clusterMap === null || clusterMap.settings.clusterVersion >= SNAPSHOT_MEMORY_VERSION) return '';
     for (const backup of backups) {
       if (backup === null || !backup.replica.core.isEmpty) continue;
       const peer = members.peerOf(backup.primaryMember);
-      if (peer?.healthy && peer.protocolVersion < VERSION_5) return peer.name;
+      if (peer?.healthy && peer.protocolVersion < SNAPSHOT_MEMORY_VERSION) return peer.name;
     }
     return '';
   }

@@ -13,7 +13,7 @@ import { readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { admitsAnother } from '../../base/shares.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { ROW_BATCHES_VERSION } from '../../base/versions.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import type { BatchLimits, RowBatch } from '../../bulk/row-batches.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
@@ -223,7 +223,7 @@ export class BulkRequests {
 
   get #batchLimits(): BatchLimits {
     const { clusterMap, partitionCount } = this.#context;
-    const hasBatches = (clusterMap?.settings.clusterVersion ?? 1) >= VERSION_5;
+    const hasBatches = (clusterMap?.settings.clusterVersion ?? 1) >= ROW_BATCHES_VERSION;
     return { partitions: partitionCount, rowsMax: hasBatches ? BATCH_ROWS_MAX : 1, bytesMax: PUT_ROWS_BYTES_MAX };
   }
 

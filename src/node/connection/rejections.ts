@@ -4,7 +4,7 @@
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
-import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import { PATCH_VERSION, TRANSACTION_TTL_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
 import { describeExcess, versionOfOperations } from '../../protocol/atomic-codec.ts';
@@ -97,11 +97,13 @@ export function rejectIfStepsUnsupported(
     replyFail(to, messageId, 'KV_TOO_LARGE', excess);
     return true;
   }
-  if (supports(clusterMap, VERSION_7)) return false;
+  if (supports(clusterMap, PATCH_VERSION)) return false;
   const version = versionOfOperations(bytes, start, end);
   const feature =
-    version === VERSION_7 ? 'a transaction that patches a value' : 'a transaction that reads, retains or changes a TTL';
-  return version >= VERSION_6 && rejectIfOlder(clusterMap, to, messageId, feature, version);
+    version === PATCH_VERSION
+      ? 'a transaction that patches a value'
+      : 'a transaction that reads, retains or changes a TTL';
+  return version >= TRANSACTION_TTL_VERSION && rejectIfOlder(clusterMap, to, messageId, feature, version);
 }
 
 function supports(clusterMap: ClusterMap | null, version: number): boolean {

@@ -6,7 +6,7 @@
 import { haveSameItems, smallestOf } from '../../base/arrays.ts';
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
-import { SETTINGS_VERSION, VERSION_7 } from '../../base/versions.ts';
+import { BOOTSTRAP_MERGE_VERSION, SETTINGS_VERSION } from '../../base/versions.ts';
 import { bootstrapMap } from '../../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import {
@@ -45,7 +45,7 @@ export function proposedSettings(
 ): BootstrapSettings {
   const options = [identity.own, ...founders.map(({ address }) => candidates.get(address))];
   const storeMergeMs = options.find((one) => one?.storeMergeMs !== undefined)?.storeMergeMs;
-  const isSupported = founders.every(({ protocolVersion }) => protocolVersion >= VERSION_7);
+  const isSupported = founders.every(({ protocolVersion }) => protocolVersion >= BOOTSTRAP_MERGE_VERSION);
   return { ...settingsOf(identity), ...(isSupported && storeMergeMs !== undefined && { storeMergeMs }) };
 }
 

@@ -5,7 +5,7 @@
 
 import { haveSameItems } from '../../base/arrays.ts';
 import { assert } from '../../base/assert.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { COMMAND_BATCHES_VERSION } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
@@ -184,7 +184,7 @@ export class ClusterMember {
 
   /** Appends a command to the log. A command for one partition waits until it can share an entry with others (H26). */
   #propose(command: Command): void {
-    if (isPartitionCommand(command) && (this.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6) {
+    if (isPartitionCommand(command) && (this.clusterMap?.settings.clusterVersion ?? 0) >= COMMAND_BATCHES_VERSION) {
       this.#queue.add(command);
       return this.#driver.wake();
     }

@@ -12,7 +12,7 @@ import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { formatStoreMerge } from '../../base/merge-delay.ts';
 import { origins } from '../../base/origins.ts';
 import type { Disk } from '../../base/ports.ts';
-import { SETTINGS_VERSION, VERSION_7 } from '../../base/versions.ts';
+import { BOOTSTRAP_MERGE_VERSION, SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeMap, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import type { Command } from '../../cluster/commands.ts';
@@ -191,7 +191,7 @@ export class ControlPlane {
         clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : self;
       this.send(address, op.JOIN, (frames) => {
         codec.encodeFounder(frames, founder);
-        if (protocolVersion >= VERSION_7) codec.writeStoreMerge(frames, this.identity.own.storeMergeMs);
+        if (protocolVersion >= BOOTSTRAP_MERGE_VERSION) codec.writeStoreMerge(frames, this.identity.own.storeMergeMs);
       });
     }
   }

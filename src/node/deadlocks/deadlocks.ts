@@ -7,7 +7,7 @@
 import { readU32 } from '../../base/bytes.ts';
 import { LOCK_MODE_NAMES } from '../../base/lock-mode.ts';
 import type { OwnerFilter } from '../../base/owner-filter.ts';
-import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
+import { PAGED_SEARCH_VERSION, SHORT_SEARCH_VERSION } from '../../base/versions.ts';
 import type { DeadlockStep } from '../../errors.ts';
 import type { Deadlock } from '../../lock/deadlock.ts';
 import type { ReportPage } from '../../lock/messages.ts';
@@ -86,14 +86,14 @@ export class Deadlocks implements Inquiry {
     const { peers } = this.#context;
     return peers
       .filter(({ isNamed, healthy, control }) => isNamed && healthy && control !== null)
-      .filter(({ protocolVersion }) => !isShort || protocolVersion >= VERSION_6)
+      .filter(({ protocolVersion }) => !isShort || protocolVersion >= SHORT_SEARCH_VERSION)
       .map(({ slot }) => slot);
   }
 
   request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void {
     const peer = this.#context.members.peerOf(slot);
     if (!peer?.control) return;
-    if (peer.protocolVersion >= VERSION_5) {
+    if (peer.protocolVersion >= PAGED_SEARCH_VERSION) {
       const kind = owners === null ? pages.SearchKind.holders : pages.SearchKind.waits;
       return sendSearch(peer.control, round, { kind, afterMs, owners });
     }
@@ -106,7 +106,7 @@ export class Deadlocks implements Inquiry {
 
   requestNextPage(slot: number, round: number): void {
     const peer = this.#context.members.peerOf(slot);
-    if (peer?.control && peer.protocolVersion >= VERSION_5) sendSearch(peer.control, round, NEXT_PAGE);
+    if (peer?.control && peer.protocolVersion >= PAGED_SEARCH_VERSION) sendSearch(peer.control, round, NEXT_PAGE);
   }
 
   condemn(deadlock: Deadlock, by: number | null, round: number): void {

@@ -12,7 +12,7 @@
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import type { Flushable } from '../../base/turn.ts';
-import { STORE_VERSION, VERSION_5, VERSION_7 } from '../../base/versions.ts';
+import { DEFERRED_OFFERS_VERSION, MERGE_BY_SIZE_VERSION, STORE_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
@@ -152,7 +152,7 @@ export class Durability implements Flushable {
    */
   get #awaitsStoreChange(): boolean {
     const { clusterMap } = this.#context;
-    if (clusterMap === null || clusterMap.settings.clusterVersion < VERSION_5) return false;
+    if (clusterMap === null || clusterMap.settings.clusterVersion < DEFERRED_OFFERS_VERSION) return false;
     if (this.#isOfferDeferred || this.#own?.session.failure !== null) return false;
     return !isSameChoice(this.#configuredStore, clusterMap.store);
   }
@@ -567,7 +567,8 @@ export class Durability implements Flushable {
     };
     const reading = own?.readProgress;
     const { clusterVersion = 0, storeMergeMs } = clusterMap?.settings ?? {};
-    const excessWrites = clusterVersion >= VERSION_7 && storeMergeMs !== 'size' && own?.session.store.meter?.excess;
+    const excessWrites =
+      clusterVersion >= MERGE_BY_SIZE_VERSION && storeMergeMs !== 'size' && own?.session.store.meter?.excess;
     const refused = this.durablePartitions.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',

@@ -4,7 +4,7 @@
  * depend on unsettled changes. A new instance is created whenever the partition's log restarts.
  */
 
-import { VERSION_6 } from '../../base/versions.ts';
+import { UNTRACKED_EPHEMERAL_VERSION } from '../../base/versions.ts';
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
@@ -83,7 +83,8 @@ export class DurablePartition {
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;
     // An older primary waits until the stores of its backups have every change of an ephemeral key (C21).
-    const tracksEphemeral = (): boolean => (context.clusterMap?.settings.clusterVersion ?? 0) < VERSION_6;
+    const tracksEphemeral = (): boolean =>
+      (context.clusterMap?.settings.clusterVersion ?? 0) < UNTRACKED_EPHEMERAL_VERSION;
     const isThrough = context.clusterMap?.store?.mode === 'through';
     replica.state.keys.notes = new ChangeTracker(replica.applied, isThrough, tracksEphemeral);
   }

@@ -4,7 +4,7 @@
  */
 import * as v from 'valibot';
 import { readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { PACKED_MARKS_VERSION } from '../../base/versions.ts';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { CopyReport, Obstacle } from '../../cluster/load-choice.ts';
@@ -144,7 +144,7 @@ export function sendMessage(peer: Peer | null, message: StoreMessage, clusterVer
   const frames = peer?.control?.frames;
   if (frames === undefined || frames.queuedBytes > UNSENT_BYTES_MAX) return;
   frames.begin(STOR, 0);
-  if (message.kind === 'marks' && clusterVersion >= VERSION_5) packMarks(frames, message.rows);
+  if (message.kind === 'marks' && clusterVersion >= PACKED_MARKS_VERSION) packMarks(frames, message.rows);
   else {
     const bytes = bytesOfJson(message);
     frames.bytes(bytes, 0, bytes.length);

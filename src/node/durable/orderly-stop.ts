@@ -6,7 +6,7 @@
 import { hexOf } from '../../base/bytes.ts';
 import { counted } from '../../base/counted.ts';
 import { compareRevisions } from '../../base/revision.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { ORDERLY_STOP_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isAdopting } from '../../cluster/map-store.ts';
 import { EPOCH_MAX } from '../../cluster/record-fields.ts';
@@ -67,7 +67,7 @@ export class OrderlyStop {
       }
     }
     this.#replicator.closeBatches();
-    if ((this.#context.clusterMap?.settings.clusterVersion ?? 0) < VERSION_5) return;
+    if ((this.#context.clusterMap?.settings.clusterVersion ?? 0) < ORDERLY_STOP_VERSION) return;
     for (const [slot, some] of rows) this.#send(slot, { kind: 'final-commits', rows: some });
   }
 
@@ -130,7 +130,7 @@ export class OrderlyStop {
    */
   reports({ members, partitions, settings, store }: ClusterMap): StopReport[] | null {
     const own = this.#own;
-    if (store === undefined || settings.clusterVersion < VERSION_5) return null;
+    if (store === undefined || settings.clusterVersion < ORDERLY_STOP_VERSION) return null;
     if (partitions.every(({ primary }) => primary !== NO_MEMBER)) return null;
     if (own === null) return [];
     const { rescues } = own;

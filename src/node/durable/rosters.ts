@@ -2,7 +2,7 @@
  * Maintains the roster in a node's local store: the list of members that hold the cluster's data. A cluster that later
  * adopts the store uses it to determine which members' files it needs (S29).
  */
-import { VERSION_5 } from '../../base/versions.ts';
+import { ROSTERS_VERSION } from '../../base/versions.ts';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import type { ClusterMap, NodeId } from '../../cluster/cluster-map.ts';
 import { dataMembers } from '../../cluster/electorate.ts';
@@ -49,7 +49,7 @@ export class Rosters {
    */
   updateJob(clusterMap: ClusterMap, node: NodeId): (() => Promise<void>) | null {
     const { settings, store, version: mapVersion } = clusterMap;
-    if (clusterMap === this.#checked || settings.clusterVersion < VERSION_5) return null;
+    if (clusterMap === this.#checked || settings.clusterVersion < ROSTERS_VERSION) return null;
     const members = dataMembers(clusterMap)
       .filter((member) => hasData(clusterMap, member))
       .map(({ id, address }) => ({ id, address }));

@@ -3,7 +3,7 @@
  * and chooses which member loads a partition that has no primary (S15).
  */
 
-import { VERSION_5 } from '../../base/versions.ts';
+import { DEFERRED_OFFERS_VERSION, ORDERLY_STOP_VERSION } from '../../base/versions.ts';
 import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
 import {
   type ClusterMap,
@@ -111,7 +111,8 @@ export class StoreDuties {
    * new commander first waits long enough to have received all offers.
    */
   #deferOffers({ members, settings }: ClusterMap): void {
-    if (settings.clusterVersion < VERSION_5 || this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS) return;
+    if (settings.clusterVersion < DEFERRED_OFFERS_VERSION || this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS)
+      return;
     for (const member of members) {
       if (member !== null && this.#offers.has(member.incarnation)) this.#send(member.slot, { kind: 'offer-deferred' });
     }
@@ -197,7 +198,7 @@ export class StoreDuties {
    * these reports.
    */
   #stopsBySlot(clusterMap: ClusterMap): Map<number, StopReports> | null {
-    if (clusterMap.settings.clusterVersion < VERSION_5) return null;
+    if (clusterMap.settings.clusterVersion < ORDERLY_STOP_VERSION) return null;
     const stops = new Map<number, StopReports>();
     for (const { slot, incarnation } of dataMembers(clusterMap)) {
       const entries = this.#stops.get(incarnation);

@@ -12,7 +12,7 @@
  */
 
 import { readU32 } from '../../base/bytes.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { LEASE_BOUNDS_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { type LeaseBoundChange, leaseBoundOf } from '../../cluster/lease-bounds.ts';
 import { CHANGES_MAX } from '../../cluster/map-store.ts';
@@ -135,7 +135,7 @@ export class LeaseBoundKeeper {
 
   #canChange({ settings }: ClusterMap): boolean {
     const { control, nowMs } = this.#context;
-    return settings.clusterVersion >= VERSION_5 && nowMs - control.commanderHeardMs < COMMANDER_SILENT_MS;
+    return settings.clusterVersion >= LEASE_BOUNDS_VERSION && nowMs - control.commanderHeardMs < COMMANDER_SILENT_MS;
   }
 
   #propose(): void {

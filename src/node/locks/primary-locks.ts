@@ -5,7 +5,7 @@
  */
 
 import { readI32, readU32, readU48, writeU32 } from '../../base/bytes.ts';
-import { UNRECORDED_CANCEL_VERSION, VERSION_6 } from '../../base/versions.ts';
+import { MIXED_LIMITS_VERSION, UNRECORDED_CANCEL_VERSION } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { LMTS, WANT } from '../../protocol/opcode.ts';
 import {
@@ -78,7 +78,7 @@ export class PrimaryLocks {
   reportOtherLimit(to: ReplyTarget, messageId: number): void {
     const { entry, lockEntries, status } = this.#partition.state;
     if (lockFlagsOf(entry.data, entry.keyEnd, entry.end) !== LOCK_TAKES_PERMITS) return;
-    const isUnderstood = to instanceof Connection && to.routes && to.version >= VERSION_6 && !to.closed;
+    const isUnderstood = to instanceof Connection && to.routes && to.version >= MIXED_LIMITS_VERSION && !to.closed;
     const limit = isUnderstood && status !== RecordStatus.otherLimit ? lockEntries.otherLimit() : 0;
     if (limit === 0) return;
     to.frames.begin(LMTS, 0);

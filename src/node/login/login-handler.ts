@@ -8,7 +8,7 @@
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
-import { VERSION_5, VERSION_7 } from '../../base/versions.ts';
+import { CONNECTION_RELAY_VERSION, TICKETS_VERSION } from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Ticket, type Welcome } from '../../protocol/hello-codec.ts';
@@ -174,7 +174,7 @@ export class LoginHandler implements FrameHandler {
     connection.version = version;
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
-    const tickets = connection.routes && version >= VERSION_7 ? { tickets: issueTickets(this.#context) } : {};
+    const tickets = connection.routes && version >= TICKETS_VERSION ? { tickets: issueTickets(this.#context) } : {};
     callee.welcome(
       { version, incarnation, table, nodeId, clusterId, address, commander, maxLeaseMs, ...tickets },
       connection.frames,
@@ -195,7 +195,12 @@ export class LoginHandler implements FrameHandler {
   /** Returns whether the client asks to be relayed to another member. A relayed connection is never relayed again. */
   #wantsRelay({ target, onBehalfOf }: Hello): boolean {
     const { address, own } = this.#context.settings;
-    return target !== undefined && target !== address && onBehalfOf === undefined && own.protocolVersion >= VERSION_5;
+    return (
+      target !== undefined &&
+      target !== address &&
+      onBehalfOf === undefined &&
+      own.protocolVersion >= CONNECTION_RELAY_VERSION
+    );
   }
 
   #relay(client: Connection, callee: Callee | UserCallee, hello: Hello, user: User | null): void {
@@ -298,7 +303,7 @@ const TICKETS_MAX = 256;
 /** Returns the tickets for first writes (R31). A follower that is catching up could not check one after a failover. */
 function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, Ticket> {
   const tickets = new Map<number, Ticket>();
-  if ((clusterMap?.settings.clusterVersion ?? 0) < VERSION_7) return tickets;
+  if ((clusterMap?.settings.clusterVersion ?? 0) < TICKETS_VERSION) return tickets;
   for (const one of primaries) {
     if (one?.writable && one.primary.followers.every(({ mustHold }) => mustHold))
       tickets.set(one.id, { epoch: one.epoch, timeMs: one.logTimeMs() });

@@ -3,7 +3,7 @@
  */
 
 import { readU16, readU48 } from '../../base/bytes.ts';
-import { VERSION_7 } from '../../base/versions.ts';
+import { SCALED_LIMITS_VERSION } from '../../base/versions.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { LOCK_BYTES, type LockTable } from '../../lock/lock-table.ts';
 import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
@@ -57,7 +57,7 @@ export const WAITS_MAX = 131_072;
  * application, once no older node can become its primary and find those limits exceeded.
  */
 export function limitScaleOf({ clusterMap }: Pick<NodeContext, 'clusterMap'>): number {
-  return (clusterMap?.settings.clusterVersion ?? 0) >= VERSION_7 ? 32 : 1;
+  return (clusterMap?.settings.clusterVersion ?? 0) >= SCALED_LIMITS_VERSION ? 32 : 1;
 }
 
 /** Returns whether a partition's replication backlog is too large to accept more writes. */

@@ -2,7 +2,7 @@
  * Watches for epochs that are ahead of this node's wall clock, which can then no longer keep fencing tokens increasing
  * across a restore (L2). It logs that state, and skips epochs if this node's state directory may have been restored.
  */
-import { VERSION_5 } from '../../base/versions.ts';
+import { RAISED_EPOCHS_VERSION } from '../../base/versions.ts';
 import { clockProblem, epochAfterRestore, epochForOldCluster } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
@@ -45,7 +45,7 @@ export class EpochGuard {
     const { control, ports, nowMs } = this.#context;
     this.#followsAtMs = nowMs + FOLLOW_INTERVAL_MS;
     const epoch = epochForOldCluster(clusterMap, ports.clock.unixMs());
-    if (epoch === 0 || clusterMap.settings.clusterVersion < VERSION_5) return;
+    if (epoch === 0 || clusterMap.settings.clusterVersion < RAISED_EPOCHS_VERSION) return;
     if (clusterMap.partitions.every(({ lost }) => lost === null)) control.propose({ kind: 'raise-epochs', epoch });
   }
 
@@ -68,7 +68,7 @@ export class EpochGuard {
   #skipBeforeEmptyRestart(clusterMap: ClusterMap): void {
     const { partitions, settings, store } = clusterMap;
     const restartsEmpty = store === undefined || lossPolicyOf(clusterMap) === 'empty';
-    if (!restartsEmpty || settings.clusterVersion < VERSION_5) return;
+    if (!restartsEmpty || settings.clusterVersion < RAISED_EPOCHS_VERSION) return;
     if (!partitions.some(({ lost, epoch }) => lost !== null && epoch < this.skippedEpoch(clusterMap))) return;
     this.#context.control.propose({ kind: 'raise-epochs', epoch: this.skippedEpoch(clusterMap) });
   }

@@ -8,7 +8,12 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { Shares } from '../../base/shares.ts';
-import { VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import {
+  FAST_REJECTION_VERSION,
+  FURTHER_PREDECESSORS_VERSION,
+  PIPELINING_VERSION,
+  TURNS_VERSION,
+} from '../../base/versions.ts';
 import { codeOfWire } from '../../errors.ts';
 import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
 import { writeHex } from '../../protocol/control-codec.ts';
@@ -149,12 +154,12 @@ export function downgradeRequest(
   start: number,
   end: number,
 ): number {
-  if (version >= VERSION_7) return end;
+  if (version >= FURTHER_PREDECESSORS_VERSION) return end;
   // In a lock request, the same bit is `wantsValue`.
   const follows = row.payload !== null && row.opcode !== LCKK && hasFlag(bytes, start, WriteFlag.follows);
-  if (follows && (version < VERSION_6 || hasFurtherPredecessor(row, bytes, start, 0))) return -1;
-  if (version >= VERSION_6) return end;
-  if (version < VERSION_5 && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
+  if (follows && (version < PIPELINING_VERSION || hasFurtherPredecessor(row, bytes, start, 0))) return -1;
+  if (version >= TURNS_VERSION) return end;
+  if (version < FAST_REJECTION_VERSION && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
   return row.opcode === MGET ? removeTurn(bytes, start, end) : end;
 }
 

@@ -3,7 +3,7 @@
  * peer-lease.ts). It also invalidates all received leases when the local clock jumps.
  */
 
-import { VERSION_7 } from '../../base/versions.ts';
+import { LINK_HEALTH_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { INCARNATION_BYTES } from '../../protocol/hello-codec.ts';
 import { BEAT } from '../../protocol/opcode.ts';
@@ -47,7 +47,7 @@ export class Leases {
     const { incarnation, memory, members, clusterMap, nowMs } = this.#context;
     const { frames } = connection;
     const grants = peer.isNamed && members.self !== NO_MEMBER && peer.lease.heardSent > 0;
-    const hasHealth = peer.protocolVersion >= VERSION_7;
+    const hasHealth = peer.protocolVersion >= LINK_HEALTH_VERSION;
     const isLong = peer.roundTrips.currentMs > SLOW_LINK_MS;
     const linkFlags = (hasHealth ? BeatFlag.health : 0) | (isLong ? BeatFlag.longLease : 0);
     const stateFlags = (memory.full ? BeatFlag.memoryFull : 0) | (peer.vouches ? BeatFlag.vouches : 0);

@@ -5,7 +5,7 @@
  */
 import { parseAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
-import { VERSION_7 } from '../../base/versions.ts';
+import { BULK_KEEP_ALIVE_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type Hello, Role, type Welcome } from '../../protocol/hello-codec.ts';
@@ -361,7 +361,8 @@ export class Links {
       if (paused) peer.resetHeartbeatTimeout(nowMs, gapMs - HEARTBEAT_MS);
       this.#tickPeer(peer);
       if (paused || !peer.healthy || peer.roundTrips.stalls.bitsAt(nowMs) !== 0) peer.steadySinceMs = nowMs;
-      if (peer.protocolVersion >= VERSION_7) this.#checkBulk(peer, isKeepAliveDue || peer.wokeAtMs === nowMs);
+      if (peer.protocolVersion >= BULK_KEEP_ALIVE_VERSION)
+        this.#checkBulk(peer, isKeepAliveDue || peer.wokeAtMs === nowMs);
     }
     this.#liveness.tick(() => this.#hello(Role.liveness));
     this.#discovery.tick();

@@ -4,7 +4,7 @@
  */
 
 import { hexOf } from '../../base/bytes.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { OPTION_AGREEMENT_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { OptionMismatch } from '../../protocol/node-facts.ts';
@@ -46,7 +46,7 @@ export class OptionAgreement {
 
   /** Sends this node's options to a peer, if the peer is connected and supports that. */
   announceTo({ control, protocolVersion }: Peer): void {
-    if (control === null || protocolVersion < VERSION_6) return;
+    if (control === null || protocolVersion < OPTION_AGREEMENT_VERSION) return;
     const { access, incarnation } = this.#context;
     const heartbeat = this.#isBeating ? { heartbeat: 'yes' } : {};
     control.frames.begin(OPTS, 0);
@@ -158,7 +158,7 @@ export class OptionAgreement {
   get awaitsInitialMembers(): boolean {
     const { clusterMap, members, nowMs } = this.#context;
     if (clusterMap === null || nowMs >= this.#awaitsOptionsUntilMs) return false;
-    if (clusterMap.settings.clusterVersion < VERSION_6) return false;
+    if (clusterMap.settings.clusterVersion < OPTION_AGREEMENT_VERSION) return false;
     return clusterMap.members.some((member) => {
       if (member?.role !== 'data' || member.joinedAt !== FIRST_VERSION || member.health !== 'up') return false;
       const peer = members.anyPeerOf(member.slot);

@@ -5,7 +5,7 @@
  */
 
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { VERSION_5, VERSION_7 } from '../../base/versions.ts';
+import { BASE_COPIES_VERSION, GRADUAL_REMOVAL_VERSION } from '../../base/versions.ts';
 import { BucketDigest } from '../../keyspace/bucket-digest.ts';
 import { SNAP, SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -51,7 +51,7 @@ export class BaseQuestions {
    */
   takeOffer(partition: PartitionPrimary, follower: Follower, link: Connection): BaseOffer | null | undefined {
     const { clusterMap, nowMs } = this.#context;
-    if (clusterMap?.store?.kind !== 'local' || clusterMap.settings.clusterVersion < VERSION_5) return null;
+    if (clusterMap?.store?.kind !== 'local' || clusterMap.settings.clusterVersion < BASE_COPIES_VERSION) return null;
     const known = this.#questions.get(follower);
     if (known?.link === link && known.offer !== undefined) {
       this.#questions.delete(follower);
@@ -77,7 +77,7 @@ export class BaseQuestions {
     // Any other status means that the follower does not know this epoch yet. It is asked again later.
     if (question === undefined || bytes[start + codec.SNAPPED_STATUS] !== codec.SnapStatus.more) return null;
     const digest = BucketDigest.decode(bytes.subarray(start + codec.SNAPPED_DIGEST, end));
-    const removesInOneTurn = peer.protocolVersion < VERSION_7;
+    const removesInOneTurn = peer.protocolVersion < GRADUAL_REMOVAL_VERSION;
     question.offer = digest && { keys: readU32(bytes, start + codec.SNAPPED_KEYS), digest, removesInOneTurn };
     return [partition, follower];
   }

@@ -11,7 +11,7 @@ import zlib from 'node:zlib';
 import { readU32 } from '../../base/bytes.ts';
 import { origins } from '../../base/origins.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import { COMPRESSED_SNAPSHOTS_VERSION, UNSETTLED_CHANGES_VERSION } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -193,7 +193,7 @@ export class CatchUp {
     };
     const base = offer && { ...offer, ownDigest: this.#bases?.digestOf(partition.id, state.keys) ?? null };
     const { clusterMap, memory } = this.#context;
-    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6;
+    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= UNSETTLED_CHANGES_VERSION;
     const unsettled = isUnderstood ? (replica.durable?.unsettledChanges() ?? null) : null;
     const snapshot = new StateSnapshot(state, head, (bytes) => memory.reserveForCopy(bytes), base, unsettled);
     this.#lastNumber = (this.#lastNumber % 0xffff_ffff) + 1;
@@ -281,7 +281,7 @@ export class CatchUp {
     const { peer, snapshot, partition, number } = transfer;
     const slices = this.#allowedSlices(transfer);
     const isLarge = Math.min(transfer.window.slices, partition.state.bytes / SLICE_BYTES) > PLAIN_SLICES_MAX;
-    const isCompressed = isLarge && peer.protocolVersion >= VERSION_7;
+    const isCompressed = isLarge && peer.protocolVersion >= COMPRESSED_SNAPSHOTS_VERSION;
     // A compressed slice counts with its original size, which limits the work of one call.
     let queuedBytes = peer.bulk?.frames.queuedBytes ?? 0;
     while (transfer.open.length < slices && !transfer.sentAll) {

@@ -6,7 +6,7 @@
 
 import zlib from 'node:zlib';
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -233,7 +233,7 @@ export class SnapshotReceiver {
     this.#withoutMemory.add(loading.backup.id);
     this.#abort(loading);
     memory.remeasure();
-    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= VERSION_5;
+    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= SNAPSHOT_MEMORY_VERSION;
     return isUnderstood ? codec.SnapStatus.noMemory : codec.SnapStatus.again;
   }
 

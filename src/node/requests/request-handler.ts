@@ -5,7 +5,7 @@
 
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { TRANSACTIONS_VERSION, WATCH_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { codes, KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -176,8 +176,8 @@ export class RequestHandler implements FrameHandler {
     return rejectIfLate(this.#context.stopping, from, messageId, bytes, start);
   }
 
-  #rejectIfOlder(from: ReplyTarget, messageId: number, feature: string): boolean {
-    return rejectIfOlder(this.#context.clusterMap, from, messageId, feature, VERSION_5);
+  #rejectIfOlder(from: ReplyTarget, messageId: number, feature: string, version: number): boolean {
+    return rejectIfOlder(this.#context.clusterMap, from, messageId, feature, version);
   }
 
   #get(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -376,8 +376,8 @@ export class RequestHandler implements FrameHandler {
     const operationsEnd = operationsEndOf(bytes, start, end);
     if (keyEnd === keyStart || !row.keys?.isValid(bytes, keyEnd, operationsEnd))
       return void malformed(from, messageId, 'MGET');
-    if (this.#rejectIfOlder(from, messageId, 'a transaction') || this.#rejectIfLate(from, messageId, bytes, start))
-      return;
+    if (this.#rejectIfOlder(from, messageId, 'a transaction', TRANSACTIONS_VERSION)) return;
+    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     if (rejectIfStepsUnsupported(this.#context.clusterMap, from, messageId, bytes, keyEnd, operationsEnd)) return;
     const slot = hashSlot(bytes, keyStart, keyEnd);
     const partition = slot >>> this.#shift;
@@ -391,7 +391,8 @@ export class RequestHandler implements FrameHandler {
 
   #poll(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     if (!isPoll(bytes, start, end)) return void malformed(from, messageId, 'POLL');
-    if (this.#rejectIfOlder(from, messageId, 'watch') || this.#rejectIfLate(from, messageId, bytes, start)) return;
+    if (this.#rejectIfOlder(from, messageId, 'watch', WATCH_VERSION)) return;
+    if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     this.#host.dataPlane.polls.poll(from, messageId, bytes, start, end);
   }
 

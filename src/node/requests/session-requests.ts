@@ -6,7 +6,7 @@
 import { hexOf, readU16, writeU32 } from '../../base/bytes.ts';
 import { NumberSet } from '../../base/number-set.ts';
 import { NO_USER } from '../../base/shares.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { SESSION_USERS_VERSION } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { Primary } from '../../replication/primary.ts';
 import type { Connection } from '../connection/connection.ts';
@@ -29,7 +29,8 @@ const utf8 = new TextDecoder();
  * on every replica. Returns the body unchanged if there is no user, or if a member might not understand the field.
  */
 export function withUser({ access, clusterMap }: NodeContext, from: Connection, body: Uint8Array): Uint8Array {
-  if (!access.hasUsers || from.peer >= 0 || (clusterMap?.settings.clusterVersion ?? 0) < VERSION_6) return body;
+  if (!access.hasUsers || from.peer >= 0 || (clusterMap?.settings.clusterVersion ?? 0) < SESSION_USERS_VERSION)
+    return body;
   const user = access.userIdOf(from.user, utf8.decode(body.subarray(codec.ATTACH_NAME)));
   if (user === NO_USER) return body;
   const extended = new Uint8Array(body.length + codec.ATTACH_USER_BYTES);

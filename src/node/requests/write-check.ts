@@ -1,7 +1,12 @@
 /** Validates the requests that have the common write layout, before they are routed to a partition. */
 
 import { hashSlot } from '../../base/hash-slot.ts';
-import { VERSION_5, VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import {
+  GROUP_FENCES_VERSION,
+  LOCK_FLAGS_VERSION,
+  MIXED_LIMITS_VERSION,
+  STORED_RATE_VERSION,
+} from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, PUTS } from '../../protocol/opcode.ts';
@@ -62,15 +67,15 @@ export function checkWrite(
   }
   if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REJECTED;
   const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
-  if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), VERSION_5))
+  if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), LOCK_FLAGS_VERSION))
     return REJECTED;
   const hasGroup = ((bytes[start + WRITE_FLAGS] as number) & GROUP_FENCE_FLAGS) === GROUP_FENCE_FLAGS;
-  if (hasGroup && rejectIfOlder(context.clusterMap, from, messageId, 'a fence of several locks', VERSION_7))
+  if (hasGroup && rejectIfOlder(context.clusterMap, from, messageId, 'a fence of several locks', GROUP_FENCES_VERSION))
     return REJECTED;
   if (lockFlags === LOCK_TAKES_PERMITS)
-    setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6);
+    setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= MIXED_LIMITS_VERSION);
   if (payload === Payload.rate)
-    setStoresRate(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_7);
+    setStoresRate(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= STORED_RATE_VERSION);
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
   if (row.opcode === ATOM && rejectIfStepsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end))
     return REJECTED;

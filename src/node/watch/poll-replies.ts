@@ -5,7 +5,7 @@
 
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
 import { NO_USER } from '../../base/shares.ts';
-import { VERSION_6, VERSION_7 } from '../../base/versions.ts';
+import { FEED_OWNERS_VERSION, LARGE_TRANSACTIONS_VERSION } from '../../base/versions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { PLLD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/poll-codec.ts';
@@ -150,7 +150,7 @@ export class PollReplies {
   }
 
   get #hasFeedOwners(): boolean {
-    return (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6;
+    return (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= FEED_OWNERS_VERSION;
   }
 
   /** Returns false if the poll needs a confirmation of the primary that the other replicas have not given yet. */
@@ -169,7 +169,7 @@ export class PollReplies {
       return poll.has(PollFlag.confirm) ? PollStatus.dataLoss : PollStatus.unavailable;
     if (feed === null || isLater(feed.floorEpoch, feed.floorOperation, epoch, operation)) return PollStatus.lagged;
     if (!isLater(feed.headEpoch, feed.headOperation, epoch, operation)) return State.idle;
-    const unreadable = poll.to.version < VERSION_7 ? feed.largeMessage : null;
+    const unreadable = poll.to.version < LARGE_TRANSACTIONS_VERSION ? feed.largeMessage : null;
     if (unreadable !== null && isLater(unreadable.epoch, unreadable.operation, epoch, operation))
       return PollStatus.lagged;
     const settled = settledOf(primary);

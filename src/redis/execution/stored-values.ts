@@ -9,7 +9,7 @@ import {
   type ValueType,
   wrapString,
 } from '../../base/packed.ts';
-import { VERSION_7 } from '../../base/versions.ts';
+import { COLLECTIONS_VERSION } from '../../base/versions.ts';
 import { nameOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
@@ -66,6 +66,6 @@ export function storedOf(key: string, text: string, source: { readonly limits: A
 /** @throws KeyvalError KV_VERSION if the limits are those of a cluster version without collections (Y5). */
 export function requireTypes(key: string, subject: string, { operations }: AtomicLimits): void {
   if (operations >= ATOMIC_LIMITS.operations) return;
-  const problem = `${nameOf({ key })} cannot hold ${subject} before cluster version ${VERSION_7}`;
+  const problem = `${nameOf({ key })} cannot hold ${subject} before cluster version ${COLLECTIONS_VERSION}`;
   throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes`);
 }

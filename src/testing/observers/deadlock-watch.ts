@@ -8,7 +8,7 @@
  * This file deliberately has its own simple implementation of the wait-for graph, independent of the detector's.
  */
 import { isCompatible } from '../../base/lock-mode.ts';
-import { VERSION_7 } from '../../base/versions.ts';
+import { LONG_READ_LEASES_VERSION } from '../../base/versions.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -136,7 +136,8 @@ export class DeadlockWatch {
     const primary = context?.primaries[partition];
     if (!context || !primary) return false;
     // A primary reports waits only under its read lease, which covers long round trips from version 7 (R12).
-    if (primary.clusterVersion < VERSION_7 && primary.lease.untilAsOf(context.nowMs) <= context.nowMs) return false;
+    if (primary.clusterVersion < LONG_READ_LEASES_VERSION && primary.lease.untilAsOf(context.nowMs) <= context.nowMs)
+      return false;
     return primary.locks.waits.isConnected(request);
   }
 
