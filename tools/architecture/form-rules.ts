@@ -1,6 +1,6 @@
 /**
  * Architecture rules on file structure: every file has a header comment, no array is spread into calls such as
- * `push`, and the repository root contains only the expected entries.
+ * `push`, protocol versions are named by feature, and the repository root contains only the expected entries.
  */
 import { at, type SourceTree, type Violation } from './source-tree.ts';
 
@@ -21,6 +21,17 @@ export function spreadRule(tree: SourceTree): Violation[] {
       at(file, index, 'spreads an array into arguments; use base/arrays.ts'),
     ),
   );
+}
+
+/** Reports constants such as `VERSION_5`, which do not say which feature the code depends on. */
+export function versionNameRule(tree: SourceTree): Violation[] {
+  return [...tree.values()]
+    .filter(({ path }) => path !== 'base/versions.ts')
+    .flatMap((file) =>
+      [...file.text.matchAll(/\bVERSION_\d+\b/g)].map((match) =>
+        at(file, match.index, `uses ${match[0]}; name the feature in base/versions.ts`),
+      ),
+    );
 }
 
 const topLevel = new Set([

@@ -201,6 +201,13 @@ test('a source file without a header comment is reported', (t) => {
   t.deepEqual(judge({ 'cli/a.ts': '#!/usr/bin/env node\n/** A. */\n' }), []);
 });
 
+test('a version constant that names no feature is reported outside base/versions.ts', (t) => {
+  const text = `${comment}const a = [VERSION_8, WATCH_VERSION, VERSION_MAX];`;
+  t.deepEqual(judge({ 'lock/a.ts': text, 'base/versions.ts': text }), [
+    'src/lock/a.ts:2 uses VERSION_8; name the feature in base/versions.ts',
+  ]);
+});
+
 test('unexpected entries in the top-level directory are reported', (t) => {
   const names = ['.git', '.cache', 'node_modules', 'src', 'package.json', 'notes.txt', 'dist'];
   t.deepEqual(
