@@ -4,7 +4,7 @@ import { largestOf } from '../base/arrays.ts';
 import { Bag } from '../base/bag.ts';
 import { hasReason, KeyvalError } from '../errors.ts';
 import { OmitFlag, ReadsFlag } from '../protocol/client-codec.ts';
-import { GETK, PING, STGE, UNPL } from '../protocol/opcode.ts';
+import { GETK, PING, STGE } from '../protocol/opcode.ts';
 import { withTimeout } from '../waiting.ts';
 import type { NodeLink } from './connection/node-link.ts';
 import { PUSH_MESSAGE_ID } from './connection/pending.ts';
@@ -282,10 +282,9 @@ function isResolver(handler: unknown): boolean {
   return typeof handler === 'function' && handler.name === '' && String(handler).includes('[native code]');
 }
 
-/** Returns false for requests that only maintain locks, watches or connections, which end with the session. */
 function isAwaited({ row, payload, released }: Operation): boolean {
-  if (row.callOrder === 'release') return payload !== null;
-  return row.mayFailFast === 'always' && row.callerRetries === 'never' && row.opcode !== UNPL && !released;
+  if (row.delaysClose === 'if-storing') return payload !== null;
+  return row.delaysClose === 'always' && !released;
 }
 
 /** Returns true if an outage or a stalled store blocks all requests, and an outage affects all of the locks. */

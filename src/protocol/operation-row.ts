@@ -104,6 +104,8 @@ export interface OperationSpec {
    * so for only one request timeout or lease, because the session's expiry has the same effect as the request.
    */
   readonly keepsProcess: 'always' | 'briefly';
+  /** Whether `close` waits for the request (L24). One that only maintains a lock, watch or connection ends with the session. */
+  readonly delaysClose: 'always' | 'if-storing' | 'never';
   /** How the request takes part in the order of a client's calls (R29). */
   readonly callOrder:
     | 'none'

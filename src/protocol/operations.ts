@@ -63,7 +63,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: codec.READ_KEY, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read', delaysClose: 'always',
   },
   // The client sends a GETK in this form if it is pipelined with writes of its key (R30).
   GETL: {
@@ -71,35 +71,35 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: WRITE_KEY, keys: null, permission: 'read', minVersion: LOGGED_READS_VERSION, minVersionWithSpan: LOGGED_READS_VERSION,
     reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read', delaysClose: 'always',
   },
   PUTK: {
     feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   CASK: {
     feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   PUTS: {
     feature: 'writing a batch of rows', entryKind: WriteKind.putRows, payload: Payload.keys, flags: 0,
     keyOffset: WRITE_KEY, keys: rowKeys, permission: 'write', minVersion: ROW_BATCHES_VERSION, minVersionWithSpan: ROW_BATCHES_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + PUT_COUNTS_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   DELK: {
     feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'none', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   // The reply contains the new value, so the user must also be allowed to read the key.
   INCR: {
@@ -107,35 +107,35 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: 1, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   TTLK: {
     feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | group | follows | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   RATE: {
     feature: 'a token bucket or a block of a rate limiter', entryKind: WriteKind.rate, payload: Payload.rate, flags: follows,
     keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: TOKEN_BUCKETS_VERSION, minVersionWithSpan: TOKEN_BUCKETS_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   ATOM: {
     feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | group | follows,
     keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key', minVersion: TRANSACTIONS_VERSION, minVersionWithSpan: TRANSACTIONS_VERSION,
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   MGET: {
     feature: 'a transaction', entryKind: null, payload: null, flags: 0,
     keyOffset: codec.READ_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: TRANSACTIONS_VERSION, minVersionWithSpan: TRANSACTIONS_VERSION,
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   // The client sends an MGET in this form if it is pipelined with writes of its keys (R30).
   MGTL: {
@@ -143,14 +143,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: WRITE_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: LOGGED_READS_VERSION, minVersionWithSpan: LOGGED_READS_VERSION,
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   POLL: {
     feature: 'watch', entryKind: null, payload: null, flags: 0,
     keyOffset: POLL_RANGE, keys: null, permission: 'read', minVersion: WATCH_VERSION, minVersionWithSpan: WATCH_VERSION,
     reply: op.PLLD, replyBytesMin: POLLED_SECTIONS, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
-    mayFailFast: 'never', callerRetries: 'if-rejected', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'never', callerRetries: 'if-rejected', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   // UNPL refers only to a poll on the same connection.
   UNPL: {
@@ -158,14 +158,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: null, keys: null, permission: 'none', minVersion: WATCH_VERSION, minVersionWithSpan: WATCH_VERSION,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   LCKK: {
     feature: 'lock', entryKind: WriteKind.acquire, payload: Payload.lock, flags: wantsValue | onlyAttempt,
     keyOffset: WRITE_KEY, keys: null, permission: 'lock', minVersion: 1, minVersionWithSpan: 1,
     reply: op.LKDK, replyBytesMin: TOKEN_BYTES, metric: 'lock', mutates: true,
     writesKey: 'never', memory: 'lock', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'if-timed', callerRetries: 'never', keepsProcess: 'always', callOrder: 'lock',
+    mayFailFast: 'if-timed', callerRetries: 'never', keepsProcess: 'always', callOrder: 'lock', delaysClose: 'never',
   },
   // A holder may always release its lock, even after it has lost the permission to lock the key.
   ULKK: {
@@ -173,7 +173,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: WRITE_KEY, keys: null, permission: 'write-if-storing', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: true,
     writesKey: 'if-storing', memory: 'key', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'release',
+    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'release', delaysClose: 'if-storing',
   },
   // CNCL and WANT refer only to the session's own waits and locks, so they need no permission.
   CNCL: {
@@ -181,56 +181,56 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: WRITE_KEY, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'none',
+    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'none', delaysClose: 'never',
   },
   WANT: {
     feature: 'watching a lock', entryKind: null, payload: Payload.sequence, flags: 0,
     keyOffset: WRITE_KEY, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'none',
+    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'none', delaysClose: 'never',
   },
   ATCH: {
     feature: 'attaching a session', entryKind: null, payload: null, flags: 0,
     keyOffset: codec.ATTACH_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'if-rerouted', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'if-rerouted', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   KEEP: {
     feature: 'renewing a session', entryKind: null, payload: null, flags: 0,
     keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
     reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
-    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   CLOS: {
     feature: 'closing a session', entryKind: null, payload: null, flags: 0,
     keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
     reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   SCAN: {
     feature: 'scan', entryKind: null, payload: null, flags: 0,
     keyOffset: codec.SCAN_PREFIX, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.SCND, replyBytesMin: codec.SCANNED_ENTRIES, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   RNGE: {
     feature: 'range', entryKind: null, payload: null, flags: 0,
     keyOffset: RANGE_PREFIX, keys: null, permission: 'read', minVersion: RANGE_VERSION, minVersionWithSpan: RANGE_VERSION,
     reply: op.RNGD, replyBytesMin: RANGED_SKIPPED, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   XPRT: {
     feature: 'export', entryKind: null, payload: null, flags: 0,
     keyOffset: EXPORT_PREFIX, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.XPRD, replyBytesMin: EXPORTED_TEXT, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   // A request for the digest of a partition has an empty key, which needs the permission to read all keys.
   HASH: {
@@ -238,7 +238,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: HASH_KEY, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.HSHD, replyBytesMin: HASHED_DIGEST, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'check',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'check', delaysClose: 'always',
   },
   // The key is checked when a write refers to the upload.
   STGE: {
@@ -246,14 +246,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: null, keys: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
     reply: op.STGD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
-    mayFailFast: 'always', callerRetries: 'if-rerouted', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'if-rerouted', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   DROP: {
     feature: 'dropping an upload', entryKind: null, payload: null, flags: 0,
     keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   // The node turns the rows into writes, which are checked, admitted and gated like any other.
   LOAD: {
@@ -261,7 +261,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: null, keys: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
     reply: op.LODD, replyBytesMin: LOADED_FAILURES, metric: 'other', mutates: true,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   // Each frame in the batch is checked separately.
   BTCH: {
@@ -269,35 +269,35 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   PING: {
     feature: 'ping', entryKind: null, payload: null, flags: 0,
     keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.PONG, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
-    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   STAT: {
     feature: 'status', entryKind: null, payload: null, flags: 0,
     keyOffset: null, keys: null, permission: 'status', minVersion: 1, minVersionWithSpan: 1,
     reply: op.STAD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   TABL: {
     feature: 'fetching the routing table', entryKind: null, payload: null, flags: 0,
     keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.TABL, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   VINE: {
     feature: 'vine', entryKind: null, payload: null, flags: 0,
     keyOffset: VINE_KEY, keys: null, permission: 'gossip', minVersion: GOSSIP_VERSION, minVersionWithSpan: GOSSIP_VERSION,
     reply: op.VIND, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-gossip-read',
-    mayFailFast: 'never', callerRetries: 'if-overloaded', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'never', callerRetries: 'if-overloaded', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   // node/admin/command-rights.ts checks the permission for each command.
   CLUS: {
@@ -305,7 +305,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.CLUD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
 };
 
