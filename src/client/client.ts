@@ -41,7 +41,14 @@ import {
 import { applyFence, requireRevision } from './input/fence.ts';
 import { type Key, keyText } from './input/key-buffer.ts';
 import { formatKey } from './input/key-in-errors.ts';
-import { type LockOptions, lockTable, missingBodyError, tryLockTable, withLockTable } from './input/lock-options.ts';
+import {
+  type InPlaceOfOptions,
+  type LockOptions,
+  lockTable,
+  missingBodyError,
+  tryLockTable,
+  withLockTable,
+} from './input/lock-options.ts';
 import * as tables from './input/option-tables.ts';
 import type { ClientSettings } from './input/options.ts';
 import {
@@ -766,7 +773,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * });
    * ```
    */
-  lock<T>(key: Key, body: Body<Lock<V>, T>): Promise<T>;
+  lock<T>(key: Key, body: Body<Lock<V>, T> & InPlaceOfOptions): Promise<T>;
   /**
    * Runs `body` while holding the lock on a key, which is acquired with the given options.
    * @example
@@ -785,7 +792,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * });
    * ```
    */
-  lock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T>): Promise<T>;
+  lock<T>(keys: readonly Key[], body: Body<LockGroup<V>, T> & InPlaceOfOptions): Promise<T>;
   /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
   lock<T>(keys: readonly Key[], options: LockOptions | undefined, body: Body<LockGroup<V>, T>): Promise<T>;
   /**

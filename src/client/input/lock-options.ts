@@ -117,6 +117,12 @@ export interface LockOptions extends ConvertOptions {
     | undefined;
 }
 
+/**
+ * Marks a callback that is passed in the position of the options. Every function has this type. It shares a property
+ * with `LockOptions`, so that TypeScript accepts a stub of `lock` whose second parameter is only the options.
+ */
+export type InPlaceOfOptions = { readonly waitMs?: never };
+
 const convertKinds: Kinds<ConvertOptions> = { ...requestKinds, waitMs: number, fetch: flag };
 /** The table accepts any `mode`, because `modeOf` validates it. */
 const takeKinds: Kinds<Omit<LockOptions, keyof ConvertOptions>> = {

@@ -1,6 +1,9 @@
 /**
  * The `Namespace` class. Each method translates keys and values, and leaves everything else to the client. It submits
  * its request before it returns, so the client's order of operations on a key also holds across namespaces.
+ *
+ * Reads have overloads with and without a type parameter. TypeScript cannot call the generic one on a union of
+ * namespaces, and would reject a stub that returns `V` if there were no other.
  */
 
 import { KeyvalError } from '../../errors.ts';
@@ -9,7 +12,7 @@ import type { Content, Entry, SwapResult } from '../connection/reply-decoders.ts
 import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
-import type { LockOptions } from '../input/lock-options.ts';
+import type { InPlaceOfOptions, LockOptions } from '../input/lock-options.ts';
 import * as tables from '../input/option-tables.ts';
 import {
   type DeleteOptions,
@@ -117,6 +120,8 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns the value of a key, or null if the key does not exist. */
+  get(key: Key, options?: ReadOptions): Promise<V | null>;
+  /** Like the first form, with an unchecked type for the values. */
   get<T extends V = V>(key: Key, options?: ReadOptions): Promise<Stated<T> | null>;
   async get(key: Key, options?: ReadOptions): Promise<V | null> {
     const fullKey = this.#scope.keyOf(key);
@@ -124,6 +129,8 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns the value of a key with its revision and remaining TTL, or null if the key does not exist. */
+  getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null>;
+  /** Like the first form, with an unchecked type for the values. */
   getEntry<T extends V = V>(key: Key, options?: ReadOptions): Promise<Entry<Stated<T>> | null>;
   async getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
     const fullKey = this.#scope.keyOf(key);
@@ -132,6 +139,8 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns the values of several keys in their order, with null for each key that does not exist. */
+  getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]>;
+  /** Like the first form, with an unchecked type for the values. */
   getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]>;
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
     const fullKeys = this.#scope.keysOf(keys);
@@ -191,6 +200,8 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Deletes a key and returns its value, or null if the key does not exist. An invalid value is not deleted. */
+  getAndDelete(key: Key, options?: WriteOptions): Promise<V | null>;
+  /** Like the first form, with an unchecked type for the values. */
   getAndDelete<T extends V = V>(key: Key, options?: WriteOptions): Promise<Stated<T> | null>;
   async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
     const fullKey = this.#scope.keyOf(key);
@@ -225,6 +236,10 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Pipelines several operations, not atomically, and returns their results in the same order. */
+  batch(operations: readonly BatchOperation<Input>[], options?: RequestOptions): Promise<BatchResult<V>[]>;
+  /** Like the first form, for a union of namespaces, whose operations cannot contain values. */
+  batch(operations: readonly BatchOperation<never>[], options?: RequestOptions): Promise<BatchResult<V>[]>;
+  /** Like the first form, with an unchecked type for the values. */
   batch<T extends V = V>(
     operations: readonly BatchOperation<Input>[],
     options?: RequestOptions,
@@ -239,6 +254,10 @@ export class Namespace<V = string, Input = V> {
    * `value` check reads the key, and passes if the result is deeply equal to the value.
    * @throws KeyvalError KV_USAGE if a checked value is an instance of a class, or the schema's output varies.
    */
+  atomic(operations: readonly AtomicOperation<Input, V>[], options?: WriteOptions): Promise<AtomicResult<V>>;
+  /** Like the first form, for a union of namespaces, whose operations cannot contain values. */
+  atomic(operations: readonly AtomicOperation<never, never>[], options?: WriteOptions): Promise<AtomicResult<V>>;
+  /** Like the first form, with an unchecked type for the values. */
   atomic<T extends V = V>(
     operations: readonly AtomicOperation<Input, V>[],
     options?: WriteOptions,
@@ -258,12 +277,16 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Iterates over the keys, in no particular order. An entry with an invalid value has `error` set. */
+  scan(options?: ScanOptions): AsyncIterable<ScannedEntry<V>>;
+  /** Like the first form, with an unchecked type for the values. */
   scan<T extends V = V>(options?: ScanOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
   scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return this.#list('scan', options);
   }
 
   /** Iterates over the keys in byte order. An entry with an invalid value has `error` set. */
+  range(options?: RangeOptions): AsyncIterable<ScannedEntry<V>>;
+  /** Like the first form, with an unchecked type for the values. */
   range<T extends V = V>(options?: RangeOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
   range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return this.#list('range', options);
@@ -276,6 +299,8 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Watches a key, a prefix, or by default the entire namespace. An event with an invalid value has `error` set. */
+  watch(options?: Partial<WatchOptions>): Watch<V>;
+  /** Like the first form, with an unchecked type for the values. */
   watch<T extends V = V>(options?: Partial<WatchOptions>): Watch<Stated<T>>;
   watch(options: Partial<WatchOptions> = {}, extra?: unknown): Watch<V> {
     rejectExtraArgument('watch(options)', extra, 'write for await (const update of namespace.watch())');
@@ -283,6 +308,8 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns a read-only `Map` that follows the keys with `prefix`, by default all, and holds only valid values. */
+  mirror(prefix?: Key, options?: MirrorOptions): Promise<Mirror<V>>;
+  /** Like the first form, with an unchecked type for the values. */
   mirror<T extends V = V>(prefix?: Key, options?: MirrorOptions): Promise<Mirror<Stated<T>>>;
   async mirror(prefix: Key = '', options: MirrorOptions = {}): Promise<Mirror<V>> {
     return this.#host.bytes.mirrorOf(this.watch(mirrorWatchOptions(prefix, options)));
@@ -296,6 +323,8 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Subscribes to a channel, a prefix, or by default all channels. A message with an invalid value has `error` set. */
+  subscribe(options?: Partial<SubscribeOptions>): Promise<Subscription<V>>;
+  /** Like the first form, with an unchecked type for the values. */
   subscribe<T extends V = V>(options?: Partial<SubscribeOptions>): Promise<Subscription<Stated<T>>>;
   async subscribe(options: Partial<SubscribeOptions> = {}, extra?: unknown): Promise<Subscription<V>> {
     rejectExtraArgument('subscribe(options)', extra, 'write for await (const update of await namespace.subscribe())');
@@ -304,11 +333,11 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Runs `body` while holding the lock on a key, and returns its result. */
-  lock<T>(key: Key, body: Body<Lock<V, Input>, T>): Promise<T>;
+  lock<T>(key: Key, body: Body<Lock<V, Input>, T> & InPlaceOfOptions): Promise<T>;
   /** Runs `body` while holding the lock on a key, which is acquired with the given options. */
   lock<T>(key: Key, options: LockOptions | undefined, body: Body<Lock<V, Input>, T>): Promise<T>;
   /** Runs `body` while holding the locks on several keys, and returns its result. */
-  lock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T>): Promise<T>;
+  lock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T> & InPlaceOfOptions): Promise<T>;
   /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
   lock<T>(keys: readonly Key[], options: LockOptions | undefined, body: Body<LockGroup<V, Input>, T>): Promise<T>;
   /** Acquires the lock on a key. It is the same lock as that of the full key, and can fence writes of any view. */
