@@ -37,10 +37,11 @@ const root = {
     'tools/test/{ava.config,batch,exit-watch,loop-delay,resolver,serial,stopwatch}.ts',
     'tools/transports/*.ts',
     'tools/launchers/systemd-checks.ts',
+    'tools/public-types/record.ts',
   ],
   project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/apps/**'],
-  // The first three are loaded through a path in node_modules.
-  ignoreDependencies: ['@typescript/typescript6', 'rollup-plugin-dts', 'rollup', ...devPackages],
+  // The first two are loaded through a path in node_modules.
+  ignoreDependencies: ['rollup-plugin-dts', 'rollup', ...devPackages],
 };
 
 export default {
