@@ -28,7 +28,10 @@ import { RunState, Transaction } from './transaction.ts';
 
 /** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
 const BACKOFF_FROM_ATTEMPT = 3;
-/** The last of these runs is guarded unless it is slow, so it commits before a write that it does not await (C42, C45). */
+/**
+ * The limit for each key, because a callback that creates its missing keys conflicts once on each. The last of these
+ * runs is guarded unless it is slow, so it commits before a write that it does not await (C42, C45).
+ */
 const OWN_CONFLICTS_MAX = 3;
 const OWN_WRITE_ADVICE = 'write the key with tx, and pass tx to helpers instead of starting another transaction';
 const RETRY_MS = { base: 1, cap: 50 } as const;
@@ -120,17 +123,23 @@ export async function runTransaction<V, T>(
   if (typeof body !== 'function')
     throw usage(`transaction requires a function as its first argument, got ${describeValue(body)}`);
   let ownWrites: OwnWrites;
-  let ownConflicts = 0;
+  /** The key of each conflict since the last one that the callback did not cause. */
+  const ownConflicts: string[] = [];
   const explainConflict = (attempt: Attempt): string | undefined => {
     const { changedKey } = attempt.failure;
     const write = ownWrites.findCause(changedKey, attempt.conflict?.revision === attempt.revisionOf(changedKey));
-    ownConflicts = write === undefined ? 0 : ownConflicts + 1;
-    if (write === undefined) return undefined;
+    if (write === undefined) {
+      ownConflicts.length = 0;
+      return undefined;
+    }
+    const total = ownConflicts.push(changedKey);
+    const onThisKey = ownConflicts.filter((key) => key === changedKey).length;
     const problem = `the transaction's callback seems to change ${nameOf(write)} outside the transaction after reading it`;
-    parts.warnOnce(write.key, `${problem}, so it runs again and may repeat that write; ${OWN_WRITE_ADVICE}`);
-    const runs = ownConflicts === 1 ? 'its last run' : `${ownConflicts} runs`;
+    if (total === 1 || onThisKey > 1)
+      parts.warnOnce(write.key, `${problem}, so it runs again and may repeat that write; ${OWN_WRITE_ADVICE}`);
+    const runs = total === 1 ? 'its last run' : `${total} runs`;
     const text = `${problem}; the transaction wrote nothing, but the outside writes of ${runs} took effect; ${OWN_WRITE_ADVICE}`;
-    if (ownConflicts < OWN_CONFLICTS_MAX) return text;
+    if (onThisKey < OWN_CONFLICTS_MAX) return text;
     throw new KeyvalError('KV_USAGE', text, { cause: attempt.conflict });
   };
   const run = async (attempt: Attempt): Promise<T> => {

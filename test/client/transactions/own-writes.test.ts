@@ -86,3 +86,31 @@ scenario(
     await t.throwsAsync(conflictWith(c.client), { code: 'KV_CONFLICT', message: /^other clients changed/ });
   },
 );
+
+scenario(
+  'a callback that creates its missing keys outside the transaction commits and warns once',
+  {},
+  async (t, c) => {
+    const kv = c.sim.addClient().client;
+    const warnings: unknown[] = [];
+    kv.on('warning', (warning) => warnings.push(warning));
+    await kv.transaction(async (tx) => {
+      for (let at = 0; at < 40; at += 1) if ((await tx.get(`${at}`)) === null) await kv.cas(`${at}`, 0n, '0');
+      tx.put('result', '1');
+    });
+    t.deepEqual([await kv.get('result'), warnings.length], ['1', 1]);
+  },
+);
+
+scenario('a callback that always conflicts with itself is diagnosed even if the key varies', {}, async (t, c) => {
+  const kv = c.sim.addClient({ timeoutMs: 2000 }).client.on('warning', () => undefined);
+  let runs = 0;
+  const rotate = (keys: number): Promise<void> =>
+    kv.transaction(async (tx) => {
+      const key = `${runs++ % keys}`;
+      tx.put('result', `${await tx.get(key)}`);
+      await kv.incr(key);
+    });
+  await t.throwsAsync(rotate(2), { code: 'KV_USAGE', message: /change '0' outside .* 5 runs/ });
+  await t.throwsAsync(rotate(1e9), { code: 'KV_CONFLICT', message: /^timed out: .* outside the transaction/ });
+});
