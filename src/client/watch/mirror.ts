@@ -24,7 +24,7 @@ export interface MirrorEvents<V> {
    * Without a listener, and for the values that exist when the mirror opens, the client emits `warning`.
    */
   invalid: [error: KeyvalError, key: string];
-  /** The mirror may be outdated from now on. */
+  /** The mirror may be outdated, or show a part of a transaction, from now on. */
   stale: [];
   /** The mirror is live again after it was stale. */
   synced: [];
@@ -46,8 +46,8 @@ type IteratorOfMap<T> = ReturnType<ReadonlyMap<unknown, T>['values']>;
 const syncTable = new OptionTable<Omit<RequestOptions, 'failFast'>>('mirror.sync', startKinds);
 
 /**
- * A read-only `Map` of the keys with one prefix, which follows their changes. It never shows a part of a transaction.
- * While the cluster is unavailable, it keeps its last contents and `stale` is true.
+ * A read-only `Map` of the keys with one prefix, which follows their changes. Unless it is `stale`, it never shows a
+ * part of a transaction. While the cluster is unavailable, it keeps its last contents and `stale` is true.
  *
  * If the codec or schema rejects a value, the mirror keeps the key's last valid value or omits the key, and reports it
  * in `invalid`. It downloads a value above 64 KiB separately.
@@ -68,6 +68,8 @@ export class Mirror<V = string>
   /** The keys that are being listed after a reset, or null if there is no reset. */
   #listed: MirrorContents<V> | null = null;
   #isStale = true;
+  /** True from a `synced` update until the next `stale` or `reset`. */
+  #isLive = false;
   #hasStarted = false;
   /** Settles with the next `synced` update. */
   #syncing: PromiseWithResolvers<void> | null = null;
@@ -96,7 +98,10 @@ export class Mirror<V = string>
     this.#host = host;
   }
 
-  /** True while the mirror may be outdated: a partition is unavailable, the keys are being listed again, or it has stopped. */
+  /**
+   * True while the mirror may be outdated: a partition is unavailable, the keys are being listed again, large values
+   * change faster than it downloads them, or it has stopped.
+   */
   get stale(): boolean {
     return this.#isStale;
   }
@@ -248,10 +253,11 @@ export class Mirror<V = string>
   #apply(update: WatchUpdate<V>): void {
     if (update.type === 'changes') {
       const changes = (this.#listed ?? this.#contents).apply(update.events);
-      if (this.#listed === null) this.#emitChanges(changes);
+      if (this.#listed === null) this.#setStale(!this.#isLive || this.#watch.isTorn, changes);
     } else if (update.type === 'synced') this.#onSynced();
     else {
       if (update.type === 'reset') this.#listed = new MirrorContents(this.#contents);
+      this.#isLive = false;
       this.#setStale(true);
     }
   }
@@ -262,20 +268,22 @@ export class Mirror<V = string>
     this.#contents = this.#listed ?? this.#contents;
     this.#listed = null;
     this.#hasStarted = true;
+    this.#isLive = true;
     // A call of `sync` may have come after the watch yielded this update.
     if (this.#watch.isSynced) {
       this.#syncing?.resolve();
       this.#startSync();
     }
-    this.#setStale(false, changes && isFirst ? { ...changes, applied: [] } : changes);
+    this.#setStale(this.#watch.isTorn, changes && isFirst ? { ...changes, applied: [] } : changes);
   }
 
-  /** Emits `changes`, if there are any, and then the change of state. */
+  /** Emits `changes`, if there are any, after a `stale` event or before a `synced` event. */
   #setStale(isStale: boolean, changes?: MirrorChanges<V>): void {
     const hasChanged = isStale !== this.#isStale;
     this.#isStale = isStale;
+    if (hasChanged && isStale) emitSafely(this, 'stale');
     if (changes !== undefined) this.#emitChanges(changes);
-    if (hasChanged) emitSafely(this, isStale ? 'stale' : 'synced');
+    if (hasChanged && !isStale) emitSafely(this, 'synced');
   }
 
   #emitChanges({ applied, rejected }: MirrorChanges<V>): void {

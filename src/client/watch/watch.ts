@@ -39,8 +39,8 @@ const PAGE_SIZES: readonly number[] = [1000, 125, 16, 2];
 const POLL_AFTER_MS = 10;
 /** The timeout of a mirror's download grows with the size, or a slow link would repeat it forever. */
 const DOWNLOAD_BYTES_PER_MS_MIN = 32;
-/** If a key is overwritten before this many downloads, a mirror stops waiting for a state with all its large values. */
-const MISSES_MAX = 8;
+/** After this many updates with an overwritten large value, a mirror stops waiting for a committed state. */
+const MISSED_UPDATES_MAX = 8;
 const LAGGING = new KeyvalError(
   'KV_LAGGING',
   'its keys change faster than it reads them; read faster, watch a narrower prefix or pass values: false',
@@ -102,6 +102,11 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     return this.status === 'synced';
   }
 
+  /** @internal True if the updates so far may include only a part of a transaction, because of busy large values. */
+  get isTorn(): boolean {
+    return this.#largeValues?.isTorn === true;
+  }
+
   /** @internal Makes the watch yield `synced` again once it has every change that is committed by now. */
   resync(): void {
     if (this.status === 'synced') this.status = 'syncing';
@@ -139,7 +144,10 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
         if (update.type === 'reset') largeValues.reset();
         synced = update.type === 'synced' && largeValues.isHolding ? update : null;
         if (synced === null) yield update;
-        else this.hasStarted = hasStarted;
+        else {
+          this.hasStarted = hasStarted;
+          largeValues.onSyncDelayed();
+        }
         continue;
       }
       const events = yield* this.#complete(largeValues, update.events);
@@ -153,7 +161,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     }
   }
 
-  /** Returns the events up to the last state of which all values are known, or null if there is no such new state. */
+  /** Returns the events that the mirror can apply now, or null if it must wait for more. */
   async *#complete(
     largeValues: LargeValues<V>,
     events: readonly WatchEvent<V>[],
@@ -164,11 +172,11 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     for (const [index, event] of events.entries()) {
       if (!largeValues.skips(event)) {
         const complete = hasLargeValue(event) ? yield* this.#download(largeValues, event) : event;
-        if (complete !== null) held.push(complete);
+        if (complete !== null) largeValues.hold(complete);
       }
-      if (events[index + 1]?.revision !== event.revision && largeValues.tryRelease()) ready = held.length;
+      if (events[index + 1]?.revision !== event.revision && !largeValues.isHolding) ready = held.length;
     }
-    return ready < 0 ? null : held.splice(0, ready);
+    return largeValues.release(ready);
   }
 
   async *#download(largeValues: LargeValues<V>, event: WatchEvent<V>): Updates<V, WatchEvent<V> | null> {
@@ -347,9 +355,16 @@ class LargeValues<V> {
   readonly held: WatchEvent<V>[] = [];
   /** By `keyText`, for each key that had changed again by its download, the last revision whose event is not needed. */
   readonly #ahead: Map<string, bigint> = new Map();
-  /** How often that has happened to each key since events were last released. */
-  readonly #misses: Map<string, number> = new Map();
-  #isStarving = false;
+  /** The keys whose download found no large value, and for which no later event is held yet. */
+  readonly #lacking: Set<string> = new Set();
+  /** Those of them that a delayed `synced` promises to include. */
+  #owed: Set<string> = new Set();
+  /** True if a key of the current update had changed again by its download. */
+  #hasMissed = false;
+  /** The number of such updates since events were last released. */
+  #missedUpdates = 0;
+  /** True if the released events do not lead to a committed state. */
+  isTorn = false;
 
   get isHolding(): boolean {
     return this.#ahead.size > 0;
@@ -358,15 +373,33 @@ class LargeValues<V> {
   reset(): void {
     this.held.length = 0;
     this.#ahead.clear();
-    this.tryRelease();
+    this.#lacking.clear();
+    this.#owed.clear();
+    this.release(0);
   }
 
-  /** Returns true if the held events lead to a committed state, or if busy keys keep preventing that. */
-  tryRelease(): boolean {
-    if (this.isHolding && !this.#isStarving) return false;
-    this.#misses.clear();
-    this.#isStarving = false;
-    return true;
+  hold(event: WatchEvent<V>): void {
+    const name = keyText(event.keyBytes);
+    this.held.push(event);
+    this.#lacking.delete(name);
+    this.#owed.delete(name);
+  }
+
+  onSyncDelayed(): void {
+    this.#owed = new Set(this.#lacking);
+  }
+
+  /**
+   * Ends an update, and returns the first `ready` held events, which lead to a committed state. If `ready` is -1, it
+   * returns null, or all held events if busy keys keep preventing such a state.
+   */
+  release(ready: number): WatchEvent<V>[] | null {
+    if (this.#hasMissed) this.#missedUpdates += 1;
+    this.#hasMissed = false;
+    if (ready < 0 && (this.#missedUpdates < MISSED_UPDATES_MAX || this.#owed.size > 0)) return null;
+    this.#missedUpdates = 0;
+    this.isTorn = ready < 0;
+    return this.held.splice(0, this.isTorn ? this.held.length : ready);
   }
 
   /** Returns true if a download has already delivered this change or a later one. Call it once for each event. */
@@ -385,10 +418,9 @@ class LargeValues<V> {
     const isUsable = entry !== null && entry.revision >= event.revision && entry.value.length > INLINE_VALUE_BYTES_MAX;
     if (!isUsable || entry.revision > event.revision) {
       const name = keyText(event.keyBytes);
-      const misses = (this.#misses.get(name) ?? 0) + 1;
       this.#ahead.set(name, isUsable ? entry.revision : event.revision);
-      this.#misses.set(name, misses);
-      this.#isStarving ||= isUsable && misses >= MISSES_MAX;
+      this.#hasMissed = true;
+      if (!isUsable) this.#lacking.add(name);
     }
     if (!isUsable) return null;
     const { value, revision } = entry;

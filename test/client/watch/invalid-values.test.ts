@@ -246,3 +246,58 @@ for (const fault of ['the client is cut off', 'the primary loses its quorum'])
     await mirror.sync();
     t.true(mirror.get('c/a') === LARGE && !mirror.stale);
   });
+
+for (const [kind, keysOf] of Object.entries({
+  'the same keys': () => ['a', 'b'],
+  'short-lived keys': (round: number) => [`a${round}`, `b${round}`],
+}))
+  scenario(
+    `a mirror that cannot keep up with large transactions on ${kind} advances, and is stale while it mixes them`,
+    {},
+    async (t, cluster) => {
+      const writer = cluster.client.namespace('c/');
+      const { client } = cluster.sim.addClient({ timeoutMs: 60_000 });
+      let [round, isBusy] = [0, true];
+      const write = async (): Promise<void> => {
+        const [old, keys] = [keysOf(round), keysOf(round + 1)];
+        await writer.atomic([
+          ...old.filter((key) => !keys.includes(key)).map((key) => ({ delete: key })),
+          ...keys.map((put) => ({ put, value: `${round + 1}${LARGE}` })),
+          { put: 'round', value: `${round + 1}` },
+        ]);
+        round += 1;
+      };
+      await write();
+      // A transaction overtakes each download of a current key.
+      const submit = client.dispatcher.submit.bind(client.dispatcher);
+      client.dispatcher.submit = (read) => {
+        const isCurrent = read.opcode === GETK && keysOf(round).includes(`${Buffer.from(read.key)}`.slice(2));
+        if (isBusy && isCurrent) void write().then(() => submit(read));
+        else submit(read);
+      };
+      const validate = async (value: unknown) => ({ value: Number.parseInt(String(value), 10) });
+      await using mirror = await client.namespace('c/', { schema: { '~standard': { version: 1, validate } } }).mirror();
+      let isReportedStale = mirror.stale;
+      const check = (): void => {
+        const isIntact = mirror.size === 3 && new Set(mirror.values()).size === 1;
+        t.true(isIntact || (mirror.stale && isReportedStale));
+      };
+      const onStatus = (): void => {
+        isReportedStale = mirror.stale;
+        check();
+      };
+      mirror.on('change', check).on('stale', onStatus).on('synced', onStatus);
+      t.true(mirror.stale);
+      for (const step of ['busy', 'calm', 'restart', 'failover', 'calm']) {
+        isBusy = step !== 'calm';
+        if (step === 'restart') await write();
+        if (step === 'failover') cluster.kill([cluster.primary]);
+        if (step === 'calm') await cluster.sleep(1000);
+        const written = round;
+        await mirror.sync();
+        check();
+        t.true(Number(mirror.get('round')) >= written, step);
+        if (step !== 'failover') t.deepEqual([mirror.stale, isReportedStale], [isBusy, isBusy], step);
+      }
+    },
+  );
