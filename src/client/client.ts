@@ -95,7 +95,7 @@ import { awaitAllWrites, validateKeys } from './requests/many-keys.ts';
 import { Operation } from './requests/operation.ts';
 import { Requester } from './requests/requester.ts';
 import { listEntries, type RangeOptions, type ScanOptions } from './requests/scan.ts';
-import type { ScannedEntry } from './requests/scan-entries.ts';
+import type { Inclusion, ScannedEntry } from './requests/scan-entries.ts';
 import type { AtomicOperation, AtomicResult } from './transactions/operations.ts';
 import { type AcceptValues, runAtomic, runTransaction, type TransactionParts } from './transactions/run.ts';
 import type { Transaction } from './transactions/transaction.ts';
@@ -667,7 +667,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   listWhere(
     method: 'scan' | 'range',
     options: RangeOptions,
-    includes: (entry: ScannedEntry<V>) => boolean,
+    includes: (entry: ScannedEntry<V>) => Inclusion,
   ): AsyncIterable<ScannedEntry<V>> {
     return listEntries(method, this.#requester, options, undefined, includes);
   }

@@ -2,17 +2,17 @@
 import { isUtf8 } from 'node:buffer';
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
-import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { usage } from '../../errors.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { type Codec, decodeValue, encodeValue, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { codecKind, codecOf } from '../input/options.ts';
 import { validateOptions, type WriteOptions } from '../input/request-options.ts';
-import { isJobState, requireName } from '../recipes/names.ts';
+import { matchStateKey, requireName } from '../recipes/names.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
-import { withoutValue } from '../requests/scan-entries.ts';
+import { type Inclusion, withoutValue } from '../requests/scan-entries.ts';
 import { isMarker } from './cached-markers.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';
 import { SchemaWarnings, type Warn } from './schema-warnings.ts';
@@ -200,9 +200,18 @@ export class Scope<V> {
     return results.some((result) => result instanceof Promise) ? Promise.all(results) : (results as (V | null)[]);
   }
 
-  /** Returns false for the state of the jobs in this namespace, which its codec and schema do not describe. */
-  lists({ key, keyBytes }: Listed<unknown>): boolean {
-    return !(key.endsWith(KEEP_SUFFIX) && isJobState(utf8.decode(keyBytes.subarray(this.#prefixBytes.length))));
+  /**
+   * Decides whether to list an entry, given its full key and its bytes. It omits the state of this namespace's jobs, and
+   * any other state of a recipe that the codec or schema rejects.
+   */
+  lists({ key, keyBytes, value }: Listed<unknown>): Inclusion {
+    const state = matchStateKey(key);
+    if (state === null) return true;
+    const isOwnJob = state.isJob && Buffer.byteLength(state.name) >= this.#prefixBytes.length;
+    if (value === null) return isOwnJob ? null : true;
+    const bytes = value as Buffer;
+    if (bytes.length > INLINE_VALUE_BYTES_MAX || !state.accepts(bytes)) return true;
+    return !isOwnJob && this.present({ key, keyBytes, value: bytes }).then((entry) => !('error' in entry));
   }
 
   /** Returns an entry or event with the relative key and the decoded value, or with an `error` if that is invalid. */

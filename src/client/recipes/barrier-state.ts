@@ -4,6 +4,7 @@
  */
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import type { WatchEvent } from '../watch/updates.ts';
+import { statePart } from './names.ts';
 
 interface Arrival {
   readonly count: number;
@@ -18,7 +19,7 @@ interface Arrival {
 type Gate = { readonly value: string | null; readonly revision: bigint } | null | undefined;
 
 export function gateKeyOf(prefix: string): string {
-  return `${prefix}gate${KEEP_SUFFIX}`;
+  return prefix + statePart('barrierGate');
 }
 
 /** Returns the highest ticket that has passed. A gate that no participant can have written counts as absent. */

@@ -6,7 +6,6 @@
 import { onAbort } from '../../base/abort-listeners.ts';
 import { number, OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -14,7 +13,7 @@ import { validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
-import { countMismatchError, requireInteger, requireName, statePrefix } from './names.ts';
+import { countMismatchError, requireInteger, requireName, stateKey, statePrefix } from './names.ts';
 import type { StateView } from './state-view.ts';
 
 /** The options of `Barrier.wait`. */
@@ -133,7 +132,7 @@ class Participant {
     this.#barrier = barrier;
     this.#prefix = statePrefix(barrier.name, 'barrier');
     this.#gateKey = gateKeyOf(this.#prefix);
-    this.key = `${this.#prefix}${id}${KEEP_SUFFIX}`;
+    this.key = stateKey(barrier.name, 'barrierArrival', id);
   }
 
   /** The number of participants in the next group, or null if the watch is not up to date. */

@@ -11,7 +11,15 @@ import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
 import { CallScope, type RecipeCore, unavailableError } from './call-scope.ts';
-import { countMismatchError, DURATION_MS_MAX, escapeId, requireInteger, requireName, statePrefix } from './names.ts';
+import {
+  countMismatchError,
+  DURATION_MS_MAX,
+  escapeId,
+  requireInteger,
+  requireName,
+  stateKey,
+  statePrefix,
+} from './names.ts';
 import type { StateView } from './state-view.ts';
 import { statesOf } from './states.ts';
 
@@ -81,8 +89,8 @@ export class Latch {
     this.count = count;
     this.#ttlMs = ttlMs;
     this.#prefix = statePrefix(name, 'latch');
-    this.#roundKey = `${this.#prefix}state.round${KEEP_SUFFIX}`;
-    this.#countedKey = `${this.#prefix}state.counted${KEEP_SUFFIX}`;
+    this.#roundKey = stateKey(name, 'latchRound');
+    this.#countedKey = stateKey(name, 'latchCounted');
   }
 
   /**
@@ -98,7 +106,7 @@ export class Latch {
   async countDown(id: string, options: RequestOptions = {}): Promise<number> {
     validateOptions(countDownTable, options);
     using _running = this.#core.drain.enter([]);
-    const key = `${this.#prefix}id.${escapeId(id)}${KEEP_SUFFIX}`;
+    const key = stateKey(this.#fullName, 'latchId', escapeId(id));
     for (;;) {
       try {
         return await this.#tryCountDown(key, options);
@@ -209,7 +217,7 @@ export class Latch {
     using _running = this.#core.drain.enter([]);
     const view = this.#view;
     const ended = await view.atomic([{ delete: this.#roundKey }, { delete: this.#countedKey }], options);
-    const prefix = `${this.#prefix}id.`;
+    const prefix = stateKey(this.#fullName, 'latchId').slice(0, -KEEP_SUFFIX.length);
     const old: { readonly key: string; readonly revision: bigint }[] = [];
     const deleteOld = (): Promise<unknown> =>
       Promise.all(

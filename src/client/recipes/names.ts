@@ -3,10 +3,11 @@
  * `NAME/KIND/PART/.keep`, where PART has no slash, so the key identifies the name and the part unambiguously.
  */
 import { describeValue } from '../../base/option-table.ts';
+import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { rejectOversizedKey } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
+import { encodeHashes, ITEMS_PREFIX, SHARE_PREFIX } from './distribution-plan.ts';
 
 const NAME_BYTES_MAX = 1024;
 /** The longest window, period or TTL of a recipe, which is about ten years. */
@@ -64,17 +65,99 @@ export function escapeId(id: string): string {
   });
 }
 
-/** Returns the prefix of a recipe's keys. They are in the same partition as the key `name`. */
-export function statePrefix(name: string, kind: 'barrier' | 'distribute' | 'latch' | 'once' | 'schedule'): string {
-  return hasTag(name) ? `${name}/${kind}/` : `${name}/${kind}{${name}}/`;
+type StateKind = 'barrier' | 'bucket' | 'distribute' | 'latch' | 'once' | 'rate' | 'schedule';
+
+/** The form of a key `statePrefix(name, kind) + label + id + KEEP_SUFFIX`, and of its value. */
+interface StateForm {
+  readonly kind: StateKind;
+  readonly label: string;
+  readonly id: RegExp;
+  readonly value: RegExp | ((value: Buffer, part: string) => boolean);
 }
 
-const JOB_STATE =
-  /^\.schedules\/|\/(schedule(\{.{1,1024}\})?\/state|distribute(\{.{1,1024}\})?\/(items|share)\/\w+)\/\.keep$/s;
+const EMPTY = /^$/;
+const INTEGER = /^\d+$/;
+const ESCAPED_ID = /^[^{}]*$/;
+const MEMBER_ID = /^[0-9a-f]{24}$/;
+const LATCH_ROUND = /^\d+ [0-9a-f]{16}$/;
+const SCHEDULE_JSON = /^\{(?=.*"spec":")(?=.*"sinceMs":\d)(?=.*"retries":\d)/s;
 
-/** Returns true if a key that ends with `KEEP_SUFFIX` belongs to `schedule` or `distribute`. */
-export function isJobState(key: string): boolean {
-  return JOB_STATE.test(key);
+type StateName =
+  | 'barrierArrival'
+  | 'barrierGate'
+  | 'bucket'
+  | 'counter'
+  | 'latchCounted'
+  | 'latchId'
+  | 'latchRound'
+  | 'memberItems'
+  | 'memberShare'
+  | 'period'
+  | 'schedule';
+
+/** Every key that a recipe writes under its name without the caller's codec. */
+const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
+  barrierArrival: { kind: 'barrier', label: '', id: /^[0-9a-f]{32}$/, value: /^\d+( \d+ \d+)?$/ },
+  barrierGate: { kind: 'barrier', label: 'gate', id: EMPTY, value: INTEGER },
+  bucket: { kind: 'bucket', label: '', id: ESCAPED_ID, value: /^\d+( \d+){0,2}$/ },
+  counter: { kind: 'rate', label: '', id: ESCAPED_ID, value: INTEGER },
+  latchCounted: { kind: 'latch', label: 'state.counted', id: EMPTY, value: INTEGER },
+  latchId: { kind: 'latch', label: 'id.', id: ESCAPED_ID, value: LATCH_ROUND },
+  latchRound: { kind: 'latch', label: 'state.round', id: EMPTY, value: LATCH_ROUND },
+  memberItems: { kind: 'distribute', label: ITEMS_PREFIX, id: MEMBER_ID, value: startsWithHash },
+  memberShare: { kind: 'distribute', label: SHARE_PREFIX, id: MEMBER_ID, value: startsWithHash },
+  period: { kind: 'once', label: '', id: /^\d+-\d+$/, value: /^(open|done)$/ },
+  schedule: { kind: 'schedule', label: 'state', id: EMPTY, value: SCHEDULE_JSON },
+};
+
+function startsWithHash(value: Buffer, part: string): boolean {
+  const hash = encodeHashes(part, []);
+  return hash.equals(value.subarray(0, hash.length));
+}
+
+/** Returns the prefix of a recipe's keys. Except for a rate limiter's, they are in the partition of the key `name`. */
+export function statePrefix(name: string, kind: StateKind): string {
+  return kind === 'rate' || kind === 'bucket' || hasTag(name) ? `${name}/${kind}/` : `${name}/${kind}{${name}}/`;
+}
+
+/** Returns what follows `statePrefix` in a key. */
+export function statePart(state: StateName, id = ''): string {
+  return STATE_FORMS[state].label + id + KEEP_SUFFIX;
+}
+
+/** Returns a key of the recipe with this name. */
+export function stateKey(name: string, state: StateName, id = ''): string {
+  return statePrefix(name, STATE_FORMS[state].kind) + statePart(state, id);
+}
+
+/** A key that a recipe could have written. */
+export interface StateMatch {
+  /** The recipe's name, with which the key starts. It is empty for an entry of the index of schedules. */
+  readonly name: string;
+  /** True for `schedule` and `distribute`. */
+  readonly isJob: boolean;
+  /** Returns true if the recipe could also have written this value. */
+  accepts(value: Buffer): boolean;
+}
+
+/** Returns null unless a full key has the form of a recipe's state. */
+export function matchStateKey(key: string): StateMatch | null {
+  if (!key.endsWith(KEEP_SUFFIX)) return null;
+  if (key.startsWith(SCHEDULE_INDEX_PREFIX)) return { name: '', isJob: true, accepts: ({ length }) => length === 0 };
+  const path = key.slice(0, -KEEP_SUFFIX.length);
+  const segmentAt = path.lastIndexOf('/') + 1;
+  for (const { kind, label, id, value } of Object.values(STATE_FORMS)) {
+    const partAt = label.endsWith('/') ? segmentAt - label.length : segmentAt;
+    if (!path.startsWith(label, partAt) || !id.test(path.slice(partAt + label.length))) continue;
+    const prefix = path.slice(0, partAt);
+    // A prefix that ends with a tag contains the name twice.
+    const name = prefix.slice(0, prefix.endsWith('}/') ? (partAt - `/${kind}{}/`.length) / 2 : -`/${kind}/`.length);
+    if (statePrefix(name, kind) !== prefix || nameProblem(name) !== null) continue;
+    const accepts = (bytes: Buffer): boolean =>
+      typeof value === 'function' ? value(bytes, key.slice(partAt)) : value.test(bytes.toString('latin1'));
+    return { name, isJob: kind === 'schedule' || kind === 'distribute', accepts };
+  }
+  return null;
 }
 
 /** Returns what follows `name` in the key of an item's lock. Its tag is the name's, or else the item's, or else the item. */
@@ -85,10 +168,10 @@ export function itemSuffix(name: string, item: string): string {
 
 /** Returns the key of a rate limiter's counter. It has a hash tag only if `name` has one. */
 export function counterKey(name: string, id: string): string {
-  return `${name}/rate/${escapeId(id)}${KEEP_SUFFIX}`;
+  return stateKey(name, 'counter', escapeId(id));
 }
 
 /** Returns the key of a token bucket. It differs from the counter's, so that a deployment can change the algorithm. */
 export function bucketKey(name: string, id: string): string {
-  return `${name}/bucket/${escapeId(id)}${KEEP_SUFFIX}`;
+  return stateKey(name, 'bucket', escapeId(id));
 }

@@ -1,7 +1,6 @@
 /** Implements `oncePer`: a lock, and one marker key per period (C28). */
 import { flag, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
-import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -10,7 +9,7 @@ import { type RequestOptions, requestKinds, validateOptions } from '../input/req
 import { contexts } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
-import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix } from './names.ts';
+import { DURATION_MS_MAX, requireBody, requireInteger, requireName, stateKey } from './names.ts';
 import type { StateView } from './state-view.ts';
 
 /** The options of `oncePer`. Apart from `periodMs` and `atMostOnce`, they have the same meaning as for a lock. */
@@ -65,7 +64,7 @@ export class PeriodMarker {
     const { periodMs, atMostOnce = false } = options;
     this.period = Math.floor(unixMs / periodMs);
     this.#view = view;
-    this.#key = `${statePrefix(name, 'once')}${periodMs}-${this.period}${KEEP_SUFFIX}`;
+    this.#key = stateKey(name, 'period', `${periodMs}-${this.period}`);
     this.#ttlMs = 2 * periodMs + DAY_MS;
     this.#atMostOnce = atMostOnce;
   }

@@ -1,6 +1,6 @@
 /** The keys of a schedule: its state, and an empty index entry through which listings find it without a scan. */
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
-import { statePrefix } from './names.ts';
+import { stateKey } from './names.ts';
 
 /** The latest attempt to run a schedule. Times are Unix times in milliseconds. */
 export interface ScheduleAttempt {
@@ -42,7 +42,7 @@ const TIME_MS_MAX = 221_845_392_000_000;
 
 export function scheduleKeys(name: string): { readonly state: string; readonly index: string } {
   return {
-    state: `${statePrefix(name, 'schedule')}state${KEEP_SUFFIX}`,
+    state: stateKey(name, 'schedule'),
     index: `${SCHEDULE_INDEX_PREFIX}${name}${KEEP_SUFFIX}`,
   };
 }

@@ -16,7 +16,14 @@ import type { Dispatcher } from './dispatcher.ts';
 import { type KeySpan, spanAfter, spanOf } from './key-span.ts';
 import { RangePages } from './range-pages.ts';
 import type { Requester } from './requester.ts';
-import { type PageEntry, type PageReader, readEntries, type ScannedEntry, withoutValue } from './scan-entries.ts';
+import {
+  type Inclusion,
+  type PageEntry,
+  type PageReader,
+  readEntries,
+  type ScannedEntry,
+  withoutValue,
+} from './scan-entries.ts';
 import { firstEntries, unorderedPages } from './unordered-scan.ts';
 
 /** The options of `scan`. `timeoutMs` applies to each page. */
@@ -55,7 +62,7 @@ export async function* listEntries<V>(
   requester: Requester<V>,
   options: RangeOptions,
   readFlags: number = requester.readFlags(options),
-  includes?: (entry: ScannedEntry<V>) => boolean,
+  includes?: (entry: ScannedEntry<V>) => Inclusion,
 ): AsyncGenerator<ScannedEntry<V>> {
   validateOptions(tables[method], options);
   const { prefix, from, to, reverse, values, pageSize, limit = Number.POSITIVE_INFINITY, ...read } = options;
@@ -68,9 +75,14 @@ export async function* listEntries<V>(
   let wanted = limit;
   for await (const entries of pagesOf(requester.core.dispatcher, reader, span, method === 'range', () => wanted)) {
     for (const listed of entries) {
-      if (includes?.(listed) === false) continue;
-      const entry = listed.large ? await fetchLarge(requester, listed, largeRead) : listed;
+      const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
       if (entry === null) continue;
+      let inclusion = includes === undefined || includes(entry);
+      if (inclusion === null) {
+        const complete = await fetchValue(requester, entry, largeRead);
+        inclusion = complete && (includes?.(complete) ?? null);
+      }
+      if (inclusion !== true && !(await inclusion)) continue;
       yield entry;
       wanted -= 1;
       if (wanted === 0) return;
@@ -132,8 +144,8 @@ function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlag
   };
 }
 
-/** Fetches a value that was too large for a page with a separate read. Returns null if the key has been deleted since. */
-async function fetchLarge<V>(
+/** Fetches a value that a page did not include with a separate read. Returns null if the key has been deleted since. */
+async function fetchValue<V>(
   requester: Requester<V>,
   entry: ScannedEntry<V>,
   options: ReadOptions,

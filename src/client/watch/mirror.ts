@@ -4,6 +4,7 @@ import { isUtf8 } from 'node:buffer';
 import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
+import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -332,7 +333,8 @@ class MirrorContents<V> {
         rejected.push(event);
         continue;
       }
-      const wasOmitted = this.rejected.delete(key) && !this.entries.has(key);
+      // The watch of a namespace can omit a recipe's value and still deliver its deletion.
+      const wasOmitted = (this.rejected.delete(key) || key.endsWith(KEEP_SUFFIX)) && !this.entries.has(key);
       if (event.type === 'put') this.entries.set(key, event);
       else this.entries.delete(key);
       if (event.type === 'put' || !wasOmitted) applied.push(event);

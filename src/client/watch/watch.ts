@@ -3,6 +3,7 @@
  * than that. Between the pages, it delivers the changes from those revisions (C14). A new watch starts in the same way.
  */
 import { bytes, describeValue, flag, OptionTable } from '../../base/option-table.ts';
+import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { LISTING_FLAG } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -14,6 +15,7 @@ import { validateOptions } from '../input/request-options.ts';
 import { listen } from '../requests/aborts.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { Operation } from '../requests/operation.ts';
+import type { Inclusion } from '../requests/scan-entries.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
 import { withDecoded } from './events.ts';
 import { cursorKind, FeedStream, STALE_MS, type StreamParts, startKinds } from './feed-stream.ts';
@@ -66,8 +68,8 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
  * ```
  */
 export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
-  /** @internal Selects the events to deliver. Set it before the first read. */
-  includes: ((event: WatchEvent<unknown>) => boolean) | null = null;
+  /** @internal Selects the events to deliver among those whose keys end with `KEEP_SUFFIX`. Set it before the first read. */
+  includes: ((event: WatchEvent<unknown>) => Inclusion) | null = null;
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
   readonly #warn: (error: KeyvalError) => void;
@@ -131,7 +133,33 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
 
   /** @internal */
   protected override produce(): Updates<V, never> {
-    return this.#largeValues === null ? this.#updates() : this.#completeUpdates(this.#largeValues);
+    const updates = this.#largeValues === null ? this.#updates() : this.#completeUpdates(this.#largeValues);
+    return this.includes === null ? updates : this.#selectEvents(updates, this.includes);
+  }
+
+  /** Omits the events that `includes` rejects. */
+  async *#selectEvents(updates: Updates<V, never>, includes: (event: WatchEvent<V>) => Inclusion): Updates<V, never> {
+    /** The keys that were delivered only because of their values. Their deletions must be delivered too. */
+    const lookalikes = new Set<string>();
+    const selects = async (event: WatchEvent<V>): Promise<boolean> => {
+      if (event.type === 'delete') return includes(event) ?? lookalikes.delete(event.key);
+      const isIncluded = (await includes(event)) ?? hasLargeValue(event);
+      if (isIncluded && includes({ ...event, value: null }) === null) lookalikes.add(event.key);
+      return isIncluded;
+    };
+    for (;;) {
+      const { value: update } = await updates.next();
+      if (update.type === 'reset') lookalikes.clear();
+      if (update.type !== 'changes') {
+        yield update;
+        continue;
+      }
+      const events: WatchEvent<V>[] = [];
+      for (const event of update.events)
+        if (!event.key.endsWith(KEEP_SUFFIX) || (await selects(event))) events.push(event);
+      // Even an empty update can end a mirror's torn state.
+      if (events.length > 0 || this.#largeValues !== null) yield { ...update, events };
+    }
   }
 
   /** Adds the large values. While one is newer than the feed, it holds the updates back until the feed has caught up. */
@@ -311,8 +339,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     return this.#changesOf(events);
   }
 
-  #changesOf(all: WatchEvent<V>[]): WatchUpdate<V>[] {
-    const events = this.includes === null ? all : all.filter(this.includes);
+  #changesOf(events: WatchEvent<V>[]): WatchUpdate<V>[] {
     return events.length === 0 ? [] : [{ type: 'changes', events, cursor: this.#cursor }];
   }
 

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { z } from 'zod';
 import { KeyvalStore } from '../../../src/adapters/keyv.ts';
 import type { Fence } from '../../../src/client/input/fence.ts';
+import { stateKey } from '../../../src/client/recipes/names.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';
@@ -175,7 +176,7 @@ for (const prefix of ['{shop}/', 'shop/', ''])
     await c.sleep(2000);
     for (const key of keys) await shop.put(key, 1);
     t.is((await keysOf(c.client.scan())).length, keys.length + 4);
-    t.deepEqual((await keysOf(shop.scan())).sort(), keys);
+    for (const values of [true, false]) t.deepEqual((await keysOf(shop.scan({ values }))).sort(), keys);
     t.deepEqual(await keysOf(shop.range({ limit: 2 })), keys.slice(0, 2));
     await using mirror = await shop.mirror();
     t.deepEqual([[...mirror.keys()].sort(), mirror.invalid.size], [keys, 0]);
@@ -187,3 +188,55 @@ for (const prefix of ['{shop}/', 'shop/', ''])
     t.true(changes.every(({ events }) => events.length > 0));
     if (prefix !== '') t.is(await shop.clear(), keys.length + 1);
   });
+
+for (const prefix of ['{shop}/', 'shop/'])
+  scenario(`'${prefix}' omits the state of a recipe only if it cannot decode it`, SETUP, async (t, c) => {
+    const schema = z.unknown().refine(async (value) => typeof value === 'object');
+    const text = c.client.namespace(prefix);
+    const json = c.client.namespace(prefix, { codec: 'json' });
+    const typed = c.client.namespace(prefix, { codec: 'json', schema });
+    const valuesOf = (entries: AsyncIterable<{ value: unknown }>) => Array.fromAsync(entries, ({ value }) => value);
+    await using watch = json.watch();
+    const watched = Array.fromAsync(watch, (one) => (one.type === 'changes' ? one.events : []));
+    await using mirror = await typed.mirror();
+    const seen: string[] = [];
+    mirror.on('change', (events) => seen.push(...events.map(({ key }) => key)));
+    mirror.on('invalid', (_, key) => seen.push(key));
+    await json.latch('a/latch', 2).countDown('{x}/');
+    await Promise.all([1, 2, 3].map(() => json.barrier('b', 3).wait()));
+    await json.oncePer('c', DECADE, () => undefined);
+    for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
+      // The name of this limiter is outside the namespace, but its keys are inside.
+      const limiter = c.client.rateLimiter(prefix.slice(0, -1), { algorithm, limit: 7, windowMs: 3_600_000 });
+      await limiter.consume('');
+      await limiter.block('bob', 60_000);
+    }
+    await typed.put('z', {});
+    const stored = (await valuesOf(c.client.range())) as string[];
+    t.deepEqual(await valuesOf(text.range()), stored);
+    t.deepEqual(await valuesOf(json.range()), [...stored.filter((one) => /^\d+$/.test(one)).map(Number), {}]);
+    t.is((await valuesOf(json.scan({ values: false }))).length, stored.length);
+    t.deepEqual([await valuesOf(typed.scan()), await valuesOf(typed.range({ limit: 1 }))], [[{}], [{}]]);
+    await mirror.sync();
+    await watch.close();
+    t.deepEqual([seen, (await watched).flat().filter(({ error }) => error)], [['z'], []]);
+  });
+
+scenario("a namespace lists a key that has only the name or only the value of a recipe's state", {}, async (t, c) => {
+  const shop = c.client.namespace('{shop}/', { codec: 'json' });
+  await using mirror = (await shop.mirror()).on('invalid', () => undefined);
+  const entries = Object.entries({
+    [stateKey('{shop}/a', 'schedule')]: '{}',
+    [stateKey('{shop}/b', 'schedule')]: `"${'x'.repeat(70_000)}"`,
+    [stateKey('{shop}/c', 'memberItems', '0'.repeat(24))]: '123456',
+    [stateKey('{shop}/d', 'latchRound')]: 'bad',
+    '{shop}/folder/.keep': 'done',
+  });
+  for (const [key, value] of entries) await c.client.put(key, value);
+  for (const values of [true, false]) t.is((await Array.fromAsync(shop.scan({ values }))).length, entries.length);
+  await mirror.sync();
+  t.deepEqual([mirror.size, mirror.invalid.size], [3, 2]);
+  await shop.clear();
+  await mirror.sync();
+  t.deepEqual([mirror.size, mirror.invalid.size], [0, 0]);
+});
