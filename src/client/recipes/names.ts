@@ -99,7 +99,7 @@ type StateName =
 const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
   barrierArrival: { kind: 'barrier', label: '', id: /^[0-9a-f]{32}$/, value: /^\d+( \d+ \d+)?$/ },
   barrierGate: { kind: 'barrier', label: 'gate', id: EMPTY, value: INTEGER },
-  bucket: { kind: 'bucket', label: '', id: ESCAPED_ID, value: /^\d+( \d+){0,2}$/ },
+  bucket: { kind: 'bucket', label: '', id: ESCAPED_ID, value: /^\d+ \d+ \d+$/ },
   counter: { kind: 'rate', label: '', id: ESCAPED_ID, value: INTEGER },
   latchCounted: { kind: 'latch', label: 'state.counted', id: EMPTY, value: INTEGER },
   latchId: { kind: 'latch', label: 'id.', id: ESCAPED_ID, value: LATCH_ROUND },
