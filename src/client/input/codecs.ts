@@ -2,11 +2,12 @@
  * The codecs that convert values to and from bytes (UTF-8 strings, raw buffers and JSON), and the encoding of the
  * values, TTLs and increments in requests.
  */
+import { types } from 'node:util';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Key } from './key-buffer.ts';
-import { withKeyInMessage } from './key-in-errors.ts';
+import { formatKey, withKeyInMessage } from './key-in-errors.ts';
 
 /**
  * Converts values to and from the bytes that the cluster stores. Pass one as the `codec` option of `connect`.
@@ -114,20 +115,68 @@ export const bufferCodec: Codec<Uint8Array> = {
   decode: (bytes, start, end) => Buffer.from(bytes.subarray(start, end)),
 };
 
-export const jsonCodec: Codec<unknown> = {
-  encode: (value) => {
+/** The `warn` functions of the clients that have reported an emptied Map or Set. */
+const warned: WeakSet<object> = new WeakSet();
+
+/** @internal The codec 'json'. Clients do not share an instance, because it warns through its client. */
+export class JsonCodec implements Codec<unknown> {
+  warn: ((warning: KeyvalError) => void) | null = null;
+
+  encode(value: unknown): Uint8Array {
     const text = jsonOf(value); // JSON.stringify escapes lone surrogates, so they survive the round trip.
     if (text === undefined) throw usage(`JSON cannot represent ${describe(value)}`);
+    if (text.includes('{}')) this.#warnIfEmptied(value);
     return encodeShort(text) ?? encoder.encode(text);
-  },
-  decode: (bytes, start, end) => {
+  }
+
+  decode(bytes: Uint8Array, start: number, end: number): unknown {
     try {
       return JSON.parse(reader.read(bytes, start, end));
     } catch (error) {
       throw decodeError(error);
     }
-  },
-};
+  }
+
+  #warnIfEmptied(value: unknown): void {
+    const { warn } = this;
+    if (warn === null || warned.has(warn)) return;
+    let found: Emptied | null = null;
+    try {
+      found = findEmptied(value);
+    } catch {
+      // A getter that fails on its second call must not fail the write.
+    }
+    if (found === null) return;
+    warned.add(warn);
+    const fix = found.type === 'Map' ? 'Object.fromEntries(map)' : '[...set]';
+    const text = `the JSON codec stores the ${found.type} at ${formatKey(`value${found.path}`)} as {}, which loses its contents; convert it first, as in ${fix}`;
+    // A listener may call the client, which is in the middle of a write.
+    queueMicrotask(() => warn(usage(text)));
+  }
+}
+
+interface Emptied {
+  readonly type: 'Map' | 'Set';
+  readonly path: string;
+}
+
+/** Returns the first Map or Set that has contents and that `JSON.stringify` writes as {}, or null if there is none. */
+function findEmptied(given: unknown): Emptied | null {
+  if (typeof given !== 'object' || given === null || given instanceof Date || ArrayBuffer.isView(given)) return null;
+  const { toJSON } = given as { toJSON?: unknown };
+  const value = typeof toJSON === 'function' ? toJSON.call(given) : given;
+  if (typeof value !== 'object' || value === null) return null;
+  const names = Array.isArray(value) ? null : Object.keys(value);
+  const { length } = names ?? value;
+  if (length === 0 && value.size > 0 && (types.isMap(value) || types.isSet(value)))
+    return { type: types.isMap(value) ? 'Map' : 'Set', path: '' };
+  for (let index = 0; index < length; index += 1) {
+    const name = names?.[index] ?? index;
+    const found = findEmptied(value[name]);
+    if (found !== null) return { ...found, path: `.${name}${found.path}` };
+  }
+  return null;
+}
 
 function jsonOf(value: unknown): string | undefined {
   try {

@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { type Codec, decodeValue, encodeValue, stringCodec } from '../input/codecs.ts';
+import { type Codec, decodeValue, encodeValue, JsonCodec, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -62,6 +62,7 @@ export class Scope<V> {
     this.#prefixBytes = bytesOfPrefix(prefix);
     this.prefix = typeof prefix === 'string' ? prefix : this.#prefixBytes.slice();
     this.codec = codec;
+    if (codec instanceof JsonCodec) codec.warn ??= warn;
     this.schema = schema;
   }
 

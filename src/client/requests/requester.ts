@@ -9,7 +9,7 @@ import { GETK } from '../../protocol/opcode.ts';
 import type { ClientCore } from '../client-core.ts';
 import { bindCodec } from '../connection/async-context.ts';
 import { type Entry, Shape } from '../connection/reply-decoders.ts';
-import { bufferCodec, jsonCodec, stringCodec } from '../input/codecs.ts';
+import { bufferCodec, JsonCodec, stringCodec } from '../input/codecs.ts';
 import { applyFence, requireRevision } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type ClientSettings, freshReadFlagsOf, readFlagsOf } from '../input/options.ts';
@@ -43,7 +43,8 @@ export class Requester<V> {
     this.#timeoutMs = settings.isTimeoutDefault ? null : settings.timeoutMs;
     this.#clock = core.dispatcher.ports.clock;
     const { codec } = settings;
-    const isCustom = ![stringCodec, bufferCodec, jsonCodec].includes(codec);
+    if (codec instanceof JsonCodec) codec.warn ??= core.warn;
+    const isCustom = !(codec instanceof JsonCodec || [stringCodec, bufferCodec].some((one: unknown) => one === codec));
     const submit = (operation: Operation, signal: AbortSignal | undefined): void => {
       if (operation.opcode === op.GETK) operation.codec = isCustom ? bindCodec(codec) : codec;
       operation.failsFast ??= settings.failFast;

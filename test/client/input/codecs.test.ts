@@ -1,7 +1,9 @@
 import test from 'ava';
-import { bufferCodec, type Codec, jsonCodec, stringCodec, TextReader } from '../../../src/client/input/codecs.ts';
+import { bufferCodec, type Codec, JsonCodec, stringCodec, TextReader } from '../../../src/client/input/codecs.ts';
 import fc from '../../helpers/fast-check.ts';
 import { refusal } from '../../helpers/refusal.ts';
+
+const jsonCodec = new JsonCodec();
 
 /** Encodes the value, embeds the bytes in a larger buffer, and decodes them. */
 function through<V>(codec: Codec<V>, value: V): V {
