@@ -116,6 +116,13 @@ async function withReservedKeys<V, T>(
   }
 }
 
+/** A conflict that a transaction's callback has caused itself. */
+interface OwnConflict {
+  readonly text: string;
+  /** True if the callback has caused one on the same key before. */
+  readonly isRepeated: boolean;
+}
+
 export async function runTransaction<V, T>(
   parts: TransactionParts<V>,
   body: (tx: Transaction<V>) => Promise<T> | T,
@@ -125,7 +132,7 @@ export async function runTransaction<V, T>(
   let ownWrites: OwnWrites;
   /** The key of each conflict since the last one that the callback did not cause. */
   const ownConflicts: string[] = [];
-  const explainConflict = (attempt: Attempt): string | undefined => {
+  const explainConflict = (attempt: Attempt): OwnConflict | undefined => {
     const { changedKey } = attempt.failure;
     const write = ownWrites.findCause(changedKey, attempt.conflict?.revision === attempt.revisionOf(changedKey));
     if (write === undefined) {
@@ -139,7 +146,7 @@ export async function runTransaction<V, T>(
       parts.warnOnce(write.key, `${problem}, so it runs again and may repeat that write; ${OWN_WRITE_ADVICE}`);
     const runs = total === 1 ? 'its last run' : `${total} runs`;
     const text = `${problem}; the transaction wrote nothing, but the outside writes of ${runs} took effect; ${OWN_WRITE_ADVICE}`;
-    if (onThisKey < OWN_CONFLICTS_MAX) return text;
+    if (onThisKey < OWN_CONFLICTS_MAX) return { text, isRepeated: onThisKey > 1 };
     throw new KeyvalError('KV_USAGE', text, { cause: attempt.conflict });
   };
   const run = async (attempt: Attempt): Promise<T> => {
@@ -186,7 +193,7 @@ export async function repeat<T>(
   advice: string,
   run: (attempt: Attempt) => Promise<T>,
   contendedKeys?: readonly string[],
-  explainConflict?: (attempt: Attempt) => string | undefined,
+  explainConflict?: (attempt: Attempt) => OwnConflict | undefined,
 ): Promise<T> {
   const { clock, timers, random } = parts.ports;
   let contention = contendedKeys === undefined ? null : new Contention(parts, contendedKeys);
@@ -207,6 +214,9 @@ export async function repeat<T>(
       const explanation = explainConflict?.(attempt);
       contention ??= new Contention(parts);
       contention.record(attempt.failure);
+      // A guard would delay the callback's creation of its next key for an entire turn.
+      if (explanation?.isRepeated === false && attempt.revisionOf(attempt.failure.changedKey) === 0n)
+        contention.needsGuard = false;
       if (attempts >= BACKOFF_FROM_ATTEMPT) delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, random);
       // The pauses also add up to the timeout if they take no time.
       retryAtMs = Math.max(retryAtMs, clock.monotonicMs()) + delayMs;
@@ -215,7 +225,7 @@ export async function repeat<T>(
       if (hasTime && (await contention.wait())) continue;
       throwIfAborted(parts.signal);
       const cause = attempt.conflict;
-      if (explanation !== undefined) throw new KeyvalError('KV_CONFLICT', `timed out: ${explanation}`, { cause });
+      if (explanation !== undefined) throw new KeyvalError('KV_CONFLICT', `timed out: ${explanation.text}`, { cause });
       const ending = hasTime ? ', and the timeout ended its wait for a turn on them' : '';
       const text = `other clients changed the transaction's keys during each of its ${attempts} attempts${ending}; ${advice} (last attempt: ${cause.message})`;
       throw new KeyvalError('KV_CONFLICT', text, { cause });

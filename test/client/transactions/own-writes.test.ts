@@ -95,7 +95,7 @@ scenario(
     const warnings: unknown[] = [];
     kv.on('warning', (warning) => warnings.push(warning));
     await kv.transaction(async (tx) => {
-      for (let at = 0; at < 40; at += 1) if ((await tx.get(`${at}`)) === null) await kv.cas(`${at}`, 0n, '0');
+      for (let at = 0; at < 100; at += 1) if ((await tx.get(`${at}`)) === null) await kv.cas(`${at}`, 0n, '0');
       tx.put('result', '1');
     });
     t.deepEqual([await kv.get('result'), warnings.length], ['1', 1]);
