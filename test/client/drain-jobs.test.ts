@@ -114,6 +114,12 @@ for (const startMs of [0, 500]) {
   });
 }
 
+scenario('a cached miss that starts just before close() returns its value', {}, async (t, c) => {
+  const value = c.client.cached('price', MINUTE, () => '12');
+  await c.client.close();
+  t.is(await value, '12');
+});
+
 scenario('without allowNestedLocks, the error of a nested lock call names that option', {}, async (t, c) => {
   const job = (kv: Client) => kv.lock('job', () => c.sleep(500).then(() => kv.lock('row')));
   await t.throwsAsync(closeDuring(c, job), { code: 'KV_CLOSED', message: /allowNestedLocks: true/ });

@@ -14,7 +14,7 @@ import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, modeName } from '../input/lock-options.ts';
 import { addCallerToReason, throwIfAborted } from '../requests/aborts.ts';
-import { Body, FLOW_ADVICE, type FlowClaim } from './flows.ts';
+import { Body, contexts, FLOW_ADVICE, type FlowClaim } from './flows.ts';
 import type { HeldLock } from './held-lock.ts';
 import { Lock } from './lock.ts';
 import { LockGroup } from './lock-group.ts';
@@ -130,18 +130,22 @@ export class LockCall<V> {
 
   /** Moves a call that seems to wait for its own caller to a new flow, so that it is not aborted as a deadlock. */
   #checkSelfWait(context: Body): void {
-    const { flows, warn } = this.#core;
+    const { flows } = this.#core;
     for (const name of [this.#wanted].flat().map(keyText)) {
       const held = context.locksOn(name, flows)[0]?.grant ?? this.claim?.flow.lockOn(name);
       if (held === undefined || this.#candidates(name).length > 0) continue;
       this.#end();
       this.claim = flows.begin();
-      this.#warning = this.#core.dispatcher.ports.timers.after(PATIENCE_MS, () => {
-        if (held.state === 'held' && !held.hasWarned) warn(selfWaitWarning(held));
-        held.hasWarned = true;
-      });
+      this.#warning = this.#core.dispatcher.ports.timers.after(PATIENCE_MS, () =>
+        this.#warnOnce(held, selfWaitWarning),
+      );
       return;
     }
+  }
+
+  #warnOnce(held: HeldLock, createWarning: (held: HeldLock) => KeyvalError): void {
+    if (held.state === 'held' && !held.hasWarned) this.#core.warn(createWarning(held));
+    held.hasWarned = true;
   }
 
   /** Returns the handles through which the call may re-enter the lock on a key, innermost first. */
@@ -169,7 +173,7 @@ export class LockCall<V> {
         }
         return outer.held ? outer : null;
       }
-      if (!isCompatible(held.mode, mode)) throw selfDeadlock(held, mode);
+      if (!isCompatible(held.mode, mode)) throw selfDeadlock(held, mode, within === undefined);
     }
     return null;
   }
@@ -181,20 +185,41 @@ export class LockCall<V> {
   async takeTurn(outer: Lock<unknown>, inner: Lock<unknown>, signal: AbortSignal | undefined): Promise<void> {
     const held = outer.grant;
     if (this.#form === 'handle' || held.mode !== LockMode.exclusive) return;
-    // A nested call may name the outermost handle, and must not wait for the turn in which it runs.
-    const enclosing = this.#context?.locksOn(held.keyText, held.flows) ?? [];
+    const { strictTurns } = this.#core.settings;
+    const { timers } = this.#core.dispatcher.ports;
+    // A nested call may name the outermost handle, and must not wait for the turn in which it runs. A strict turn cannot
+    // allow that, because an unrelated call may have inherited the context.
+    const enclosing = strictTurns ? [] : (this.#context?.locksOn(held.keyText, held.flows) ?? []);
     const parent = enclosing.find((lock) => lock.isInside(outer)) ?? outer;
-    const { settings, dispatcher } = this.#core;
-    const limit = settings.strictTurns ? null : { timers: dispatcher.ports.timers, ms: PATIENCE_MS };
+    const limit = strictTurns ? null : { timers, ms: PATIENCE_MS };
+    const warning =
+      strictTurns && isInOtherTurn(outer)
+        ? timers.after(PATIENCE_MS, () => this.#warnOnce(held, turnWaitWarning))
+        : null;
     const { promise, resolve } = Promise.withResolvers<boolean | undefined>();
     const subscriptions = [signal, held.signal].map((one) => one && onAbort(one, () => resolve(false)));
     void inner.awaitTurn(parent, limit).then(resolve);
     const hasEnded = await promise;
+    warning?.cancel();
     for (const unsubscribe of subscriptions) unsubscribe?.();
     throwIfAborted(signal);
     inner.assertHeld();
     if (!hasEnded) this.#core.warn(longTurnWarning(held));
   }
+}
+
+/** Returns true if the caller seems to hold a turn that does not enclose `outer`, so that its wait may be a deadlock. */
+function isInOtherTurn(outer: Lock<unknown>): boolean {
+  const isOther = (lock: object): boolean =>
+    lock instanceof Lock && lock.hasTurn && lock !== outer && !outer.isInside(lock);
+  for (let call = contexts.getStore()?.call; call !== undefined; call = call.parent)
+    if (call.locks.some(isOther)) return true;
+  return false;
+}
+
+function turnWaitWarning({ name }: HeldLock): KeyvalError {
+  const text = `a nested call has waited ${PATIENCE_MS} ms for its turn under the lock on ${name}, and may be deadlocked; pass the innermost callback's lock as within, and re-enter several keys in one call`;
+  return usage(text);
 }
 
 function selfWaitWarning({ name }: HeldLock): KeyvalError {
@@ -212,7 +237,7 @@ function longTurnWarning({ name }: HeldLock): KeyvalError {
   return usage(text);
 }
 
-function selfDeadlock({ name, mode }: HeldLock, wanted: number): KeyvalError {
-  const text = `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead; ${FLOW_ADVICE}`;
-  return new KeyvalError('KV_DEADLOCK', text);
+function selfDeadlock({ name, mode }: HeldLock, wanted: number, isImplicit: boolean): KeyvalError {
+  const text = `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead`;
+  return new KeyvalError('KV_DEADLOCK', isImplicit ? `${text}; ${FLOW_ADVICE}` : text);
 }

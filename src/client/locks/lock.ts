@@ -168,6 +168,11 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     return previous;
   }
 
+  /** @internal True for the handle of a callback that has re-entered the lock. */
+  get hasTurn(): boolean {
+    return this.#turn !== null;
+  }
+
   /** @internal Returns true if this handle has re-entered `outer`, directly or through other handles. */
   isInside(outer: Lock<unknown>): boolean {
     return this.#turn !== null && (this.#turn.parent === outer || this.#turn.parent.isInside(outer));

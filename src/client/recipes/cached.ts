@@ -202,8 +202,10 @@ export class CachedCalls {
       }
     } catch (error) {
       lock = release(lock);
-      // A closing client rejects the lock, but a running callback may need the value to finish.
-      const isNeeded = (error as KeyvalError | null)?.code === 'KV_CLOSED' && this.#core.drain.awaitsCallback;
+      // A closing client computes without the lock. A wait for another process ends, unless a callback may need the value.
+      const { state, awaitsCallback } = this.#core.drain;
+      const isClosing = (error as KeyvalError | null)?.code === 'KV_CLOSED' && state === 'draining';
+      const isNeeded = isClosing && (revision !== awaited || awaitsCallback);
       if (revision !== awaited && !isNeeded && !isBypassed(error)) await entry.unclaim(revision);
       flight.revision = revision;
       if (!isNeeded) this.#bypass(entry, error);

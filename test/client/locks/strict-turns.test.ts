@@ -27,11 +27,33 @@ scenario('without strictTurns, the warning about an overlap recommends that opti
 scenario('a strict turn includes a nested callback that outlasts it', {}, async (t, c) => {
   const { kv, increment } = setUp(c, true);
   await kv.lock('count', async (within) => {
-    const nested = await kv.lock('count', { within }, () => [increment(within)]);
+    const nested = await kv.lock('count', { within }, (lock) => [increment(lock)]);
     await Promise.all([...nested, increment(within)]);
   });
   t.is(await kv.get('count'), '2');
 });
+
+scenario('a call that has inherited the context of a strict turn waits for that turn', {}, async (t, c) => {
+  const { kv, increment } = setUp(c, true);
+  await using within = await kv.lock('count');
+  const calls = await kv.lock('count', { within }, async (lock) => [
+    increment(within),
+    await c.sleep(100).then(() => lock.put('1')),
+  ]);
+  await Promise.all(calls);
+  t.is(await kv.get('count'), '2');
+});
+
+for (const pairs of [['aa'], ['ab', 'ba']])
+  scenario(`nested strict turns that wait in a cycle cause a warning (${pairs})`, {}, async (t, c) => {
+    const { kv, warnings } = setUp(c, true);
+    const within = await kv.lock(['a', 'b']);
+    const enter = (key: string, callback: () => unknown) => kv.lock(key, { within }, callback).catch(() => undefined);
+    for (const [one = '', other = ''] of pairs)
+      void enter(one, () => c.sleep(100).then(() => enter(other, () => t.fail())));
+    await c.sleep(4000);
+    t.regex(warnings.join(), /for its turn under the lock on 'a', and may be deadlocked/);
+  });
 
 scenario('an aborted wait for a strict turn does not admit the next callback early', {}, async (t, c) => {
   const { kv, increment } = setUp(c, true);
