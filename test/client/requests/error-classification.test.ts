@@ -1,4 +1,6 @@
+import { runInNewContext } from 'node:vm';
 import test from 'ava';
+import { keyvalErrorsIn } from '../../../src/client/requests/error-classification.ts';
 import { type Code, codes, hasTrait, KeyvalError } from '../../../src/errors.ts';
 import { A, ClientWorld } from '../support/world.ts';
 
@@ -42,4 +44,9 @@ test('instanceof KeyvalError accepts the errors of another copy of keyval, and n
   t.false(error instanceof Special);
   t.true(new Special('KV_TLS', '') instanceof Special);
   for (const other of [null, undefined, 'text', new Error(), error.toJSON()]) t.false(other instanceof KeyvalError);
+});
+
+test('keyvalErrorsIn finds the cause of an error from another realm', (t) => {
+  const cause = new KeyvalError('KV_UNREACHABLE', 'no node replied');
+  t.deepEqual(keyvalErrorsIn(runInNewContext("new Error('aborted', { cause })", { cause })), [cause]);
 });
