@@ -39,7 +39,7 @@ const root = {
     'tools/launchers/systemd-checks.ts',
     'tools/public-types/record.ts',
   ],
-  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/apps/**'],
+  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/{apps,nest}/**'],
   // The first two are loaded through a path in node_modules.
   ignoreDependencies: ['rollup-plugin-dts', 'rollup', ...devPackages],
 };

@@ -5,18 +5,18 @@
  */
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join, posix, relative, sep } from 'node:path';
-import type { Plugin } from 'rolldown';
+import type { InputOptions, OutputOptions, Plugin } from 'rolldown';
+import { commonJsOptions } from './commonjs.ts';
 import { bindConstants } from './constants.ts';
 import { listFiles } from './files.ts';
 import { replacePrivateNames } from './private-names.ts';
 
+/** The entry points that applications import. */
+const LIBRARY =
+  /^(index|client|vine|testing\/index|adapters\/(express-rate-limit|express-session|keyv|unstorage))\.js$/;
+
 /** The package's entry points, its executables, and the scripts of its child processes and worker threads. */
-const ENTRIES: readonly RegExp[] = [
-  /^(index|client|vine|testing\/index)\.js$/,
-  /^adapters\/(express-rate-limit|express-session|keyv|unstorage)\.js$/,
-  /^cli\/(keyval|keyval-node|lock\/end-job)\.js$/,
-  /worker\.js$/,
-];
+const ENTRIES: readonly RegExp[] = [LIBRARY, /^cli\/(keyval|keyval-node|lock\/end-job)\.js$/, /worker\.js$/];
 
 /**
  * The module named below is bundled into a file of its own, so that index.js contains only `startNode`. If an
@@ -27,9 +27,8 @@ const SEPARATE = 'server/running-node.js';
 /** The script of the worker thread that renews leases. embed.ts embeds this script in the client's code. */
 const EMBEDDED = 'client/renewal/worker.js';
 
-/** Bundles the modules in the directory `compiled` into `dist`. Entry files keep their relative paths. */
+/** Bundles the modules in the directory `compiled` into `dist`. The ES modules' entry files keep their paths. */
 export async function bundle(compiled: string, dist: string): Promise<void> {
-  const { rolldown } = await import('rolldown');
   makeCallable(compiled);
   const files = listFiles(compiled, /\.js$/).filter((file) => file !== EMBEDDED);
   const entries = files.filter((file) => ENTRIES.some((pattern) => pattern.test(file)));
@@ -38,8 +37,28 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
   );
   const locatedAmong: LocatedAmong = (moduleIds) =>
     moduleIds.map((id) => relative(compiled, id).replaceAll(sep, '/')).filter((file) => located.includes(file));
+  const commonJs = commonJsOptions(
+    compiled,
+    dist,
+    entries.filter((file) => LIBRARY.test(file)),
+  );
+  await Promise.all([
+    writeChunks(
+      {
+        input: Object.fromEntries(entries.map((file) => [file.replace(/\.js$/, ''), join(compiled, file)])),
+        plugins: [plainNames(compiled), constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
+      },
+      { dir: dist, chunkFileNames: ({ moduleIds }) => locatedAmong(moduleIds)[0] ?? 'chunks/[name].js' },
+    ),
+    writeChunks(commonJs.input, commonJs.output),
+  ]);
+}
+
+/** Runs Rolldown with the given options and those that both module formats share. */
+async function writeChunks(input: InputOptions, output: OutputOptions): Promise<void> {
+  const { rolldown } = await import('rolldown');
   const build = await rolldown({
-    input: Object.fromEntries(entries.map((file) => [file.replace(/\.js$/, ''), join(compiled, file)])),
+    ...input,
     // Imports of packages, that is, of anything but a relative or absolute path, are not bundled.
     external: /^(?![./]|[A-Za-z]:[\\/])/,
     // With the platform 'node', Rolldown emits `import.meta.url`, which fails in an application's CommonJS bundle.
@@ -51,18 +70,12 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
     preserveEntrySignatures: 'strict',
     experimental: { attachDebugInfo: 'none' },
     checks: { pluginTimings: false },
-    plugins: [plainNames(compiled), constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
     onwarn: (warning) => {
       throw new Error(`cannot bundle the build: ${warning.message}`);
     },
   });
   try {
-    await build.write({
-      dir: dist,
-      chunkFileNames: ({ moduleIds }) => locatedAmong(moduleIds)[0] ?? 'chunks/[name].js',
-      minify: false,
-      minifyInternalExports: false,
-    });
+    await build.write({ ...output, minify: false, minifyInternalExports: false });
   } finally {
     await build.close();
   }
@@ -125,9 +138,8 @@ const CALLABLE: readonly string[] = ['vine.js', 'adapters/unstorage.js'];
 const NODE_CHECK = 'check-node.js';
 
 /**
- * Makes `require()` of each callable entry point return its default export, with all exports as properties. A separate
- * CommonJS file would not work: frameworks such as Nitro and Next.js deploy only the files that their own resolver finds,
- * so `exports` in package.json must name one file per entry point for all export conditions.
+ * Makes `require()` of each callable entry point return its default export, with all exports as properties. The ES
+ * module does this itself, because Node.js loads that file for both `import` and `require()`.
  */
 function makeCallable(compiled: string): void {
   for (const entry of CALLABLE.map((file) => join(compiled, file)).filter((file) => existsSync(file))) {

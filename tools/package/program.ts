@@ -36,7 +36,7 @@ export function addProgram(tree: Tree, root: string): void {
   tree.copy(join(root, 'node_modules/node/bin/node'), inside('node'), EXECUTABLE);
   tree.copy(join(root, 'package.json'), inside('package.json'));
   for (const path of ['.dist', 'src/entry', 'src/cli/bin']) {
-    tree.copyDirectory(join(root, path), inside(path), /\.c?ts$/);
+    tree.copyDirectory(join(root, path), inside(path), /\.(c?ts|cjs)$/);
   }
   for (const library of libraries(root)) tree.copyDirectory(library, inside(relative(root, library)), LEFT_OUT);
 

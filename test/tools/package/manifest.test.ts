@@ -38,9 +38,14 @@ test('checkVersion rejects a package version that is not higher than the previou
   t.notThrows(check('1.0.0', '1.0.0 (unreleased)', '1.0.0-rc.1 (1234567)', '0.10.0 (abcdef1)', '0.9.0 (abcdef2)'));
 });
 
-test('each entry point resolves to one file under all export conditions', (t) => {
-  for (const [path, target] of Object.entries<object | string>(manifest.exports))
-    if (typeof target !== 'string') t.deepEqual(Object.keys(target), ['types', 'default'], path);
+// Nitro and Next.js deploy only the file that their own resolver finds, which must be the one that Node.js loads.
+test('each entry point resolves to one ES module, except for a loader that can require only CommonJS', (t) => {
+  const conditions = ['module-sync', 'module'];
+  for (const [path, target] of Object.entries<Record<string, unknown> | string>(manifest.exports)) {
+    if (typeof target === 'string') continue;
+    t.deepEqual(Object.keys(target), ['types', ...conditions, 'require', 'default'], path);
+    for (const condition of conditions) t.is(target[condition], target.default, path);
+  }
 });
 
 // pnpm and Yarn treat a name in peerDependenciesMeta as an optional peer of any version, and npm ignores it.

@@ -1,0 +1,52 @@
+/**
+ * The packed library under Jest and ts-jest, in the NestJS project in nest/. This test installs the packages of that
+ * project's lock file from the registry into a temporary directory.
+ */
+import { execFile } from 'node:child_process';
+import { cpSync, globSync, mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import test from 'ava';
+import { buildIfChanged } from '../../../tools/build/build.ts';
+import { Certificates } from '../../../tools/certificates.ts';
+import { commandEnvironment, root } from '../../helpers/installed-package.ts';
+import { readyNode } from '../../helpers/node.ts';
+
+const TIMEOUT_MS = 600_000;
+
+const run = promisify(execFile);
+const app = mkdtempSync(join(tmpdir(), 'keyval-'));
+
+test.before('install NestJS, Jest and the tarball', async (t) => {
+  t.timeout(TIMEOUT_MS);
+  // The registry may be behind a proxy.
+  const env = { ...commandEnvironment(app), no_proxy: process.env.no_proxy ?? process.env.NO_PROXY };
+  cpSync(join(import.meta.dirname, 'nest'), app, { recursive: true });
+  t.is((await buildIfChanged(root)).exitCode, 0);
+  await run('npm', ['pack', '--ignore-scripts', '--pack-destination', app], { cwd: root, env });
+  const args = ['install', '--ignore-scripts', '--no-audit', ...globSync(join(app, '*.tgz'))];
+  await run('npm', args, { cwd: app, env, timeout: TIMEOUT_MS });
+});
+
+test.after.always(() => rmSync(app, { recursive: true, force: true }));
+
+for (const flag of ['', '--experimental-vm-modules'])
+  test.serial(`the tests of a NestJS project pass under Jest with ${flag || 'no flag'}, and Jest exits`, async (t) => {
+    t.timeout(TIMEOUT_MS);
+    using certificates = new Certificates();
+    const node = await readyNode(t);
+    const env = {
+      ...commandEnvironment(app),
+      NODE_OPTIONS: flag,
+      TMPDIR: app, // Jest's cache is removed with the project.
+      NODE_ADDRESS: node.address,
+      TLS_ADDRESS: (await readyNode(t, certificates.options)).address,
+      CA_FILE: certificates.options.tlsCa,
+    };
+    // Jest would kill a worker process that has open handles. Without workers, they prevent it from exiting.
+    const { stdout } = await run('jest', ['--runInBand', '--json'], { cwd: app, env, timeout: TIMEOUT_MS / 2 });
+    t.like(JSON.parse(stdout), { success: true, numPassedTests: 9 });
+    await using kv = await node.client();
+    t.is(await kv.get('{report}.text'), 'from Jest');
+  });
