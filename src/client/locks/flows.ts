@@ -7,6 +7,7 @@
  */
 
 import { AsyncLocalStorage } from 'node:async_hooks';
+import { isPromise } from 'node:util/types';
 import { origins } from '../../base/origins.ts';
 import type { Random } from '../../base/ports.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
@@ -231,7 +232,7 @@ export class Flows {
     const end = (): void => flow[Symbol.dispose]();
     try {
       const result = flow.run(body);
-      if (result instanceof Promise) return result.finally(end) as T;
+      if (result instanceof Promise || isPromise(result)) return result.finally(end) as T;
       // Calling `then` on a foreign thenable could start its work, so it is not observed and its flow is never ended.
       if (!isThenable(result)) end();
       return result;

@@ -127,7 +127,7 @@ async function evaluateCheck(
 ): Promise<void> {
   try {
     const actual = await scope.decode(key, bytes);
-    if (bytes !== null && isDeepStrictEqual(actual, expected)) return;
+    if (bytes !== null && isDeepStrictEqual(toOwnRealm(actual), toOwnRealm(expected))) return;
     // A caller that retries after each conflict would never finish.
     if (!isDeepStrictEqual(actual, await scope.decode(key, bytes)))
       throw incomparableError(key, 'the schema returns another value on each read');
@@ -135,6 +135,19 @@ async function evaluateCheck(
     throw withIndex(error, index);
   }
   throw otherValueError(key, revision, index);
+}
+
+/**
+ * Copies plain objects and arrays with this realm's prototypes, which `isDeepStrictEqual` compares too. In Jest's
+ * sandbox, the results of `structuredClone` and `response.json()` have other ones.
+ */
+function toOwnRealm(value: unknown, copies: Map<unknown, object> = new Map()): unknown {
+  const name = Object.getPrototypeOf(value ?? 0)?.constructor?.name;
+  if ((name !== 'Object' && name !== 'Array') || copies.has(value)) return copies.get(value) ?? value;
+  const copy = Array.isArray(value) ? [...value] : { ...(value as object) };
+  copies.set(value, copy);
+  for (const [field, part] of Object.entries(value as object)) Reflect.set(copy, field, toOwnRealm(part, copies));
+  return copy;
 }
 
 function incomparableError(key: Key, reason: string): KeyvalError {

@@ -1,4 +1,5 @@
 /** Tests the validation of a namespace's values with synchronous and asynchronous schemas. */
+import { runInNewContext } from 'node:vm';
 import * as v from 'valibot';
 import { z } from 'zod';
 import type { AtomicResult, Client, KeyvalError, Namespace, Schema } from '../../../src/index.ts';
@@ -338,3 +339,10 @@ scenario(
     t.is(await items.get('a'), null);
   },
 );
+
+scenario('a value check compares the contents of objects from another realm', {}, async (t, { client }) => {
+  const items = client.namespace('{p}/', { codec: 'json', schema: z.array(z.object({ n: z.number() })) });
+  await items.put('a', [{ n: 1 }]);
+  await t.notThrowsAsync(items.atomic([{ check: 'a', value: runInNewContext('[{ n: 1 }]') }]));
+  await t.throwsAsync(items.atomic([{ check: 'a', value: runInNewContext('[{ n: 2 }]') }]), { code: 'KV_CONFLICT' });
+});
