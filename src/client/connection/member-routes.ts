@@ -258,6 +258,12 @@ export class RouteSearch implements LoginEvents {
     this.advance();
   }
 
+  /** Ends the round as failed, without waiting for the pending attempts. */
+  giveUp(): void {
+    this.cancel();
+    this.#plan.onFailed(this.#failures);
+  }
+
   cancel(): void {
     this.#timer?.cancel();
     for (const connection of this.#attempts) connection.abandon();

@@ -47,6 +47,11 @@ import { SILENCE_MS, SilenceWatch } from './silence-watch.ts';
 const RETRY_BACKOFF = { baseMs: 20, capMs: 500, growsFirstDelay: true } as const;
 /** The backoff between attempts to replace a relayed connection with a direct one. */
 const DIRECT_RETRY_BACKOFF = { baseMs: 1000, capMs: 30_000, growsFirstDelay: true } as const;
+/**
+ * The rounds of connection attempts that follow a pause of the process without a backoff. One failure proves little,
+ * because a proxy may have chosen a dead node.
+ */
+const CONFIRMATION = { rounds: 3, delayMs: 20 } as const;
 
 type LinkState = 'idle' | 'dialling' | 'up' | 'closed';
 
@@ -87,6 +92,10 @@ export class NodeLink implements ConnectionReader {
   #connection: NodeConnection | null = null;
   #queue: WriterQueue | null = null;
   #search: RouteSearch | null = null;
+  /** The number of rounds of connection attempts that have yet to fail for `isStillDown`. */
+  #roundsToConfirm = 0;
+  /** True if the current search started before a pause of the process. */
+  #isSearchOutdated = false;
   /** The timer that starts the next round of connection attempts. */
   #timer: TimerHandle | null = null;
   #isPaused = false;
@@ -139,6 +148,23 @@ export class NodeLink implements ConnectionReader {
     if (this.state === 'dialling' && this.lastError?.retryable === true) this.#connect();
   }
 
+  /** Discards what failed connection attempts have shown, because the node may have recovered during the pause. */
+  onProcessResumed(): void {
+    this.#roundsToConfirm = CONFIRMATION.rounds;
+    this.#isSearchOutdated = this.#search !== null;
+    if (this.#search === null) this.redial();
+  }
+
+  /** True if several rounds of connection attempts have started and failed since `onProcessResumed`. */
+  get isStillDown(): boolean {
+    return !this.up && this.#roundsToConfirm === 0;
+  }
+
+  /** Ends the connection attempts that started before a pause of the process, so that new ones follow. */
+  endOutdatedSearch(): void {
+    if (this.#isSearchOutdated) this.#search?.giveUp();
+  }
+
   #connect(): void {
     const isSeed = !this.#owner.isMember(this);
     this.#startSearch({
@@ -159,6 +185,7 @@ export class NodeLink implements ConnectionReader {
     this.#timer?.cancel();
     this.#search?.cancel();
     this.#search = null;
+    this.#isSearchOutdated = false;
   }
 
   #after(ms: number, run: () => void): void {
@@ -228,7 +255,9 @@ export class NodeLink implements ConnectionReader {
   }
 
   #onUnreachable(failures: readonly FailedRoute[]): void {
-    this.#after(this.#retryBackoff.next(), () => this.#connect());
+    if (!this.#isSearchOutdated && this.#roundsToConfirm > 0) this.#roundsToConfirm -= 1;
+    const isUrgent = this.#roundsToConfirm > 0 && this.lastError?.retryable === true;
+    this.#after(isUrgent ? CONFIRMATION.delayMs : this.#retryBackoff.next(), () => this.#connect());
     // Prefer to report a rejected login, because an unreachable address is normal for a node behind a port mapping.
     const failure = failures.find(({ kind }) => kind === 'refused') ?? failures[0];
     if (failure === undefined) return;
@@ -271,6 +300,11 @@ export class NodeLink implements ConnectionReader {
    */
   get silentMs(): number {
     return this.#isPaused ? 0 : this.#silence.silentMs(this.lastReceivedAtMs);
+  }
+
+  /** Returns the last time at which the node counted as alive, which is `nowMs` while this client delays its replies. */
+  aliveAtMs(nowMs: number): number {
+    return this.#isPaused || (this.isSilent && this.silentMs === 0) ? nowMs : this.lastReceivedAtMs;
   }
 
   /**

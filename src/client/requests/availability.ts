@@ -4,6 +4,9 @@
  *
  * The client probes each primary with the renewal of a session that does not exist. The reply lists the partitions that
  * the node does not serve, for example while it loads them, has too few replicas or stops.
+ *
+ * A pause of the process restarts the time, because the cluster may have recovered and then started a failover. The
+ * exception is an outage that no failover resembles: most members were down before the pause, and still are.
  */
 import { smallestOf } from '../../base/arrays.ts';
 import { OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
@@ -28,6 +31,8 @@ const COVERED_ROUND_TRIP_MS = 100;
 const PROBE_MS = 400;
 /** A primary fails at some time between two probes, on average this long after its last reply. */
 const HALF_PROBE_MS = PROBE_MS / 2;
+/** The time after a pause in which earlier connection attempts can finish. Their packets may have been dropped. */
+const OUTDATED_SEARCH_MS = 500;
 const NEVER = Number.POSITIVE_INFINITY;
 
 export interface AvailabilityParts {
@@ -47,9 +52,11 @@ export interface AvailabilityParts {
 interface Probes {
   sentAtMs: number;
   repliedAtMs: number;
-  isPending: boolean;
-  /** The partitions that the node served at the last reply. */
-  served: ReadonlySet<number>;
+  /** The time at which the last probe that has ended was sent. */
+  currentAsOfMs: number;
+  pending: Operation | null;
+  /** The partitions that the node served at the last reply, and that have been routed to it ever since. */
+  served: Set<number>;
 }
 
 export class Availability {
@@ -63,10 +70,20 @@ export class Availability {
   #unreachableSinceMs: number;
   /** For each partition, the last time at which a primary was known to serve it. */
   #servedAtMs: Float64Array = new Float64Array(0);
+  /** The version of the last routing table, and the last primary that a table has named for each partition. */
+  #tableVersion = 0;
+  readonly #primaries: Map<number, NodeLink> = new Map();
   #stopChecks: (() => void) | null = null;
   /** The shortest round trip to any node so far. */
   #roundTripMs: number = ROUND_TRIP_MS_MAX;
   #isStopped = false;
+  #checkedAtMs = 0;
+  /** The end of the last pause of the process, as of the last check. */
+  #resumedAtMs: number = -NEVER;
+  /** How long most members have been down with no change of routes or connections, not counting pauses. */
+  #majorityDownMs = 0;
+  /** True if the outage from before the last pause is known to continue. */
+  #isOutageConfirmed = false;
 
   constructor(parts: AvailabilityParts) {
     this.#parts = parts;
@@ -78,6 +95,7 @@ export class Availability {
     if (this.#stopChecks !== null || this.#isStopped) return;
     // Without the checks, the end of a silence goes unnoticed.
     if ([...this.#parts.links].some((link) => link.up && !link.isSilent)) this.#unreachableSinceMs = NEVER;
+    this.#checkedAtMs = this.#now();
     this.#stopChecks = this.#parts.silence.listen((nowMs) => this.#onCheck(nowMs), false);
   }
 
@@ -89,9 +107,39 @@ export class Availability {
   }
 
   #onCheck(nowMs: number): void {
+    this.#reviewPause(nowMs);
     this.#update(nowMs);
     const failedAtMs = Math.min(this.#unreachableSinceMs, smallestOf(this.#servedAtMs) + HALF_PROBE_MS);
     if (this.#isOutage(failedAtMs, nowMs)) this.#parts.onOutage();
+  }
+
+  /** Has the links try again after a pause of the process, and decides whether an outage has outlasted the pause. */
+  #reviewPause(nowMs: number): void {
+    const { router } = this.#parts;
+    const links = [...this.#parts.links];
+    const resumedAtMs = this.#findEndOfPause(nowMs);
+    for (const link of links) {
+      if (resumedAtMs !== this.#resumedAtMs) link.onProcessResumed();
+      else if (nowMs - resumedAtMs >= OUTDATED_SEARCH_MS + this.allowanceMs) link.endOutdatedSearch();
+    }
+    const members = router.known ? router.links : links;
+    if (2 * members.filter(({ up }) => up).length < members.length)
+      this.#majorityDownMs += nowMs - Math.max(this.#checkedAtMs, resumedAtMs);
+    this.#checkedAtMs = nowMs;
+    this.#resumedAtMs = resumedAtMs;
+    this.#isOutageConfirmed =
+      this.#majorityDownMs >= OUTAGE_MS + this.allowanceMs && links.every((link) => this.#isObservedSincePause(link));
+  }
+
+  #isObservedSincePause(link: NodeLink): boolean {
+    if (!link.up) return link.isStillDown;
+    return (this.#probes.get(link)?.currentAsOfMs ?? link.lastReceivedAtMs) >= this.#resumedAtMs;
+  }
+
+  /** Returns the end of the last pause. The checks miss one before their start, or one that stops the monotonic clock. */
+  #findEndOfPause(nowMs: number): number {
+    const { silence, session } = this.#parts;
+    return Math.max(silence.resumedAtMs(nowMs), this.#stopChecks === null ? -NEVER : session.pauses.resumedAtMs);
   }
 
   #now(): number {
@@ -99,13 +147,17 @@ export class Availability {
   }
 
   #isOutage(sinceMs: number, nowMs: number): boolean {
-    return nowMs - Math.max(sinceMs, this.#parts.silence.resumedAtMs(nowMs)) >= OUTAGE_MS + this.allowanceMs;
+    const resumedAtMs = this.#findEndOfPause(nowMs);
+    const countsPause = this.#isOutageConfirmed && resumedAtMs === this.#resumedAtMs;
+    return nowMs - (countsPause ? sinceMs : Math.max(sinceMs, resumedAtMs)) >= OUTAGE_MS + this.allowanceMs;
   }
 
   /** Call this when the routing table has changed, or with the link whose connection has opened or closed. */
   onRoutesChanged(link: NodeLink | null): void {
     if (this.#isStopped) return;
     this.#probes.delete(link);
+    this.#majorityDownMs = 0;
+    this.#isOutageConfirmed = false;
     if (link?.up) this.#onRoundTrip(link.roundTripMs);
     this.#update(this.#now());
   }
@@ -128,7 +180,8 @@ export class Availability {
     if (isAnyResponsive && this.#stopChecks !== null && this.#isOutage(this.#unreachableSinceMs, nowMs))
       for (const link of links) link.redial();
     this.#unreachableSinceMs = isAnyResponsive ? NEVER : Math.min(this.#unreachableSinceMs, silentSinceMs);
-    this.#setConnected(connected.length > 0 && !this.#isOutage(this.#unreachableSinceMs, nowMs));
+    const staysConnected = this.isConnected && connected.length > 0 && !this.#isOutage(this.#unreachableSinceMs, nowMs);
+    this.#setConnected(isAnyResponsive || staysConnected);
   }
 
   #setConnected(isConnected: boolean): void {
@@ -144,33 +197,69 @@ export class Availability {
       const startMs = Math.max(Math.min(this.#unreachableSinceMs, nowMs), nowMs - OUTAGE_MS + PROBE_MS);
       this.#servedAtMs = new Float64Array(router.partitions).fill(startMs);
     }
-    for (const [link, partitions] of Map.groupBy(this.#servedAtMs.keys(), (partition) => router.linkOf(partition))) {
-      if (!link?.up) continue;
-      const probes = this.#probes.get(link) ?? {
-        sentAtMs: -NEVER,
-        repliedAtMs: -NEVER,
-        isPending: false,
-        served: new Set(),
-      };
-      this.#probes.set(link, probes);
-      // A probe can be queued behind other traffic, so the last reply holds for as long as the node sends anything.
-      const aliveAtMs = link.isSilent && link.silentMs === 0 ? nowMs : link.lastReceivedAtMs;
-      const served = partitions.filter((partition) => probes.served.has(partition));
-      for (const partition of served) this.#servedAtMs[partition] = aliveAtMs;
-      const isDue = served.length < partitions.length || nowMs - probes.sentAtMs >= PROBE_MS;
-      if (isDue && !probes.isPending) this.#probe(link, partitions, probes, nowMs);
+    if (router.version !== this.#tableVersion) this.#onNewTable(nowMs);
+    const routes = Map.groupBy(this.#servedAtMs.keys(), (partition) => router.linkOf(partition));
+    for (const link of this.#probes.keys()) if (!routes.has(link)) this.#probes.delete(link);
+    for (const [link, partitions] of routes) if (link?.up) this.#updatePrimary(link, partitions, nowMs);
+  }
+
+  /** Counts a move away from a responsive node as service, because a primary can move again before a probe finds it. */
+  #onNewTable(nowMs: number): void {
+    const { router } = this.#parts;
+    this.#tableVersion = router.version;
+    for (const partition of this.#servedAtMs.keys()) {
+      const previous = this.#primaries.get(partition);
+      const primary = router.linkOf(partition);
+      if (primary === null || primary === previous) continue;
+      this.#primaries.set(partition, primary);
+      if (previous?.up && !previous.isSilent && !this.#hasOutage(partition, nowMs)) this.#servedAtMs[partition] = nowMs;
     }
+  }
+
+  #hasOutage(partition: number, nowMs: number): boolean {
+    return this.#isOutage((this.#servedAtMs[partition] ?? NEVER) + HALF_PROBE_MS, nowMs);
+  }
+
+  #updatePrimary(link: NodeLink, partitions: readonly number[], nowMs: number): void {
+    const probes: Probes = this.#probes.get(link) ?? {
+      sentAtMs: -NEVER,
+      repliedAtMs: -NEVER,
+      currentAsOfMs: -NEVER,
+      pending: null,
+      served: new Set(),
+    };
+    this.#probes.set(link, probes);
+    for (const partition of probes.served)
+      if (this.#parts.router.linkOf(partition) !== link) probes.served.delete(partition);
+    // A probe can be queued behind other traffic, so the last reply holds for as long as the node sends anything, and
+    // no outage starts merely because the next reply is late.
+    const aliveAtMs = link.aliveAtMs(nowMs);
+    const isQueued = probes.pending?.lastError === null && aliveAtMs - probes.sentAtMs > PROBE_MS + link.roundTripMs;
+    for (const partition of partitions) {
+      const servedAtMs = this.#servedAtMs[partition] as number;
+      if (probes.served.has(partition) || (isQueued && !this.#hasOutage(partition, nowMs)))
+        this.#servedAtMs[partition] = Math.max(servedAtMs, aliveAtMs);
+    }
+    const isDue = probes.served.size < partitions.length || nowMs - probes.sentAtMs >= PROBE_MS;
+    if (isDue && probes.pending === null) this.#probe(link, partitions, probes, nowMs);
   }
 
   #probe(link: NodeLink, partitions: readonly number[], probes: Probes, nowMs: number): void {
     const settle = (isServed: (partition: number) => boolean): void => {
-      probes.isPending = false;
-      // The node has stopped serving these partitions at some time since its previous reply.
-      for (const partition of partitions)
-        if (probes.served.has(partition) && !isServed(partition)) this.#servedAtMs[partition] = probes.repliedAtMs;
+      for (const partition of partitions) {
+        const servedAtMs = this.#servedAtMs[partition] as number;
+        const isPrimary = this.#probes.get(link) === probes && this.#parts.router.linkOf(partition) === link;
+        if (isServed(partition)) {
+          probes.served.add(partition);
+          this.#servedAtMs[partition] = link.lastReceivedAtMs;
+        } else if (probes.served.delete(partition) && isPrimary) {
+          // The node has stopped serving at some time since its previous reply, which is old if this probe was queued.
+          this.#servedAtMs[partition] = Math.max(probes.repliedAtMs, servedAtMs - PROBE_MS);
+        }
+      }
+      probes.pending = null;
       probes.repliedAtMs = link.lastReceivedAtMs;
-      probes.served = new Set(partitions.filter(isServed));
-      for (const partition of probes.served) this.#servedAtMs[partition] = link.lastReceivedAtMs;
+      probes.currentAsOfMs = nowMs;
     };
     const onReply = (body: unknown): void => {
       this.#onRoundTrip(link.lastReceivedAtMs - nowMs);
@@ -184,7 +273,7 @@ export class Availability {
     probe.body = keepBody(id.with(-1, ~(id.at(-1) as number)), partitions);
     probe.link = link;
     probe.shape = Shape.raw;
-    probes.isPending = true;
+    probes.pending = probe;
     probes.sentAtMs = nowMs;
     this.#parts.send(probe);
   }
@@ -209,7 +298,7 @@ export class Availability {
       return this.#unreachableSinceMs !== NEVER && this.#isOutage(this.#unreachableSinceMs, this.#now());
     const link = this.#parts.router.linkOf(partition);
     if (this.#probes.get(link)?.served.has(partition) && !link?.isSilent) return false;
-    return this.#isOutage((this.#servedAtMs[partition] ?? NEVER) + HALF_PROBE_MS, this.#now());
+    return this.#hasOutage(partition, this.#now());
   }
 }
 
