@@ -72,7 +72,7 @@ export class Availability {
   #servedAtMs: Float64Array = new Float64Array(0);
   /** The version of the last routing table, and the last primary that a table has named for each partition. */
   #tableVersion = 0;
-  readonly #primaries: Map<number, NodeLink> = new Map();
+  readonly #primaries: Map<number, { link: NodeLink; sinceMs: number }> = new Map();
   #stopChecks: (() => void) | null = null;
   /** The shortest round trip to any node so far. */
   #roundTripMs: number = ROUND_TRIP_MS_MAX;
@@ -203,16 +203,17 @@ export class Availability {
     for (const [link, partitions] of routes) if (link?.up) this.#updatePrimary(link, partitions, nowMs);
   }
 
-  /** Counts a move away from a responsive node as service, because a primary can move again before a probe finds it. */
+  /** Counts a primary's brief stay on a node as service, because all probes may have fallen into the handovers. */
   #onNewTable(nowMs: number): void {
     const { router } = this.#parts;
     this.#tableVersion = router.version;
     for (const partition of this.#servedAtMs.keys()) {
       const previous = this.#primaries.get(partition);
       const primary = router.linkOf(partition);
-      if (primary === null || primary === previous) continue;
-      this.#primaries.set(partition, primary);
-      if (previous?.up && !previous.isSilent && !this.#hasOutage(partition, nowMs)) this.#servedAtMs[partition] = nowMs;
+      if (primary === null || primary === previous?.link) continue;
+      this.#primaries.set(partition, { link: primary, sinceMs: previous === undefined ? -NEVER : nowMs });
+      const wasBrief = previous?.link.up && nowMs - previous.sinceMs < OUTAGE_MS + this.allowanceMs;
+      if (wasBrief && !this.#hasOutage(partition, nowMs)) this.#servedAtMs[partition] = nowMs;
     }
   }
 
@@ -237,8 +238,9 @@ export class Availability {
     const isQueued = probes.pending?.lastError === null && aliveAtMs - probes.sentAtMs > PROBE_MS + link.roundTripMs;
     for (const partition of partitions) {
       const servedAtMs = this.#servedAtMs[partition] as number;
-      if (probes.served.has(partition) || (isQueued && !this.#hasOutage(partition, nowMs)))
-        this.#servedAtMs[partition] = Math.max(servedAtMs, aliveAtMs);
+      if (probes.served.has(partition)) this.#servedAtMs[partition] = Math.max(servedAtMs, aliveAtMs);
+      else if (isQueued && !this.#hasOutage(partition, nowMs))
+        this.#servedAtMs[partition] = Math.max(servedAtMs, aliveAtMs - PROBE_MS);
     }
     const isDue = probes.served.size < partitions.length || nowMs - probes.sentAtMs >= PROBE_MS;
     if (isDue && probes.pending === null) this.#probe(link, partitions, probes, nowMs);
