@@ -17,7 +17,7 @@ export const PRODUCT_PATHS: readonly string[] = [
 /** The slow files that only `--full` runs. The first matching pattern names the subject. */
 const FULL_ONLY: readonly (readonly [subject: string, pattern: RegExp])[] = [
   ['benchmarks', /^test\/(tools\/bench|native-free-bench\/)/],
-  ['older releases', /^test\/(tools\/upgrade|examples\/released-manual)/],
+  ['older releases', /^test\/(tools\/(upgrade|compatibility)|examples\/released-manual)/],
   ['other chaos scenarios', /^test\/tools\/chaos\//],
   ['other Node.js versions and ways to install', /^test\/tools\/package/],
   ['launchers', /^test\/tools\/(launchers|start)/],

@@ -15,6 +15,7 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/chaos/full-disk.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
   'test/tools/chaos/sick-run.slow.test.ts',
+  'test/tools/compatibility/run.slow.test.ts', // The released tests also use the same ports as the current ones.
   'test/tools/package/deb.slow.test.ts', // Beside other files, lintian can exceed its time limit.
   'test/tools/package/node-versions.slow.test.ts',
 ];

@@ -23,7 +23,7 @@ export const RELEASED_VERSION_5 = '61967e3';
 /** Release 0.2.0, which speaks protocol version 6. */
 export const RELEASED_VERSION_6 = 'e92ebe0';
 /** Release 0.3.0, which speaks protocol version 7. */
-const RELEASED_VERSION_7 = '7f7ba0b';
+export const RELEASED_VERSION_7 = '7f7ba0b';
 /** The releases from protocol version 5 on, which `npm run release` extends. */
 export const RECENT_RELEASES: readonly [string, ...string[]] = [
   // The newest is first.
@@ -65,7 +65,12 @@ export async function released(commit: string = RELEASED): Promise<ReleasedVersi
   return { name: 'released', root, [Symbol.asyncDispose]: async () => undefined };
 }
 
-async function extract(commit: string, parent: string): Promise<ReleasedVersion> {
+/** Extracts `parts` of a release into a new folder in `parent`, which the caller may change. Disposal deletes it. */
+export async function extract(
+  commit: string,
+  parent: string,
+  parts: readonly string[] = PARTS,
+): Promise<ReleasedVersion> {
   const git = (...args: string[]): Promise<unknown> => run('git', args, { cwd: present.root });
   await git('cat-file', '-e', `${commit}^{commit}`).catch((cause) => {
     const advice = 'fetch the whole history (git fetch --unshallow), or run this in a clone';
@@ -75,7 +80,7 @@ async function extract(commit: string, parent: string): Promise<ReleasedVersion>
   const remove = (): Promise<void> => rm(root, { recursive: true, force: true });
   try {
     const archive = join(root, 'released.tar');
-    await git('archive', '--format=tar', `--output=${archive}`, commit, ...PARTS);
+    await git('archive', '--format=tar', `--output=${archive}`, commit, ...parts);
     await run('tar', ['-xf', archive, '-C', root]);
     await rm(archive);
     await symlink(join(present.root, 'node_modules'), join(root, 'node_modules'));
