@@ -75,4 +75,11 @@ export const ACCEPTED: readonly Accepted[] = [
       'test/testing/unit/calls.test.ts': ['46: TS7053'],
     },
   },
+  {
+    suite: '7f7ba0b/build',
+    reason: 'The test reads the TypeScript source, which is not part of the build.',
+    files: {
+      'test/client/public-calls.test.ts': ['the cases cover every asynchronous method of the exported classes'],
+    },
+  },
 ];

@@ -62,7 +62,7 @@ async function checkSuite(suite: Suite): Promise<void> {
   const queue = files.values();
   const runQueue = async (): Promise<void> => {
     for (const file of queue) {
-      const { tests, differences } = await runConfirmed(root, file, accepted);
+      const { tests, differences } = await runConfirmed(name, root, file, accepted);
       print(`ran: ${name}/${file} (${tests})`);
       total.tests += tests;
       total.files += 1;
@@ -74,10 +74,15 @@ async function checkSuite(suite: Suite): Promise<void> {
 }
 
 /** Runs a file, and once more after an unexpected failure, because a released test's races cannot be repaired. */
-async function runConfirmed(root: string, file: string, accepted: readonly Accepted[]): Promise<TestResults> {
+async function runConfirmed(
+  suite: string,
+  root: string,
+  file: string,
+  accepted: readonly Accepted[],
+): Promise<TestResults> {
   const first = await runTests(root, file);
   const unexpected = first.differences.filter((difference) => !isAccepted(difference, accepted));
-  for (const { what } of unexpected) print(`repeating: ${file} › ${what}`);
+  for (const difference of unexpected) print(`repeating: ${describe(suite, difference)}`);
   return unexpected.length === 0 ? first : runTests(root, file);
 }
 
