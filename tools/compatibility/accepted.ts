@@ -6,6 +6,15 @@ const INTERNAL = "The line uses an @internal member, which the release's publish
 export const ACCEPTED: readonly Accepted[] = [
   {
     suite: 'e92ebe0/build',
+    reason: 'Since 0.3.0, a callback that keeps changing a key outside its transaction fails early, with KV_USAGE.',
+    files: {
+      'test/client/transactions/transaction.test.ts': [
+        'a transaction that always conflicts fails with KV_CONFLICT at its timeout, or earlier on abort',
+      ],
+    },
+  },
+  {
+    suite: 'e92ebe0/build',
     reason: 'Since 0.3.0, transactions and messages have higher limits.',
     files: {
       'test/client/transactions/atomic.test.ts': [

@@ -12,7 +12,7 @@ import { precompile } from '../test/precompile.ts';
 import { extract } from '../upgrade/versions.ts';
 import { ACCEPTED } from './accepted.ts';
 import { checkTypes, runTests } from './checks.ts';
-import { type Accepted, type Difference, findOutdated, isAccepted, type TestResults } from './differences.ts';
+import { type Difference, findOutdated, isAccepted } from './differences.ts';
 import { nameOf, prepare, SUITES, type Suite } from './suites.ts';
 
 const CONCURRENT_RUNS = 2;
@@ -62,7 +62,7 @@ async function checkSuite(suite: Suite): Promise<void> {
   const queue = files.values();
   const runQueue = async (): Promise<void> => {
     for (const file of queue) {
-      const { tests, differences } = await runConfirmed(name, root, file, accepted);
+      const { tests, differences } = await runTests(root, file);
       print(`ran: ${name}/${file} (${tests})`);
       total.tests += tests;
       total.files += 1;
@@ -71,19 +71,6 @@ async function checkSuite(suite: Suite): Promise<void> {
   };
   await Promise.all(Array.from({ length: CONCURRENT_RUNS }, runQueue));
   for (const outdated of findOutdated(found, accepted)) if (isWanted(outdated.file)) fail(describe(name, outdated));
-}
-
-/** Runs a file, and once more after an unexpected failure, because a released test's races cannot be repaired. */
-async function runConfirmed(
-  suite: string,
-  root: string,
-  file: string,
-  accepted: readonly Accepted[],
-): Promise<TestResults> {
-  const first = await runTests(root, file);
-  const unexpected = first.differences.filter((difference) => !isAccepted(difference, accepted));
-  for (const difference of unexpected) print(`repeating: ${describe(suite, difference)}`);
-  return unexpected.length === 0 ? first : runTests(root, file);
 }
 
 function describe(suite: string, { file, what, detail }: Difference): string {

@@ -4,7 +4,7 @@
  */
 
 import type { Random } from '../../base/ports.ts';
-import { VERSION_5 } from '../../base/versions.ts';
+import { CONNECTION_RELAY_VERSION } from '../../base/versions.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
@@ -63,7 +63,7 @@ export class LinkSet {
    */
   gatewaysFor(target: NodeLink, random: Random): string[] {
     const inUse = [...this].flatMap((link) => {
-      const isTooOld = link.dialled === link.endpoint && link.version < VERSION_5;
+      const isTooOld = link.dialled === link.endpoint && link.version < CONNECTION_RELAY_VERSION;
       return link === target || isTooOld ? [] : (link.dialled ?? []);
     });
     const start = inUse.length > 1 ? random.u32() % inUse.length : 0;

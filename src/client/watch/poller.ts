@@ -9,7 +9,7 @@
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import { NO_USER } from '../../base/shares.ts';
-import { VERSION_6 } from '../../base/versions.ts';
+import { FEED_OWNERS_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { POLL, UNPL } from '../../protocol/opcode.ts';
 import * as wire from '../../protocol/poll-codec.ts';
@@ -232,7 +232,7 @@ export class Poller<V> {
   #encode(link: NodeLink, partitions: readonly number[], waitMs: number, purpose: Purpose): Uint8Array {
     const isConfirm = purpose !== 'wait';
     const { range, codec, readFlags, owner } = this.#parts;
-    const ownerFlag = owner !== NO_USER && link.version >= VERSION_6 ? PollFlag.owner : 0;
+    const ownerFlag = owner !== NO_USER && link.version >= FEED_OWNERS_VERSION ? PollFlag.owner : 0;
     const kind = (codec === null ? 0 : PollFlag.values) | (range.isPrefix ? PollFlag.prefix : 0);
     const flags = readFlags | kind | (range.isChannel ? PollFlag.channel : 0) | (isConfirm ? PollFlag.confirm : 0);
     const body = wire.encodePoll(waitMs, flags | ownerFlag, this.cursor.cluster, range.bytes, partitions.length);
