@@ -162,7 +162,7 @@ interface Emptied {
 
 /** Returns the first Map or Set that has contents and that `JSON.stringify` writes as {}, or null if there is none. */
 function findEmptied(given: unknown): Emptied | null {
-  if (typeof given !== 'object' || given === null || given instanceof Date || ArrayBuffer.isView(given)) return null;
+  if (typeof given !== 'object' || given === null || types.isDate(given) || ArrayBuffer.isView(given)) return null;
   const { toJSON } = given as { toJSON?: unknown };
   const value = typeof toJSON === 'function' ? toJSON.call(given) : given;
   if (typeof value !== 'object' || value === null) return null;

@@ -179,13 +179,15 @@ export class LockCall<V> {
   }
 
   /**
-   * Waits until the callbacks that re-entered `outer` earlier have ended. The call's own turn lasts until `inner` is
+   * Waits until the callbacks that re-entered `given` earlier have ended. The call's own turn lasts until `inner` is
    * released. `waitMs` does not apply, because the caller already holds the lock.
    */
-  async takeTurn(outer: Lock<unknown>, inner: Lock<unknown>, signal: AbortSignal | undefined): Promise<void> {
+  async takeTurn(given: Lock<unknown>, inner: Lock<unknown>, signal: AbortSignal | undefined): Promise<void> {
+    const outer = given.turnOwner ?? given;
     const held = outer.grant;
-    if (this.#form === 'handle' || held.mode !== LockMode.exclusive) return;
     const { strictTurns } = this.#core.settings;
+    if (strictTurns && this.#form === 'handle') inner.shareTurnsWith(outer);
+    if (this.#form === 'handle' || held.mode !== LockMode.exclusive) return;
     const { timers } = this.#core.dispatcher.ports;
     // A nested call may name the outermost handle, and must not wait for the turn in which it runs. A strict turn cannot
     // allow that, because an unrelated call may have inherited the context.

@@ -132,6 +132,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #turn: { readonly parent: Lock<unknown>; end(hasEnded: true): void } | null = null;
   /** Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
   #lastTurn: Promise<true | undefined> | null = null;
+  /** For a re-entry without a callback, the handle whose strict turns it shares. */
+  #turnOwner: Lock<unknown> | null = null;
 
   /** @internal Applications get locks from `Client.lock`. */
   constructor(host: LockHost<V, Input>, held: HeldLock, content: Content | KeyvalError | null) {
@@ -166,6 +168,16 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
       limit === null ? ended.then(() => this.#lastTurn ?? true) : withTimeout(ended, limit),
     );
     return previous;
+  }
+
+  /** @internal The handle at which the callbacks that re-enter this one take turns, or null if it is this one. */
+  get turnOwner(): Lock<unknown> | null {
+    return this.#turnOwner;
+  }
+
+  /** @internal Makes the callbacks that re-enter this handle take turns with those that re-enter `owner`. */
+  shareTurnsWith(owner: Lock<unknown>): void {
+    this.#turnOwner = owner;
   }
 
   /** @internal True for the handle of a callback that has re-entered the lock. */

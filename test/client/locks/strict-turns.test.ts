@@ -55,6 +55,15 @@ for (const pairs of [['aa'], ['ab', 'ba']])
     t.regex(warnings.join(), /for its turn under the lock on 'a', and may be deadlocked/);
   });
 
+scenario('callbacks take strict turns although each names its own re-entered handle', {}, async (t, c) => {
+  const { kv, increment } = setUp(c, true);
+  await using within = await kv.lock('count');
+  await using one = await kv.lock('count', { within });
+  await using other = await kv.lock('count', { within: one });
+  await Promise.all([increment(one), increment(other), increment(within)]);
+  t.is(await kv.get('count'), '3');
+});
+
 scenario('an aborted wait for a strict turn does not admit the next callback early', {}, async (t, c) => {
   const { kv, increment } = setUp(c, true);
   const aborter = new AbortController();
