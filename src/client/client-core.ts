@@ -362,7 +362,7 @@ export class ClientCore<V> {
    */
   #installExitListener(): void {
     const { releaseOnExit } = this.settings;
-    if (releaseOnExit === false || this.#removeExitListener !== null || this.#closing !== null) return;
+    if (releaseOnExit === false || this.#removeExitListener !== null || this.drain.state === 'ended') return;
     this.#removeExitListener =
       this.#ports.programEnd?.listen(() => this.#onProcessExit(), releaseOnExit === true) ?? null;
   }

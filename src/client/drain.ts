@@ -41,6 +41,8 @@ export class RunningCall implements Disposable {
   readonly locks: readonly { readonly grant: HeldLock }[];
   readonly #calls: Bag<RunningCall>;
   parent: Caller = contexts.getStore()?.call;
+  /** Like `parent`, but after this call has ended, it is the nearest ancestor that was still running then. */
+  ancestor: Caller = this.parent;
   place = -1;
   /** Whether `close` is awaited in the callback's context, and whether that is known to be the callback itself. */
   awaitsClose: 'no' | 'perhaps' | 'yes' = 'no';
@@ -76,6 +78,7 @@ export class RunningCall implements Disposable {
   [Symbol.dispose](): void {
     this.#calls.delete(this);
     this.parent = undefined;
+    while (this.ancestor?.place === -1) this.ancestor = this.ancestor.ancestor;
     this.result = undefined;
     this.onEnd?.();
   }
@@ -102,7 +105,7 @@ export class Drain {
 
   readonly lockGate: LockGate = (caller) => {
     let call = this.state === 'ended' ? undefined : caller;
-    while (call !== undefined && !this.#calls.has(call)) call = call.parent;
+    while (call !== undefined && !this.#calls.has(call)) call = call.ancestor;
     if (call !== undefined && this.allowsNestedLocks) return null;
     const advice = '; to let running callbacks take further locks, call close({ allowNestedLocks: true })';
     return new KeyvalError('KV_CLOSED', `the client was closed${call === undefined ? '' : advice}`);

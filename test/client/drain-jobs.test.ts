@@ -15,6 +15,7 @@ const REJECTING_CALLS: Readonly<Record<string, Call>> = {
   withLock: (kv, callback) => kv.withLock('old', callback),
   group: (kv, callback) => kv.withLock(['{g}a', '{g}b'], callback),
   'lock of a group': (kv, callback) => kv.withLock(['c', 'd'], ({ locks }) => callback(locks[1] as Lock)),
+  're-entry': (kv, callback) => kv.withLock('again', (within) => kv.lock(['again'], { within }, callback)),
   namespace: (kv, callback) => kv.namespace('n/').withLock('a', callback),
   withPermit: (kv, callback) => kv.semaphore('permit', 1).withPermit(callback),
   'Web Lock': (kv, callback) => kv.locks.request('web', (lock) => callback(lock as Holder)),
@@ -57,13 +58,30 @@ scenario('kv.lock retains the result of a callback that close() has signalled', 
   t.is(await closeDuring(c, (kv) => kv.lock('a', ({ signal }) => once(signal, 'abort').then(() => 1))), 1);
 });
 
-scenario('withLock retains the result of a callback that released its lock before close()', {}, async (t, c) => {
-  const work = async (lock: Lock) => {
-    lock.signal.throwIfAborted();
-    await lock.release({ value: 'done' });
-    return c.sleep(600).then(() => 1);
-  };
-  t.is(await closeDuring(c, (kv) => kv.withLock('a', work)), 1);
+scenario('withLock fails if close() stops a callback that has already released its lock', {}, async (t, c) => {
+  const work = (lock: Lock) => lock.release().then(() => once(lock.signal, 'abort'));
+  await t.throwsAsync(
+    closeDuring(c, (kv) => kv.withLock('a', work)),
+    { code: 'KV_LOCK_LOST' },
+  );
+});
+
+scenario('with allowNestedLocks, a job gets a lock that one of its finished callbacks requested', {}, async (t, c) => {
+  const job = (kv: Client) =>
+    kv.lock('job', async () => {
+      await c.sleep(500);
+      return Promise.all(await kv.lock('queue', () => [kv.lock('item', ({ signal }) => signal.aborted)]));
+    });
+  t.deepEqual(await closeDuring(c, job, GRACEFUL), [false]);
+});
+
+scenario('a computation that fails during close() lets that of another client store its value', {}, async (t, c) => {
+  const other = c.client.cached('price', MINUTE, () => c.sleep(2000).then(() => '12'));
+  await c.sleep(100);
+  const job = (kv: Client) => kv.lock('job', () => kv.cached('price', MINUTE, () => Promise.reject(new Error('down'))));
+  await t.throwsAsync(closeDuring(c, job), { message: 'down' });
+  await other;
+  t.is(await c.client.get('price'), '12');
 });
 
 scenario('close() ignores the argument of a shutdown hook, and reads options from another realm', {}, async (t, c) => {

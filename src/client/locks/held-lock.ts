@@ -83,8 +83,6 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   /** Resolves when the fenced writes that wait for a schema or a read have been sent or have failed, if any. */
   unsentWrites: Promise<void> | null = null;
   loss: LockLoss | null = null;
-  /** The reason of `stopSignal`, if `close` aborted it while the lock was held. */
-  #interruption: KeyvalError | null = null;
   /** True once the client has warned that a call from the holder seems to wait for this lock. */
   hasWarned = false;
   /** The lock's index in the `Bag` of its partition's held locks, or -1 if it is not in the bag. */
@@ -124,20 +122,15 @@ export class HeldLock<O extends LockOwner = LockOwner> {
 
   /** Signals the holder that the client is closing. */
   interrupt(): void {
-    if (this.stopSignal.aborted) return;
-    const reason = new KeyvalError(
-      'KV_CLOSED',
-      `the client is closing; finish the work under the lock on ${this.name}`,
-    );
-    if (this.state === 'held') this.#interruption = reason;
-    this.stop(reason);
+    this.stop(new KeyvalError('KV_CLOSED', `the client is closing; finish the work under the lock on ${this.name}`));
   }
 
   /** Returns the error for a callback that could see `interrupt`, or null if there was no interruption. */
   interruptionError(): KeyvalError | null {
-    if (this.#interruption === null) return null;
-    const text = `the client was closed while a callback held the lock on ${this.name}; the callback read its signal and may have stopped early, so treat its work as unfinished`;
-    return new KeyvalError('KV_LOCK_LOST', text, { cause: this.#interruption });
+    const cause: KeyvalError | undefined = this.#stop?.signal.reason;
+    if (cause?.code !== 'KV_CLOSED') return null;
+    const text = `the client was closed during a callback of the lock on ${this.name}; the callback read its signal and may have stopped early, so treat its work as unfinished`;
+    return new KeyvalError('KV_LOCK_LOST', text, { cause });
   }
 
   /** Aborts only when the lock is lost. */

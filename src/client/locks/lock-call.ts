@@ -183,10 +183,9 @@ export class LockCall<V> {
    * released. `waitMs` does not apply, because the caller already holds the lock.
    */
   async takeTurn(given: Lock<unknown>, inner: Lock<unknown>, signal: AbortSignal | undefined): Promise<void> {
-    const outer = given.turnOwner ?? given;
-    const held = outer.grant;
     const { strictTurns } = this.#core.settings;
-    if (strictTurns && this.#form === 'handle') inner.shareTurnsWith(outer);
+    const outer = strictTurns ? given.turnOwner : given;
+    const held = outer.grant;
     if (this.#form === 'handle' || held.mode !== LockMode.exclusive) return;
     const { timers } = this.#core.dispatcher.ports;
     // A nested call may name the outermost handle, and must not wait for the turn in which it runs. A strict turn cannot

@@ -67,6 +67,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
    * leases.
    */
   get signal(): AbortSignal {
+    if (!this.#wasSignalRead) for (const lock of this.locks) lock.markSignalRead();
     this.#wasSignalRead = true;
     return this.#checkedSignal();
   }
@@ -121,7 +122,7 @@ export class LockGroup<V = string, Input = V> implements AsyncDisposable {
 
   /** @internal Throws KV_LOCK_LOST if `close` aborted a signal of the group that the holder has read. */
   throwIfInterrupted(): void {
-    for (const lock of this.locks) lock.throwIfInterrupted(this.#wasSignalRead);
+    for (const lock of this.locks) lock.throwIfInterrupted();
   }
 
   /**

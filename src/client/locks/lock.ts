@@ -132,8 +132,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #turn: { readonly parent: Lock<unknown>; end(hasEnded: true): void } | null = null;
   /** Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
   #lastTurn: Promise<true | undefined> | null = null;
-  /** For a re-entry without a callback, the handle whose strict turns it shares. */
-  #turnOwner: Lock<unknown> | null = null;
+  /** The handle that this one has re-entered. */
+  #outer: Lock<unknown> | null = null;
 
   /** @internal Applications get locks from `Client.lock`. */
   constructor(host: LockHost<V, Input>, held: HeldLock, content: Content | KeyvalError | null) {
@@ -170,14 +170,24 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     return previous;
   }
 
-  /** @internal The handle at which the callbacks that re-enter this one take turns, or null if it is this one. */
-  get turnOwner(): Lock<unknown> | null {
-    return this.#turnOwner;
+  /** @internal Returns another handle of this lock, for a call that re-enters it. */
+  reenter<T>(host: LockHost<T>): Lock<T> {
+    const inner = new Lock(host, this.#held, null);
+    inner.#outer = this as Lock<unknown>;
+    this.#held.handles += 1;
+    return inner;
   }
 
-  /** @internal Makes the callbacks that re-enter this handle take turns with those that re-enter `owner`. */
-  shareTurnsWith(owner: Lock<unknown>): void {
-    this.#turnOwner = owner;
+  /** @internal The handle at which re-entries take strict turns: the innermost with a running turn, or else the first. */
+  get turnOwner(): Lock<unknown> {
+    const isRunning = this.#turn !== null && !this.#released;
+    return this.#outer === null || isRunning ? (this as Lock<unknown>) : this.#outer.turnOwner;
+  }
+
+  /** @internal Records that the holder has read the signal, which the enclosing handles share. */
+  markSignalRead(): void {
+    this.#wasSignalRead = true;
+    this.#outer?.markSignalRead();
   }
 
   /** @internal True for the handle of a callback that has re-entered the lock. */
@@ -255,7 +265,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    * Reading this property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */
   get signal(): AbortSignal {
-    this.#wasSignalRead = true;
+    if (!this.#wasSignalRead) this.markSignalRead();
     if (!this.#released && this.#held.state !== 'lost') this.#host.leaseHolds(this.#held);
     return this.#held.stopSignal;
   }
@@ -319,8 +329,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   }
 
   /** @internal Throws KV_LOCK_LOST if `close` aborted the signal, and the holder read it and may have stopped early. */
-  throwIfInterrupted(wasGroupSignalRead = false): void {
-    const error = this.#wasSignalRead || wasGroupSignalRead ? this.#held.interruptionError() : null;
+  throwIfInterrupted(): void {
+    const error = this.#wasSignalRead ? this.#held.interruptionError() : null;
     if (error !== null) throw error;
   }
 

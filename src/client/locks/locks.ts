@@ -168,8 +168,7 @@ export class Locks<V> implements LockHost<V> {
   async #reenter(outer: Lock<unknown>, settings: LockSettings, call: LockCall<V>): Promise<Lock<V>> {
     const held = outer.grant;
     if (settings.renew && held.untilMs !== Number.POSITIVE_INFINITY) throw renewMismatchError(held);
-    held.handles += 1;
-    const lock = new Lock<V>(this, held, null);
+    const lock = outer.reenter<V>(this);
     await call.takeTurn(outer, lock, settings.signal).catch(async (error) => {
       await lock[Symbol.asyncDispose]();
       throw error;

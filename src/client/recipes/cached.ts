@@ -212,7 +212,7 @@ export class CachedCalls {
     } finally {
       preparing[Symbol.dispose]();
     }
-    const computed = this.#compute(job, revision, lock).then(({ result }) => result);
+    const computed = this.#compute(job, revision, lock, revision === awaited).then(({ result }) => result);
     return (revision === 0n ? computed : this.#firstResult(entry, computed)).finally(() => release(lock));
   }
 
@@ -235,6 +235,7 @@ export class CachedCalls {
     job: Job,
     revision: bigint,
     lock: Lock<unknown> | null,
+    isClaimedByOther = false,
   ): Promise<{ result: Result; isStored: boolean }> {
     const { entry, compute, storedMs, limitMs } = job;
     const { drain, dispatcher, onClose } = this.#core;
@@ -248,7 +249,7 @@ export class CachedCalls {
             (await entry.store(revision, result, storedMs).catch((error) => this.#bypass(entry, error))) ?? false;
         return { result, isStored };
       } finally {
-        if (!isStored && (lock?.held ?? revision !== 0n)) await entry.unclaim(revision);
+        if (!isStored && (lock?.held ?? (revision !== 0n && !isClaimedByOther))) await entry.unclaim(revision);
       }
     });
     const closing = Promise.withResolvers<Awaited<typeof work>>();

@@ -59,7 +59,7 @@ scenario('callbacks take strict turns although each names its own re-entered han
   const { kv, increment } = setUp(c, true);
   await using within = await kv.lock('count');
   await using one = await kv.lock('count', { within });
-  await using other = await kv.lock('count', { within: one });
+  await using other = await kv.lock('count', { within: one }, (turn) => kv.lock('count', { within: turn }));
   await Promise.all([increment(one), increment(other), increment(within)]);
   t.is(await kv.get('count'), '3');
 });
