@@ -87,6 +87,13 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     writes: 1,
     result: { '{shop}/account': /^10$/ },
   },
+  {
+    page: 'docs/guide/locks.md',
+    marker: "'sent'",
+    locks: ['{shop}/invoices'],
+    writes: 3,
+    result: { '{shop}/invoices/1': /^sent$/, '{shop}/invoices/2': /^sent$/, '{shop}/invoices/3': /^sent$/ },
+  },
   { page: 'docs/guide/locks.md', marker: "'watched'", locks: ['watched'], writes: 0, result: {} },
   {
     page: 'docs/guide/locks.md',
