@@ -18,7 +18,7 @@ const TENTATIVE_MS = 1000;
 /** How long a sick commander tries to transfer its leadership before it sets itself aside, which takes it longer. */
 const STEP_DOWN_MS = 2000;
 
-/** What the commander remembers about one incarnation of a member. */
+/** The commander's record of a member. It applies to one incarnation, that is, until the member restarts. */
 interface Case {
   readonly incarnation: string;
   /** The latest blame for each reason, and its monotonic time. */

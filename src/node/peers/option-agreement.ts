@@ -20,7 +20,7 @@ const SETTLE_MS = 5000;
 /** How long an initial member waits for the options of another one that it cannot reach. */
 const FIRST_OPTIONS_MS = 5000;
 
-/** What one incarnation of a peer has announced. */
+/** The options that a peer has announced since it last started. */
 interface Announcement {
   readonly incarnation: Uint8Array;
   readonly options: AnnouncedOptions;
