@@ -36,10 +36,15 @@ export type Caller = RunningCall | undefined;
 /** Returns the error with which a closing client rejects a caller's lock request, or null if it admits the request. */
 export type LockGate = (caller: Caller) => KeyvalError | null;
 
+class RunningCalls extends Bag<RunningCall> {
+  /** How many of the calls have started a callback. */
+  callbacks = 0;
+}
+
 /** A call that `close` waits for until it is disposed, with the locks that its callback holds. */
 export class RunningCall implements Disposable {
   readonly locks: readonly { readonly grant: HeldLock }[];
-  readonly #calls: Bag<RunningCall>;
+  readonly #calls: RunningCalls;
   parent: Caller = contexts.getStore()?.call;
   /** Like `parent`, but after this call has ended, it is the nearest ancestor that was still running then. */
   ancestor: Caller = this.parent;
@@ -50,19 +55,20 @@ export class RunningCall implements Disposable {
   trustsContext = false;
   /** True if the owner of the call signals the callback when the client closes. */
   stopsItself = false;
-  hasCallback = false;
+  #hasCallback = false;
   /** What the callback returned. If that is the promise of `close`, the callback has certainly finished. */
   result: unknown;
   onEnd: (() => void) | null = null;
 
-  constructor(calls: Bag<RunningCall>, locks: RunningCall['locks']) {
+  constructor(calls: RunningCalls, locks: RunningCall['locks']) {
     this.locks = locks;
     this.#calls = calls;
     calls.add(this);
   }
 
   run<T>(callback: () => T, body: Body | undefined = contexts.getStore()?.body): Promise<Awaited<T>> {
-    this.hasCallback = true;
+    if (!this.#hasCallback && this.place !== -1) this.#calls.callbacks += 1;
+    this.#hasCallback = true;
     // A callback may return the promise of `close`, which must be awaited in this context too.
     return contexts.run({ body, call: this }, () => {
       this.result = callback();
@@ -76,7 +82,7 @@ export class RunningCall implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    this.#calls.delete(this);
+    if (this.#calls.delete(this) && this.#hasCallback) this.#calls.callbacks -= 1;
     this.parent = undefined;
     while (this.ancestor?.place === -1) this.ancestor = this.ancestor.ancestor;
     this.result = undefined;
@@ -92,28 +98,38 @@ export class Drain {
   isInterrupted = false;
   /** True if running callbacks may acquire further locks until the drain ends. */
   allowsNestedLocks = false;
-  readonly #calls: Bag<RunningCall> = new Bag();
+  readonly #calls: RunningCalls = new RunningCalls();
   #idle: PromiseWithResolvers<void> = Promise.withResolvers();
 
   /** Registers a call, and throws KV_CLOSED if the drain has ended. */
   enter(locks: RunningCall['locks']): RunningCall {
     if (this.state === 'ended') throw new KeyvalError('KV_CLOSED', 'the client was closed');
     const call = new RunningCall(this.#calls, locks);
-    if (this.state === 'draining' && this.lockGate(call.parent) !== null) call.stop();
+    if (this.state === 'draining' && !this.admits(call.parent)) call.stop();
     return call;
   }
 
-  readonly lockGate: LockGate = (caller) => {
+  /** Returns true if `caller` may acquire locks although the client is closing. */
+  admits(caller: Caller): boolean {
+    return this.allowsNestedLocks && this.#isAwaited(caller);
+  }
+
+  /** Returns true if the drain waits for `caller` or for a call that encloses it. */
+  #isAwaited(caller: Caller): boolean {
     let call = this.state === 'ended' ? undefined : caller;
     while (call !== undefined && !this.#calls.has(call)) call = call.ancestor;
-    if (call !== undefined && this.allowsNestedLocks) return null;
+    return call !== undefined;
+  }
+
+  readonly lockGate: LockGate = (caller) => {
+    if (this.admits(caller)) return null;
     const advice = '; to let running callbacks take further locks, call close({ allowNestedLocks: true })';
-    return new KeyvalError('KV_CLOSED', `the client was closed${call === undefined ? '' : advice}`);
+    return new KeyvalError('KV_CLOSED', `the client was closed${this.#isAwaited(caller) ? advice : ''}`);
   };
 
   /** True while `close` is waiting for a callback. */
   get awaitsCallback(): boolean {
-    return this.state === 'draining' && this.#calls.all().some(({ hasCallback }) => hasCallback);
+    return this.state === 'draining' && this.#calls.callbacks > 0;
   }
 
   /** Runs `callback` as a call that `close` waits for, and returns its result. */

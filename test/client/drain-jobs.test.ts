@@ -174,3 +174,35 @@ scenario('with allowNestedLocks, a job upgrades and takes locks across a failove
   await Promise.all([reader, closeDuring(c, job, GRACEFUL)]);
   t.is(await c.client.get('row'), 'billed');
 });
+
+const LAYOUTS = {
+  'a witness': { witness: 2, replicas: 2 },
+  zones: { nodes: 4, zones: ['a', 'b', 'c'] },
+  'full nodes': { memoryBytesMax: 2 ** 22 },
+};
+
+for (const [layout, setup] of Object.entries(LAYOUTS))
+  scenario(
+    `a closing job takes nested locks and strict turns during a failover with ${layout}`,
+    setup,
+    async (t, c) => {
+      const { client: kv } = c.sim.addClient({ leaseMs: 10_000, strictTurns: true });
+      if ('memoryBytesMax' in setup)
+        for (let count = 0; (await timed(c, () => kv.put(`${count}`, 'x'.repeat(30_000)))).code === 'ok'; ) count += 1;
+      const events: string[] = [];
+      const work = async ({ signal }: Lock) => {
+        events.push('start');
+        await c.sleep(4000);
+        events.push(signal.aborted ? 'aborted' : 'end');
+      };
+      const job = kv.lock('job', async ({ signal }) => {
+        await once(signal, 'abort');
+        c.kill([c.primary]);
+        await kv.lock('item', (within) => Promise.all([1, 2].map(() => kv.lock('item', { within }, work))));
+      });
+      await c.sleep(300);
+      await Promise.all([job, kv.close(GRACEFUL)]);
+      t.deepEqual(events, ['start', 'end', 'start', 'end']);
+      t.not(await c.client.tryLock(['job', 'item']), null);
+    },
+  );

@@ -48,6 +48,10 @@ export class LockCall<V> {
     this.claim = core.flows.claim() ?? (form === 'handle' ? null : core.flows.begin());
   }
 
+  get hasCallback(): boolean {
+    return this.#form !== 'handle';
+  }
+
   #checkWithin(within: unknown): void {
     if (!(within instanceof Lock || within instanceof LockGroup))
       throw usage(`within must be a lock or a group of locks, got ${describeValue(within)}`);
@@ -183,20 +187,13 @@ export class LockCall<V> {
    * released. `waitMs` does not apply, because the caller already holds the lock.
    */
   async takeTurn(given: Lock<unknown>, inner: Lock<unknown>, signal: AbortSignal | undefined): Promise<void> {
-    const { strictTurns } = this.#core.settings;
-    const outer = strictTurns ? given.turnOwner : given;
-    const held = outer.grant;
-    if (this.#form === 'handle' || held.mode !== LockMode.exclusive) return;
+    const held = given.grant;
+    if (!this.hasCallback || held.mode !== LockMode.exclusive) return;
     const { timers } = this.#core.dispatcher.ports;
-    // A nested call may name the outermost handle, and must not wait for the turn in which it runs. A strict turn cannot
-    // allow that, because an unrelated call may have inherited the context.
-    const enclosing = strictTurns ? [] : (this.#context?.locksOn(held.keyText, held.flows) ?? []);
-    const parent = enclosing.find((lock) => lock.isInside(outer)) ?? outer;
-    const limit = strictTurns ? null : { timers, ms: PATIENCE_MS };
-    const warning =
-      strictTurns && isInOtherTurn(outer)
-        ? timers.after(PATIENCE_MS, () => this.#warnOnce(held, turnWaitWarning))
-        : null;
+    const limit = this.#core.settings.strictTurns ? null : { timers, ms: PATIENCE_MS };
+    const parent = limit === null ? given.turnOwner : this.#findEnclosingTurn(given);
+    const mayDeadlock = limit === null && isInOtherTurn(parent);
+    const warning = mayDeadlock ? timers.after(PATIENCE_MS, () => this.#warnOnce(held, turnWaitWarning)) : null;
     const { promise, resolve } = Promise.withResolvers<boolean | undefined>();
     const subscriptions = [signal, held.signal].map((one) => one && onAbort(one, () => resolve(false)));
     void inner.awaitTurn(parent, limit).then(resolve);
@@ -206,6 +203,15 @@ export class LockCall<V> {
     throwIfAborted(signal);
     inner.assertHeld();
     if (!hasEnded) this.#core.warn(longTurnWarning(held));
+  }
+
+  /**
+   * Returns the turn inside `given` in which the call seems to run, and for which it must not wait, or else `given`.
+   * Strict turns cannot rely on this, because an unrelated call may have inherited the context.
+   */
+  #findEnclosingTurn(given: Lock<unknown>): Lock<unknown> {
+    const held = given.grant;
+    return this.#context?.locksOn(held.keyText, held.flows).find((lock) => lock.isInside(given)) ?? given;
   }
 }
 

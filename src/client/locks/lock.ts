@@ -132,8 +132,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #turn: { readonly parent: Lock<unknown>; end(hasEnded: true): void } | null = null;
   /** Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
   #lastTurn: Promise<true | undefined> | null = null;
-  /** The handle that this one has re-entered. */
-  #outer: Lock<unknown> | null = null;
+  /** For a handle that has re-entered the lock, `outer` is the nearest enclosing handle of a callback, or else the first. */
+  #reentry: { readonly outer: Lock<unknown>; readonly hasCallback: boolean } | null = null;
 
   /** @internal Applications get locks from `Client.lock`. */
   constructor(host: LockHost<V, Input>, held: HeldLock, content: Content | KeyvalError | null) {
@@ -171,23 +171,25 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   }
 
   /** @internal Returns another handle of this lock, for a call that re-enters it. */
-  reenter<T>(host: LockHost<T>): Lock<T> {
+  reenter<T>(host: LockHost<T>, hasCallback: boolean): Lock<T> {
     const inner = new Lock(host, this.#held, null);
-    inner.#outer = this as Lock<unknown>;
+    const outer = this.#reentry?.hasCallback === false ? this.#reentry.outer : (this as Lock<unknown>);
+    inner.#reentry = { outer, hasCallback };
     this.#held.handles += 1;
     return inner;
   }
 
   /** @internal The handle at which re-entries take strict turns: the innermost with a running turn, or else the first. */
   get turnOwner(): Lock<unknown> {
-    const isRunning = this.#turn !== null && !this.#released;
-    return this.#outer === null || isRunning ? (this as Lock<unknown>) : this.#outer.turnOwner;
+    let owner = this as Lock<unknown>;
+    while (owner.#reentry !== null && (owner.#turn === null || owner.#released)) owner = owner.#reentry.outer;
+    return owner;
   }
 
   /** @internal Records that the holder has read the signal, which the enclosing handles share. */
   markSignalRead(): void {
-    this.#wasSignalRead = true;
-    this.#outer?.markSignalRead();
+    for (let lock = this as Lock<unknown> | undefined; lock && !lock.#wasSignalRead; lock = lock.#reentry?.outer)
+      lock.#wasSignalRead = true;
   }
 
   /** @internal True for the handle of a callback that has re-entered the lock. */
@@ -197,7 +199,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
 
   /** @internal Returns true if this handle has re-entered `outer`, directly or through other handles. */
   isInside(outer: Lock<unknown>): boolean {
-    return this.#turn !== null && (this.#turn.parent === outer || this.#turn.parent.isInside(outer));
+    for (let turn = this.#turn; turn !== null; turn = turn.parent.#turn) if (turn.parent === outer) return true;
+    return false;
   }
 
   /** @internal Sets the value that was read after the grant. */

@@ -21,6 +21,7 @@ import {
   validateLease,
 } from '../input/lock-options.ts';
 import type { DeleteOptions, PutOptions, ReadOptions } from '../input/request-options.ts';
+import type { KeyAccess } from '../key-access.ts';
 import type { Renewal } from '../renewal/renewal.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
@@ -43,15 +44,11 @@ const GRANT_LEASE_SHARE = 1 / 6;
 const LEASE_POLL_MS = 10;
 
 /** The client's key-value operations that locks use to access their keys. */
-export interface Keys<V> extends Pick<LockHost<V>, 'put' | 'putEphemeral' | 'delete'> {
+export interface Keys<V> extends Pick<KeyAccess<V>, 'getFresh' | 'put' | 'putEphemeral' | 'delete'> {
   /** @internal */
   readonly namespaceHost: Pick<LockHost<V>, 'bytes'>;
   /** The default request timeout, in milliseconds. */
   readonly timeoutMs: number;
-  /**
-   * Reads a key for a lock holder. It never returns a cached or stale value unless `options` explicitly requests one.
-   */
-  getFresh(key: Key, options?: ReadOptions): Promise<V | null>;
   contentOf(key: Key, options: ReadOptions): Promise<Content>;
 }
 
@@ -168,7 +165,7 @@ export class Locks<V> implements LockHost<V> {
   async #reenter(outer: Lock<unknown>, settings: LockSettings, call: LockCall<V>): Promise<Lock<V>> {
     const held = outer.grant;
     if (settings.renew && held.untilMs !== Number.POSITIVE_INFINITY) throw renewMismatchError(held);
-    const lock = outer.reenter<V>(this);
+    const lock = outer.reenter<V>(this, call.hasCallback);
     await call.takeTurn(outer, lock, settings.signal).catch(async (error) => {
       await lock[Symbol.asyncDispose]();
       throw error;

@@ -102,7 +102,7 @@ export async function oncePer(
   const { timeoutMs, failFast } = lockSettings(lockOptions, core.settings);
   // A nested call that may still lock outlasts the start of `close`. If its body is running, its lock signals it.
   const caller = contexts.getStore()?.call;
-  const onClose: typeof core.onClose = (listener) => core.onClose(() => core.drain.lockGate(caller) && listener());
+  const onClose: typeof core.onClose = (listener) => core.onClose(() => core.drain.admits(caller) || listener());
   using call = new CallScope({ dispatcher: core.dispatcher, onClose }, `the run of ${formatKey(name)}`, options.signal);
   const { signal } = call;
   try {

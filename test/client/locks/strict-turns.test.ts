@@ -96,3 +96,15 @@ scenario('KV_DEADLOCK names kv.flow as the remedy for unrelated calls, and lists
   t.regex(error.message, /unrelated request, wrap it in kv\.flow\(\)$/);
   t.deepEqual([error.code, error.cycle.length], ['KV_DEADLOCK', 2]);
 });
+
+scenario('a lock that was passed through 20,000 handles still provides its signal and turns', {}, async (t, c) => {
+  const { kv, increment } = setUp(c, true);
+  let within = await kv.lock('count');
+  for (let count = 0; count < 20_000; count += 1) {
+    await using previous = within;
+    within = await kv.lock('count', { within: previous, fetch: false });
+  }
+  t.false(within.signal.aborted);
+  await Promise.all([increment(within), increment(within)]);
+  t.is(await kv.get('count'), '2');
+});
