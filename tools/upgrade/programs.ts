@@ -49,6 +49,9 @@ const COMMANDS: readonly string[] = [
   'del seat-7',
 ];
 
+/** The two oldest releases print the first of these phrases in `locks why`, and all later releases the second. */
+const REWORDING = ['nothing is known of a loss of', 'no loss is recorded for'] as const;
+
 export interface ProgramsOptions {
   readonly folder: string;
   readonly port: number;
@@ -162,7 +165,7 @@ async function compareCommands(released: Version, endpoints: readonly string[]):
   const found = COMMANDS.flatMap((command, index) => {
     const [one, other] = [before[index] as Ended, after[index] as Ended];
     if (one.code !== other.code) return [`keyval ${command}: exit code ${other.code} instead of ${one.code}`];
-    const missing = missingIn(one.stdout, other.stdout);
+    const missing = missingIn(one.stdout.replace(...REWORDING), other.stdout);
     return missing === null ? [] : [`keyval ${command}: ${missing}`];
   });
   return expectNone(`${COMMANDS.length} commands end and print as they did`, found);
