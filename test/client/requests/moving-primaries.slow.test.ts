@@ -85,3 +85,13 @@ scenario('R28: a failover is no outage if the last probe was queued for a long t
   await c.sleep(20);
   t.is(await kv.get('key'), 'value');
 });
+
+scenario('R17: consecutive moves of a primary each delay a write by less than 300 ms', TEN_MS_APART, async (t, c) => {
+  // Each move uses an epoch, and a primary waits if the epochs would overtake the seconds of the clock (L2).
+  await c.sleep(30_000);
+  for (let move = 0; move < 30; move += 1) {
+    await movePrimary(c, c.backups[move % 3 === 0 ? 1 : 0]);
+    const { code, ms } = await timed(c, () => c.client.put('key', ''));
+    t.true(code === 'ok' && ms < 300, `${code} after ${ms} ms`);
+  }
+});
