@@ -74,7 +74,7 @@ inClone(
     t.timeout(TIMEOUT_MS);
     // These are the options with which npm prepares a git dependency.
     const options = ['--force', '--no-save', '--include=dev', '--include=peer', '--include=optional'];
-    const plan = await run(copy, 'npm', 'install', ...options, '--dry-run', '--ignore-scripts');
+    const plan = await run(copy, 'npm', 'install', ...options, '--dry-run', '--ignore-scripts', '--loglevel=notice');
     t.regex(plan, /^add typescript /m);
     t.notRegex(plan, /^add (node|ava|pg|unstorage) /m);
   },
