@@ -23,7 +23,9 @@ export type {
   LockWaiter,
   PastLoss,
 } from './client/admin/lock-admin.ts';
-export type { ScheduleInfo, ScheduleList, SchedulesOptions } from './client/admin/schedules.ts';
+export type { ScheduleInfo } from './client/admin/schedule-info.ts';
+export type { RunScheduleOptions } from './client/admin/schedule-operations.ts';
+export type { ScheduleList, SchedulesOptions } from './client/admin/schedules.ts';
 export type { LoadFailure, LoadResult } from './client/bulk/bulk.ts';
 export type { CheckedReplica, PartitionCheck } from './client/bulk/check.ts';
 export type { ValueDigest } from './client/bulk/digest.ts';
@@ -71,8 +73,8 @@ export {
   type RateLimiterOptions,
   type RateLimitResult,
 } from './client/recipes/rate-limiter.ts';
-export type { ScheduledRun, ScheduleOptions } from './client/recipes/schedule.ts';
-export type { ScheduleAttempt } from './client/recipes/schedule-state.ts';
+export type { FailedRun, ScheduledRun, ScheduleOptions } from './client/recipes/schedule.ts';
+export type { ManualRun, ScheduleAttempt, ScheduleHistoryEntry } from './client/recipes/schedule-state.ts';
 export { type AcquireOptions, Semaphore } from './client/recipes/semaphore.ts';
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
 export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';

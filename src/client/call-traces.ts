@@ -63,7 +63,10 @@ const KINDS = new Map<unknown, Kind>([
   [Subscription, ['subscription.', '', 'close']],
   [Mirror, ['mirror.', '', 'sync close']],
   [WebLockManager, ['locks.', 'request', 'query']],
-  [ClusterAdmin, ['admin.', 'lock breakLock removeSchedule', ADMIN]],
+  [
+    ClusterAdmin,
+    ['admin.', 'lock breakLock scheduleHistory pauseSchedule resumeSchedule runSchedule removeSchedule', ADMIN],
+  ],
   [SharedVine, ['vine.', 'get set gossip delete once', 'keys members ready end']],
 ]);
 /** The methods that return an async iterable. Each loop over it is one span. */

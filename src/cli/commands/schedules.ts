@@ -1,5 +1,6 @@
 /** `keyval schedules` lists the schedules of `kv.schedule`, or removes a retired one. */
-import { SCHEDULES_LISTED_MAX, type ScheduleInfo } from '../../client/admin/schedules.ts';
+import type { ScheduleInfo } from '../../client/admin/schedule-info.ts';
+import { SCHEDULES_LISTED_MAX } from '../../client/admin/schedules.ts';
 import { formatKey } from '../../client/input/key-in-errors.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';

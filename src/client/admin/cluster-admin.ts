@@ -23,8 +23,7 @@ import { delay } from '../../waiting.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
-import { requireName } from '../recipes/names.ts';
-import { scheduleKeys } from '../recipes/schedule-state.ts';
+import type { ManualRun, ScheduleHistoryEntry } from '../recipes/schedule-state.ts';
 import { combineSignals } from '../requests/aborts.ts';
 import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -38,8 +37,9 @@ import {
   type LocksOptions,
 } from './lock-admin.ts';
 import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
+import { type RunScheduleOptions, ScheduleOperations } from './schedule-operations.ts';
 import type { AdminView } from './schedules.ts';
-import { listSchedules, type ScheduleList, type SchedulesOptions } from './schedules.ts';
+import { listRuns, listSchedules, type ScheduleList, type SchedulesOptions } from './schedules.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
@@ -485,7 +485,59 @@ export class ClusterAdmin {
   }
 
   /**
-   * Deletes the state of a retired schedule, and returns whether it existed. A process that runs it creates it again.
+   * Returns the last 20 runs of a schedule, newest first.
+   * @throws KeyvalError KV_NOT_FOUND if there is no such schedule; the errors of `get`.
+   * @example
+   * ```ts
+   * for (const run of await kv.admin().scheduleHistory('{shop}/report')) console.log(run.process, run.error);
+   * ```
+   */
+  scheduleHistory(name: string): Promise<ScheduleHistoryEntry[]> {
+    return listRuns(this.#view, name, this.#options);
+  }
+
+  /**
+   * Stops a schedule from starting occurrences and retries, and cancels a manual run that has not started. A run that
+   * has started continues. Clients of version 0.3.0 ignore the pause.
+   * @throws KeyvalError KV_NOT_FOUND if there is no such schedule; the errors of `put`.
+   * @example
+   * ```ts
+   * await kv.admin().pauseSchedule('{shop}/report');
+   * ```
+   */
+  async pauseSchedule(name: string): Promise<void> {
+    await new ScheduleOperations(this.#view, 'pauseSchedule', name, this.#options).pause();
+  }
+
+  /**
+   * Ends the pause of a schedule. As after an outage, the latest missed occurrence runs, unless `maxLateMs` forbids it.
+   * @throws KeyvalError KV_NOT_FOUND if there is no such schedule; the errors of `put`.
+   * @example
+   * ```ts
+   * await kv.admin().resumeSchedule('{shop}/report');
+   * ```
+   */
+  async resumeSchedule(name: string): Promise<void> {
+    await new ScheduleOperations(this.#view, 'resumeSchedule', name, this.#options).resume();
+  }
+
+  /**
+   * Requests one attempt from the processes of a schedule, even if it is paused, and returns the request. The run
+   * starts when no other is in progress, and {@link ClusterAdmin.schedules} reports its result as `manual`.
+   * @throws KeyvalError KV_NOT_FOUND if there is no such schedule; KV_CONFLICT if another manual run has not ended, or
+   *   if the occurrence has succeeded or is still pending; KV_USAGE if it is in the future; the errors of `put`.
+   * @example
+   * ```ts
+   * for (const { name, failed, last } of (await kv.admin().schedules()).schedules)
+   *   if (failed) await kv.admin().runSchedule(name, { scheduledAtMs: last?.scheduledAtMs });
+   * ```
+   */
+  async runSchedule(name: string, options: RunScheduleOptions = {}): Promise<ManualRun> {
+    return await new ScheduleOperations(this.#view, 'runSchedule', name, this.#options).run(options);
+  }
+
+  /**
+   * Deletes all keys of a retired schedule, and returns whether it existed. A process that runs it creates it again.
    * @throws KeyvalError KV_BAD_KEY if the name is invalid; the errors of `delete`.
    * @example
    * ```ts
@@ -493,10 +545,7 @@ export class ClusterAdmin {
    * ```
    */
   async removeSchedule(name: string): Promise<boolean> {
-    requireName('removeSchedule', name);
-    const { index, state } = scheduleKeys(name);
-    const wasListed = await this.#view.delete(index, this.#options);
-    return (await this.#view.delete(state, this.#options)) || wasListed;
+    return await new ScheduleOperations(this.#view, 'removeSchedule', name, this.#options).remove();
   }
 
   /**

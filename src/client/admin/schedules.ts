@@ -1,11 +1,22 @@
-/** Lists schedules. It reads their index and one key for each, so the cost does not depend on the other keys. */
+/** Lists schedules. It reads their index and two keys for each, so the cost does not depend on the other keys. */
 import { number, OptionTable, text } from '../../base/option-table.ts';
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
+import { KeyvalError } from '../../errors.ts';
+import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
-import { ERROR_LENGTH_MAX } from '../recipes/callback-failures.ts';
-import { nameProblem, requireInteger } from '../recipes/names.ts';
-import { CRASH_TEXT, OVERDUE_MS, parseState, type ScheduleAttempt, scheduleKeys } from '../recipes/schedule-state.ts';
+import { nameProblem, requireInteger, requireName } from '../recipes/names.ts';
+import {
+  HISTORY_RUNS_MAX,
+  isSameAttempt,
+  parseControl,
+  parseHistory,
+  parseState,
+  type ScheduleAttempt,
+  type ScheduleHistoryEntry,
+  scheduleKeys,
+} from '../recipes/schedule-state.ts';
 import type { StateView } from '../recipes/state-view.ts';
+import { copyAttempt, describeSchedule, type ScheduleInfo, type Stored, withCrashes } from './schedule-info.ts';
 
 /** The options of `ClusterAdmin.schedules`. */
 export interface SchedulesOptions {
@@ -13,20 +24,6 @@ export interface SchedulesOptions {
   readonly prefix?: string | undefined;
   /** The maximum number of schedules, from 1 to 10,000. The default is 1000. */
   readonly limit?: number | undefined;
-}
-
-/** A schedule, whether or not a process still runs it. */
-export interface ScheduleInfo {
-  /** The full name. */
-  readonly name: string;
-  /** The cron expression with its time zone, or the interval. */
-  readonly spec: string;
-  /** The latest attempt, or null before the first. */
-  readonly last: ScheduleAttempt | null;
-  /** The Unix time of the next occurrence or retry in milliseconds, or null if there is none. */
-  readonly nextAtMs: number | null;
-  /** True if the next run should have started more than a minute ago. */
-  readonly overdue: boolean;
 }
 
 /** The result of `ClusterAdmin.schedules`. */
@@ -41,8 +38,10 @@ const table = new OptionTable<SchedulesOptions>('schedules', { prefix: text, lim
 export const SCHEDULES_LISTED_MAX = 10_000;
 const CONCURRENT_READS = 64;
 
+type Read = (key: string) => Promise<string | null>;
+
 /** @internal The part of a client that administration uses. */
-export interface AdminView extends Pick<StateView, 'dispatcher' | 'get' | 'delete' | 'range'> {
+export interface AdminView extends Pick<StateView, 'dispatcher' | 'get' | 'getEntry' | 'put' | 'delete' | 'range'> {
   admin(options?: RequestOptions): { lock(key: string): Promise<{ readonly lock: object | null }> };
 }
 
@@ -51,28 +50,14 @@ export async function listSchedules(
   view: AdminView,
   options: SchedulesOptions,
   request: RequestOptions | undefined,
-  read: (key: string) => Promise<string | null> = (key) => view.get(key, request),
+  read: Read = (key) => view.get(key, request),
 ): Promise<ScheduleList> {
   validateOptions(table, options);
   const { prefix = '', limit = 1000 } = options ?? {};
   requireInteger('schedules', 'limit', limit, SCHEDULES_LISTED_MAX);
   const describe = async (name: string): Promise<ScheduleInfo | null> => {
-    const value = await read(scheduleKeys(name).state);
-    const state = parseState(value);
-    if (state === null) return null;
-    let { last } = state;
-    if (last !== null) {
-      const { scheduledAtMs, attempt, result, durationMs, error } = last;
-      last = { scheduledAtMs, attempt, result, durationMs, error: error?.slice(0, ERROR_LENGTH_MAX) ?? null };
-      // No process may be left to record a crash. A user who may not see the lock gets the recorded result.
-      const admin = view.admin(request);
-      const found = result === 'running' ? await admin.lock(name).catch(() => null) : null;
-      if (found?.lock === null && value === (await read(scheduleKeys(name).state)))
-        last = { ...last, result: 'failed', error: CRASH_TEXT };
-    }
-    const nextMs = Math.min(state.nextAtMs ?? Infinity, state.retryAtMs ?? Infinity);
-    const overdue = nextMs + OVERDUE_MS < view.dispatcher.ports.clock.unixMs();
-    return { name, spec: state.spec, last, nextAtMs: nextMs === Infinity ? null : nextMs, overdue };
+    const found = await readSchedule(view, name, request, read);
+    return found && describeSchedule(name, found.state, found.control, view.dispatcher.ports.clock.unixMs());
   };
   const [names, schedules]: [string[], ScheduleInfo[]] = [[], []];
   const readStates = async (): Promise<void> => {
@@ -89,4 +74,56 @@ export async function listSchedules(
   await readStates();
   const truncated = entries > SCHEDULES_LISTED_MAX || schedules.length > limit;
   return { schedules: schedules.slice(0, limit).sort((a, b) => (a.name < b.name ? -1 : 1)), truncated };
+}
+
+/** @internal Returns the recent runs of a schedule, newest first. */
+export async function listRuns(
+  view: AdminView,
+  name: string,
+  request: RequestOptions | undefined,
+  read: Read = (key) => view.get(key, request),
+): Promise<ScheduleHistoryEntry[]> {
+  requireName('scheduleHistory', name);
+  const history = parseHistory(await read(scheduleKeys(name).history));
+  const found = await readSchedule(view, name, request, read);
+  if (found === null) throw missingScheduleError(name);
+  const { last } = found.state;
+  const runs = history.runs.map((run): ScheduleHistoryEntry => {
+    const current = run.manual ? found.control.manual : last;
+    // The other keys have the result if the process could not add it to the history.
+    const known = run.result === 'running' && isSameAttempt(run, current) ? (current as ScheduleAttempt) : run;
+    return { ...copyAttempt(known), startedAtMs: run.startedAtMs, process: run.process, manual: run.manual };
+  });
+  if (last !== null && !runs.some((run) => isSameAttempt(run, last))) {
+    const newer = runs.findLastIndex((run) => run.manual && (run.startedAtMs ?? 0) >= last.scheduledAtMs);
+    runs.splice(newer + 1, 0, { ...copyAttempt(last), startedAtMs: null, process: null, manual: false });
+  }
+  return runs.slice(0, HISTORY_RUNS_MAX);
+}
+
+/** @internal */
+export function missingScheduleError(name: string): KeyvalError {
+  return new KeyvalError('KV_NOT_FOUND', `no schedule is named ${formatKey(name)}; see 'keyval schedules'`);
+}
+
+/** Reads the state and the control key. A run without the lock has failed, although no process may be left to record that. */
+async function readSchedule(
+  view: AdminView,
+  name: string,
+  request: RequestOptions | undefined,
+  read: Read,
+): Promise<Stored | null> {
+  const keys = scheduleKeys(name);
+  const readBoth = (): Promise<(string | null)[]> => Promise.all([read(keys.state), read(keys.control)]);
+  const values = await readBoth();
+  const [state, control] = [parseState(values[0]), parseControl(values[1])];
+  if (state === null) return null;
+  if (state.last?.result !== 'running' && control.manual?.result !== 'running') return { state, control };
+  // A user who may not see the lock gets the recorded result.
+  const found = await view
+    .admin(request)
+    .lock(name)
+    .catch(() => null);
+  const hasCrashed = found?.lock === null && (await readBoth()).every((value, index) => value === values[index]);
+  return hasCrashed ? withCrashes({ state, control }) : { state, control };
 }

@@ -93,7 +93,9 @@ type StateName =
   | 'memberItems'
   | 'memberShare'
   | 'period'
-  | 'schedule';
+  | 'schedule'
+  | 'scheduleControl'
+  | 'scheduleHistory';
 
 /** Every key that a recipe writes under its name without the caller's codec. */
 const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
@@ -108,6 +110,9 @@ const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
   memberShare: { kind: 'distribute', label: SHARE_PREFIX, id: MEMBER_ID, value: startsWithHash },
   period: { kind: 'once', label: '', id: /^\d+-\d+$/, value: /^(open|done)$/ },
   schedule: { kind: 'schedule', label: 'state', id: EMPTY, value: SCHEDULE_JSON },
+  // The namespaces of version 0.3.0 hide keys with these endings, and no schedule's name leads to such a state key.
+  scheduleControl: { kind: 'schedule', label: 'schedule{control}/state', id: EMPTY, value: /^\{"pausedAtMs":/ },
+  scheduleHistory: { kind: 'schedule', label: 'schedule{history}/state', id: EMPTY, value: /^\{"runs":\[/ },
 };
 
 function startsWithHash(value: Buffer, part: string): boolean {
@@ -147,7 +152,7 @@ export function matchStateKey(key: string): StateMatch | null {
   const path = key.slice(0, -KEEP_SUFFIX.length);
   const segmentAt = path.lastIndexOf('/') + 1;
   for (const { kind, label, id, value } of Object.values(STATE_FORMS)) {
-    const partAt = label.endsWith('/') ? segmentAt - label.length : segmentAt;
+    const partAt = segmentAt - (label.lastIndexOf('/') + 1);
     if (!path.startsWith(label, partAt) || !id.test(path.slice(partAt + label.length))) continue;
     const prefix = path.slice(0, partAt);
     // A prefix that ends with a tag contains the name twice.

@@ -1,11 +1,29 @@
 /** Decides the next step of a schedule from its state (C46). The functions are pure. */
-import { CRASH_TEXT, OVERDUE_MS, type ScheduleAttempt, type ScheduleState } from './schedule-state.ts';
-import { latestOccurrence, type Times } from './schedule-times.ts';
+import {
+  type Control,
+  CRASH_TEXT,
+  isSameAttempt,
+  type ManualRun,
+  OVERDUE_MS,
+  type ScheduleAttempt,
+  type ScheduleState,
+} from './schedule-state.ts';
+import { hasOccurrence, latestOccurrence, type Times } from './schedule-times.ts';
+
+/** @internal The options that decide whether and when an attempt starts. */
+export interface Policy {
+  readonly attempts: number;
+  readonly retryDelaysMs: readonly number[];
+  readonly maxLateMs: number;
+}
 
 /** @internal What one call of `schedule` knows besides the stored state. */
 export interface Caller {
   readonly times: Times;
+  readonly policy?: Policy;
   readonly atMostOnce: boolean;
+  /** The latest failed attempt, and the time on this caller's clock at which it first saw the failure. */
+  readonly failure?: ScheduleAttempt & { readonly seenAtMs: number };
   readonly startMs: number;
   /** The latest watermark that the call has seen. It stands in for a state that is lost. */
   readonly seenMs: number;
@@ -16,10 +34,18 @@ export interface Caller {
 /** @internal */
 export type Started = ScheduleState & { readonly last: ScheduleAttempt };
 /** @internal A time to sleep until, or a state to write, which starts a run if its result is `running`. */
-export type Plan = number | ScheduleState;
+type Plan = number | ScheduleState;
 
-/** The delay before a retry, by the number of retries that remain after it. */
-const RETRY_DELAYS_MS = [60_000, 10_000];
+/** @internal What a caller does next. The two kinds of crash apply only if the lock turns out to be free. */
+export type Step =
+  | { readonly kind: 'sleep'; readonly untilMs: number }
+  | { readonly kind: 'write'; readonly state: ScheduleState }
+  | { readonly kind: 'run' | 'crash' | 'too-late'; readonly state: Started }
+  | { readonly kind: 'manual'; readonly manual: ManualRun }
+  | { readonly kind: 'manual-crash'; readonly manual: ManualRun };
+
+/** @internal */
+export const DEFAULT_POLICY: Policy = { attempts: 3, retryDelaysMs: [10_000, 60_000], maxLateMs: Infinity };
 /** A watermark that is further in the future shows that some clock is wrong. */
 export const SKEW_MS_MAX = 3_600_000;
 /** Processes wait for a watermark up to this far in the future, and dispute a later one. */
@@ -29,27 +55,53 @@ const NO_RUN = { last: null, atMostOnce: false, retries: 0, retryAtMs: null, dis
 /** @internal Returns what the caller knows after it has read or written `state`. */
 export function observe(caller: Caller, state: ScheduleState | null, nowMs: number): Caller {
   const ifPlausible = (timeMs = 0): number => (timeMs <= nowMs + WAIT_MS_MAX ? timeMs : 0);
+  const last = state?.last;
   return {
     ...caller,
+    ...(last?.result === 'failed' && !isSameAttempt(last, caller.failure) && { failure: { ...last, seenAtMs: nowMs } }),
     startMs: Math.min(caller.startMs, nowMs),
     seenMs: Math.max(ifPlausible(caller.seenMs), ifPlausible(state?.last?.scheduledAtMs)),
     isPublished: caller.isPublished || state?.spec === caller.times.spec,
   };
 }
 
-/** @internal Returns the next step of a caller that has observed `state`, if no other process holds the lock. */
+/** @internal Returns the next step of a caller that has observed `state`, including what an operator has requested. */
+export function decide(caller: Caller, state: ScheduleState | null, control: Control, nowMs: number): Step {
+  const next = plan(caller, state, nowMs);
+  if (typeof next !== 'number' && next.last?.result !== 'running')
+    return state?.last?.result === 'running'
+      ? { kind: 'crash', state: next as Started }
+      : { kind: 'write', state: next };
+  const { manual, pausedAtMs } = control;
+  if (manual?.result === 'running') return { kind: 'manual-crash', manual };
+  if (manual?.result === 'requested' && state?.last?.result !== 'running') return { kind: 'manual', manual };
+  if (typeof next === 'number') return { kind: 'sleep', untilMs: next };
+  if (pausedAtMs !== null) return { kind: 'sleep', untilMs: caller.times.next(nowMs) };
+  const started = next as Started;
+  const { maxLateMs } = caller.policy ?? DEFAULT_POLICY;
+  const lateMs = nowMs - started.last.scheduledAtMs;
+  if (lateMs <= maxLateMs) return { kind: 'run', state: started };
+  const error = `it did not start, because it was ${lateMs} ms late and maxLateMs is ${maxLateMs}`;
+  const last =
+    started.last.attempt > 1
+      ? (state as Started).last
+      : ({ ...started.last, attempt: 0, result: 'failed', error } as const);
+  return { kind: 'too-late', state: { ...started, retries: 0, last } };
+}
+
+/** @internal Returns what the times and the retries require next, if no other process holds the lock. */
 export function plan(caller: Caller, state: ScheduleState | null, nowMs: number): Plan {
-  const { times, startMs, seenMs } = caller;
+  const { times, startMs, seenMs, policy = DEFAULT_POLICY } = caller;
   if (state === null) return { ...NO_RUN, ...specSince(caller, startMs) };
-  const { last, retryAtMs } = state;
+  const { last } = state;
   // A caller whose clock may be behind leaves the schedule to the others.
   if (seenMs > nowMs + SKEW_MS_MAX) return seenMs - SKEW_MS_MAX;
-  if (last?.result === 'running') return failed({ ...state, last }, CRASH_TEXT, null, nowMs);
+  if (last?.result === 'running') return failed({ ...state, last }, CRASH_TEXT, null, nowMs, policy);
   if (last !== null && last.scheduledAtMs > nowMs + WAIT_MS_MAX) return dispute(caller, state, nowMs);
 
-  // A new spec catches up only if the previous one has missed an occurrence.
   const lateMs = nowMs - (state.nextAtMs ?? Infinity);
-  if (!caller.isPublished) return { ...state, ...specSince(caller, lateMs >= 0 ? state.sinceMs : startMs) };
+  if (!caller.isPublished)
+    return { ...state, ...specSince(caller, hasMissedSharedOccurrence(caller, state) ? state.sinceMs : startMs) };
 
   const isOwnSpec = state.spec === times.spec;
   const own = specSince(caller, isOwnSpec ? Math.min(startMs, state.sinceMs) : startMs);
@@ -58,16 +110,37 @@ export function plan(caller: Caller, state: ScheduleState | null, nowMs: number)
   if (!isOwnSpec && lateMs > OVERDUE_MS) return { ...state, ...own };
 
   const mayRetry = last?.scheduledAtMs === seenMs && state.retries > 0 && (state.atMostOnce || !caller.atMostOnce);
-  if (!mayRetry || retryAtMs === null) return own.nextAtMs;
+  if (!mayRetry || last.result !== 'failed') return own.nextAtMs;
+  // The clock of the failed process may be ahead, and version 0.3.0 stores no time if more than two retries remain.
+  const ownRetryAtMs = (caller.failure?.seenAtMs ?? nowMs) + retryDelayMs(policy, state.retries);
+  const retryAtMs = Math.min(state.retryAtMs ?? Infinity, ownRetryAtMs);
   if (retryAtMs > nowMs) return Math.min(own.nextAtMs, retryAtMs);
   return { ...state, retries: state.retries - 1, retryAtMs: null, last: running(seenMs, last.attempt + 1) };
 }
 
 /** @internal Returns the state after a failure of its attempt. */
-export function failed(state: Started, error: string, durationMs: number | null, nowMs: number): Started {
-  const delayMs = RETRY_DELAYS_MS[state.retries - 1];
-  const retryAtMs = delayMs === undefined ? null : nowMs + delayMs;
-  return { ...state, retryAtMs, last: { ...state.last, result: 'failed', durationMs, error } };
+export function failed(
+  state: Started,
+  error: string,
+  durationMs: number | null,
+  nowMs: number,
+  policy: Policy = DEFAULT_POLICY,
+): Started {
+  const retryAtMs = nowMs + retryDelayMs(policy, state.retries);
+  const hasRetry = state.retries > 0 && retryAtMs - state.last.scheduledAtMs < policy.maxLateMs;
+  const retry = hasRetry ? { retryAtMs } : { retries: 0, retryAtMs: null };
+  return { ...state, ...retry, last: { ...state.last, result: 'failed', durationMs, error } };
+}
+
+/** Returns the delay before the first of the remaining `retries`. */
+function retryDelayMs({ attempts, retryDelaysMs }: Policy, retries: number): number {
+  return retryDelaysMs[Math.min(Math.max(0, attempts - 1 - retries), retryDelaysMs.length - 1)] as number;
+}
+
+/** Returns true if the latest occurrence of a new spec before its deployment is one that the stored spec has missed. */
+function hasMissedSharedOccurrence(caller: Caller, { spec, sinceMs }: ScheduleState): boolean {
+  const { nextAtMs } = specSince(caller, sinceMs);
+  return nextAtMs <= caller.startMs && hasOccurrence(spec, latestOccurrence(caller.times, nextAtMs, caller.startMs));
 }
 
 /** Either clock may be wrong, so the watermark moves back only after an entire period without any run. */
@@ -83,8 +156,8 @@ function dispute(caller: Caller, state: ScheduleState, nowMs: number): Plan {
 }
 
 function start(caller: Caller, scheduledAtMs: number): Started {
-  const { atMostOnce } = caller;
-  const retries = atMostOnce ? 0 : RETRY_DELAYS_MS.length;
+  const { atMostOnce, policy = DEFAULT_POLICY } = caller;
+  const retries = atMostOnce ? 0 : policy.attempts - 1;
   return { ...NO_RUN, ...specSince(caller, scheduledAtMs), atMostOnce, retries, last: running(scheduledAtMs, 1) };
 }
 

@@ -1,4 +1,7 @@
-/** The keys of a schedule: its state, and an empty index entry through which listings find it without a scan. */
+/**
+ * The keys of a schedule: its state, its control key, its history, and an empty index entry through which listings find
+ * it without a scan. Version 0.3.0 discards unknown fields of the state, so everything newer is in the other keys.
+ */
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { stateKey } from './names.ts';
 
@@ -6,7 +9,7 @@ import { stateKey } from './names.ts';
 export interface ScheduleAttempt {
   /** The time of the occurrence. */
   readonly scheduledAtMs: number;
-  /** The number of the attempt at this occurrence, from 1. */
+  /** The number of the attempt at this occurrence, from 1. It is 0 if no attempt has started. */
   readonly attempt: number;
   /** The result, or `running` until one is recorded. */
   readonly result: 'running' | 'succeeded' | 'failed';
@@ -33,35 +36,114 @@ export interface ScheduleState {
   readonly disputedAtMs: number | null;
 }
 
+/** A run that an operator has requested. */
+export interface ManualRun extends Omit<ScheduleAttempt, 'result'> {
+  /** The Unix time of the request in milliseconds. */
+  readonly requestedAtMs: number;
+  /** The result. It is `requested` until a process starts the run. */
+  readonly result: 'requested' | ScheduleAttempt['result'];
+}
+
+/** One of the recent runs of a schedule. */
+export interface ScheduleHistoryEntry extends ScheduleAttempt {
+  /** The Unix time of the start in milliseconds, or null if a client of version 0.3.0 had the run. */
+  readonly startedAtMs: number | null;
+  /** The name of the client that had the run, or null for a client of version 0.3.0. */
+  readonly process: string | null;
+  /** True if an operator requested the run. */
+  readonly manual: boolean;
+}
+
+/** @internal The JSON value of the control key. Every process watches that key, so any write of it wakes them. */
+export interface Control {
+  readonly pausedAtMs: number | null;
+  /** The latest occurrence whose predecessor failed. The schedule counts as failed until that occurrence succeeds. */
+  readonly failingAtMs: number | null;
+  /** The latest request of an operator. */
+  readonly manual: ManualRun | null;
+}
+
+/** @internal The JSON value of the history key. The newest run is first. */
+export interface History {
+  readonly runs: readonly ScheduleHistoryEntry[];
+}
+
 export const CRASH_TEXT = 'its process crashed or lost the lock';
+export const CRASHED: { readonly result: 'failed'; readonly error: string } = { result: 'failed', error: CRASH_TEXT };
+export const HISTORY_RUNS_MAX = 20;
+/** A history of this size is not a large value. */
+export const HISTORY_BYTES_MAX = 65_536;
+const RESULTS: readonly string[] = ['running', 'succeeded', 'failed'];
 /** A run that is later than this is overdue. */
 export const OVERDUE_MS = 60_000;
 const STATE_LENGTH_MAX = 8192;
 /** The start of the year 9000. */
 const TIME_MS_MAX = 221_845_392_000_000;
 
-export function scheduleKeys(name: string): { readonly state: string; readonly index: string } {
+export function scheduleKeys(name: string): Readonly<Record<'state' | 'control' | 'history' | 'index', string>> {
   return {
     state: stateKey(name, 'schedule'),
+    control: stateKey(name, 'scheduleControl'),
+    history: stateKey(name, 'scheduleHistory'),
     index: `${SCHEDULE_INDEX_PREFIX}${name}${KEEP_SUFFIX}`,
   };
 }
 
-/** @internal Returns null if the value is missing, or is not the state of a schedule. */
-export function parseState(value: string | null | undefined): ScheduleState | null {
-  if (!value || value.length > STATE_LENGTH_MAX) return null;
-  const isInRange = (one: number): boolean => Number.isInteger(one) && one >= 0 && one <= TIME_MS_MAX;
+type AttemptId = Pick<ScheduleAttempt, 'scheduledAtMs' | 'attempt'>;
+
+export function isSameAttempt(one: AttemptId, other: AttemptId | null | undefined): boolean {
+  return one.scheduledAtMs === other?.scheduledAtMs && one.attempt === other.attempt;
+}
+
+/** @internal Returns true if the last attempt has failed, and no retry precedes the next occurrence. */
+export function isFinalFailure({ last, retries, retryAtMs, nextAtMs }: ScheduleState): boolean {
+  return last?.result === 'failed' && (retries === 0 || (retryAtMs ?? Infinity) >= (nextAtMs ?? Infinity));
+}
+
+const isInRange = (one: number): boolean => Number.isInteger(one) && one >= 0 && one <= TIME_MS_MAX;
+const isTimeOrNull = (one: number | null): boolean => one === null || isInRange(one);
+
+function isAttempt(one: ScheduleAttempt | ManualRun, results: readonly string[] = RESULTS): boolean {
+  const hasResult = results.includes(one.result) && (one.error === null || typeof one.error === 'string');
+  return hasResult && isInRange(one.scheduledAtMs) && isInRange(one.attempt) && isTimeOrNull(one.durationMs);
+}
+
+function parse<T>(value: string | null | undefined, lengthMax: number, isValid: (parsed: T) => boolean): T | null {
+  if (!value || value.length > lengthMax) return null;
   try {
-    const state = JSON.parse(value) as ScheduleState;
-    const { spec, sinceMs, nextAtMs, last, retries, retryAtMs, disputedAtMs } = state;
-    const times = [nextAtMs, retryAtMs, disputedAtMs, last ? last.durationMs : null].filter((one) => one !== null);
-    if (typeof spec !== 'string' || ![sinceMs, retries, ...times].every(isInRange)) return null;
-    if (last === null) return retryAtMs === null ? state : null;
-    const hasResult =
-      ['running', 'succeeded', 'failed'].includes(last.result) &&
-      (last.error === null || typeof last.error === 'string');
-    return hasResult && isInRange(last.scheduledAtMs) && isInRange(last.attempt) ? state : null;
+    const parsed = JSON.parse(value) as T;
+    return isValid(parsed) ? parsed : null;
   } catch {
     return null;
   }
+}
+
+/** @internal Returns null if the value is missing, or is not the state of a schedule. */
+export function parseState(value: string | null | undefined): ScheduleState | null {
+  return parse(
+    value,
+    STATE_LENGTH_MAX,
+    ({ spec, sinceMs, nextAtMs, last, retries, retryAtMs, disputedAtMs }: ScheduleState) => {
+      const hasTimes = [sinceMs, retries].every(isInRange) && [nextAtMs, retryAtMs, disputedAtMs].every(isTimeOrNull);
+      return typeof spec === 'string' && hasTimes && (last === null ? retryAtMs === null : isAttempt(last));
+    },
+  );
+}
+
+/** @internal A value that is missing or invalid means that the schedule is not paused and has no manual run. */
+export function parseControl(value: string | null | undefined): Control {
+  const isValid = ({ pausedAtMs, failingAtMs, manual }: Control): boolean =>
+    [pausedAtMs, failingAtMs].every(isTimeOrNull) &&
+    (manual === null || (isInRange(manual.requestedAtMs) && isAttempt(manual, ['requested', ...RESULTS])));
+  return parse(value, STATE_LENGTH_MAX, isValid) ?? { pausedAtMs: null, failingAtMs: null, manual: null };
+}
+
+/** @internal A value that is missing or invalid has no runs. */
+export function parseHistory(value: string | null | undefined): History {
+  const isEntry = (run: ScheduleHistoryEntry): boolean =>
+    isAttempt(run) &&
+    isTimeOrNull(run.startedAtMs) &&
+    typeof run.process === 'string' &&
+    typeof run.manual === 'boolean';
+  return parse(value, HISTORY_BYTES_MAX, ({ runs }: History) => runs.every(isEntry)) ?? { runs: [] };
 }

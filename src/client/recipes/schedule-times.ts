@@ -9,6 +9,8 @@ import { evaluateCroner } from './schedule-croner.ts';
 export interface Times {
   /** Identifies the times, and describes them in listings. */
   readonly spec: string;
+  /** Explains how other schedulers read the expression, if they read it differently. */
+  readonly warning?: string;
   /** Returns the first occurrence after `afterMs`, or Infinity if there is none. */
   next(afterMs: number): number;
 }
@@ -66,6 +68,17 @@ export function parseTimes(
     throw usage(
       `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message.replace('CronPattern: ', '')}`,
     );
+  }
+}
+
+/** @internal Returns true if the times with this stored `spec` include `timeMs`. */
+export function hasOccurrence(spec: string, timeMs: number): boolean {
+  const [, everyMs, cron = '', timeZone = ''] = /^every (\d+) ms$|^(.*) (\S+)$/.exec(spec) ?? [];
+  try {
+    const options = everyMs === undefined ? { cron, timeZone } : { everyMs: Number(everyMs) };
+    return parseTimes('', options, timeMs - 1).next(timeMs - 1) === timeMs;
+  } catch {
+    return false;
   }
 }
 

@@ -21,6 +21,9 @@ export class TestClock {
   /** The pending periodic timers, each with the owner that it has named. */
   readonly periodic: Map<SimEvent, object | undefined> = new Map();
   readonly #events: EventHeap = new EventHeap();
+  /** The timers of `Timers.ranks`, which have a clock of their own. */
+  readonly #ranks: EventHeap = new EventHeap();
+  #rankMs = 0;
   readonly #advances: Map<() => void, number> = new Map();
   /** The running callbacks that `advance` waits for before it moves the clock. */
   readonly #holds: Set<Promise<unknown>> = new Set();
@@ -42,6 +45,7 @@ export class TestClock {
       soon: (run) => void after(0, run),
       atTurnEnd: (run) => void after(0, () => after(0, run)),
       pauses: { after: (_ms, run) => after(0, run) },
+      ranks: { after: (ms, run) => this.#rank(ms, () => crash?.aborted || run()) },
       holdDuring: (work) => void this.#hold(work),
     };
   }
@@ -70,6 +74,16 @@ export class TestClock {
       },
       markWatchdog: () => void waitInRealTime(ms).then(() => this.#after(0, runEarly)),
     };
+  }
+
+  #rank(ms: number, run: () => void): TimerHandle {
+    const event = new SimEvent(this.#rankMs + ms, ++this.#lastId, null, () => {
+      this.#rankMs = event.atMs;
+      run();
+    });
+    this.#ranks.push(event);
+    this.#wake();
+    return event;
   }
 
   /** Waits for `work`, but for at most `callbackWaitMs` of real time. */
@@ -112,8 +126,9 @@ export class TestClock {
   /** Runs one event, ends one call of `advance` or jumps. Returns false if there is nothing to do. */
   #step(): boolean {
     while (this.#events.peek()?.cancelled) this.#events.pop();
+    while (this.#ranks.peek()?.cancelled) this.#ranks.pop();
     const nextMs = this.#events.peek()?.atMs ?? Number.POSITIVE_INFINITY;
-    const event = nextMs <= this.nowMs ? this.#events.pop() : this.#takePeriodic();
+    const event = nextMs <= this.nowMs ? this.#events.pop() : (this.#takePeriodic() ?? this.#ranks.pop());
     if (event !== undefined) {
       // An exception in an application's listener is reported as unhandled, and does not stop the loop.
       void (async (): Promise<void> => event.run())();

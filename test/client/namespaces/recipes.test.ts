@@ -175,7 +175,7 @@ for (const prefix of ['{shop}/', 'shop/', ''])
     ]);
     await c.sleep(2000);
     for (const key of keys) await shop.put(key, 1);
-    t.is((await keysOf(c.client.scan())).length, keys.length + 4);
+    t.is((await keysOf(c.client.scan())).length, keys.length + 5);
     for (const values of [true, false]) t.deepEqual((await keysOf(shop.scan({ values }))).sort(), keys);
     t.deepEqual(await keysOf(shop.range({ limit: 2 })), keys.slice(0, 2));
     await using mirror = await shop.mirror();

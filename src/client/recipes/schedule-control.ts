@@ -1,0 +1,120 @@
+/** Follows the control key of a schedule for one call, and ends the call's sleeps when that key changes. */
+import { onAbort } from '../../base/abort-listeners.ts';
+import { delay } from '../../waiting.ts';
+import type { Lock } from '../locks/lock.ts';
+import { type Control, type ManualRun, parseControl } from './schedule-state.ts';
+import type { StateView } from './state-view.ts';
+
+const MINUTE_MS = 60_000;
+/** A sleeping process reads the keys this often, to replace a state that is lost or whose spec was rolled back. */
+const SLEEP_MS_MAX = 5 * MINUTE_MS;
+/** If the nodes reject the watch, the process reads the key and tries again at this interval. */
+const WATCH_RETRY_MS = 30_000;
+/** The schedules of a client use at most a quarter of a connection's watches. Further ones rely on `SLEEP_MS_MAX`. */
+const WATCHES_MAX = 4000;
+
+/** The number of watches that the schedules of each client have. */
+const watchCounts: WeakMap<object, number> = new WeakMap();
+
+/** @internal */
+export class ControlReader implements Disposable {
+  /** The result of the last read. */
+  value: Control = parseControl(null);
+  revision = 0n;
+  readonly #view: StateView;
+  readonly #key: string;
+  readonly #signal: AbortSignal;
+  /** Ends the watch, or is null if there is none. */
+  #watching: AbortController | null = null;
+  /** The monotonic time from which `value` must be read again. */
+  #outdatedAtMs: number = -Infinity;
+  #hasChanged = false;
+  #wake: (() => void) | null = null;
+
+  constructor(view: StateView, key: string, signal: AbortSignal) {
+    this.#view = view;
+    this.#key = key;
+    this.#signal = signal;
+  }
+
+  /** Returns true if `value` may be outdated. Only changes after this call end the next sleep. */
+  takeChange(): boolean {
+    if (this.#hasChanged) this.#outdatedAtMs = -Infinity;
+    this.#hasChanged = false;
+    return this.#view.dispatcher.ports.clock.monotonicMs() >= this.#outdatedAtMs;
+  }
+
+  async read(): Promise<void> {
+    const { dispatcher } = this.#view;
+    const entry = await this.#view.getEntry(this.#key, { signal: this.#signal });
+    this.value = parseControl(entry?.value);
+    this.revision = entry?.revision ?? 0n;
+    this.#outdatedAtMs = dispatcher.ports.clock.monotonicMs() + SLEEP_MS_MAX - MINUTE_MS;
+  }
+
+  /** Replaces the manual run. It throws KV_CONFLICT if the key has changed since the last read. */
+  async write(manual: ManualRun, fence: Lock<unknown>): Promise<void> {
+    this.#hasChanged = true;
+    await this.#view.put(this.#key, JSON.stringify({ ...this.value, manual }), { fence, ifRevision: this.revision });
+  }
+
+  /** Returns true after `ms`, or false as soon as the key has changed or the call has ended. */
+  async sleep(ms: number): Promise<boolean> {
+    if (this.#hasChanged || this.#signal.aborted) return false;
+    if (this.#watching === null) void this.#watch();
+    const { promise, resolve } = Promise.withResolvers<boolean>();
+    const timer = this.#view.dispatcher.ports.timers.after(ms, () => resolve(true));
+    this.#wake = (): void => resolve(false);
+    const unlisten = onAbort(this.#signal, this.#wake);
+    const hasElapsed = await promise;
+    timer.cancel();
+    unlisten();
+    return hasElapsed;
+  }
+
+  /**
+   * Sleeps for a limited time, and returns true if it has reached the Unix time `dueMs`. Timers miss clock changes and
+   * suspends, so it checks more often as that time nears.
+   */
+  async sleepUntil(dueMs: number): Promise<boolean> {
+    const { clock, timers } = this.#view.dispatcher.ports;
+    // The clock of `testCluster` needs no checks.
+    if (timers.pauses !== undefined) return this.sleep(dueMs - clock.unixMs());
+    for (let budgetMs = SLEEP_MS_MAX; ; ) {
+      const leftMs = dueMs - clock.unixMs();
+      if (leftMs <= 0) return true;
+      const sleepMs = Math.ceil(Math.min(leftMs, budgetMs, Math.max(MINUTE_MS, leftMs / 4)));
+      if (sleepMs <= 0 || !(await this.sleep(sleepMs))) return false;
+      budgetMs -= sleepMs;
+    }
+  }
+
+  async #watch(): Promise<void> {
+    const { dispatcher } = this.#view;
+    const count = watchCounts.get(dispatcher) ?? 0;
+    if (count >= WATCHES_MAX) return;
+    watchCounts.set(dispatcher, count + 1);
+    this.#watching = new AbortController();
+    const { signal } = this.#watching;
+    try {
+      // A listing has no event for a key that was deleted.
+      for await (const { type } of this.#view.watch({ key: this.#key, values: false, signal }))
+        if (type === 'changes' || (type === 'synced' && this.revision !== 0n)) this.#onChange();
+    } catch {
+      // The watch only shortens sleeps, and the reads report every error that matters.
+    }
+    await delay(dispatcher.ports.timers, WATCH_RETRY_MS, signal);
+    watchCounts.set(dispatcher, (watchCounts.get(dispatcher) as number) - 1);
+    this.#watching = null;
+    this.#onChange();
+  }
+
+  #onChange(): void {
+    this.#hasChanged = true;
+    this.#wake?.();
+  }
+
+  [Symbol.dispose](): void {
+    this.#watching?.abort();
+  }
+}

@@ -1,0 +1,142 @@
+/** Changes the keys of a schedule without its lock. Each change is derived from a read, and repeated after a conflict. */
+import type { KeyvalError } from '../../errors.ts';
+import type { Entry } from '../connection/reply-decoders.ts';
+import type { RequestOptions } from '../input/request-options.ts';
+import type { Started } from './schedule-plan.ts';
+import {
+  type Control,
+  CRASHED,
+  HISTORY_BYTES_MAX,
+  HISTORY_RUNS_MAX,
+  type History,
+  isSameAttempt,
+  type ManualRun,
+  parseControl,
+  parseHistory,
+  parseState,
+  type ScheduleAttempt,
+  type ScheduleHistoryEntry,
+  type ScheduleState,
+  scheduleKeys,
+} from './schedule-state.ts';
+import type { StateView } from './state-view.ts';
+
+const CONFLICTS_MAX = 20;
+/** Errors are cut to this length if their escapes would make a history too large. */
+const SHORT_ERROR_LENGTH = 200;
+
+type View = Pick<StateView, 'getEntry' | 'put'>;
+type Reading = Promise<Entry<string> | null>;
+
+/** @internal */
+export class ScheduleRecords {
+  readonly #view: View;
+  readonly #keys: ReturnType<typeof scheduleKeys>;
+  readonly #options: RequestOptions | undefined;
+  #prefetched: Reading | undefined;
+
+  constructor(view: View, name: string, options?: RequestOptions) {
+    this.#view = view;
+    this.#keys = scheduleKeys(name);
+    this.#options = options;
+  }
+
+  #read(key: string): Reading {
+    return this.#view.getEntry(key, this.#options);
+  }
+
+  /** Stores the result of `change`, unless that is null. Returns whether it has written. */
+  async #change(
+    key: string,
+    change: (value: string | undefined) => object | null,
+    first: Reading = this.#read(key),
+  ): Promise<boolean> {
+    for (let conflicts = 0, entry = await first; ; entry = await this.#read(key)) {
+      const value = change(entry?.value);
+      if (value === null) return false;
+      try {
+        await this.#view.put(key, JSON.stringify(value), { ...this.#options, ifRevision: entry?.revision ?? 0n });
+        return true;
+      } catch (error) {
+        if ((error as KeyvalError).code !== 'KV_CONFLICT' || ++conflicts > CONFLICTS_MAX) throw error;
+      }
+    }
+  }
+
+  async readState(): Promise<ScheduleState | null> {
+    return parseState((await this.#read(this.#keys.state))?.value);
+  }
+
+  changeState(change: (state: ScheduleState | null) => ScheduleState | null): Promise<boolean> {
+    return this.#change(this.#keys.state, (value) => change(parseState(value)));
+  }
+
+  changeControl(change: (control: Control) => Control | null): Promise<boolean> {
+    return this.#change(this.#keys.control, (value) => change(parseControl(value)));
+  }
+
+  /** Returns how many attempts at an occurrence are on record, and the one that has succeeded, if any. */
+  async readAttempts(scheduledAtMs: number): Promise<{ count: number; success: ScheduleAttempt | null }> {
+    const [state, history] = await Promise.all([this.readState(), this.#read(this.#keys.history)]);
+    const all = [state?.last ?? [], parseHistory(history?.value).runs].flat();
+    const own = all.filter((run) => run.scheduledAtMs === scheduledAtMs);
+    const success = own.find(({ result }) => result === 'succeeded') ?? null;
+    return { count: own.reduce((count, { attempt }) => Math.max(count, attempt), 0), success };
+  }
+
+  /** Stores the result of an attempt, unless a later attempt has started. */
+  async endAttempt({ last, retries, retryAtMs }: Started): Promise<void> {
+    await this.changeState((state) =>
+      state && isSameAttempt(last, state.last) ? { ...state, last, retries, retryAtMs } : null,
+    );
+  }
+
+  /** Stores the result of a manual run. If it has completed the latest occurrence, that is not retried any more. */
+  async endManualRun(requested: ManualRun, ended: ScheduleAttempt, isHandedOver: boolean): Promise<void> {
+    if (ended.result === 'succeeded')
+      await this.changeState((state) =>
+        state?.last?.scheduledAtMs === ended.scheduledAtMs && state.last.result === 'failed'
+          ? { ...state, last: ended, retryAtMs: null }
+          : null,
+      );
+    const manual = isHandedOver ? requested : { ...requested, ...ended };
+    await this.changeControl((control) => (isSameAttempt(ended, control.manual) ? { ...control, manual } : null));
+  }
+
+  /** Starts the read for the next change of the history, which saves a round trip before a run. */
+  prefetchHistory(): void {
+    this.#prefetched = this.#read(this.#keys.history);
+    this.#prefetched.catch(() => undefined);
+  }
+
+  /** Adds a run, if one is given. The caller holds the lock, so all earlier runs without a result have lost it. */
+  addRun(run: ScheduleHistoryEntry | null): Promise<boolean> {
+    return this.#changeHistory((runs) =>
+      [run ?? [], runs.map((one) => (one.result === 'running' ? { ...one, ...CRASHED } : one))].flat(),
+    );
+  }
+
+  /** Stores the result of a run, also if its start could not be stored. */
+  endRun(run: ScheduleHistoryEntry): Promise<boolean> {
+    return this.#changeHistory((runs) => {
+      const index = runs.findIndex((one) => isSameAttempt(one, run) && one.startedAtMs === run.startedAtMs);
+      if (index >= 0) return runs.with(index, run);
+      const newer = runs.findLastIndex((one) => (one.startedAtMs ?? 0) > (run.startedAtMs ?? 0));
+      return runs.toSpliced(newer + 1, 0, run);
+    });
+  }
+
+  #changeHistory(change: (runs: History['runs']) => History['runs']): Promise<boolean> {
+    const first = this.#prefetched;
+    this.#prefetched = undefined;
+    return this.#change(this.#keys.history, (value) => limitHistory(change(parseHistory(value).runs)), first);
+  }
+}
+
+function limitHistory(all: History['runs']): History {
+  const runs = all.slice(0, HISTORY_RUNS_MAX);
+  if (Buffer.byteLength(JSON.stringify({ runs })) <= HISTORY_BYTES_MAX) return { runs };
+  return {
+    runs: runs.map((run) => ({ ...run, error: run.error?.slice(0, SHORT_ERROR_LENGTH).toWellFormed() ?? null })),
+  };
+}

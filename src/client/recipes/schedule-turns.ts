@@ -1,0 +1,133 @@
+/**
+ * Decides how long a process lets the others go first when a run is due (C49). The delay grows with the number of
+ * schedules that the client runs, so that schedules spread, and it is longest after a failure, so that failing work moves.
+ * The processes exchange nothing for this, and only the lock prevents overlaps.
+ */
+import { delay } from '../../waiting.ts';
+import type { Dispatcher } from '../requests/dispatcher.ts';
+import { isSameAttempt, type ScheduleAttempt } from './schedule-state.ts';
+
+/** The delay for a client's load approaches this value. It reaches half of it at `HALF_LOAD` schedules. */
+const LOAD_MS_MAX = 500;
+const HALF_LOAD = 10;
+/** A process that did not have the last run adds at least one schedule to its load, and up to this many more. */
+const STANDBY_JITTER = 4;
+/** The delay of a call that started during or after a failed attempt. That attempt may have crashed its predecessor. */
+const PROBATION_MS = 1000;
+/** The delay of a call whose own last attempt has failed. A recent failure adds up to `RECENT_FAILURE_MS`. */
+const FAILURE_MS = 1500;
+const RECENT_FAILURE_MS = 500;
+/** If a run must start within less than this time, all delays shrink in proportion. */
+const FULL_WINDOW_MS = 3000;
+/** This limits how often the waiting calls of a client compare their delay with its growing load. */
+const RECHECK_MS_MIN = 5;
+
+/** The calls of `schedule` on one client. */
+interface Calls {
+  readonly signalsByName: Map<string, Set<AbortSignal>>;
+  /** The calls that had their schedule's last run, have failed in it, or have a turn. The last one is the first to move. */
+  readonly load: Turns[];
+}
+
+const callsByClient: WeakMap<Dispatcher, Calls> = new WeakMap();
+
+/** @internal The turns of one call of `schedule`. */
+export class Turns implements Disposable {
+  /** True if the client already had a live call with this name. */
+  readonly isDuplicate: boolean;
+  /** True from the end of `wait` until the call has made an attempt or has found that it need not. */
+  hasTurn = false;
+  readonly #ports: Dispatcher['ports'];
+  readonly #calls: Calls;
+  readonly #name: string;
+  readonly #signal: AbortSignal;
+  #role: 'new' | 'standby' | 'probation' | 'runner' | 'failed' = 'new';
+  /** The first and the latest attempt that the call has seen in the state, and its own latest attempt. */
+  #first: ScheduleAttempt | null | undefined;
+  #seen: ScheduleAttempt | null = null;
+  #own: ScheduleAttempt | null = null;
+  #attemptsSinceOwn = 0;
+  #isCounted = false;
+
+  constructor(dispatcher: Dispatcher, name: string, signal: AbortSignal) {
+    this.#ports = dispatcher.ports;
+    this.#name = name;
+    this.#signal = signal;
+    this.#calls = callsByClient.get(dispatcher) ?? { signalsByName: new Map(), load: [] };
+    callsByClient.set(dispatcher, this.#calls);
+    const signals = this.#calls.signalsByName.get(name) ?? new Set();
+    this.isDuplicate = signals.values().some(({ aborted }) => !aborted);
+    this.#calls.signalsByName.set(name, signals.add(signal));
+  }
+
+  /** Takes note of the last attempt in the schedule's state. */
+  observe(last: ScheduleAttempt | null): void {
+    if (this.#first === undefined) this.#first = last;
+    if (last === null || last.attempt === 0) return;
+    if (!isSameAttempt(last, this.#seen) && !isSameAttempt(last, this.#own)) {
+      this.#attemptsSinceOwn += 1;
+      if (this.#role === 'new' || this.#role === 'runner') this.#role = 'standby';
+      this.end();
+    }
+    this.#seen = last;
+    if (this.#role === 'standby' && last.result === 'failed' && isSameAttempt(last, this.#first))
+      this.#role = 'probation';
+  }
+
+  onAttemptEnded(attempt: ScheduleAttempt): void {
+    this.#own = attempt;
+    this.#attemptsSinceOwn = 0;
+    this.#role = attempt.result === 'failed' ? 'failed' : 'runner';
+    this.end();
+  }
+
+  /**
+   * Waits for the call's turn at a run that became due `lateMs` ago, and must start within `leftMs`.
+   * @returns False if it did not have to wait.
+   */
+  async wait(lateMs: number, leftMs: number): Promise<boolean> {
+    const { timers, random } = this.#ports;
+    const scale = Math.min(1, Math.max(0, leftMs) / FULL_WINDOW_MS);
+    const extraLoad = this.#role === 'new' ? 0 : 1 + (STANDBY_JITTER * random.u32()) / 2 ** 32;
+    // After a slow failure, the others learn only now that the next run can start.
+    const creditMs = this.#role === 'failed' || this.#role === 'probation' ? 0 : lateMs;
+    let waitedMs = 0;
+    while (!this.#signal.aborted) {
+      const missingMs = Math.floor(scale * this.#delayMs(extraLoad) - creditMs - waitedMs);
+      if (missingMs <= 0) break;
+      const ms = waitedMs === 0 ? missingMs : Math.max(missingMs, RECHECK_MS_MIN);
+      await delay(timers.pauses === undefined ? timers : (timers.ranks ?? timers), ms, this.#signal);
+      waitedMs += ms;
+    }
+    this.hasTurn = true;
+    this.#setCounted(true);
+    return waitedMs > 0;
+  }
+
+  #delayMs(extraLoad: number): number {
+    if (this.#role === 'failed') return FAILURE_MS + RECENT_FAILURE_MS / (1 + this.#attemptsSinceOwn);
+    const { load } = this.#calls;
+    const rank = this.#role === 'runner' ? load.indexOf(this) : load.length + extraLoad;
+    return (this.#role === 'probation' ? PROBATION_MS : 0) + (LOAD_MS_MAX * rank) / (rank + HALF_LOAD);
+  }
+
+  /** Ends the call's turn, if it has one. A failed schedule remains a load, or a broken process would attract all others. */
+  end(): void {
+    this.hasTurn = false;
+    this.#setCounted(this.#role === 'runner' || this.#role === 'failed');
+  }
+
+  #setCounted(isCounted: boolean): void {
+    const { load } = this.#calls;
+    if (isCounted && !this.#isCounted) load.push(this);
+    if (!isCounted && this.#isCounted) load.splice(load.lastIndexOf(this), 1);
+    this.#isCounted = isCounted;
+  }
+
+  [Symbol.dispose](): void {
+    this.#setCounted(false);
+    const { signalsByName } = this.#calls;
+    signalsByName.get(this.#name)?.delete(this.#signal);
+    if (signalsByName.get(this.#name)?.size === 0) signalsByName.delete(this.#name);
+  }
+}
