@@ -1,0 +1,193 @@
+/** C50: pauses, manual runs and the history of a schedule. */
+import { once } from 'node:events';
+import test, { type ExecutionContext } from 'ava';
+import type { ClusterAdmin } from '../../../src/client/admin/cluster-admin.ts';
+import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
+import { type TestCluster, testCluster } from '../../../src/testing/index.ts';
+import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
+import { Recorder } from '../recipes/support/schedules.ts';
+
+const MINUTE = 60_000;
+const HOUR = 60 * MINUTE;
+const START = Date.UTC(2026);
+const HOURLY = { cron: '0 * * * *' };
+const NAME = '{app}/job';
+const fail = () => Promise.reject(new Error('broken'));
+const infoOf = async (admin: ClusterAdmin) => (await admin.schedules()).schedules[0];
+
+type Body = (t: ExecutionContext, c: TestCluster, job: Recorder, admin: ClusterAdmin) => Promise<void>;
+
+/** The clock starts one minute before the first occurrence. */
+function timed(title: string, body: Body): void {
+  test.serial(title, async (t) => {
+    await using cluster = await testCluster({ now: START - MINUTE, callbackWaitMs: 0 });
+    await body(t, cluster, new Recorder(), (await cluster.client()).admin());
+  });
+}
+
+timed('a pause outlasts a deployment, and a resume runs the latest missed occurrence', async (t, c, job, admin) => {
+  const first = await c.client();
+  void job.start(first, HOURLY, fail);
+  await c.advance(MINUTE);
+  await admin.pauseSchedule(NAME);
+  await c.advance(1.5 * HOUR);
+  await first.close();
+  void job.start(await c.client(), HOURLY);
+  await c.advance(HOUR);
+  t.like(await infoOf(admin), { pausedAtMs: START, overdue: false });
+  await admin.resumeSchedule(NAME);
+  await c.advance(0);
+  t.deepEqual(job.times, [START, START + 2 * HOUR]);
+});
+
+timed(
+  'a process that is about to store the start of a run does not start it after a pause',
+  async (t, c, job, admin) => {
+    const kv = await c.client();
+    const put = kv.text.put.bind(kv.text);
+    kv.text.put = async (key, value, options) => {
+      if (value.includes('"running"')) await admin.pauseSchedule(NAME);
+      return put(key, value, options);
+    };
+    void job.start(kv, HOURLY);
+    await c.advance(5 * MINUTE);
+    t.like(await infoOf(admin), { pausedAtMs: START, last: null });
+  },
+);
+
+timed('an operator repeats a failed occurrence once, which ends its alarm', async (t, c, job, admin) => {
+  const kv = await c.client({ name: 'web-1' });
+  void job.start(kv, HOURLY, (fence) => (fence.attempt < 4 ? fail() : kv.namespace('{app}/').put('a', '', { fence })));
+  await c.advance(MINUTE);
+  t.false((await infoOf(admin))?.failed);
+  await c.advance(5 * MINUTE);
+  t.true((await infoOf(admin))?.failed);
+  await admin.runSchedule(NAME, { scheduledAtMs: START });
+  await c.advance(0);
+  t.like(await infoOf(admin), { failed: false, manual: { result: 'succeeded' }, nextAtMs: START + HOUR });
+  t.like(await admin.scheduleHistory(NAME), [
+    { scheduledAtMs: START, attempt: 4, result: 'succeeded', manual: true, process: 'web-1', durationMs: 0 },
+    { attempt: 3, error: 'Error: broken', manual: false, startedAtMs: START + 70_000 },
+  ]);
+  await t.throwsAsync(admin.runSchedule(NAME, { scheduledAtMs: START }), { message: /already succeeded/ });
+});
+
+timed('a schedule counts as failed until a later occurrence has succeeded', async (t, c, job, admin) => {
+  void job.start(await c.client(), HOURLY, () => job.runs.length < 5 && fail());
+  await c.advance(HOUR + MINUTE);
+  t.like(await infoOf(admin), { failed: true, last: { attempt: 1 } });
+  await c.advance(MINUTE);
+  t.false((await infoOf(admin))?.failed);
+});
+
+timed(
+  'a manual run waits for the current run, and neither overlaps nor replaces the next',
+  async (t, c, job, admin) => {
+    const ends: (() => void)[] = [];
+    for (const kv of [await c.client(), await c.client()])
+      void job.start(kv, HOURLY, () => new Promise<void>((end) => ends.push(end)));
+    await c.advance(HOUR + 2 * MINUTE);
+    const { scheduledAtMs } = await admin.runSchedule(NAME);
+    await t.throwsAsync(admin.runSchedule(NAME), { code: 'KV_CONFLICT' });
+    for (const count of [1, 2, 3]) {
+      await c.advance(5 * MINUTE);
+      t.is(job.runs.length, count);
+      ends.at(-1)?.();
+    }
+    t.deepEqual([job.times, job.warnings], [[START, scheduledAtMs, START + HOUR], []]);
+  },
+);
+
+timed('a requested repeat is dropped if a retry succeeds first', async (t, c, job, admin) => {
+  const slow = Promise.withResolvers<void>();
+  void job.start(await c.client(), HOURLY, ({ attempt }) => (attempt === 1 ? fail() : slow.promise));
+  await c.advance(2 * MINUTE);
+  await admin.runSchedule(NAME, { scheduledAtMs: START });
+  slow.resolve();
+  await c.advance(MINUTE);
+  t.like([job.runs.length, await infoOf(admin)], [2, { manual: { result: 'succeeded' } }]);
+});
+
+timed('a shutdown hands a manual run over, and a crash fails it', async (t, c, job, admin) => {
+  const [first, second] = [await c.client({ name: 'first' }), await c.client({ name: 'second' })];
+  void job.start(first, HOURLY, ({ signal }) => once(signal, 'abort'));
+  await c.advance(0);
+  await admin.pauseSchedule(NAME);
+  await admin.runSchedule(NAME);
+  await c.advance(0);
+  void job.start(second, HOURLY, ({ signal }) => once(signal, 'abort'));
+  await first.close();
+  await c.advance(1000);
+  await c.crash(second);
+  await c.advance(MINUTE);
+  t.like(await admin.scheduleHistory(NAME), [{ process: 'second', result: 'failed' }, { process: 'first' }]);
+  void job.start(await c.client(), HOURLY);
+  await c.advance(MINUTE);
+  t.regex(job.warnings.join(), /attempt 2 .* crashed/);
+  t.is(job.runs.length, 2);
+});
+
+timed('a request without a process becomes overdue, and a pause cancels it', async (t, c, job, admin) => {
+  const kv = await c.client();
+  void job.start(kv, HOURLY);
+  await c.advance(2 * MINUTE);
+  await kv.close();
+  await admin.runSchedule(NAME);
+  await c.advance(2 * MINUTE);
+  t.true((await infoOf(admin))?.overdue);
+  await admin.pauseSchedule(NAME);
+  t.like(await infoOf(admin), { overdue: false, manual: null });
+  await c.advance(HOUR);
+  await t.throwsAsync(admin.runSchedule(NAME, { scheduledAtMs: START + HOUR }), { message: /may still run it/ });
+  for (const scheduledAtMs of [START / 1000, c.now + 1, Number.NaN])
+    await t.throwsAsync(admin.runSchedule(NAME, { scheduledAtMs }), { code: 'KV_USAGE' });
+  t.true(await admin.removeSchedule(NAME));
+  for (const call of ['pauseSchedule', 'resumeSchedule', 'runSchedule', 'scheduleHistory'] as const)
+    await t.throwsAsync(admin[call](NAME), { code: 'KV_NOT_FOUND' });
+  t.deepEqual(await Array.fromAsync((await c.client()).scan()), []);
+});
+
+timed(
+  'the history has the last 20 runs, replaces a damaged value, and is hidden in namespaces',
+  async (t, c, job, admin) => {
+    const [kv, { history, control }] = [await c.client({ name: 'x'.repeat(200) }), scheduleKeys(NAME)];
+    for (const key of [history, control]) await kv.put(key, '{"runs":[null],"manual":5}');
+    void job.start(kv, { ...HOURLY, attempts: 25 }, () => Promise.reject('\0'.repeat(9000)));
+    await c.advance(HOUR);
+    t.deepEqual(
+      (await admin.scheduleHistory(NAME)).map(({ attempt }) => attempt),
+      Array.from({ length: 20 }, (_, index) => 25 - index),
+    );
+    t.deepEqual(await Array.fromAsync(kv.namespace('{app}/', { codec: 'json' }).scan()), []);
+  },
+);
+
+const network = {
+  quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
+  roomBytes: 2 ** 20,
+  giveUpMs: 2000,
+};
+
+scenario(
+  'a pause and the history survive a failover and a restart from the store',
+  { store: LOCAL_THROUGH, network, witness: 2, replicas: 2 },
+  async (t, c) => {
+    const job = new Recorder();
+    for (const _ of [1, 2]) void job.start(c.sim.addClient().client, { everyMs: 5000 });
+    await c.until(() => job.runs.length === 1);
+    await c.client.admin().pauseSchedule(NAME);
+    for (const seats of [[c.primary], c.seats]) {
+      await c.sleep(500);
+      c.kill(seats);
+      await c.sleep(20_000);
+      await c.start();
+      const { scheduledAtMs } = await c.client.admin().runSchedule(NAME);
+      await c.sleep(25_000);
+      t.is(job.times.at(-1), scheduledAtMs);
+    }
+    t.deepEqual(
+      (await c.client.admin().scheduleHistory(NAME)).map(({ manual }) => manual),
+      [true, true, false],
+    );
+  },
+);
