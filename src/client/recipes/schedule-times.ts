@@ -3,7 +3,8 @@ import { describeValue } from '../../base/option-table.ts';
 import { usage } from '../../errors.ts';
 import { instantAt } from '../../waiting.ts';
 import { DURATION_MS_MAX, requireInteger } from './names.ts';
-import { evaluateCroner } from './schedule-croner.ts';
+import { parseCron } from './schedule-cron.ts';
+import { TimeZone } from './schedule-zone.ts';
 
 /** @internal */
 export interface Times {
@@ -21,7 +22,7 @@ const ABBREVIATION = /^(?!UTC|UCT|GMT|[CEMW]ET|[EHM]ST|PRC|RO[CK])[a-z]{3}$/i;
 const CACHED_MAX = 64;
 /** Parsed expressions are large, so schedules with the same spec share one. */
 const cache: Map<string, Times> = new Map();
-let croner: ReturnType<typeof evaluateCroner> | undefined;
+const zones: Map<string, TimeZone> = new Map();
 
 /** @internal Throws KV_USAGE unless the options describe at least one occurrence after `nowMs`. */
 export function parseTimes(
@@ -40,16 +41,9 @@ export function parseTimes(
   const id = `${fields}\n${timeZone}`;
   const cached = cache.get(id);
   if (cached !== undefined && cached.next(nowMs) < Infinity) return cached;
-  try {
-    if (ABBREVIATION.test(timeZone)) throw new RangeError('it is an abbreviation');
-    if (timeZone !== 'UTC') instantAt(0).toLocaleString('en', { timeZone });
-  } catch {
-    throw usage(`${call}: timeZone must be an IANA name such as 'Europe/Berlin', got ${describeValue(timeZone)}`);
-  }
-  croner ??= evaluateCroner();
+  const zone = timeZone === 'UTC' ? null : requireZone(call, timeZone);
   try {
     if (cron.length > CRON_LENGTH_MAX) throw new Error(`it has more than ${CRON_LENGTH_MAX} characters`);
-    // croner would take this for the date of a single run.
     if (cron.includes(':')) throw new Error('it is a date or a time');
     const parts = fields.split(' ');
     const dayFields = parts.length === 5 ? [2, 4] : [3, 5];
@@ -57,10 +51,13 @@ export function parseTimes(
       throw new Error(
         "'?' is valid only for a day; six fields start with seconds and do not end with a year as in AWS",
       );
-    const pattern = new croner.Cron(fields, timeZone === 'UTC' ? { utcOffset: 0 } : { timezone: timeZone });
-    const next = (afterMs: number): number => pattern.nextRun(instantAt(afterMs))?.getTime() ?? Infinity;
+    const { nextLocal, isInterval, warning } = parseCron(fields);
+    const next = (afterMs: number): number => {
+      if (zone === null) return nextLocal(afterMs);
+      return isInterval ? zone.nextMatch(nextLocal, afterMs) : zone.nextFixedTime(nextLocal, afterMs);
+    };
     if (next(nowMs) === Infinity) throw new Error('it matches no future date');
-    const times = { spec: `${fields} ${timeZone}`, next };
+    const times = { spec: `${fields} ${timeZone}`, next, ...(warning !== null && { warning }) };
     if (cache.size === CACHED_MAX) cache.clear();
     cache.set(id, times);
     return times;
@@ -69,6 +66,21 @@ export function parseTimes(
       `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message.replace('CronPattern: ', '')}`,
     );
   }
+}
+
+function requireZone(call: string, name: string): TimeZone {
+  const cached = zones.get(name);
+  if (cached !== undefined) return cached;
+  try {
+    if (ABBREVIATION.test(name)) throw new RangeError('it is an abbreviation');
+    instantAt(0).toLocaleString('en', { timeZone: name });
+  } catch {
+    throw usage(`${call}: timeZone must be an IANA name such as 'Europe/Berlin', got ${describeValue(name)}`);
+  }
+  const zone = new TimeZone(name);
+  if (zones.size === CACHED_MAX) zones.clear();
+  zones.set(name, zone);
+  return zone;
 }
 
 /** @internal Returns true if the times with this stored `spec` include `timeMs`. */
