@@ -4,6 +4,7 @@
  */
 import { instantAt } from '../../waiting.ts';
 import { evaluateCroner } from './schedule-croner.ts';
+import { memoize } from './schedule-memo.ts';
 
 type Croner = ReturnType<typeof evaluateCroner>;
 type Pattern = InstanceType<Croner['CronPattern']>;
@@ -13,6 +14,8 @@ export type NextLocal = (localMs: number) => number;
 
 /** The values of the day field that select the first to fourth weekday of a month in node-cron and Spring. */
 const WEEKS: readonly string[] = ['1-7', '8-14', '15-21', '22-28'];
+/** A scheduler repeats its queries, and schedules in different zones query the same local times. */
+const CACHED_TIMES_MAX = 1024;
 let croner: Croner | undefined;
 
 /** @internal Parses fields that are separated by single spaces. Throws croner's error if they are invalid. */
@@ -24,11 +27,14 @@ export function parseCron(text: string): { nextLocal: NextLocal; isInterval: boo
   const fields = pattern.pattern.split(' ');
   const [second = '', minute = '', hour = '', day = '', , weekday = ''] =
     fields.length === 5 ? ['0', ...fields] : fields;
+  // A step over a range of hours, such as 2-14/12, names times of day, as it does in crontab.
   const hasStep = /[*/]/.test(second + minute) || /(^|,)[*\d]*\//.test(hour);
   const isQuartz = fields.length === 7 || (fields.length === 6 && day === '?');
   const difference = explainDayFields(pattern, day, weekday) ?? (isQuartz ? explainNumbers(pattern, weekday) : null);
+  const nextLocal: NextLocal = (localMs) =>
+    new CronDate(instantAt(localMs), 0).increment(pattern, {}, false)?.getTime() ?? Infinity;
   return {
-    nextLocal: (localMs) => new CronDate(instantAt(localMs), 0).increment(pattern, {}, false)?.getTime() ?? Infinity,
+    nextLocal: memoize(CACHED_TIMES_MAX, nextLocal),
     isInterval: hasStep || [pattern.second, pattern.minute, pattern.hour].some((values) => values.every(Boolean)),
     warning: difference === null ? null : `cron '${text}' ${difference}`,
   };

@@ -4,6 +4,7 @@ import { usage } from '../../errors.ts';
 import { instantAt } from '../../waiting.ts';
 import { DURATION_MS_MAX, requireInteger } from './names.ts';
 import { parseCron } from './schedule-cron.ts';
+import { memoize } from './schedule-memo.ts';
 import { TimeZone } from './schedule-zone.ts';
 
 /** @internal */
@@ -20,9 +21,13 @@ const CRON_LENGTH_MAX = 512;
 /** ICU accepts abbreviations that are not IANA names, and takes BST for Bangladesh. */
 const ABBREVIATION = /^(?!UTC|UCT|GMT|[CEMW]ET|[EHM]ST|PRC|RO[CK])[a-z]{3}$/i;
 const CACHED_MAX = 64;
-/** Parsed expressions are large, so schedules with the same spec share one. */
-const cache: Map<string, Times> = new Map();
-const zones: Map<string, TimeZone> = new Map();
+/** Parsed expressions and time zones are large, so schedules share them. */
+const loadCron = memoize(CACHED_MAX, parseCron);
+const loadZone = memoize(CACHED_MAX, (timeZone: string) => {
+  if (ABBREVIATION.test(timeZone)) throw new RangeError('it is an abbreviation');
+  instantAt(0).toLocaleString('en', { timeZone });
+  return new TimeZone(timeZone);
+});
 
 /** @internal Throws KV_USAGE unless the options describe at least one occurrence after `nowMs`. */
 export function parseTimes(
@@ -38,9 +43,6 @@ export function parseTimes(
   if (cron === undefined || everyMs !== undefined)
     throw usage(`${call} requires either cron, with an optional timeZone, or everyMs`);
   const fields = cron.trim().replace(/\s+/g, ' ');
-  const id = `${fields}\n${timeZone}`;
-  const cached = cache.get(id);
-  if (cached !== undefined && cached.next(nowMs) < Infinity) return cached;
   const zone = timeZone === 'UTC' ? null : requireZone(call, timeZone);
   try {
     if (cron.length > CRON_LENGTH_MAX) throw new Error(`it has more than ${CRON_LENGTH_MAX} characters`);
@@ -51,16 +53,13 @@ export function parseTimes(
       throw new Error(
         "'?' is valid only for a day; six fields start with seconds and do not end with a year as in AWS",
       );
-    const { nextLocal, isInterval, warning } = parseCron(fields);
+    const { nextLocal, isInterval, warning } = loadCron(fields);
     const next = (afterMs: number): number => {
       if (zone === null) return nextLocal(afterMs);
       return isInterval ? zone.nextMatch(nextLocal, afterMs) : zone.nextFixedTime(nextLocal, afterMs);
     };
     if (next(nowMs) === Infinity) throw new Error('it matches no future date');
-    const times = { spec: `${fields} ${timeZone}`, next, ...(warning !== null && { warning }) };
-    if (cache.size === CACHED_MAX) cache.clear();
-    cache.set(id, times);
-    return times;
+    return { spec: `${fields} ${timeZone}`, next, ...(warning !== null && { warning }) };
   } catch (error) {
     throw usage(
       `${call}: cron must be an expression such as '30 2 * * *', got ${describeValue(cron)}: ${(error as Error).message.replace('CronPattern: ', '')}`,
@@ -69,18 +68,11 @@ export function parseTimes(
 }
 
 function requireZone(call: string, name: string): TimeZone {
-  const cached = zones.get(name);
-  if (cached !== undefined) return cached;
   try {
-    if (ABBREVIATION.test(name)) throw new RangeError('it is an abbreviation');
-    instantAt(0).toLocaleString('en', { timeZone: name });
+    return loadZone(name);
   } catch {
     throw usage(`${call}: timeZone must be an IANA name such as 'Europe/Berlin', got ${describeValue(name)}`);
   }
-  const zone = new TimeZone(name);
-  if (zones.size === CACHED_MAX) zones.clear();
-  zones.set(name, zone);
-  return zone;
 }
 
 /** @internal Returns true if the times with this stored `spec` include `timeMs`. */

@@ -1,5 +1,6 @@
 /** Converts the local times of a cron expression to Unix times, across changes of daylight saving time. */
 import { type NextLocal, readOffsetMs } from './schedule-cron.ts';
+import { memoize } from './schedule-memo.ts';
 
 /** A change of a zone's offset from UTC. For a constant offset, `atMs` is -Infinity. */
 interface Transition {
@@ -15,12 +16,11 @@ const GAPS_MAX = 40;
 
 /** @internal */
 export class TimeZone {
-  readonly #name: string;
   /** Reading an offset costs more than evaluating an expression, so the results are cached by day. */
-  readonly #transitions: Map<number, Transition> = new Map();
+  readonly #transitionOfDay: (day: number) => Transition;
 
   constructor(name: string) {
-    this.#name = name;
+    this.#transitionOfDay = memoize(CACHED_DAYS_MAX, (day: number) => readTransition(name, day));
   }
 
   /**
@@ -58,22 +58,21 @@ export class TimeZone {
     return Infinity;
   }
 
-  /** Returns the offsets within a day of a Unix or local time. No zone changes its offset twice in three days. */
+  /** Returns the offsets within a day of a Unix or local time. */
   #findTransition(timeMs: number): Transition {
-    const day = Math.floor(timeMs / DAY_MS);
-    const cached = this.#transitions.get(day);
-    if (cached !== undefined) return cached;
-    let [lowMs, atMs] = [(day - 1) * DAY_MS, (day + 2) * DAY_MS];
-    const [oldOffsetMs, newOffsetMs] = [readOffsetMs(this.#name, lowMs), readOffsetMs(this.#name, atMs)];
-    if (oldOffsetMs === newOffsetMs) atMs = -Infinity;
-    while (atMs - lowMs > 1) {
-      const middleMs = Math.floor((lowMs + atMs) / 2);
-      if (readOffsetMs(this.#name, middleMs) === oldOffsetMs) lowMs = middleMs;
-      else atMs = middleMs;
-    }
-    const transition = { atMs, oldOffsetMs, newOffsetMs };
-    if (this.#transitions.size === CACHED_DAYS_MAX) this.#transitions.clear();
-    this.#transitions.set(day, transition);
-    return transition;
+    return this.#transitionOfDay(Math.floor(timeMs / DAY_MS));
   }
+}
+
+/** Searches a day and its two neighbours by bisection. No zone changes its offset twice in three days. */
+function readTransition(name: string, day: number): Transition {
+  let [lowMs, atMs] = [(day - 1) * DAY_MS, (day + 2) * DAY_MS];
+  const [oldOffsetMs, newOffsetMs] = [readOffsetMs(name, lowMs), readOffsetMs(name, atMs)];
+  if (oldOffsetMs === newOffsetMs) atMs = -Infinity;
+  while (atMs - lowMs > 1) {
+    const middleMs = Math.floor((lowMs + atMs) / 2);
+    if (readOffsetMs(name, middleMs) === oldOffsetMs) lowMs = middleMs;
+    else atMs = middleMs;
+  }
+  return { atMs, oldOffsetMs, newOffsetMs };
 }

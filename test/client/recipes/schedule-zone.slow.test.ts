@@ -78,10 +78,10 @@ test('a year of 1,000 expressions with fixed times of day equals a model of the 
   }
   const wrong: string[] = [];
   let count = 0;
-  for (const timeZone of ZONES) {
-    const reachedAt = watchClock(timeZone);
-    const toUnixMs = (minute: number): number => START_MS + (reachedAt.at(minute) as number) * MINUTE_MS;
-    for (const [cron, named] of expressions) {
+  const clocks = new Map(ZONES.map((timeZone) => [timeZone, watchClock(timeZone)]));
+  for (const [cron, named] of expressions) {
+    for (const [timeZone, reachedAt] of clocks) {
+      const toUnixMs = (minute: number): number => START_MS + (reachedAt.at(minute) as number) * MINUTE_MS;
       const expected = named.map(toUnixMs).filter((ms, index, all) => ms !== all[index - 1]);
       const { next } = parseTimes('test', { cron, timeZone }, START_MS);
       const isEqual = expected.every((ms, index) => next(expected[index - 1] ?? toUnixMs(0) - 1) === ms);
