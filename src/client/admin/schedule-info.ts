@@ -63,10 +63,18 @@ export function describeSchedule(
     last: last && copyAttempt(last),
     nextAtMs: nextMs === Infinity ? null : nextMs,
     overdue: dueMs + OVERDUE_MS < nowMs,
-    failed: isFinalFailure(state) || (last?.scheduledAtMs === failingAtMs && last.result !== 'succeeded'),
+    failed: hasFailed(state, nowMs) || (last?.scheduledAtMs === failingAtMs && last.result !== 'succeeded'),
     pausedAtMs,
     manual: manual && { requestedAtMs: manual.requestedAtMs, ...copyAttempt(manual) },
   };
+}
+
+/** Returns true if the last attempt has failed, and its retry is not planned, was overtaken or has no process to plan it. */
+function hasFailed(state: ScheduleState, nowMs: number): boolean {
+  const { last, nextAtMs, retryAtMs } = state;
+  if (last?.result !== 'failed') return false;
+  const isAbandoned = retryAtMs === null && last.scheduledAtMs + OVERDUE_MS < nowMs;
+  return isFinalFailure(state) || (nextAtMs ?? Infinity) <= nowMs || isAbandoned;
 }
 
 type Attempt<Result> = Omit<ScheduleAttempt, 'result'> & { readonly result: Result };

@@ -7,6 +7,7 @@ import { type RequestOptions, validateOptions } from '../input/request-options.t
 import { requireName } from '../recipes/names.ts';
 import { ScheduleRecords } from '../recipes/schedule-records.ts';
 import { type ManualRun, type ScheduleState, scheduleKeys } from '../recipes/schedule-state.ts';
+import { hasOccurrence } from '../recipes/schedule-times.ts';
 import { type AdminView, missingScheduleError } from './schedules.ts';
 
 /** The options of `ClusterAdmin.runSchedule`. */
@@ -93,7 +94,7 @@ export class ScheduleOperations {
     for (let timeMs = nowMs; ; timeMs += 1) if ((await this.#records.readAttempts(timeMs)).count === 0) return timeMs;
   }
 
-  async #checkOccurrence(timeMs: number, { last, nextAtMs }: ScheduleState): Promise<void> {
+  async #checkOccurrence(timeMs: number, { spec, last, nextAtMs }: ScheduleState): Promise<void> {
     const { count, success } = await this.#records.readAttempts(timeMs);
     const isKnown = count > 0 || timeMs === last?.scheduledAtMs;
     if (!isKnown && !(Number.isInteger(timeMs) && timeMs >= TIME_MS_MIN && timeMs <= this.#nowMs))
@@ -102,6 +103,10 @@ export class ScheduleOperations {
     if (success !== null)
       throw this.#conflictError(
         `has already succeeded for ${time}; omit the occurrence to run it for the current time`,
+      );
+    if (!isKnown && !hasOccurrence(spec, timeMs))
+      throw usage(
+        `the schedule ${formatKey(this.#name)} has no occurrence at ${time}; take the time from its history, which is in UTC`,
       );
     if (!isKnown && timeMs >= (nextAtMs ?? Infinity))
       throw this.#conflictError(

@@ -74,7 +74,9 @@ export function decide(caller: Caller, state: ScheduleState | null, control: Con
       : { kind: 'write', state: next };
   const { manual, pausedAtMs } = control;
   if (manual?.result === 'running') return { kind: 'manual-crash', manual };
-  if (manual?.result === 'requested' && state?.last?.result !== 'running') return { kind: 'manual', manual };
+  const dueSinceMs = typeof next === 'number' || pausedAtMs !== null ? Infinity : (next as Started).last.scheduledAtMs;
+  if (manual?.result === 'requested' && manual.requestedAtMs < dueSinceMs && state?.last?.result !== 'running')
+    return { kind: 'manual', manual };
   if (typeof next === 'number') return { kind: 'sleep', untilMs: next };
   if (pausedAtMs !== null) return { kind: 'sleep', untilMs: caller.times.next(nowMs) };
   const started = next as Started;
@@ -106,14 +108,12 @@ export function plan(caller: Caller, state: ScheduleState | null, nowMs: number)
   const isOwnSpec = state.spec === times.spec;
   const own = specSince(caller, isOwnSpec ? Math.min(startMs, state.sinceMs) : startMs);
   if (own.nextAtMs <= nowMs) return start(caller, latestOccurrence(times, own.nextAtMs, nowMs));
-  // The processes with the stored spec have gone, so listings must not report it as overdue.
-  if (!isOwnSpec && lateMs > OVERDUE_MS) return { ...state, ...own };
+  // The processes that expected the stored occurrence have gone, so listings must not report it as overdue.
+  if (lateMs > OVERDUE_MS) return { ...state, ...own };
 
   const mayRetry = last?.scheduledAtMs === seenMs && state.retries > 0 && (state.atMostOnce || !caller.atMostOnce);
   if (!mayRetry || last.result !== 'failed') return own.nextAtMs;
-  // The clock of the failed process may be ahead, and version 0.3.0 stores no time if more than two retries remain.
-  const ownRetryAtMs = (caller.failure?.seenAtMs ?? nowMs) + retryDelayMs(policy, state.retries);
-  const retryAtMs = Math.min(state.retryAtMs ?? Infinity, ownRetryAtMs);
+  const retryAtMs = findRetryTime({ ...state, last }, caller.failure?.seenAtMs ?? nowMs, policy);
   if (retryAtMs > nowMs) return Math.min(own.nextAtMs, retryAtMs);
   return { ...state, retries: state.retries - 1, retryAtMs: null, last: running(seenMs, last.attempt + 1) };
 }
@@ -130,6 +130,15 @@ export function failed(
   const hasRetry = state.retries > 0 && retryAtMs - state.last.scheduledAtMs < policy.maxLateMs;
   const retry = hasRetry ? { retryAtMs } : { retries: 0, retryAtMs: null };
   return { ...state, ...retry, last: { ...state.last, result: 'failed', durationMs, error } };
+}
+
+/** Returns when to retry a failure that the caller saw at `seenAtMs`, on the caller's clock. */
+function findRetryTime({ last, retries, retryAtMs }: Started, seenAtMs: number, policy: Policy): number {
+  const ownMs = seenAtMs + retryDelayMs(policy, retries);
+  // Version 0.3.0 stores no time if more than two retries remain.
+  if (retryAtMs === null) return ownMs;
+  const isOtherClockAhead = seenAtMs + 1 < last.scheduledAtMs + (last.durationMs ?? 0);
+  return isOtherClockAhead ? Math.min(retryAtMs, ownMs) : retryAtMs;
 }
 
 /** Returns the delay before the first of the remaining `retries`. */

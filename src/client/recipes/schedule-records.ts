@@ -9,6 +9,7 @@ import {
   HISTORY_BYTES_MAX,
   HISTORY_RUNS_MAX,
   type History,
+  isFinalFailure,
   isSameAttempt,
   type ManualRun,
   parseControl,
@@ -26,14 +27,15 @@ const CONFLICTS_MAX = 20;
 const SHORT_ERROR_LENGTH = 200;
 
 type View = Pick<StateView, 'getEntry' | 'put'>;
-type Reading = Promise<Entry<string> | null>;
+type Reading = Promise<Pick<Entry<string>, 'value' | 'revision'> | null>;
 
 /** @internal */
 export class ScheduleRecords {
   readonly #view: View;
   readonly #keys: ReturnType<typeof scheduleKeys>;
   readonly #options: RequestOptions | undefined;
-  #prefetched: Reading | undefined;
+  /** The history as the current run has read or written it. */
+  #history: Reading | undefined;
 
   constructor(view: View, name: string, options?: RequestOptions) {
     this.#view = view;
@@ -45,18 +47,19 @@ export class ScheduleRecords {
     return this.#view.getEntry(key, this.#options);
   }
 
-  /** Stores the result of `change`, unless that is null. Returns whether it has written. */
+  /** Stores the result of `change`, unless that is null. Returns the resulting entry. */
   async #change(
     key: string,
     change: (value: string | undefined) => object | null,
     first: Reading = this.#read(key),
-  ): Promise<boolean> {
+  ): Reading {
     for (let conflicts = 0, entry = await first; ; entry = await this.#read(key)) {
       const value = change(entry?.value);
-      if (value === null) return false;
+      if (value === null) return entry;
+      const text = JSON.stringify(value);
       try {
-        await this.#view.put(key, JSON.stringify(value), { ...this.#options, ifRevision: entry?.revision ?? 0n });
-        return true;
+        const revision = await this.#view.put(key, text, { ...this.#options, ifRevision: entry?.revision ?? 0n });
+        return { value: text, revision };
       } catch (error) {
         if ((error as KeyvalError).code !== 'KV_CONFLICT' || ++conflicts > CONFLICTS_MAX) throw error;
       }
@@ -67,21 +70,24 @@ export class ScheduleRecords {
     return parseState((await this.#read(this.#keys.state))?.value);
   }
 
-  changeState(change: (state: ScheduleState | null) => ScheduleState | null): Promise<boolean> {
+  changeState(change: (state: ScheduleState | null) => ScheduleState | null): Reading {
     return this.#change(this.#keys.state, (value) => change(parseState(value)));
   }
 
-  changeControl(change: (control: Control) => Control | null): Promise<boolean> {
+  changeControl(change: (control: Control) => Control | null): Reading {
     return this.#change(this.#keys.control, (value) => change(parseControl(value)));
   }
 
-  /** Returns how many attempts at an occurrence are on record, and the one that has succeeded, if any. */
-  async readAttempts(scheduledAtMs: number): Promise<{ count: number; success: ScheduleAttempt | null }> {
+  /** Returns how many attempts at an occurrence are on record, the one that has succeeded, and whether a retry is planned. */
+  async readAttempts(
+    scheduledAtMs: number,
+  ): Promise<{ count: number; success: ScheduleAttempt | null; hasRetry: boolean }> {
     const [state, history] = await Promise.all([this.readState(), this.#read(this.#keys.history)]);
     const all = [state?.last ?? [], parseHistory(history?.value).runs].flat();
     const own = all.filter((run) => run.scheduledAtMs === scheduledAtMs);
     const success = own.find(({ result }) => result === 'succeeded') ?? null;
-    return { count: own.reduce((count, { attempt }) => Math.max(count, attempt), 0), success };
+    const hasRetry = state?.last?.scheduledAtMs === scheduledAtMs && !isFinalFailure(state);
+    return { hasRetry, count: own.reduce((count, { attempt }) => Math.max(count, attempt), 0), success };
   }
 
   /** Stores the result of an attempt, unless a later attempt has started. */
@@ -93,31 +99,35 @@ export class ScheduleRecords {
 
   /** Stores the result of a manual run. If it has completed the latest occurrence, that is not retried any more. */
   async endManualRun(requested: ManualRun, ended: ScheduleAttempt, isHandedOver: boolean): Promise<void> {
-    if (ended.result === 'succeeded')
-      await this.changeState((state) =>
-        state?.last?.scheduledAtMs === ended.scheduledAtMs && state.last.result === 'failed'
-          ? { ...state, last: ended, retryAtMs: null }
-          : null,
-      );
+    const isDone = ended.result === 'succeeded';
+    await this.changeState((state) =>
+      state?.last?.scheduledAtMs === ended.scheduledAtMs && state.last.result === 'failed'
+        ? { ...state, last: ended, retryAtMs: isDone ? null : state.retryAtMs }
+        : null,
+    );
     const manual = isHandedOver ? requested : { ...requested, ...ended };
-    await this.changeControl((control) => (isSameAttempt(ended, control.manual) ? { ...control, manual } : null));
+    await this.changeControl((control) => {
+      const failingAtMs = isDone && control.failedAtMs === ended.scheduledAtMs ? null : control.failingAtMs;
+      return isSameAttempt(ended, control.manual) ? { ...control, failingAtMs, manual } : null;
+    });
   }
 
   /** Starts the read for the next change of the history, which saves a round trip before a run. */
   prefetchHistory(): void {
-    this.#prefetched = this.#read(this.#keys.history);
-    this.#prefetched.catch(() => undefined);
+    this.#history = this.#read(this.#keys.history);
+    this.#history.catch(() => undefined);
   }
 
   /** Adds a run, if one is given. The caller holds the lock, so all earlier runs without a result have lost it. */
-  addRun(run: ScheduleHistoryEntry | null): Promise<boolean> {
-    return this.#changeHistory((runs) =>
+  addRun(run: ScheduleHistoryEntry | null): Reading {
+    this.#history = this.#changeHistory((runs) =>
       [run ?? [], runs.map((one) => (one.result === 'running' ? { ...one, ...CRASHED } : one))].flat(),
     );
+    return this.#history;
   }
 
   /** Stores the result of a run, also if its start could not be stored. */
-  endRun(run: ScheduleHistoryEntry): Promise<boolean> {
+  endRun(run: ScheduleHistoryEntry): Reading {
     return this.#changeHistory((runs) => {
       const index = runs.findIndex((one) => isSameAttempt(one, run) && one.startedAtMs === run.startedAtMs);
       if (index >= 0) return runs.with(index, run);
@@ -126,9 +136,9 @@ export class ScheduleRecords {
     });
   }
 
-  #changeHistory(change: (runs: History['runs']) => History['runs']): Promise<boolean> {
-    const first = this.#prefetched;
-    this.#prefetched = undefined;
+  #changeHistory(change: (runs: History['runs']) => History['runs']): Reading {
+    const first = this.#history?.catch(() => this.#read(this.#keys.history));
+    this.#history = undefined;
     return this.#change(this.#keys.history, (value) => limitHistory(change(parseHistory(value).runs)), first);
   }
 }

@@ -59,6 +59,8 @@ export interface Control {
   readonly pausedAtMs: number | null;
   /** The latest occurrence whose predecessor failed. The schedule counts as failed until that occurrence succeeds. */
   readonly failingAtMs: number | null;
+  /** That predecessor. Its success in a manual run clears `failingAtMs`. */
+  readonly failedAtMs?: number;
   /** The latest request of an operator. */
   readonly manual: ManualRun | null;
 }
@@ -97,7 +99,7 @@ export function isSameAttempt(one: AttemptId, other: AttemptId | null | undefine
 
 /** @internal Returns true if the last attempt has failed, and no retry precedes the next occurrence. */
 export function isFinalFailure({ last, retries, retryAtMs, nextAtMs }: ScheduleState): boolean {
-  return last?.result === 'failed' && (retries === 0 || (retryAtMs ?? Infinity) >= (nextAtMs ?? Infinity));
+  return last?.result === 'failed' && (retries === 0 || (retryAtMs ?? 0) >= (nextAtMs ?? Infinity));
 }
 
 const isInRange = (one: number): boolean => Number.isInteger(one) && one >= 0 && one <= TIME_MS_MAX;

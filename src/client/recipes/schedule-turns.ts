@@ -12,11 +12,10 @@ const LOAD_MS_MAX = 500;
 const HALF_LOAD = 10;
 /** A process that did not have the last run adds at least one schedule to its load, and up to this many more. */
 const STANDBY_JITTER = 4;
-/** The delay of a call that started during or after a failed attempt. That attempt may have crashed its predecessor. */
-const PROBATION_MS = 1000;
-/** The delay of a call whose own last attempt has failed. A recent failure adds up to `RECENT_FAILURE_MS`. */
-const FAILURE_MS = 1500;
-const RECENT_FAILURE_MS = 500;
+/** The delay of a call whose own last attempt has failed. A recent failure adds up to as much again. */
+const FAILURE_MS = 1000;
+/** Each later attempt of another process multiplies that addition by this factor, so the oldest failure goes first. */
+const FAILURE_DECAY = 0.7;
 /** If a run must start within less than this time, all delays shrink in proportion. */
 const FULL_WINDOW_MS = 3000;
 /** This limits how often the waiting calls of a client compare their delay with its growing load. */
@@ -30,6 +29,10 @@ interface Calls {
 }
 
 const callsByClient: WeakMap<Dispatcher, Calls> = new WeakMap();
+
+function failureDelayMs(attemptsSince: number): number {
+  return FAILURE_MS * (1 + FAILURE_DECAY ** attemptsSince);
+}
 
 /** @internal The turns of one call of `schedule`. */
 export class Turns implements Disposable {
@@ -70,6 +73,7 @@ export class Turns implements Disposable {
       this.end();
     }
     this.#seen = last;
+    // A call that started during or after a failed attempt may be the restart of the process that failed.
     if (this.#role === 'standby' && last.result === 'failed' && isSameAttempt(last, this.#first))
       this.#role = 'probation';
   }
@@ -87,7 +91,9 @@ export class Turns implements Disposable {
    */
   async wait(lateMs: number, leftMs: number): Promise<boolean> {
     const { timers, random } = this.#ports;
-    const scale = Math.min(1, Math.max(0, leftMs) / FULL_WINDOW_MS);
+    // A job that nearly fills its interval must not be pushed into the next one.
+    const spareMs = Math.max(0, leftMs / 10, leftMs - (this.#seen?.durationMs ?? 0));
+    const scale = Math.min(1, spareMs / FULL_WINDOW_MS);
     const extraLoad = this.#role === 'new' ? 0 : 1 + (STANDBY_JITTER * random.u32()) / 2 ** 32;
     // After a slow failure, the others learn only now that the next run can start.
     const creditMs = this.#role === 'failed' || this.#role === 'probation' ? 0 : lateMs;
@@ -105,10 +111,14 @@ export class Turns implements Disposable {
   }
 
   #delayMs(extraLoad: number): number {
-    if (this.#role === 'failed') return FAILURE_MS + RECENT_FAILURE_MS / (1 + this.#attemptsSinceOwn);
+    if (this.#role === 'failed') return failureDelayMs(this.#attemptsSinceOwn);
     const { load } = this.#calls;
     const rank = this.#role === 'runner' ? load.indexOf(this) : load.length + extraLoad;
-    return (this.#role === 'probation' ? PROBATION_MS : 0) + (LOAD_MS_MAX * rank) / (rank + HALF_LOAD);
+    const fraction = rank / (rank + HALF_LOAD);
+    // Probation ranks between the process that has failed in that attempt and the one that failed before it.
+    return this.#role === 'probation'
+      ? failureDelayMs(this.#attemptsSinceOwn - 0.25 - fraction / 2)
+      : LOAD_MS_MAX * fraction;
   }
 
   /** Ends the call's turn, if it has one. A failed schedule remains a load, or a broken process would attract all others. */

@@ -48,6 +48,9 @@ export type { FailedRun, ScheduledRun, ScheduleOptions } from './schedule-option
 
 const MINUTE_MS = 60_000;
 const SILENT_TRIES_MAX = 12;
+/** If the next occurrence is closer than this, a run does not wait for its entry in the history. */
+const HURRY_MS = 1000;
+const RUN_ADVICE = "to run the occurrence anyway, use 'keyval schedules --run NAME --occurrence TIME'";
 
 /** @internal Runs the occurrences that this process wins, until the call ends. */
 export async function schedule(
@@ -144,6 +147,9 @@ class Scheduler {
     const { view, call } = this.#job;
     const isControlOutdated = this.#control.takeChange();
     const entry = await view.getEntry(this.#keys.state, { signal: call.signal });
+    // If a paused schedule is removed, the occurrences that the pause has suppressed must not run.
+    if (entry === null && this.#control.value.pausedAtMs !== null)
+      this.#caller = { ...this.#caller, startMs: this.#nowMs };
     if (isControlOutdated) await this.#control.read();
     const [state, revision] = [parseState(entry?.value), entry?.revision ?? 0n];
     if (state === null) this.#indexAtMs = 0;
@@ -213,19 +219,23 @@ class Scheduler {
       this.#warn(usage(`replaced the invalid value of ${formatKey(this.#keys.state)}; use that key for nothing else`));
     if (step.kind === 'write') return;
     const { last } = step.state;
-    if (step.kind === 'run') {
-      if (last.attempt === 1 && before?.last?.result === 'failed')
-        await this.#tryWrite(
-          this.#records.changeControl((control) => ({ ...control, failingAtMs: last.scheduledAtMs })),
-        );
-      return this.#runOccurrence(hold, step.state);
-    }
-    const lateText = `no attempt may start later than maxLateMs (${this.#job.options.maxLateMs}); to run the occurrence anyway, use 'keyval schedules --run'`;
+    if (before?.last?.result === 'failed' && before.last.scheduledAtMs !== last.scheduledAtMs)
+      await this.#leaveFailure(before as Started, last.scheduledAtMs);
+    if (step.kind === 'run') return this.#runOccurrence(hold, step.state);
+    const lateText = `no attempt may start later than maxLateMs (${this.#job.options.maxLateMs}); ${RUN_ADVICE}`;
     const error =
       step.kind === 'crash' ? new KeyvalError('KV_LOCK_LOST', CRASH_TEXT) : new KeyvalError('KV_DEADLINE', lateText);
     reportAttempt(this.#job, error, last, isFinalFailure(step.state));
     await this.#tryWrite(this.#records.addRun(last.attempt === 0 ? this.#describeRun(last, false) : null));
     await this.#wakeOthers(hold.lock);
+  }
+
+  /** Handles the start of the occurrence `failingAtMs` after a failed one, whose alarm must continue. */
+  async #leaveFailure(before: Started, failingAtMs: number): Promise<void> {
+    const text = `the next occurrence became due before the retry; ${RUN_ADVICE}`;
+    if (!isFinalFailure(before)) reportAttempt(this.#job, new KeyvalError('KV_DEADLINE', text), before.last, true);
+    const failedAtMs = before.last.scheduledAtMs;
+    await this.#tryWrite(this.#records.changeControl((control) => ({ ...control, failingAtMs, failedAtMs })));
   }
 
   /** Adds the index entry. Only listings need it, so a failure does not delay the schedule. */
@@ -257,7 +267,7 @@ class Scheduler {
 
   async #runOccurrence(hold: Hold, state: Started): Promise<void> {
     const entry = this.#describeRun(state.last, false);
-    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, state.atMostOnce);
+    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, state);
     let result: Started = { ...state, last: ended };
     if (isHandedOver) result = { ...result, retries: state.retries + 1, retryAtMs: this.#nowMs };
     else if (ended.error !== null)
@@ -270,13 +280,16 @@ class Scheduler {
   /** Runs what an operator has requested, unless a retry has completed that occurrence in the meantime. */
   async #runManually(hold: Hold, requested: ManualRun): Promise<void> {
     const { scheduledAtMs } = requested;
-    const { count, success } = await this.#records.readAttempts(scheduledAtMs);
+    const { count, success, hasRetry } = await this.#records.readAttempts(scheduledAtMs);
     if (success !== null) return this.#control.write({ ...requested, ...success }, hold.lock);
     const started = { scheduledAtMs, attempt: count + 1, result: 'running', durationMs: null, error: null } as const;
     await this.#control.write({ ...requested, ...started }, hold.lock);
     const entry = this.#describeRun(started, true);
-    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, this.#caller.atMostOnce);
-    if (failure !== null) reportAttempt(this.#job, failure.error, ended, !isHandedOver);
+    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, {
+      atMostOnce: this.#caller.atMostOnce,
+      nextAtMs: null,
+    });
+    if (failure !== null) reportAttempt(this.#job, failure.error, ended, !isHandedOver && !hasRetry);
     await this.#record({ ...entry, ...ended }, () => this.#records.endManualRun(requested, ended, isHandedOver));
     await this.#wakeOthers(hold.lock);
   }
@@ -291,10 +304,15 @@ class Scheduler {
     return { ...attempt, startedAtMs: this.#nowMs, process: this.#job.core.settings.name, manual };
   }
 
-  async #attempt({ lock, running }: Hold, entry: ScheduleHistoryEntry, atMostOnce: boolean): Promise<Outcome> {
+  async #attempt(
+    { lock, running }: Hold,
+    entry: ScheduleHistoryEntry,
+    { atMostOnce, nextAtMs }: Pick<ScheduleState, 'atMostOnce' | 'nextAtMs'>,
+  ): Promise<Outcome> {
     const { startedAtMs: _startedAtMs, process: _process, manual: _manual, ...started } = entry;
     // The entry precedes the callback, so that the history names a process that the callback crashes.
-    await this.#tryWrite(this.#records.addRun(entry));
+    const adding = this.#tryWrite(this.#records.addRun(entry));
+    if ((nextAtMs ?? Infinity) - this.#nowMs > HURRY_MS) await adding;
     const outcome = await runAttempt(this.#job, lock, running, started, atMostOnce);
     this.#turns.onAttemptEnded(outcome.ended);
     return outcome;

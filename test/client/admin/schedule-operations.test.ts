@@ -86,7 +86,7 @@ timed(
     const ends: (() => void)[] = [];
     for (const kv of [await c.client(), await c.client()])
       void job.start(kv, HOURLY, () => new Promise<void>((end) => ends.push(end)));
-    await c.advance(HOUR + 2 * MINUTE);
+    await c.advance(HOUR - MINUTE);
     const { scheduledAtMs } = await admin.runSchedule(NAME);
     await t.throwsAsync(admin.runSchedule(NAME), { code: 'KV_CONFLICT' });
     for (const count of [1, 2, 3]) {
@@ -139,7 +139,7 @@ timed('a request without a process becomes overdue, and a pause cancels it', asy
   t.like(await infoOf(admin), { overdue: false, manual: null });
   await c.advance(HOUR);
   await t.throwsAsync(admin.runSchedule(NAME, { scheduledAtMs: START + HOUR }), { message: /may still run it/ });
-  for (const scheduledAtMs of [START / 1000, c.now + 1, Number.NaN])
+  for (const scheduledAtMs of [START + 1000, START / 1000, c.now + 1, Number.NaN])
     await t.throwsAsync(admin.runSchedule(NAME, { scheduledAtMs }), { code: 'KV_USAGE' });
   t.true(await admin.removeSchedule(NAME));
   for (const call of ['pauseSchedule', 'resumeSchedule', 'runSchedule', 'scheduleHistory'] as const)
@@ -159,6 +159,54 @@ timed(
       Array.from({ length: 20 }, (_, index) => 25 - index),
     );
     t.deepEqual(await Array.fromAsync(kv.namespace('{app}/', { codec: 'json' }).scan()), []);
+  },
+);
+
+timed('a retry that a pause has let the next occurrence overtake is reported as final', async (t, c, job, admin) => {
+  const reports: boolean[] = [];
+  void job.start(
+    await c.client(),
+    { ...HOURLY, onError: (_, run) => reports.push(run.isLastAttempt) },
+    () => job.runs.length < 3 && fail(),
+  );
+  await c.advance(MINUTE);
+  await admin.pauseSchedule(NAME);
+  await c.advance(HOUR);
+  t.true((await infoOf(admin))?.failed);
+  await admin.resumeSchedule(NAME);
+  await c.advance(0);
+  t.deepEqual(reports, [false, true, false]);
+  await admin.runSchedule(NAME, { scheduledAtMs: START });
+  await c.advance(0);
+  t.like(await infoOf(admin), { failed: false, last: { scheduledAtMs: START + HOUR, result: 'failed' } });
+});
+
+timed(
+  'a failed manual run between retries has its own number, and is not the last attempt',
+  async (t, c, job, admin) => {
+    const reports: string[] = [];
+    void job.start(
+      await c.client(),
+      { ...HOURLY, onError: (_, run) => reports.push(`${run.attempt} ${run.isLastAttempt}`) },
+      fail,
+    );
+    await c.advance(MINUTE);
+    await admin.runSchedule(NAME, { scheduledAtMs: START });
+    await c.advance(5 * MINUTE);
+    t.deepEqual(reports, ['1 false', '2 false', '3 false', '4 true']);
+  },
+);
+
+timed(
+  'removing a paused schedule does not run the occurrence that the pause has suppressed',
+  async (t, c, job, admin) => {
+    void job.start(await c.client(), HOURLY);
+    await c.advance(0);
+    await admin.pauseSchedule(NAME);
+    await c.advance(5 * MINUTE);
+    await admin.removeSchedule(NAME);
+    await c.advance(HOUR);
+    t.deepEqual(job.times, [START + HOUR]);
   },
 );
 

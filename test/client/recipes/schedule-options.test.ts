@@ -102,3 +102,13 @@ for (const [cron, times] of [
     await c.advance(MINUTE);
     t.deepEqual(job.times, [...times]);
   });
+
+timed('a process with the default options respects the delay that the failed process has stored', async (t, c, job) => {
+  void job.start(await c.client(), { ...HOURLY, attempts: 6, retryDelaysMs: [10 * MINUTE] }, fail);
+  await c.advance(MINUTE);
+  void job.start(await c.client(), HOURLY);
+  await c.advance(9 * MINUTE);
+  t.is(job.runs.length, 1);
+  await c.advance(MINUTE);
+  t.is(job.runs.length, 2);
+});

@@ -108,3 +108,11 @@ test('a clock that is a year behind does not take an outage for a period without
   const next = plan(observe(healthy.caller, state, nowMs), { ...state, disputedAtMs }, nowMs);
   t.deepEqual(next, { ...state, disputedAtMs: nowMs });
 });
+
+test('a repeated time that version 0.3.0 has stored as the next occurrence does not stay overdue', (t) => {
+  const [sinceMs, nowMs] = [Date.parse('2030-10-27T00:30Z'), Date.parse('2030-10-27T02:30Z')];
+  const times = parseTimes('test', { cron: '30 2,14 * * *', timeZone: 'Europe/Berlin' }, sinceMs);
+  const caller = { times, atMostOnce: false, startMs: sinceMs, seenMs: sinceMs, isPublished: true };
+  const state = { ...(plan(caller, null, sinceMs) as ScheduleState), nextAtMs: sinceMs + HOUR };
+  t.like(plan(caller, state, nowMs), { nextAtMs: Date.parse('2030-10-27T13:30Z') });
+});

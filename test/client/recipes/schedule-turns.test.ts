@@ -116,3 +116,16 @@ timed('a second live call with one name warns, unless the first was aborted', as
   await c.advance(1000);
   t.regex(job.warnings.join(), /already started on this client/);
 });
+
+timed('a process in a crash loop does not take the attempts of processes that have failed earlier', async (t, c) => {
+  const recovered = new Recorder();
+  for (const _ of [1, 2]) void recovered.start(await c.client(), OFTEN, () => recovered.runs.length <= 3 && fail());
+  await c.advance(5 * MINUTE);
+  const restart = async (): Promise<void> => {
+    const kv = await c.client();
+    void new Recorder().start(kv, OFTEN, () => new Promise(() => c.crash(kv).then(restart)));
+  };
+  await restart();
+  await c.advance(15 * MINUTE);
+  t.is(new Set(recovered.times.slice(3)).size, 3);
+});
