@@ -25,10 +25,11 @@ import {
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
+import { checkSchedules, type ScheduleCheck, schedulesText } from '../cluster/schedule-check.ts';
 import { bestView, sickText } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
-import { withClient } from '../shared/connection.ts';
+import { openClient } from '../shared/connection.ts';
 import { type Document, printResults } from '../shared/output.ts';
 import {
   bytesText,
@@ -45,7 +46,7 @@ export const status: Command = {
   operands: [],
   summary: 'show the state, keys, locks and memory use of every node',
   details:
-    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary.',
+    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary. Failed, overdue and paused schedules are named, but do not change the exit code.',
   options: { hot: flag('show the hot keys instead, with their read rates and where they are cached') },
   examples: [
     ['keyval status', 'show one row per node'],
@@ -53,9 +54,11 @@ export const status: Command = {
     ['keyval status --hot', 'show the most frequently read keys'],
   ],
   async run({ values, format }) {
-    const [found, views] = await withClient(values, (client) => Promise.all([client.status(), client.admin().views()]));
+    await using client = await openClient(values);
+    const [found, views] = await Promise.all([client.status(), client.admin().views()]);
     const best = bestView(views);
     const partitions = countPartitions(found);
+    const acceptsWrites = partitions.serving === partitions.total;
     const keptIn = upNodes(found).some(({ store }) => (store?.mode ?? 'off') !== 'off') ? 'store' : 'memory';
     const document = { cluster: found.cluster, ...faultToleranceFields(best), nodes: found.nodes, partitions, keptIn };
     if (values.flag('hot')) {
@@ -65,10 +68,11 @@ export const status: Command = {
       const text = wrapLines([hotText(hot, width), ...problems].join('\n'), width);
       await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
     } else {
-      const text = statusText(found, best);
-      await printResults(format, { document, lines: found.nodes, text });
+      const schedules = await checkSchedules(client, acceptsWrites, values.durationMs('timeout'));
+      const text = statusText(found, best, reportWidth(), schedules);
+      await printResults(format, { document: { ...document, schedules }, lines: found.nodes, text });
     }
-    return partitions.serving === partitions.total ? ExitCode.ok : ExitCode.noQuorum;
+    return acceptsWrites ? ExitCode.ok : ExitCode.noQuorum;
   },
 };
 
@@ -95,6 +99,7 @@ export function statusText(
   found: ClusterStatus,
   best: StatusAnswer | null = null,
   width: number = reportWidth(),
+  schedules: ScheduleCheck | null = null,
 ): string {
   const { total, serving } = countPartitions(found);
   const up = upNodes(found);
@@ -113,6 +118,7 @@ export function statusText(
     up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),
     stuck.length === 0 ? '' : `${stuck.join('\n')}; ${STUCK_LOCK_FIX}`,
+    schedules === null ? '' : schedulesText(schedules),
     optionProblems(up)
       .map(({ text, fix }) => `${text}; ${fix}`)
       .join('\n'),

@@ -1,6 +1,7 @@
 /** Tests `keyval status` and `keyval ping` with a healthy cluster and with a missing node. */
 import test from 'ava';
 import { connect } from '../../helpers/connect.ts';
+import { putFailedSchedule } from '../../helpers/failed-schedule.ts';
 import { readyNode, startedNode } from '../../helpers/node.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
 
@@ -73,6 +74,18 @@ test('status supports --output json and --output ndjson', async (t) => {
   t.like(document, { cluster: 'keyval', partitions: { total: 32, serving: 32 }, keptIn: 'memory' });
   t.like(document.nodes, [{ endpoint: node.address, state: 'up', keptIn: 'memory', obstacle: null }]);
   t.like(JSON.parse(ndjson.stdout), { endpoint: node.address, state: 'up' });
+});
+
+test.serial('status names a failed schedule, and still exits with 0', async (t) => {
+  const node = await readyNode(t);
+  await using kv = await connect(node.address);
+  await putFailedSchedule(kv, 'billing');
+  const status = (...args: string[]) => keyval(t, node.address, ['status', '--timeout', '1m', ...args]);
+  const { code, stdout } = await status();
+  t.is(code, 0);
+  t.regex(stdout, /^the schedule 'billing' has failed for the occurrence 1970-01-01T00:00:01Z: Error: no$/m);
+  const { schedules } = JSON.parse((await status('--output', 'json')).stdout);
+  t.like(schedules, { total: 1, truncated: false, failed: [{ name: 'billing' }] });
 });
 
 test('status exits with 5 and explains why writes are rejected when a node is down', async (t) => {
