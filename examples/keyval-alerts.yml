@@ -62,6 +62,26 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations: { summary: 'The lock {{ $labels.key }} has been held for {{ $value | humanizeDuration }} and may be stuck. keyval status names its key and holder.' }
+      # The schedule is "(other)" unless the scraping user has `read` for .schedules/. The ranges bridge failovers.
+      - alert: KeyvalScheduleFailed
+        expr: max by (job, schedule) (max_over_time(keyval_schedule_state{state="failed"}[3m]))
+        labels: { severity: critical }
+        annotations: { summary: 'The schedule {{ $labels.schedule }} has failed. keyval status shows its error and how to run it again.' }
+      - alert: KeyvalScheduleOverdue
+        expr: max by (job, schedule) (max_over_time(keyval_schedule_state{state="overdue"}[3m]))
+        for: 5m
+        labels: { severity: critical }
+        annotations: { summary: 'The schedule {{ $labels.schedule }} is overdue. Run keyval status for the reason.' }
+      - alert: KeyvalSchedulePaused
+        expr: max by (job, schedule) (max_over_time(keyval_schedule_state{state="paused"}[3m]))
+        for: 1d
+        labels: { severity: warning }
+        annotations: { summary: 'The schedule {{ $labels.schedule }} has been paused for a day. Resume or remove it.' }
+      - alert: KeyvalSchedulesUnchecked
+        expr: max by (job) (keyval_schedules_checked) == 0
+        for: 10m
+        labels: { severity: warning }
+        annotations: { summary: 'Failed schedules may go unnoticed. Run keyval status, and check that every node is scraped.' }
       - alert: KeyvalWatchesLag
         expr: sum by (job) (increase(keyval_watch_resets_total{reason="lagged"}[10m])) > 0
         for: 30m

@@ -16,6 +16,7 @@ import { getKey } from './reads.ts';
 import { sendBytes, sendJson } from './responses.ts';
 import { getSchedules } from './schedules.ts';
 import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
+import { recentSchedules } from './status/schedule-survey.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
 import { deleteKey, patchTtl, postForm, postKey, putKey } from './writes.ts';
@@ -330,8 +331,9 @@ export function isStreamTarget(path: string, search: string): boolean {
   return WATCH.test(search) || path === '/channel' || path.startsWith('/channel/');
 }
 
-function metrics({ exchange, node, caller }: Call): void {
-  sendBytes(exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(metricsText(node, caller)));
+async function metrics(call: Call): Promise<void> {
+  const text = metricsText(call.node, call.caller, await recentSchedules(call));
+  sendBytes(call.exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(text));
 }
 
 function describe({ exchange, node }: Call): void {

@@ -1,5 +1,7 @@
-/** Builds the response to `/metrics`. The set of series depends on the members and a few stuck locks, but not on clients. */
+/** Builds the response to `/metrics`. Only the members, a few stuck locks and a few schedules have their own series. */
 
+import { printable } from '../../base/printable.ts';
+import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { type Code, codes } from '../../errors.ts';
 import { METRIC_KINDS } from '../../protocol/operation-row.ts';
 import type { User } from '../access/user.ts';
@@ -27,13 +29,26 @@ const CODES: readonly Code[] = [
   'KV_FORBIDDEN',
 ];
 
-export function metricsText(node: Node, user: User | null = null): string {
+const SCHEDULE_STATES = ['failed', 'overdue', 'paused'] as const;
+/** The number of schedules that are named for each state. */
+const SCHEDULES_NAMED_MAX = 20;
+const OTHER_SCHEDULES = '(other)';
+
+/** The result of a listing of the cluster's schedules, with the names of those in each state. */
+export interface ScheduleNames extends Record<(typeof SCHEDULE_STATES)[number], readonly string[]> {
+  readonly total: number;
+  readonly truncated: boolean;
+}
+
+/** Returns the metrics with the names that `user` may see. `schedules` is null if their state is unknown. */
+export function metricsText(node: Node, user: User | null = null, schedules: ScheduleNames | null = null): string {
   const out = new Exposition();
   node.context.touch();
   writeProcessMetrics(out, node);
   writeRequestMetrics(out, node);
   writeKeyAndLockMetrics(out, node);
   writeLockAgeMetrics(out, node, user);
+  writeScheduleMetrics(out, schedules, user);
   writeCoordinationMetrics(out, node);
   writeReplicationMetrics(out, node);
   writeClusterMetrics(out, node);
@@ -199,6 +214,40 @@ function writeLockAgeMetrics(out: Exposition, node: Node, user: User | null): vo
     'The hold times of up to five locks that have blocked waiters for a minute or have been held for an hour.',
     [...oldest].map(([key, heldMs]) => [{ key }, heldMs / 1000]),
   );
+}
+
+function writeScheduleMetrics(out: Exposition, found: ScheduleNames | null, user: User | null): void {
+  out.gauge(
+    'keyval_schedules_checked',
+    'Whether this node has recently read all schedules. Only the commander reads them.',
+    found?.truncated === false,
+  );
+  const unknown = 'or NaN if this node has not read them.';
+  out.gauge('keyval_schedules', `Schedules of the cluster, ${unknown}`, found?.total ?? NaN);
+  for (const state of SCHEDULE_STATES)
+    out.gauge(
+      `keyval_schedules_${state}`,
+      `The cluster's ${state} schedules, ${unknown}`,
+      found?.[state].length ?? NaN,
+    );
+  out.gauges(
+    'keyval_schedule_state',
+    `1 for up to ${SCHEDULES_NAMED_MAX} schedules in each of the states failed, overdue and paused. ${OTHER_SCHEDULES} counts the rest, and those that the user may not see.`,
+    SCHEDULE_STATES.flatMap((state) =>
+      [...countByLabel(found?.[state] ?? [], user)].map(([schedule, count]) => [{ state, schedule }, count] as const),
+    ),
+  );
+}
+
+/** Names a schedule if `user` may read its index entry, so that a scraper needs no access to values. */
+function countByLabel(names: readonly string[], user: User | null): Map<string, number> {
+  const counts = new Map<string, number>();
+  for (const name of names) {
+    if (counts.size === SCHEDULES_NAMED_MAX) break;
+    const isVisible = user === null || user.may('read', Buffer.from(SCHEDULE_INDEX_PREFIX + name));
+    if (isVisible && name !== OTHER_SCHEDULES) counts.set(printable(name, 'exact'), 1);
+  }
+  return counts.size < names.length ? counts.set(OTHER_SCHEDULES, names.length - counts.size) : counts;
 }
 
 function writeCoordinationMetrics(out: Exposition, node: Node): void {

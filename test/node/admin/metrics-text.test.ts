@@ -4,10 +4,12 @@ import { X509Certificate } from 'node:crypto';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import type { RunningNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { until } from '../../../tools/until.ts';
 import { connect } from '../../helpers/connect.ts';
+import { putFailedSchedule } from '../../helpers/failed-schedule.ts';
 import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
@@ -98,7 +100,11 @@ test('the alert rules and the manual mention only metrics that exist', async (t)
 });
 
 needs('promtool')('promtool accepts the metrics and the alert rules', async (t) => {
-  const { text: input } = await scrape(await readyNode(t));
+  const node = await readyNode(t);
+  await using kv = await connect(node.address);
+  await putFailedSchedule(kv, 'a"\\\n\x1b');
+  await until(async () => (await scrape(node)).series.keyval_schedules_failed === 1);
+  const { text: input } = await scrape(node);
   for (const args of [['metrics'], ['rules', ALERTS]]) {
     const { status, stderr, error } = spawnSync('promtool', ['check', ...args], { encoding: 'utf8', input });
     t.is(status, 0, stderr || error?.message);
@@ -121,8 +127,48 @@ needs('promtool')('the alert for a stuck lock names it across a failover, and ig
     ],
     alert_rule_test: [{ eval_time: '6m', alertname: 'KeyvalLockStuck', exp_alerts: [alert] }],
   };
+  testRules(t, run);
+});
+
+needs('promtool')(
+  'the alerts for schedules bridge a failover, ignore a brief delay, and report a missing check',
+  (t) => {
+    const state = (instance: string, name: string, schedule: string, values: string) => ({
+      series: `keyval_schedule_state{job="keyval",instance="${instance}",state="${name}",schedule="${schedule}"}`,
+      values,
+    });
+    const firing = (time: string, ...alerts: string[]) => ({
+      expr: 'count by (alertname, schedule) (ALERTS{alertstate="firing"})',
+      eval_time: time,
+      exp_samples: alerts.map((labels) => ({ labels: `{${labels}}`, value: 1 })),
+    });
+    const failed = 'alertname="KeyvalScheduleFailed",schedule="billing"';
+    testRules(t, {
+      interval: '1m',
+      input_series: [
+        state('a', 'failed', 'billing', '1x2 stale'),
+        state('b', 'failed', 'billing', '_x4 1x2 stale'),
+        state('a', 'overdue', 'digest', '1x2 stale'),
+        state('b', 'overdue', 'digest', '_x4 1x2 stale'),
+        state('a', 'overdue', 'brief', '1 1 stale'),
+        state('b', 'paused', 'cleanup', '_x4 1x1500'),
+        { series: 'keyval_schedules_checked{job="keyval",instance="a"}', values: '1x2 0x40' },
+        { series: 'keyval_schedules_checked{job="keyval",instance="b"}', values: '0x3 1x16 0x20' },
+      ],
+      promql_expr_test: [
+        firing('3m', failed),
+        firing('5m', failed, 'alertname="KeyvalScheduleOverdue",schedule="digest"'),
+        firing('20m'),
+        firing('35m', 'alertname="KeyvalSchedulesUnchecked"'),
+        firing('1445m', 'alertname="KeyvalSchedulePaused",schedule="cleanup"'),
+      ],
+    });
+  },
+);
+
+function testRules(t: ExecutionContext, run: object): void {
   const file = join(folderFor(t), 'test.yml');
   writeFileSync(file, JSON.stringify({ rule_files: [resolve(ALERTS)], tests: [run] }));
   const { status, stdout, stderr } = spawnSync('promtool', ['test', 'rules', file], { encoding: 'utf8' });
   t.is(status, 0, stdout + stderr);
-});
+}
