@@ -1,7 +1,7 @@
 /** Tests `keyval status` and `keyval ping` with a healthy cluster and with a missing node. */
 import test from 'ava';
 import { connect } from '../../helpers/connect.ts';
-import { putFailedSchedule } from '../../helpers/failed-schedule.ts';
+import { putFailedSchedule } from '../../helpers/failed-schedule-keys.ts';
 import { readyNode, startedNode } from '../../helpers/node.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
 

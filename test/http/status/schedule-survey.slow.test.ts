@@ -8,7 +8,7 @@ import { recentSchedules } from '../../../src/http/status/schedule-survey.ts';
 import { User } from '../../../src/node/access/user.ts';
 import { metricsText } from '../../../src/node/admin/metrics-text.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
-import { putFailedSchedule } from '../../helpers/failed-schedule.ts';
+import { putFailedSchedule } from '../../helpers/failed-schedule-keys.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
 import { LOCAL_BEHIND, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 

@@ -9,7 +9,7 @@ import type { RunningNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 import { until } from '../../../tools/until.ts';
 import { connect } from '../../helpers/connect.ts';
-import { putFailedSchedule } from '../../helpers/failed-schedule.ts';
+import { putFailedSchedule } from '../../helpers/failed-schedule-keys.ts';
 import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
