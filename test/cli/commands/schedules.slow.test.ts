@@ -1,6 +1,10 @@
+import { execFileSync } from 'node:child_process';
 import test from 'ava';
 import { scheduleKeys } from '../../../src/client/recipes/schedule-state.ts';
-import { FileNode } from '../../helpers/node.ts';
+import { until } from '../../../tools/until.ts';
+import { connect } from '../../helpers/connect.ts';
+import { FAILED_AT_MS, storeFailedSchedule, YEARLY } from '../../helpers/failed-schedule.ts';
+import { FileNode, readyNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
 
 const server = new FileNode();
@@ -26,4 +30,55 @@ test('schedules lists results with bounded and escaped errors, exits with 1 if o
   t.deepEqual([(await run()).code, (await run('--prefix', 'a')).code], [1, 0]);
   t.deepEqual([(await run('--remove', 'a')).code, (await run('--remove', 'a')).code], [0, 3]);
   t.like(await (await fetch(`http://${address}/schedules`)).json(), { schedules: [{ name: 'b' }], truncated: false });
+});
+
+test('the command that the listing prints repeats the exact failed occurrence of a paused schedule', async (t) => {
+  const { address } = await readyNode(t, { partitions: 1 });
+  await using kv = await connect(address, { name: 'web\u202e1' });
+  const run = (...args: string[]) => keyval(t, address, ['schedules', ...args]);
+  const name = "-anna's $HOME";
+  await storeFailedSchedule(kv, name, 'Error: no reply');
+  t.regex((await run(`--pause=${name}`)).stderr, /0\.3\.0 ignore the pause/);
+  const listing = await run();
+  t.is(listing.code, 0);
+  t.regex(listing.stdout, /2024-03-01T02:30:00\.250Z +failed +- +failed, paused +- +Error: no reply/);
+  const command = /repeat it with: keyval schedules (.*)/.exec(listing.stderr)?.[1];
+  const args = execFileSync('sh', ['-c', `printf '%s\\n' ${command}`], { encoding: 'utf8' })
+    .trim()
+    .split('\n');
+  t.like(JSON.parse((await run(...args, '--output', 'json')).stdout), {
+    name,
+    manual: { scheduledAtMs: FAILED_AT_MS },
+  });
+  t.is((await run(...args)).code, 4);
+  const pending = await run();
+  t.regex(pending.stdout + pending.stderr, /paused +requested .*another run is pending/s);
+
+  const ignore = (): void => undefined;
+  const fail = () => Promise.reject(new Error(`\x1b[2J\n${'x'.repeat(400)}`));
+  kv.schedule(name, { ...YEARLY, onError: ignore }, fail).catch(ignore);
+  await until(async () => (await kv.admin().schedules()).schedules[0]?.manual?.result === 'failed');
+  t.regex(
+    (await run(`--history=${name}`)).stdout,
+    /^2024-03-01T02:30:00\.250Z +4 \(manual\) +\S+Z +\d+m?s +failed +web\\u202e1 +Error: \\x1b\[2J\\nx{400}$/m,
+  );
+  t.regex((await run(`--run=${name}`, '--occurrence', '2999-01-01T00:00+01:00')).stderr, /--occurrence must .* past/);
+  t.regex((await run(`--resume=${name}`)).stderr, /latest missed occurrence runs/);
+  t.like((await kv.admin().schedules()).schedules, [{ pausedAtMs: null }]);
+});
+
+test('schedules rejects conflicting options, and a time that is invalid or has no zone', async (t) => {
+  const { address } = await server.node();
+  for (const [line, message] of [
+    ['--pause x --remove x', /--pause cannot be combined with --remove/],
+    ['--pause x --pause y', /only once/],
+    ['--pause x --prefix y', /--prefix applies to the listing/],
+    ['--occurrence 2024-03-01T02:30:00Z', /requires --run/],
+    ['--run x --occurrence 2024-03-01T02:30:00', /with a zone/],
+    ['--run x --occurrence 2024-02-30T02:30:00Z', /valid time/],
+  ] as const) {
+    const { code, stderr } = await keyval(t, address, ['schedules', ...line.split(' ')]);
+    t.is(code, 2, line);
+    t.regex(stderr, message);
+  }
 });
