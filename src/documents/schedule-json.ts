@@ -1,11 +1,28 @@
-/** The JSON document of `GET /schedules`. client/admin/schedules.ts explains its fields. */
+/** The JSON documents of the routes under `/schedules`. client/admin/schedule-info.ts explains their fields. */
 import type { DocumentOf } from './schema.ts';
 
 export const SCHEDULE_SHAPES = {
   result: ['running', 'succeeded', 'failed'],
-  attempt: { scheduledAtMs: 'ms', attempt: 'count', result: 'result', durationMs: 'ms | null', error: 'text | null' },
-  schedule: { name: 'text', spec: 'text', last: 'attempt | null', nextAtMs: 'ms | null', overdue: 'flag' },
+  manualResult: ['requested', 'running', 'succeeded', 'failed'],
+  attemptFields: { scheduledAtMs: 'ms', attempt: 'count', durationMs: 'ms | null', error: 'text | null' },
+  attempt: { '...': 'attemptFields', result: 'result' },
+  manual: { '...': 'attemptFields', result: 'manualResult', requestedAtMs: 'ms' },
+  run: { '...': 'attempt', startedAtMs: 'ms | null', process: 'text | null', manual: 'flag' },
+  schedule: {
+    name: 'text',
+    spec: 'text',
+    last: 'attempt | null',
+    nextAtMs: 'ms | null',
+    overdue: 'flag',
+    // Nodes of version 0.3.0 omit these fields.
+    'failed?': 'flag',
+    'pausedAtMs?': 'ms | null',
+    'manual?': 'manual | null',
+  },
   Schedules: { schedules: 'schedule[]', truncated: 'flag' },
+  ScheduleHistory: { '...': 'schedule', runs: 'run[]' },
+  SchedulePause: { name: 'text', paused: 'flag' },
+  ScheduleRequest: { name: 'text', manual: 'manual' },
 } as const;
 
-export type SchedulesDocument = DocumentOf<typeof SCHEDULE_SHAPES, 'Schedules'>;
+export type ScheduleJson<Name extends keyof typeof SCHEDULE_SHAPES> = DocumentOf<typeof SCHEDULE_SHAPES, Name>;

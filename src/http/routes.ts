@@ -14,7 +14,7 @@ import { openApi, type RouteDescription } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { sendBytes, sendJson } from './responses.ts';
-import { getSchedules } from './schedules.ts';
+import { scheduleRoutes } from './schedules.ts';
 import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
 import { recentSchedules } from './status/schedule-survey.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
@@ -280,15 +280,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
         responses: { 200: 'Partitions' },
       },
     },
-    '/schedules': {
-      GET: {
-        summary: 'The last result and next run of each schedule',
-        right: null,
-        serve: getSchedules,
-        query: ['prefix', 'limit'],
-        responses: { 200: 'Schedules' },
-      },
-    },
+    ...scheduleRoutes,
     '/hot-keys': {
       GET: { summary: 'The most frequently read keys', right: null, serve: getHotKeys, responses: { 200: 'HotKeys' } },
     },

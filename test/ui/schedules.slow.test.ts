@@ -1,5 +1,8 @@
-/** The listing of schedules in the dashboard and over HTTP, for users with limited permissions. */
+/** Schedules in the dashboard, for operators and for users with limited permissions. */
+import { connect } from '../helpers/connect.ts';
+import { FAILED_AT_MS, storeFailedSchedule, YEARLY } from '../helpers/failed-schedule.ts';
 import { needs } from '../helpers/needs.ts';
+import { readyNode } from '../helpers/node.ts';
 import { PASSWORD } from '../helpers/users.ts';
 import { accessibilityProblems, logIn, openPage, scrollsSideways } from './support/browser.ts';
 import { dashboardCluster, PATIENT } from './support/cluster.ts';
@@ -34,6 +37,50 @@ needs('chromium')('a user runs and sees only the schedules under its prefixes, w
   await page.setViewportSize({ width: 375, height: 800 });
   t.deepEqual(await accessibilityProblems(page), []);
   t.false(await scrollsSideways(page));
+  await page.getByRole('link', { name: 'shop/mail' }).click();
+  await page.getByRole('button', { name: 'Run again' }).waitFor();
+  await storeFailedSchedule(root, 'prices/import', 'Error: no file');
+  await page.goto(`${url}#/schedules/show?name=prices/import`);
+  await page.getByText('Error: no file').waitFor();
+  t.is(await page.getByRole('main').getByRole('button').count(), 0);
   await page.goto(`${url}#/schedules?prefix=b`);
   await page.getByText('KV_FORBIDDEN').waitFor();
 });
+
+needs('chromium')(
+  'an operator finds a failed job, reads its error, runs it again, and pauses and resumes it',
+  async (t) => {
+    const { address } = await readyNode(t, { partitions: 1 });
+    await using kv = await connect(address, { ...PATIENT, name: '<i>web-1</i>' });
+    const [name, error] = ['billing & tax', 'Error: <img src=x> the bank rejected the batch '.padEnd(500, 'x')];
+    await storeFailedSchedule(kv, name, error);
+    const ignore = (): void => undefined;
+    kv.schedule('billing', YEARLY, ignore).catch(ignore);
+    const page = await openPage(t, `http://${address}/ui/#/schedules`);
+    const confirm = async (button: string, text: RegExp): Promise<void> => {
+      await page.getByRole('button', { name: `${button}…` }).click();
+      const dialog = page.getByRole('dialog');
+      t.regex(await dialog.innerText(), text);
+      await dialog.getByRole('button').last().click();
+      await dialog.waitFor({ state: 'detached' });
+    };
+    await page.getByRole('row', { name: 'failed' }).getByRole('link').click();
+    await page.getByRole('article').getByText(error).waitFor();
+    await page.setViewportSize({ width: 375, height: 800 });
+    t.deepEqual(await accessibilityProblems(page), []);
+    t.false(await scrollsSideways(page));
+
+    await confirm('Pause', /0\.3\.0 ignore the pause/);
+    await page.getByText('Paused since').waitFor();
+    await confirm('Run now', /for the current time.*does not repeat the failed/s);
+    await confirm('Withdraw request', /is cancelled/);
+    const times: number[] = [];
+    kv.schedule(name, YEARLY, ({ scheduledAt }) => void times.push(scheduledAt.getTime())).catch(ignore);
+    await confirm('Run again', /will run for .* 2024/);
+    await page.getByRole('article').filter({ hasText: 'succeeded' }).getByText('<i>web-1</i>').waitFor();
+    await confirm('Resume', /latest missed occurrence runs/);
+    await page.getByText('active', { exact: true }).waitFor();
+    t.deepEqual(times, [FAILED_AT_MS]);
+    t.is(await page.getByRole('button', { name: 'Run again' }).count(), 0);
+  },
+);
