@@ -6,9 +6,8 @@ import { isUtf8 } from 'node:buffer';
 import { ScheduleOperations } from '../client/admin/schedule-operations.ts';
 import {
   type AdminView,
-  listRuns,
   listSchedules,
-  missingScheduleError,
+  readScheduleWithRuns,
   SCHEDULES_LISTED_MAX,
 } from '../client/admin/schedules.ts';
 import type { Entry } from '../client/connection/reply-decoders.ts';
@@ -80,17 +79,8 @@ async function getHistory(call: Call): Promise<void> {
   const { exchange, clients, caller } = call;
   const name = parseName(call);
   const { signal } = exchange.connection;
-  const document = await clients.runScan(caller, async (): Promise<ScheduleJson<'ScheduleHistory'>> => {
-    const view = createView(call);
-    const runs = await listRuns(view, name, { signal });
-    // Any number of other names may start with this one, so the listing reads only its own entry of the index.
-    const range: AdminView['range'] = (options) =>
-      view.range({ ...options, prefix: scheduleKeys(name).index, limit: 1 });
-    const [schedule] = (await listSchedules({ ...view, range }, {}, { signal })).schedules;
-    if (schedule?.name !== name) throw missingScheduleError(name);
-    return { ...schedule, runs };
-  });
-  sendJson(exchange, 200, document);
+  const document = await clients.runScan(caller, () => readScheduleWithRuns(createView(call), name, { signal }));
+  sendJson(exchange, 200, document satisfies ScheduleJson<'ScheduleHistory'>);
 }
 
 function setPaused(call: Call, paused: boolean): Promise<void> {

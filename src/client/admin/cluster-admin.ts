@@ -39,7 +39,7 @@ import {
 import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
 import { type RunScheduleOptions, ScheduleOperations } from './schedule-operations.ts';
 import type { AdminView } from './schedules.ts';
-import { listRuns, listSchedules, type ScheduleList, type SchedulesOptions } from './schedules.ts';
+import { listSchedules, readScheduleWithRuns, type ScheduleList, type SchedulesOptions } from './schedules.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
@@ -492,8 +492,8 @@ export class ClusterAdmin {
    * for (const run of await kv.admin().scheduleHistory('{shop}/report')) console.log(run.process, run.error);
    * ```
    */
-  scheduleHistory(name: string): Promise<ScheduleHistoryEntry[]> {
-    return listRuns(this.#view, name, this.#options);
+  async scheduleHistory(name: string): Promise<ScheduleHistoryEntry[]> {
+    return (await readScheduleWithRuns(this.#view, name, this.#options)).runs;
   }
 
   /**

@@ -7,6 +7,7 @@ import { type RequestOptions, validateOptions } from '../input/request-options.t
 import { nameProblem, requireInteger, requireName } from '../recipes/names.ts';
 import {
   HISTORY_RUNS_MAX,
+  includeAttempt,
   isSameAttempt,
   parseControl,
   parseHistory,
@@ -36,7 +37,7 @@ export interface ScheduleList {
 
 const table = new OptionTable<SchedulesOptions>('schedules', { prefix: text, limit: number });
 export const SCHEDULES_LISTED_MAX = 10_000;
-const CONCURRENT_READS = 64;
+const CONCURRENT_READS = 128;
 
 type Read = (key: string) => Promise<string | null>;
 
@@ -76,29 +77,27 @@ export async function listSchedules(
   return { schedules: schedules.slice(0, limit).sort((a, b) => (a.name < b.name ? -1 : 1)), truncated };
 }
 
-/** @internal Returns the recent runs of a schedule, newest first. */
-export async function listRuns(
+/** @internal Returns one schedule with its recent runs, newest first. */
+export async function readScheduleWithRuns(
   view: AdminView,
   name: string,
   request: RequestOptions | undefined,
-  read: Read = (key) => view.get(key, request),
-): Promise<ScheduleHistoryEntry[]> {
+): Promise<Required<ScheduleInfo> & { runs: ScheduleHistoryEntry[] }> {
   requireName('scheduleHistory', name);
+  const read: Read = (key) => view.get(key, request);
   const history = parseHistory(await read(scheduleKeys(name).history));
   const found = await readSchedule(view, name, request, read);
   if (found === null) throw missingScheduleError(name);
-  const { last } = found.state;
-  const runs = history.runs.map((run): ScheduleHistoryEntry => {
-    const current = run.manual ? found.control.manual : last;
-    // The other keys have the result if the process could not add it to the history.
-    const known = run.result === 'running' && isSameAttempt(run, current) ? (current as ScheduleAttempt) : run;
-    return { ...copyAttempt(known), startedAtMs: run.startedAtMs, process: run.process, manual: run.manual };
-  });
-  if (last !== null && !runs.some((run) => isSameAttempt(run, last))) {
-    const newer = runs.findLastIndex((run) => run.manual && (run.startedAtMs ?? 0) >= last.scheduledAtMs);
-    runs.splice(newer + 1, 0, { ...copyAttempt(last), startedAtMs: null, process: null, manual: false });
-  }
-  return runs.slice(0, HISTORY_RUNS_MAX);
+  const { state, control } = found;
+  const runs = includeAttempt(history.runs, state.last)
+    .slice(0, HISTORY_RUNS_MAX)
+    .map((run): ScheduleHistoryEntry => {
+      const current = run.manual ? control.manual : state.last;
+      // The other keys have the result if the process could not add it to the history.
+      const known = run.result === 'running' && isSameAttempt(run, current) ? (current as ScheduleAttempt) : run;
+      return { ...copyAttempt(known), startedAtMs: run.startedAtMs, process: run.process, manual: run.manual };
+    });
+  return { ...describeSchedule(name, state, control, view.dispatcher.ports.clock.unixMs()), runs };
 }
 
 /** @internal */

@@ -109,7 +109,7 @@ export function plan(caller: Caller, state: ScheduleState | null, nowMs: number)
   const own = specSince(caller, isOwnSpec ? Math.min(startMs, state.sinceMs) : startMs);
   if (own.nextAtMs <= nowMs) return start(caller, latestOccurrence(times, own.nextAtMs, nowMs));
   // The processes that expected the stored occurrence have gone, so listings must not report it as overdue.
-  if (lateMs > OVERDUE_MS) return { ...state, ...own };
+  if (lateMs > OVERDUE_MS && (!isOwnSpec || times.next(state.sinceMs) !== state.nextAtMs)) return { ...state, ...own };
 
   const mayRetry = last?.scheduledAtMs === seenMs && state.retries > 0 && (state.atMostOnce || !caller.atMostOnce);
   if (!mayRetry || last.result !== 'failed') return own.nextAtMs;

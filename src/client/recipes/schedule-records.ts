@@ -9,6 +9,7 @@ import {
   HISTORY_BYTES_MAX,
   HISTORY_RUNS_MAX,
   type History,
+  includeAttempt,
   isFinalFailure,
   isSameAttempt,
   type ManualRun,
@@ -118,10 +119,16 @@ export class ScheduleRecords {
     this.#history.catch(() => undefined);
   }
 
-  /** Adds a run, if one is given. The caller holds the lock, so all earlier runs without a result have lost it. */
-  addRun(run: ScheduleHistoryEntry | null): Reading {
+  /**
+   * Adds `run`, and the state's `previous` attempt if that is missing. The caller holds the lock, so all earlier runs
+   * without a result have lost it.
+   */
+  addRun(run: ScheduleHistoryEntry | null, previous: ScheduleAttempt | null = null): Reading {
     this.#history = this.#changeHistory((runs) =>
-      [run ?? [], runs.map((one) => (one.result === 'running' ? { ...one, ...CRASHED } : one))].flat(),
+      [
+        run ?? [],
+        includeAttempt(runs, previous).map((one) => (one.result === 'running' ? { ...one, ...CRASHED } : one)),
+      ].flat(),
     );
     return this.#history;
   }

@@ -97,6 +97,13 @@ export function isSameAttempt(one: AttemptId, other: AttemptId | null | undefine
   return one.scheduledAtMs === other?.scheduledAtMs && one.attempt === other.attempt;
 }
 
+/** @internal Adds the last attempt of a state to a history that lacks it, because a client of version 0.3.0 made it. */
+export function includeAttempt(runs: History['runs'], last: ScheduleAttempt | null): History['runs'] {
+  if (last === null || runs.some((run) => isSameAttempt(run, last))) return runs;
+  const newer = runs.findLastIndex((run) => run.manual && (run.startedAtMs ?? 0) >= last.scheduledAtMs);
+  return runs.toSpliced(newer + 1, 0, { ...last, startedAtMs: null, process: null, manual: false });
+}
+
 /** @internal Returns true if the last attempt has failed, and no retry precedes the next occurrence. */
 export function isFinalFailure({ last, retries, retryAtMs, nextAtMs }: ScheduleState): boolean {
   return last?.result === 'failed' && (retries === 0 || (retryAtMs ?? 0) >= (nextAtMs ?? Infinity));
@@ -145,7 +152,7 @@ export function parseHistory(value: string | null | undefined): History {
   const isEntry = (run: ScheduleHistoryEntry): boolean =>
     isAttempt(run) &&
     isTimeOrNull(run.startedAtMs) &&
-    typeof run.process === 'string' &&
+    (run.process === null || typeof run.process === 'string') &&
     typeof run.manual === 'boolean';
   return parse(value, HISTORY_BYTES_MAX, ({ runs }: History) => runs.every(isEntry)) ?? { runs: [] };
 }

@@ -90,6 +90,8 @@ export async function schedule(
 interface Hold {
   readonly lock: Lock<unknown>;
   readonly running: RunningCall;
+  /** The last attempt in the state before this hold. */
+  readonly previous: ScheduleAttempt | null;
 }
 
 class Scheduler {
@@ -199,9 +201,10 @@ class Scheduler {
     if (step.kind === 'sleep' || ((step.kind === 'run' || step.kind === 'manual') && !this.#turns.hasTurn)) return true;
     signal.throwIfAborted();
     using running = core.drain.enter([lock]);
-    if (step.kind === 'manual') await this.#runManually({ lock, running }, step.manual);
+    const hold = { lock, running, previous: state?.last ?? null };
+    if (step.kind === 'manual') await this.#runManually(hold, step.manual);
     else if (step.kind === 'manual-crash') await this.#recordManualCrash(lock, step.manual);
-    else await this.#advance({ lock, running }, step, state, revision);
+    else await this.#advance(hold, step, state, revision);
     return true;
   }
 
@@ -305,13 +308,13 @@ class Scheduler {
   }
 
   async #attempt(
-    { lock, running }: Hold,
+    { lock, running, previous }: Hold,
     entry: ScheduleHistoryEntry,
     { atMostOnce, nextAtMs }: Pick<ScheduleState, 'atMostOnce' | 'nextAtMs'>,
   ): Promise<Outcome> {
     const { startedAtMs: _startedAtMs, process: _process, manual: _manual, ...started } = entry;
     // The entry precedes the callback, so that the history names a process that the callback crashes.
-    const adding = this.#tryWrite(this.#records.addRun(entry));
+    const adding = this.#tryWrite(this.#records.addRun(entry, previous));
     if ((nextAtMs ?? Infinity) - this.#nowMs > HURRY_MS) await adding;
     const outcome = await runAttempt(this.#job, lock, running, started, atMostOnce);
     this.#turns.onAttemptEnded(outcome.ended);

@@ -210,6 +210,16 @@ timed(
   },
 );
 
+timed('a failure that only the state has recorded stays in the history after its repeat', async (t, c, job, admin) => {
+  const kv = await c.client();
+  void job.start(kv, { ...HOURLY, attempts: 1 }, ({ attempt }) => attempt === 1 && fail());
+  await c.advance(MINUTE);
+  await kv.delete(scheduleKeys(NAME).history);
+  await admin.runSchedule(NAME, { scheduledAtMs: START });
+  await c.advance(0);
+  t.like(await admin.scheduleHistory(NAME), [{ result: 'succeeded' }, { error: 'Error: broken', process: null }]);
+});
+
 const network = {
   quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
   roomBytes: 2 ** 20,
