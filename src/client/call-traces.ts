@@ -201,6 +201,7 @@ function wrapCallback(callback: Method, call: Call): Method {
   const run: Method = (...args) => runOutsideCall(() => callback(...args.map((one) => wrap(one, call, kind))));
   if (!LONG_LIVED.includes(call.name)) return run;
   return (...args) => {
+    if (args[0] instanceof AbortSignal) return run(...args); // This function returns the items of `distribute`.
     const term = args.at(-1) as Term;
     const runToEnd = async (): Promise<unknown> => {
       const result = await run(...args);

@@ -41,6 +41,8 @@ export interface LockHost<V, Input = V> {
   limitHold(lock: Pick<Lock, 'grant'>, ms: number): void;
   /** @internal Schedules the first of a lock's limits. */
   scheduleLimit(held: HeldLock): void;
+  /** @internal Takes the lock from a holder that has exceeded a time limit. Its lock-delay applies. */
+  giveUp(held: HeldLock, reason: string): void;
   /**
    * Releases the lock. Returns undefined if the release is already queued for sending and there is nothing to wait for.
    */

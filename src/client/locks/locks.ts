@@ -364,11 +364,16 @@ export class Locks<V> implements LockHost<V> {
       held.exceededMs = firstLimitOf(held).ms;
       this.#setLimit(held, held.limitAtMs + held.leaseMs);
     }
-    if (nowMs >= held.limitAtMs) {
-      held.lose('max-hold', `it was still held one lease after it exceeded maxHoldMs (${held.exceededMs})`);
-      this.#releaseLost(held);
-    } else held.stop(holdLimitError(held));
+    if (nowMs >= held.limitAtMs)
+      this.giveUp(held, `it was still held one lease after it exceeded maxHoldMs (${held.exceededMs})`);
+    else held.stop(holdLimitError(held));
     return held.state === 'held';
+  }
+
+  giveUp(held: HeldLock, reason: string): void {
+    if (held.state === 'lost') return;
+    held.lose('max-hold', reason);
+    this.#releaseLost(held);
   }
 
   /**

@@ -4,94 +4,59 @@
  * right after the latest change of an `items/` key, and so they agree without a coordinator (C48).
  */
 
-import { onAbort } from '../../base/abort-listeners.ts';
-import { describeValue, number, OptionTable, signal } from '../../base/option-table.ts';
-import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { hasTrait, KeyvalError, usage } from '../../errors.ts';
-import { Backoff, type BackoffPolicy, delay, withTimeout } from '../../waiting.ts';
+import { afterOrOnAbort, delay } from '../../waiting.ts';
 import type { Client } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { runOutsideCall } from '../connection/async-context.ts';
-import { fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
-import { type LockOptions, lockSettings } from '../input/lock-options.ts';
-import { validateOptions } from '../input/request-options.ts';
+import { lockSettings } from '../input/lock-options.ts';
 import { runDetached } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import type { Registration } from '../locks/registration.ts';
 import type { Namespace } from '../namespaces/namespace.ts';
 import { isOutage, keyvalErrorsIn, limitWarnings } from '../requests/error-classification.ts';
-import { CallScope, unwrapAbort } from './call-scope.ts';
-import { errorHandler, reportFailure } from './callback-failures.ts';
-import { encodeHashes, hashOf, ITEMS_MAX, ITEMS_PREFIX, planShares, SHARE_PREFIX } from './distribution-plan.ts';
+import { CallScope } from './call-scope.ts';
+import { reportFailure } from './callback-failures.ts';
+import { Failures } from './distribution-failures.ts';
+import {
+  assignDuties,
+  type Duties,
+  failuresKeyOf,
+  findExtraItem,
+  type GroupKeys,
+  Identity,
+  idOf,
+  isCooperative,
+  isFailuresKey,
+  listMembers,
+  type Plan,
+  readHashes,
+} from './distribution-group.ts';
+import { hashItems, pollLists } from './distribution-items.ts';
+import {
+  type DistributedItems,
+  type DistributeOptions,
+  type ItemCallback,
+  type Ownership,
+  validateDistribution,
+} from './distribution-options.ts';
+import { encodeHashes, ITEMS_PREFIX, planShares, SHARE_PREFIX } from './distribution-plan.ts';
+import { runItem, type Setup, untilAborted } from './distribution-run.ts';
 import { itemSuffix, requireBody, requireName, statePrefix } from './names.ts';
 
-/** The options of `distribute`. `leaseMs` and `delayMs` have the same meaning as for a lock. */
-export interface DistributeOptions<I = string> extends Pick<LockOptions, 'leaseMs' | 'delayMs'> {
-  /** Hands this caller's items over to the others. The call ends when all of its callbacks have ended. */
-  readonly signal?: AbortSignal;
-  /** Receives the errors of the callback, instead of the client's `warning` event. */
-  readonly onError?: (error: unknown, item: I) => unknown;
-}
+export type { DistributedItems, DistributeOptions, ItemCallback, Ownership };
 
-/** The ownership of one item, as passed to the callback of `distribute`. Pass it as the `fence` of writes. */
-export interface Ownership {
-  /** The key of the item's lock. */
-  readonly key: string;
-  /** The fencing token. It is greater than that of every earlier owner of the item. */
-  readonly token: bigint;
-  /** Aborts when the item must move, its lock is lost, the callback throws or the call ends. */
-  readonly signal: AbortSignal;
-  /** True until the lock is released or lost. Reading this property checks the lease against the local clock. */
-  readonly held: boolean;
-}
-
-type ItemList<I> = readonly I[] | ReadonlySet<I>;
-/** Up to 10,000 different strings or integers, or a source of such lists, each of which replaces the previous one. */
-export type DistributedItems<I> = ItemList<I> | AsyncIterable<ItemList<I>>;
-/** Works on one item until `ownership.signal` aborts. */
-export type ItemCallback<I> = (item: I, ownership: Ownership) => unknown;
-
-const table = new OptionTable<DistributeOptions<never>>('distribute', {
-  signal,
-  leaseMs: number,
-  delayMs: number,
-  onError: errorHandler,
-});
-const ITEM_BYTES_MAX = 1024;
 /** Items move once the members have not changed for this long, so that processes that start together cause one plan. */
 const SETTLE_MS = 200;
 const SETTLE_ROUNDS_MAX = 5;
 /** How many items start or stop in one turn of the event loop. */
 const SLICE = 100;
-const RESTART_BACKOFF: BackoffPolicy = { baseMs: 500, capMs: 30_000 };
-
-/** Returns the hash of each item, and throws KV_USAGE if the list is invalid. */
-function hashItems<I>(subject: string, list: unknown): Map<I, number> {
-  const items = list instanceof Set ? [...list] : list;
-  const invalid = (problem: string): KeyvalError => usage(`${subject}: ${problem}`);
-  if (!Array.isArray(items))
-    throw invalid(
-      `the items must be an array, a Set or an async iterable that yields arrays or Sets, got ${describeValue(items)}`,
-    );
-  if (items.length > ITEMS_MAX)
-    throw invalid(`got ${items.length} items, but the limit is ${ITEMS_MAX}; group them into shards`);
-  const seen = new Set<string>();
-  for (const item of items) {
-    if (typeof item === 'string' ? Buffer.byteLength(item) > ITEM_BYTES_MAX : !Number.isSafeInteger(item))
-      throw invalid(`items must be integers or strings of up to ${ITEM_BYTES_MAX} bytes, got ${describeValue(item)}`);
-    if (seen.has(String(item))) throw invalid(`${formatKey(String(item))} is listed twice; remove the duplicate`);
-    seen.add(String(item));
-  }
-  return new Map(items.map((item) => [item, hashOf(String(item))]));
-}
+/** A member announces its failing items at most this often. */
+const FAILURES_PAUSE_MS = 1000;
 
 function haveDifferentKeys<K>(a: Set<K> | Map<K, unknown>, b: typeof a): boolean {
   return a.size !== b.size || [...a.keys()].some((key) => !b.has(key));
-}
-
-function untilAborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => (signal.aborted ? resolve() : onAbort(signal, resolve)));
 }
 
 /** @internal Works on this caller's share of the items until the call is aborted, the client closes or a step fails. */
@@ -105,23 +70,15 @@ export async function distribute<V, I extends string | number>(
   const [options = {}, body] = (rest.length > 1 ? rest : [{}, ...rest]) as [DistributeOptions<I>, ItemCallback<I>];
   requireName('distribute', name);
   requireBody('distribute(name, items, options, callback)', body);
-  validateOptions(table, options);
-  lockSettings(options, core.settings);
   const subject = `distribute(${formatKey(name)})`;
+  validateDistribution(subject, items, options);
+  lockSettings(options, core.settings);
   using call = new CallScope(core, subject, options.signal);
-  const member = new Member({ core, client, name, relativeName, subject, options, body }, call);
+  using identity = new Identity(core.dispatcher, core.dispatcher.ports.random);
+  const keys = client.namespace(statePrefix(name, 'distribute'), { codec: 'buffer' });
+  const member = new Member({ core, name, relativeName, subject, options, body }, call, keys, identity);
   // The callbacks are concurrent, so they must not inherit the caller's flow.
   return await runDetached(() => member.run(items));
-}
-
-interface Setup<V, I> {
-  readonly core: ClientCore<V>;
-  readonly client: Client<V>;
-  readonly name: string;
-  readonly relativeName: string;
-  readonly subject: string;
-  readonly options: DistributeOptions<I>;
-  readonly body: ItemCallback<I>;
 }
 
 /** One call of `distribute`. */
@@ -130,7 +87,8 @@ class Member<V, I extends string | number> {
   readonly #call: CallScope;
   readonly #ports: ClientCore<V>['dispatcher']['ports'];
   readonly #keys: Namespace<Uint8Array>;
-  readonly #id: string;
+  readonly #identity: Identity;
+  readonly #failures: Failures;
   readonly #warn: (cause: KeyvalError) => void;
   readonly #tasks: Set<Promise<void>> = new Set();
   readonly #registrations: Map<string, Registration<Uint8Array>> = new Map();
@@ -140,26 +98,43 @@ class Member<V, I extends string | number> {
   readonly #overdue: Set<I> = new Set();
   #items: Map<I, number> = new Map();
   #share: Set<number> = new Set();
+  #duties: Duties = { assigned: new Map(), withheld: new Set() };
+  /** An item that the stored share omits, so that the next plan gives it to a newcomer. */
+  #offered: number | undefined;
+  /** The members' current keys. */
+  #state: GroupKeys = new Map();
   /** The members' keys right after the latest change of a list. */
-  #snapshot: Map<string, Buffer | null> = new Map();
+  #snapshot: GroupKeys = new Map();
+  #plan: Plan = new Map();
+  #plannedFrom: GroupKeys | undefined;
+  /** Counts the changes of lists and the arrivals of newcomers. */
+  #changes = 0;
+  /** The members that must respond or leave before this one announces its list. It is null until the first listing. */
+  #awaited: Set<string> | null = null;
+  #cancelProbation: (() => void) | undefined;
 
-  constructor(setup: Setup<V, I>, call: CallScope) {
-    const { core, client, name, subject } = setup;
+  constructor(setup: Setup<V, I>, call: CallScope, keys: Namespace<Uint8Array>, identity: Identity) {
+    const { core, subject } = setup;
     this.#setup = setup;
     this.#call = call;
     this.#ports = core.dispatcher.ports;
-    this.#keys = client.namespace(statePrefix(name, 'distribute'), { codec: 'buffer' });
-    const id = Buffer.alloc(12);
-    this.#ports.random.fill(id);
-    this.#id = id.toString('hex') + KEEP_SUFFIX;
+    this.#keys = keys;
+    this.#identity = identity;
+    this.#failures = new Failures(this.#ports, () => {
+      this.#publishFailures();
+      this.#runTrials();
+    });
     this.#warn = limitWarnings(this.#ports.clock, core.warn, ({ message }) => `${subject} continues, but ${message}`);
   }
 
-  async run(items: DistributedItems<I>): Promise<never> {
+  async run(source: DistributedItems<I>): Promise<never> {
+    const { signal } = this.#call;
+    const { refreshMs } = this.#setup.options;
+    const items =
+      typeof source === 'function' ? pollLists(source, this.#ports.timers, signal, this.#warn, refreshMs) : source;
     if (Symbol.asyncIterator in Object(items))
       this.#readLists(items as AsyncIterable<unknown>).catch((error) => this.#call.end(error));
     else this.#join(items);
-    const { signal } = this.#call;
     await untilAborted(signal);
     // The member leaves first, so that one slow callback does not delay the other items.
     for (const registration of this.#registrations.values()) this.#spawn(() => registration.close());
@@ -193,39 +168,95 @@ class Member<V, I extends string | number> {
         this.#warn(error as KeyvalError);
       }
       if (!haveDifferentKeys(before, this.#items)) continue;
+      this.#failures.retain(new Set(this.#items.values()));
       this.#announce();
       this.#rebalance(); // Removed items must stop even if the announcement fails.
     }
   }
 
   async #watchMembers(): Promise<void> {
-    const state = new Map<string, Buffer | null>();
     let isListing = true;
+    let listed = new Map<string, Buffer | null>();
     for await (const update of this.#keys.watch({ prefix: '', signal: this.#call.signal })) {
-      if (update.type === 'reset') state.clear();
-      // A listing does not show the state from which the others have planned, so all members must plan again.
-      if (update.type === 'synced' && isListing) this.#announce();
+      if (update.type === 'reset') listed = new Map();
+      if (update.type === 'synced' && isListing) this.#onListed(listed);
       isListing = update.type === 'reset' || (isListing && update.type !== 'synced');
       for (const { type, key, value } of update.type === 'changes' ? update.events : []) {
-        if (type === 'put') state.set(key, value && Buffer.from(value));
-        else state.delete(key);
-        if (isListing || !key.startsWith(ITEMS_PREFIX)) continue;
-        this.#snapshot = new Map(state);
-        this.#rebalance();
+        const isNew = !listed.has(key);
+        if (type === 'put') listed.set(key, value && Buffer.from(value));
+        else listed.delete(key);
+        if (!isListing) this.#onKeyChanged(key, isNew);
       }
     }
   }
 
-  readonly #announce: () => void = this.#coalesce(() =>
-    this.#publish(ITEMS_PREFIX, () =>
-      [...this.#items].flatMap(([item, hash]) => (this.#overdue.has(item) ? [] : hash)),
-    ),
+  /**
+   * A crashed member keeps its share for a lease, so each restart in a crash loop would take another one. A newcomer
+   * therefore stores an empty share first, and joins when all members have responded to that or have left.
+   */
+  #onListed(keys: GroupKeys): void {
+    this.#state = keys;
+    const isFirst = this.#awaited === null;
+    this.#awaited = new Set(isFirst ? listMembers(keys).filter(isCooperative) : []);
+    if (this.#awaited.size > 0 && !this.#call.signal.aborted) {
+      const { leaseMs = this.#setup.core.settings.leaseMs } = this.#setup.options;
+      this.#cancelProbation = afterOrOnAbort(this.#ports.timers, leaseMs, this.#call.signal, () =>
+        this.#endProbation(),
+      );
+      this.#publishShare();
+    }
+    // A listing does not show the state from which the others have planned, so all members must plan again.
+    else this.#endProbation();
+  }
+
+  #endProbation(): void {
+    this.#cancelProbation?.();
+    this.#awaited?.clear();
+    this.#announce();
+  }
+
+  #onKeyChanged(key: string, isNew: boolean): void {
+    const id = idOf(key);
+    if (this.#awaited?.delete(id) && this.#awaited.size === 0) this.#endProbation();
+    if (key.startsWith(ITEMS_PREFIX)) {
+      this.#changes += 1;
+      this.#snapshot = new Map(this.#state);
+      this.#rebalance();
+    } else if (isFailuresKey(key)) this.#rebalance();
+    else if (isNew && isCooperative(id) && !this.#state.has(ITEMS_PREFIX + id)) {
+      this.#changes += 1;
+      if (this.#awaited?.size === 0) this.#publishShare();
+    }
+  }
+
+  readonly #announce: () => void = this.#coalesce(async () => {
+    if (this.#awaited?.size !== 0) return;
+    await this.#publish(ITEMS_PREFIX + this.#identity.id, () =>
+      [...this.#items].flatMap(([item, hash]) =>
+        this.#overdue.has(item) || this.#duties.withheld.has(hash) ? [] : hash,
+      ),
+    );
+  });
+
+  readonly #publishShare: () => void = this.#coalesce(async () => {
+    await this.#publish(SHARE_PREFIX + this.#identity.id, () =>
+      [...this.#share].filter((hash) => hash !== this.#offered),
+    );
+    if (this.#offered === undefined) return;
+    await this.#pause(SETTLE_MS); // The next plan must start from the new shares of all members.
+    this.#announce();
+  });
+
+  readonly #publishFailures: () => void = this.#coalesce(async () => {
+    await this.#publish(failuresKeyOf(this.#identity.id), () => this.#failures.failing);
+    await this.#pause(FAILURES_PAUSE_MS);
+  });
+
+  readonly #runTrials: () => void = this.#coalesce(() =>
+    this.#failures.runTrials((hash) => this.#share.has(hash) || this.#duties.withheld.has(hash), this.#call.signal),
   );
 
-  readonly #publishShare: () => void = this.#coalesce(() => this.#publish(SHARE_PREFIX, () => this.#share));
-
-  #publish(prefix: string, hashes: () => Iterable<number>): Promise<void> {
-    const key = prefix + this.#id;
+  #publish(key: string, hashes: () => Iterable<number>): Promise<void> {
     const { signal } = this.#call;
     const { leaseMs } = this.#setup.options;
     return this.#retry(this.#call, async () => {
@@ -239,14 +270,15 @@ class Member<V, I extends string | number> {
   }
 
   readonly #rebalance: () => void = this.#coalesce(async () => {
-    for (let round = 0, seen: unknown; seen !== this.#snapshot && round < SETTLE_ROUNDS_MAX; round += 1) {
-      seen = this.#snapshot;
-      await delay(this.#ports.timers.pauses ?? this.#ports.timers, SETTLE_MS, this.#call.signal);
+    for (let round = 0, seen = -1; seen !== this.#changes && round < SETTLE_ROUNDS_MAX; round += 1) {
+      seen = this.#changes;
+      await this.#pause(SETTLE_MS);
       this.#call.signal.throwIfAborted();
     }
-    const before = this.#share;
-    this.#share = new Set(planShares(this.#snapshot).get(this.#id));
-    if (haveDifferentKeys(before, this.#share)) this.#publishShare();
+    if (this.#plannedFrom !== this.#snapshot) this.#replan();
+    const { withheld } = this.#duties;
+    this.#duties = assignDuties(this.#state, this.#plan, this.#identity.id);
+    if (haveDifferentKeys(withheld, this.#duties.withheld)) this.#announce();
     const moved = new KeyvalError('KV_ABORTED', `${this.#setup.subject} no longer assigns the item to this caller`);
     const surplus = [...this.#workers].filter(([item]) => !this.#isAssigned(item));
     await this.#inSlices(surplus, ([, worker]) => worker.end(moved));
@@ -254,22 +286,37 @@ class Member<V, I extends string | number> {
     await this.#inSlices(assigned, (item) => this.#workers.has(item) || this.#spawn(() => this.#work(item)));
   });
 
+  #replan(): void {
+    const { id, hasOtherGroups } = this.#identity;
+    const [keys, plan, share, offered] = [this.#snapshot, this.#plan, this.#share, this.#offered];
+    this.#plannedFrom = keys;
+    this.#plan = planShares(keys);
+    this.#share = new Set(this.#plan.get(id));
+    // Otherwise, the first process to start would keep the extra item of each of its groups.
+    if (hasOtherGroups && this.#plan.keys().some((member) => !plan.has(member)))
+      this.#offered = findExtraItem(keys, this.#plan, id);
+    else if (offered !== undefined && !readHashes(keys, SHARE_PREFIX + id).has(offered)) this.#offered = undefined;
+    if ((offered ?? this.#offered) !== undefined || haveDifferentKeys(share, this.#share)) this.#publishShare();
+  }
+
   #isAssigned(item: I): boolean {
-    return !this.#call.signal.aborted && this.#share.has(this.#items.get(item) ?? -1);
+    return !this.#call.signal.aborted && this.#duties.assigned.has(this.#items.get(item) ?? -1);
   }
 
   /** Acquires the item's lock and runs its callback, again after each loss or failure, while the item is assigned. */
   async #work(item: I): Promise<void> {
     const { core, name, subject, options } = this.#setup;
-    const { clock, timers, random } = this.#ports;
+    const { clock } = this.#ports;
     const key = name + itemSuffix(name, String(item));
-    const backoff = new Backoff(RESTART_BACKOFF, random);
+    const hash = this.#items.get(item) ?? -1;
     const warnOfItem = limitWarnings(clock, core.warn, ({ message }) => `${subject}: ${message}`);
     // When the client closes, `run` stops the workers in slices.
     const host = { dispatcher: core.dispatcher, onClose: () => () => undefined };
     while (this.#isAssigned(item)) {
       using worker = new CallScope(host, subject, undefined);
       this.#workers.set(item, worker);
+      for (let waits = 0; waits < (this.#duties.assigned.get(hash) ?? 0); waits += 1)
+        await this.#failures.backOff(hash, worker.signal);
       const request = { ...options, signal: worker.signal, fetch: false, label: 'distribute' };
       const lock = await this.#retry(worker, () => core.lock(key, request)).catch((error) => {
         if (!worker.signal.aborted) throw error;
@@ -278,52 +325,38 @@ class Member<V, I extends string | number> {
       const startMs = clock.monotonicMs();
       try {
         await using held = lock;
-        if (held.held && this.#isAssigned(item) && !worker.signal.aborted) await this.#own(item, held, worker.signal);
+        if (held.held && this.#isAssigned(item) && !worker.signal.aborted)
+          await this.#own(item, hash, held, worker.signal);
       } catch (cause) {
         // An outage causes one warning for all items.
         const warn = keyvalErrorsIn(cause).some(isOutage) ? this.#warn : warnOfItem;
         const onError = options.onError?.bind(undefined, cause, item);
         reportFailure(warn, `the callback for ${formatKey(String(item))} failed`, cause, onError);
-        if (clock.monotonicMs() - startMs > RESTART_BACKOFF.capMs) backoff.reset();
-        await backoff.wait(timers, worker.signal);
+        if (!worker.signal.aborted && this.#items.has(item))
+          this.#failures.onError(hash, clock.monotonicMs() - startMs);
+        await this.#failures.backOff(hash, worker.signal);
       }
     }
     this.#workers.delete(item);
   }
 
-  /** Runs the callback once, and resolves when it has ended and its signal has aborted. Rejects if it fails. */
-  async #own(item: I, lock: Lock<V>, stop: AbortSignal): Promise<void> {
-    const { core, name, relativeName, options, body } = this.#setup;
-    const term = new AbortController();
-    const { signal } = term;
-    for (const source of [stop, lock.grant.signal]) onAbort(source, () => term.abort(source.reason));
-    const ownership: Ownership = {
-      ...fenceNamed(relativeName + itemSuffix(name, String(item)), lock.grant),
-      signal,
-      get held() {
-        return lock.held;
-      },
-    };
-    const run = async (): Promise<void> => {
-      using tracked = core.drain.enter([lock]);
-      tracked.stopsItself = true;
-      await tracked.run(() => body(item, ownership));
-    };
-    const running = run().catch((error) => {
-      if (lock.held && !(signal.aborted && unwrapAbort(error, signal) === signal.reason)) throw error;
-    });
-    const ended = running.catch((error) => term.abort(error)).then(() => true);
-    await untilAborted(signal);
-    const ms = options.leaseMs ?? core.settings.leaseMs;
-    if (await withTimeout(ended, { timers: this.#ports.timers, ms })) return running;
-    const text = `the callback for ${formatKey(String(item))} has ignored ownership.signal for ${ms} ms; pass that signal to all of its work`;
-    this.#warn(usage(text));
-    this.#overdue.add(item);
-    this.#announce();
-    await ended;
-    this.#overdue.delete(item);
-    this.#announce();
-    return running;
+  async #own(item: I, hash: number, lock: Lock<V>, stop: AbortSignal): Promise<void> {
+    const onEnd = this.#failures.onStart(hash, stop);
+    try {
+      await runItem(this.#setup, item, lock, stop, (ms) => {
+        const text = `the callback for ${formatKey(String(item))} has ignored ownership.signal for ${ms} ms; pass that signal to all of its work, or limit the wait with stopTimeoutMs`;
+        this.#warn(usage(text));
+        this.#overdue.add(item);
+        this.#announce();
+      });
+    } finally {
+      onEnd?.();
+      if (this.#overdue.delete(item)) this.#announce();
+    }
+  }
+
+  #pause(ms: number): Promise<void> {
+    return delay(this.#ports.timers.pauses ?? this.#ports.timers, ms, this.#call.signal);
   }
 
   /** Runs a task that the call waits for, and whose failure ends the call. */

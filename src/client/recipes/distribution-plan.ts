@@ -27,12 +27,12 @@ export function encodeHashes(key: string, hashes: Iterable<number>): Buffer {
 }
 
 /** Returns the bytes after the hash of the key, or none if the value was not written by `encodeHashes` for this key. */
-function contentOf(key: string, value: Buffer | null | undefined): Buffer {
+export function contentOf(key: string, value: Buffer | null | undefined): Buffer {
   const isValid = value?.length && value.length % HASH_BYTES === 0 && value.readUIntBE(0, HASH_BYTES) === hashOf(key);
   return isValid ? value.subarray(HASH_BYTES) : Buffer.alloc(0);
 }
 
-function* hashesIn(content: Buffer): Generator<number> {
+export function* hashesIn(content: Buffer): Generator<number> {
   for (let offset = 0; offset < content.length; offset += HASH_BYTES) yield content.readUIntBE(offset, HASH_BYTES);
 }
 

@@ -23,7 +23,9 @@ const VISITS_PER_STEP = 5000;
 /** Looking up this many bytes of a key counts as one more visit. */
 const KEY_BYTES_PER_VISIT = 32;
 /** The labels of locks that are meant to be held indefinitely. An ephemeral key has the same meaning. */
-const INDEFINITE_LABELS: ReadonlySet<string> = new Set(['indefinite', 'election', 'register', 'distribute']);
+const INDEFINITE_LABELS: ReadonlySet<string> = new Set(['indefinite', 'election', 'register']);
+/** An item of `distribute` is held indefinitely too, but its next owner should not have to wait. */
+const ITEM_LABEL = 'distribute';
 
 interface Ages<S> {
   holdMs: number;
@@ -77,7 +79,7 @@ export class LockAges {
 
   #visit(partition: PartitionPrimary, request: number): void {
     const next = this.#next;
-    const holdMs = heldMsOf(partition, request);
+    const holdMs = isItem(partition, request) ? 0 : heldMsOf(partition, request);
     const waitMs = waitedMsOf(partition, request);
     const times = stuckTimesOf(partition, request);
     const last = next.stuck[STUCK_LOCKS_MAX - 1];
@@ -100,6 +102,7 @@ export class LockAges {
     const holder = locks.requests.isWaiting(request) ? locks.firstGranted(slot) : request;
     if (INDEFINITE_LABELS.has(locks.requests.label(request)) || INDEFINITE_LABELS.has(locks.requests.label(holder)))
       return true;
+    if (isItem(partition, holder)) return !isItem(partition, request);
     if (keys.ephemeralCount === 0) return false;
     const length = this.#copyKey(partition, slot);
     const keySlot = keys.find(this.#key, 0, length);
@@ -128,6 +131,10 @@ export class LockAges {
   }
 }
 
+function isItem(partition: PartitionPrimary, request: number): boolean {
+  return partition.state.locks.requests.label(request) === ITEM_LABEL;
+}
+
 /** Returns how long a request has held its lock. It is 0 in the null mode, which blocks no other request. */
 function heldMsOf(partition: PartitionPrimary, request: number): number {
   const { requests } = partition.state.locks;
@@ -148,6 +155,8 @@ function stuckTimesOf(partition: PartitionPrimary, holder: number): StuckLockFac
   const slot = locks.requests.lock(holder);
   const waiter = locks.firstConverting(slot) === NONE ? locks.firstWaiter(slot) : locks.firstConverting(slot);
   const queuedMs = waiter !== NONE && locks.blocks(holder, waiter) ? waitedMsOf(partition, waiter) : 0;
+  if (isItem(partition, holder))
+    return queuedMs >= STUCK_WAIT_MS && isItem(partition, waiter) ? { heldMs, waitedMs: queuedMs } : null;
   const waitedMs = Math.max(queuedMs, locks.requests.retriedMs(holder, partition.logTimeMs()));
   return waitedMs >= STUCK_WAIT_MS || heldMs >= STUCK_HOLD_MS ? { heldMs, waitedMs } : null;
 }

@@ -1,0 +1,121 @@
+/**
+ * The rules of `distribute` that supplement the plan, which must remain that of version 0.3.0 (C48). A member that follows
+ * them is called cooperative, and the end of its ID shows that. It announces its failing items as the share of an ID
+ * without a list, which the plan ignores and the namespaces of 0.3.0 hide.
+ */
+import type { Random } from '../../base/ports.ts';
+import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
+import { contentOf, hashesIn, hashOf, ITEMS_PREFIX, SHARE_PREFIX } from './distribution-plan.ts';
+
+const COOPERATIVE_SUFFIX = `00000001${KEEP_SUFFIX}`;
+const FAILURES_SUFFIX = `00000002${KEEP_SUFFIX}`;
+/** In a larger share, one item more or less is not worth a move. */
+const SMALL_SHARE_MAX = 4;
+
+export type GroupKeys = ReadonlyMap<string, Buffer | null>;
+export type Plan = ReadonlyMap<string, readonly number[]>;
+
+/** For each client, the number of its live calls, and the first digits that remain for its next IDs. */
+const clients: WeakMap<object, { calls: number; readonly digits: string[] }> = new WeakMap();
+
+/** The identity of one call. Low IDs get the items that do not divide evenly, so a client uses all ranges equally. */
+export class Identity implements Disposable {
+  readonly id: string;
+  readonly #client: { calls: number };
+
+  constructor(owner: object, random: Random) {
+    const client = clients.get(owner) ?? { calls: 0, digits: [] };
+    clients.set(owner, client);
+    client.calls += 1;
+    this.#client = client;
+    if (client.digits.length === 0) client.digits.push(...'0123456789abcdef');
+    const [digit] = client.digits.splice(random.u32() % client.digits.length, 1);
+    const bytes = Buffer.alloc(8);
+    random.fill(bytes);
+    this.id = digit + bytes.toString('hex').slice(1) + COOPERATIVE_SUFFIX;
+  }
+
+  get hasOtherGroups(): boolean {
+    return this.#client.calls > 1;
+  }
+
+  [Symbol.dispose](): void {
+    this.#client.calls -= 1;
+  }
+}
+
+export function isCooperative(id: string): boolean {
+  return id.endsWith(COOPERATIVE_SUFFIX);
+}
+
+export function failuresKeyOf(id: string): string {
+  return SHARE_PREFIX + id.slice(0, -COOPERATIVE_SUFFIX.length) + FAILURES_SUFFIX;
+}
+
+export function isFailuresKey(key: string): boolean {
+  return key.endsWith(FAILURES_SUFFIX);
+}
+
+export function idOf(key: string): string {
+  return key.slice(key.indexOf('/') + 1);
+}
+
+export function readHashes(keys: GroupKeys, key: string): Set<number> {
+  return new Set(hashesIn(contentOf(key, keys.get(key))));
+}
+
+/** Returns the IDs of the members that list any item. */
+export function listMembers(keys: GroupKeys): string[] {
+  return [...keys].flatMap(([key, value]) =>
+    key.startsWith(ITEMS_PREFIX) && contentOf(key, value).length > 0 ? idOf(key) : [],
+  );
+}
+
+/** Returns the item that a member with a small share has only because it joined before one with a lower ID, if any. */
+export function findExtraItem(keys: GroupKeys, plan: Plan, self: string): number | undefined {
+  const share = plan.get(self) ?? [];
+  if (share.length > SMALL_SHARE_MAX) return undefined;
+  const listOf = (id: string): Buffer => contentOf(ITEMS_PREFIX + id, keys.get(ITEMS_PREFIX + id));
+  const peers = [...plan].filter(([id]) => listOf(id).equals(listOf(self)));
+  const extras = peers.filter(([, { length }]) => length >= share.length).length;
+  return peers.findIndex(([id]) => id === self) >= extras ? share.at(-1) : undefined;
+}
+
+/** What one member does, given the plan and the failing items. */
+export interface Duties {
+  /** The items to work on, each with the number of backoff delays to wait for in addition before an attempt. */
+  readonly assigned: Map<number, number>;
+  /** The items to omit from the list, because only members of 0.3.0 are left to try them. */
+  readonly withheld: Set<number>;
+}
+
+/**
+ * Gives each item that fails in its planned owner to a substitute. The item still counts for the planned share, so no
+ * other item moves. If it fails everywhere, all members retry it, and the others together as often as the planned owner.
+ */
+export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties {
+  const duties: Duties = { assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])), withheld: new Set() };
+  const failures = new Map([...plan.keys()].map((id) => [id, readHashes(keys, failuresKeyOf(id))]));
+  const failing = new Set([...failures.values()].flatMap((hashes) => [...hashes]));
+  if (failing.size === 0) return duties;
+  const lists = [...plan.keys()].map((id) => ({ id, hashes: readHashes(keys, ITEMS_PREFIX + id) }));
+  for (const [owner, share] of plan)
+    for (const hash of share.filter((one) => failing.has(one))) {
+      const failsIn = (id: string): boolean => failures.get(id)?.has(hash) === true;
+      const candidates = lists.filter(({ hashes }) => hashes.has(hash)).map(({ id }) => id);
+      const healthy = candidates.filter((id) => !failsIn(id));
+      const substitutes = healthy.filter(isCooperative);
+      if (failsIn(self) && healthy.length > 0 && substitutes.length === 0) duties.withheld.add(hash);
+      if (!failsIn(owner) || !candidates.includes(self)) continue;
+      if (healthy.length === 0) duties.assigned.set(hash, owner === self ? 0 : candidates.length - 2);
+      else if (pickSubstitute(substitutes, hash) === self) duties.assigned.set(hash, 0);
+      else duties.assigned.delete(hash);
+    }
+  return duties;
+}
+
+/** Uses rendezvous hashing, so that the choice does not depend on the other items. */
+function pickSubstitute(ids: readonly string[], hash: number): string | undefined {
+  const weights = ids.map((id) => hashOf(`${hash}/${id}`));
+  return ids[weights.indexOf(Math.max(...weights))];
+}
