@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { startNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { library, RELEASED_VERSION_6, released } from '../../tools/upgrade/versions.ts';
+import { library, RELEASED_VERSION_6, RELEASED_VERSION_7, released } from '../../tools/upgrade/versions.ts';
 import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
@@ -89,5 +89,62 @@ needs('git-history')(
     t.deepEqual(errors, []);
     t.deepEqual(runs, [...new Set(runs)].sort());
     t.is(await oldClient.get('{app}/ticks'), `${runs.length}`);
+  },
+);
+
+needs('git-history')(
+  'clients of 0.3.0 share items with new ones, take over their failing items, and hide their keys from listings',
+  async (t) => {
+    t.timeout(180_000);
+    await using version = await released(RELEASED_VERSION_7);
+    const old = await library(version);
+    const listen = `127.0.0.1:${await reservePort()}`;
+    await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });
+    await node.ready();
+    const patient = { timeoutMs: 30_000, connectTimeoutMs: 30_000, leaseMs: 60_000 };
+    await using oldClient = await old.connect([listen], patient);
+    await using newClient = await connect([listen], patient);
+    const owners = new Map<string, string>();
+    let failures = 0;
+    const start = (kv: typeof newClient, name: string): (() => Promise<unknown>) => {
+      const stop = new AbortController();
+      const options = { signal: stop.signal, onError: () => (failures += 1) };
+      const call = kv.namespace('{app}/').distribute('tenants', ITEMS, options, async (item, { signal }) => {
+        if (owners.has(item)) t.fail(`${item} has two owners`);
+        if (name === 'broken') throw new Error('broken');
+        owners.set(item, name);
+        await once(signal, 'abort');
+        await sleep(20);
+        owners.delete(item);
+      });
+      return () => {
+        stop.abort();
+        return t.throwsAsync(call, { code: 'KV_ABORTED' });
+      };
+    };
+    const shareOf = (name: string): number => [...owners.values()].filter((owner) => owner === name).length;
+
+    const stopOld = start(oldClient, 'old');
+    while (shareOf('old') < 6) await sleep(20);
+    const stopNew = start(newClient, 'new');
+    while (shareOf('old') !== 3 || shareOf('new') !== 3) await sleep(20);
+    const stopBroken = start(newClient, 'broken');
+    while (failures === 0 || owners.size < 6) await sleep(20);
+    await stopNew();
+    while (shareOf('old') < 6) await sleep(20);
+
+    const app = newClient.namespace('{app}/', { codec: 'json' });
+    const stop = new AbortController();
+    const tick = app.schedule('tick', { everyMs: 200, signal: stop.signal }, () => undefined);
+    const readKeys = async (): Promise<string> =>
+      String(await Array.fromAsync(newClient.scan({ prefix: '{app}/' }), ({ key }) => key));
+    while (!(await readKeys()).includes('{history}')) await sleep(50);
+    await newClient.admin().pauseSchedule('{app}/tick');
+    t.regex(await readKeys(), /\{control\}/);
+    await app.put('order', { cents: 7 });
+    for (const listing of [app, oldClient.namespace('{app}/', { codec: 'json' })])
+      t.deepEqual(await Array.fromAsync(listing.scan(), ({ key }) => key), ['order']);
+    stop.abort();
+    await Promise.all([t.throwsAsync(tick, { code: 'KV_ABORTED' }), stopOld(), stopBroken()]);
   },
 );

@@ -3,6 +3,7 @@
  * them is called cooperative, and the end of its ID shows that. It announces its failing items as the share of an ID
  * without a list, which the plan ignores and the namespaces of 0.3.0 hide.
  */
+import { finish } from '../../base/mix.ts';
 import type { Random } from '../../base/ports.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { contentOf, hashesIn, hashOf, ITEMS_PREFIX, SHARE_PREFIX } from './distribution-plan.ts';
@@ -11,6 +12,8 @@ const COOPERATIVE_SUFFIX = `00000001${KEEP_SUFFIX}`;
 const FAILURES_SUFFIX = `00000002${KEEP_SUFFIX}`;
 /** In a larger share, one item more or less is not worth a move. */
 const SMALL_SHARE_MAX = 4;
+/** An item slows down each time that it has failed in this many further members. */
+const MOVES_PER_DELAY = 4;
 
 export type GroupKeys = ReadonlyMap<string, Buffer | null>;
 export type Plan = ReadonlyMap<string, readonly number[]>;
@@ -64,6 +67,10 @@ export function readHashes(keys: GroupKeys, key: string): Set<number> {
   return new Set(hashesIn(contentOf(key, keys.get(key))));
 }
 
+function listOf(keys: GroupKeys, id: string): Buffer {
+  return contentOf(ITEMS_PREFIX + id, keys.get(ITEMS_PREFIX + id));
+}
+
 /** Returns the IDs of the members that list any item. */
 export function listMembers(keys: GroupKeys): string[] {
   return [...keys].flatMap(([key, value]) =>
@@ -75,8 +82,7 @@ export function listMembers(keys: GroupKeys): string[] {
 export function findExtraItem(keys: GroupKeys, plan: Plan, self: string): number | undefined {
   const share = plan.get(self) ?? [];
   if (share.length > SMALL_SHARE_MAX) return undefined;
-  const listOf = (id: string): Buffer => contentOf(ITEMS_PREFIX + id, keys.get(ITEMS_PREFIX + id));
-  const peers = [...plan].filter(([id]) => listOf(id).equals(listOf(self)));
+  const peers = [...plan].filter(([id]) => listOf(keys, id).equals(listOf(keys, self)));
   const extras = peers.filter(([, { length }]) => length >= share.length).length;
   return peers.findIndex(([id]) => id === self) >= extras ? share.at(-1) : undefined;
 }
@@ -95,27 +101,31 @@ export interface Duties {
  */
 export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties {
   const duties: Duties = { assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])), withheld: new Set() };
-  const failures = new Map([...plan.keys()].map((id) => [id, readHashes(keys, failuresKeyOf(id))]));
-  const failing = new Set([...failures.values()].flatMap((hashes) => [...hashes]));
-  if (failing.size === 0) return duties;
-  const lists = [...plan.keys()].map((id) => ({ id, hashes: readHashes(keys, ITEMS_PREFIX + id) }));
-  for (const [owner, share] of plan)
-    for (const hash of share.filter((one) => failing.has(one))) {
-      const failsIn = (id: string): boolean => failures.get(id)?.has(hash) === true;
-      const candidates = lists.filter(({ hashes }) => hashes.has(hash)).map(({ id }) => id);
-      const healthy = candidates.filter((id) => !failsIn(id));
-      const substitutes = healthy.filter(isCooperative);
-      if (failsIn(self) && healthy.length > 0 && substitutes.length === 0) duties.withheld.add(hash);
-      if (!failsIn(owner) || !candidates.includes(self)) continue;
-      if (healthy.length === 0) duties.assigned.set(hash, owner === self ? 0 : candidates.length - 2);
-      else if (pickSubstitute(substitutes, hash) === self) duties.assigned.set(hash, 0);
-      else duties.assigned.delete(hash);
+  const members = [...plan.keys()].map((id) => ({
+    id,
+    seed: hashOf(id),
+    failing: readHashes(keys, failuresKeyOf(id)),
+  }));
+  const own = members.find(({ id }) => id === self);
+  if (own === undefined || members.every(({ failing }) => failing.size === 0)) return duties;
+  // Equal lists are decoded once.
+  const lists = [...Map.groupBy(members, ({ id }) => listOf(keys, id).toString('latin1'))].map(([list, group]) => ({
+    hashes: new Set(hashesIn(Buffer.from(list, 'latin1'))),
+    group,
+  }));
+  for (const owner of members)
+    for (const hash of plan.get(owner.id) ?? []) {
+      if (!owner.failing.has(hash) && !own.failing.has(hash)) continue;
+      const candidates = lists.flatMap(({ hashes, group }) => (hashes.has(hash) ? group : []));
+      const healthy = candidates.filter(({ failing }) => !failing.has(hash));
+      const substitutes = healthy.filter(({ id }) => isCooperative(id));
+      if (own.failing.has(hash) && healthy.length > 0 && substitutes.length === 0) duties.withheld.add(hash);
+      if (!owner.failing.has(hash) || !candidates.includes(own)) continue;
+      // With rendezvous hashing, the choice does not depend on the other items.
+      const weights = substitutes.map(({ seed }) => finish(seed ^ hash));
+      if (healthy.length === 0) duties.assigned.set(hash, owner === own ? 0 : candidates.length - 2);
+      else if (substitutes[weights.indexOf(Math.max(...weights))] !== own) duties.assigned.delete(hash);
+      else duties.assigned.set(hash, Math.floor((candidates.length - healthy.length) / MOVES_PER_DELAY));
     }
   return duties;
-}
-
-/** Uses rendezvous hashing, so that the choice does not depend on the other items. */
-function pickSubstitute(ids: readonly string[], hash: number): string | undefined {
-  const weights = ids.map((id) => hashOf(`${hash}/${id}`));
-  return ids[weights.indexOf(Math.max(...weights))];
 }

@@ -140,6 +140,10 @@ scenario('items are distributed on a node at its memory limit', { memoryBytesMax
   for (const _ of range(0, 2)) fleet.add(range(0, 20));
   await c.sleep(1500);
   t.deepEqual(fleet.shares, [10, 10]);
+  fleet.add(range(0, 20), () => Promise.reject(new Error('broken')));
+  await c.sleep(6000);
+  const [broken, first = 0, second = 0] = fleet.shares;
+  t.deepEqual([broken, first + second], [0, 20]);
 });
 
 const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));

@@ -53,6 +53,22 @@ scenario('leaders, candidates, registrations and labelled locks have no age', ON
   t.deepEqual(agesOf(c), { holdMs: 0, waitMs: 0, stuck: [] });
 });
 
+scenario('a distributed item is stuck only while its next owner has waited for a minute', ONE_NODE, async (t, c) => {
+  const finish = Promise.withResolvers<void>();
+  const { client } = c.sim.addClient({ name: 'deaf' });
+  client.on('warning', () => undefined);
+  void client.distribute('work', [1, 2], () => finish.promise);
+  await c.sleep(20_000);
+  void c.client.distribute('work', [1, 2], () => undefined);
+  await c.sleep(50_000);
+  t.deepEqual([agesOf(c).stuck, agesOf(c).holdMs, agesOf(c).waitMs > 45_000], [[], 0, true]);
+  await c.sleep(15_000);
+  t.regex(String(agesOf(c).stuck.map(({ key, holder }) => `${key} ${holder}`)), /^work\/item\/\S+ deaf$/);
+  finish.resolve();
+  await c.sleep(1000);
+  t.deepEqual(agesOf(c), { holdMs: 0, waitMs: 0, stuck: [] });
+});
+
 scenario('the blocking holder is named for a conversion and a semaphore after a minute', ONE_NODE, async (t, c) => {
   const kv = c.sim.addClient({ name: 'blocker' }).client;
   const reader = await c.client.lock('shared', { mode: 'read' });
