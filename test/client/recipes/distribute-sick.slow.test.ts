@@ -104,8 +104,8 @@ test('a broken process retries all items once the healthy one has left', async (
 test('a broken process tries only one item again, and regains its share after it has recovered', async (t) => {
   await using cluster = await testCluster(NO_WAIT);
   let isBroken = true;
-  const broken = join(await cluster.client(), range(0, 8), () => isBroken && fail());
   const healthy = join(await cluster.client(), range(0, 8));
+  const broken = join(await cluster.client(), range(0, 8), () => isBroken && fail());
   await cluster.advance(10 * MINUTE_MS);
   t.deepEqual([healthy.owned.size, broken.errors.length], [8, 4 * 3 + 1]);
   isBroken = false;
