@@ -122,7 +122,7 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
       if (own.failing.has(hash) && healthy.length > 0 && substitutes.length === 0) duties.withheld.add(hash);
       if (!owner.failing.has(hash) || !candidates.includes(own)) continue;
       // With rendezvous hashing, the choice does not depend on the other items.
-      const weights = substitutes.map(({ seed }) => finish(seed ^ hash));
+      const weights: number[] = substitutes.map(({ seed }): number => finish(seed ^ hash));
       if (healthy.length === 0) duties.assigned.set(hash, owner === own ? 0 : candidates.length - 2);
       else if (substitutes[weights.indexOf(Math.max(...weights))] !== own) duties.assigned.delete(hash);
       else duties.assigned.set(hash, Math.floor((candidates.length - healthy.length) / MOVES_PER_DELAY));
