@@ -62,7 +62,7 @@ export { Namespace } from './client/namespaces/namespace.ts';
 export type { Schema } from './client/namespaces/schema.ts';
 export type { NamespaceOptions } from './client/namespaces/scope.ts';
 export { Barrier, type BarrierWaitOptions } from './client/recipes/barrier.ts';
-export type { CachedOptions } from './client/recipes/cached.ts';
+export type { CachedOptions, CachedOptionsFor } from './client/recipes/cached-options.ts';
 export type { DistributedItems, DistributeOptions, ItemCallback, Ownership } from './client/recipes/distribute.ts';
 export type { Leader, Leadership, LeadOptions } from './client/recipes/election.ts';
 export { Latch, type LatchOptions, type LatchWaitOptions } from './client/recipes/latch.ts';

@@ -73,7 +73,7 @@ export class ClientCore<V> {
    * The read cache. The extra sessions for other lease lengths share it, so that their writes also invalidate its
    * entries.
    */
-  readonly #cache: CachedReads;
+  readonly cache: CachedReads;
   /** False for an extra session, which shares the cache, the call order and the drain of its client. */
   readonly #isMainSession: boolean;
   /** True for the in-process client of a gateway, whose errors become replies and need no stack. */
@@ -112,7 +112,7 @@ export class ClientCore<V> {
     this.settings = settings;
     this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
     this.#ports = ports;
-    this.#cache = cache;
+    this.cache = cache;
     this.#isMainSession = shared.drain === undefined;
     this.#belongsToNode = this.#isMainSession && shared.flows !== undefined;
     this.drain = shared.drain ?? new Drain();
@@ -163,7 +163,7 @@ export class ClientCore<V> {
    */
   #openSession(leaseMs: number): ClientCore<V> {
     const settings = { ...withLease(this.settings, leaseMs), isLeaseFlexible: true };
-    const shared = { cache: this.#cache, order: this.dispatcher.order, drain: this.drain };
+    const shared = { cache: this.cache, order: this.dispatcher.order, drain: this.drain };
     const session = this.#openRelated(settings, shared);
     if (this.#closing !== null) session.#locks.endWaits(this.drain.lockGate);
     return session;
@@ -257,7 +257,7 @@ export class ClientCore<V> {
     if (this.#belongsToNode) operation.caller = null;
     if (operation.fence !== null) for (const lock of locksOf(operation.fence)) this.#checkFence(lock);
     const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
-    if (mayUseCache && this.#cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;
+    if (mayUseCache && this.cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;
     if (signal !== undefined && !listen(this.dispatcher, operation, signal)) return;
     this.dispatcher.submit(operation);
   }
@@ -446,7 +446,7 @@ export class ClientCore<V> {
     await Promise.all([withTimeout(leaving, { timers, ms: leftMs() }), this.#renewal?.close()]);
     this.#removeExitListener?.();
     await this.dispatcher.close(leftMs());
-    if (this.#isMainSession) this.#cache.clear();
+    if (this.#isMainSession) this.cache.clear();
   }
 }
 

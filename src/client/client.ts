@@ -75,7 +75,8 @@ import { Namespace } from './namespaces/namespace.ts';
 import type { Schema } from './namespaces/schema.ts';
 import { type NamespaceOptions, Scope } from './namespaces/scope.ts';
 import { Barrier } from './recipes/barrier.ts';
-import { CachedCalls, type CachedOptions } from './recipes/cached.ts';
+import { CachedCalls } from './recipes/cached.ts';
+import type { CachedOptionsFor } from './recipes/cached-options.ts';
 import { CallScope } from './recipes/call-scope.ts';
 import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from './recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './recipes/election.ts';
@@ -142,6 +143,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   readonly #requester: Requester<V>;
   readonly #transactions: Transactions<V>;
   readonly #codec: Codec<V>;
+  #cachedScope: Scope<unknown> | null = null;
   readonly #bulk: BulkLoader;
   /** The keys that this client has registered. */
   readonly #registeredKeys: Set<string> = new Set();
@@ -694,6 +696,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
     const listed = listEntries('scan', this.#requester, listing, this.#requester.freshReadFlags);
     return this.#core.drain.track(() => {
+      this.#core.cache.lastValues?.invalidatePrefix(listing.prefix); // In an outage, the listing finds no key.
       const sweep = this.#core.dispatcher.order.sweeps.startForPrefix(listing.prefix, (key) =>
         remove(key).catch(skipEphemeralKey),
       );
@@ -1185,17 +1188,20 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
 
   /**
    * Returns the value of a key. If it is missing, one caller in the cluster runs `compute` and stores the result, which
-   * may be null, unless the key was written or deleted meanwhile. During an outage, each process computes the value.
+   * may be null, unless the key was written or deleted meanwhile. During an outage, each process computes the value,
+   * or serves its last one for up to `fallbackMs`.
    * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_USAGE if the result is undefined or cannot be encoded. An
-   *   error thrown by `compute` is rethrown to all callers of this client that waited for it.
+   *   error thrown by `compute` is rethrown to all callers of this client that waited for it, unless its own caller has
+   *   aborted.
    * @example
    * ```ts
    * const page = await kv.cached('pages/home', { ttlMs: 60_000, staleMs: 10_000 }, () => compute());
    * ```
    */
-  cached<T extends V | null>(key: Key, options: CachedOptions, compute: () => PromiseLike<T> | T): Promise<T> {
+  cached<T extends V | null>(key: Key, options: CachedOptionsFor<T>, compute: () => PromiseLike<T> | T): Promise<T> {
     const host = this.namespaceHost;
-    return host.cached.get(new Scope('', this.#codec, null, host.core.warn), key, options, compute) as Promise<T>;
+    this.#cachedScope ??= new Scope('', this.#codec, null, host.core.warn);
+    return host.cached.get(this.#cachedScope, key, options, compute) as Promise<T>;
   }
 
   /**

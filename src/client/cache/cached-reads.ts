@@ -18,6 +18,7 @@ import type { ClientPorts } from '../connection/node-link.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { ClientSettings } from '../input/options.ts';
 import type { Operation } from '../requests/operation.ts';
+import type { LastValues } from './last-values.ts';
 import { LruMap } from './lru-map.ts';
 import { NearCache } from './near-cache.ts';
 
@@ -48,6 +49,8 @@ export interface CachedRead extends Asked {
 }
 
 export class CachedReads {
+  /** The client's writes invalidate these values too. It is null until a call of `Client.cached` has `fallbackMs`. */
+  lastValues: LastValues | null = null;
   readonly #ports: ClientPorts;
   readonly #near: NearCache | null;
   readonly #holders: LruMap<CopyHolders> = new LruMap(HOLDERS_KEYS_MAX, HOLDERS_BYTES_MAX);
@@ -119,6 +122,7 @@ export class CachedReads {
    * Updates the cache when any request completes, successfully or not. It runs before the caller receives the result.
    */
   ended(operation: Operation): void {
+    this.lastValues?.onRequestEnd(operation);
     if (this.#written === null) return;
     const { cached } = operation;
     // Stop using a node that had no copy or did not reply. A node whose copy was merely outdated stays in the list.
@@ -159,7 +163,7 @@ const PLAIN = /^[ -~]*$/;
  * Returns the cache key, which is the same for a string and its UTF-8 bytes. Returns null for an invalid key, which is
  * rejected later.
  */
-function cacheKeyOf(key: Key): string | null {
+export function cacheKeyOf(key: Key): string | null {
   if ((typeof key !== 'string' && !(key instanceof Uint8Array)) || key.length > KEY_BYTES_MAX) return null;
   if (typeof key !== 'string') return keyText(key);
   if (PLAIN.test(key)) return key;

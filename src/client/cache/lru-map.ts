@@ -31,6 +31,10 @@ export class LruMap<T> {
     return entry?.item;
   }
 
+  names(): Iterable<string> {
+    return this.#entries.keys();
+  }
+
   peek(name: string): T | undefined {
     return this.#entries.get(name)?.item;
   }

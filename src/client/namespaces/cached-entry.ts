@@ -4,11 +4,13 @@
  */
 import { type KeyvalError, usage } from '../../errors.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
-import type { Key } from '../input/key-buffer.ts';
+import { cacheKeyOf } from '../cache/cached-reads.ts';
+import { LastValues, type Observation } from '../cache/last-values.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { freshReadFlagsOf } from '../input/options.ts';
-import type { RequestOptions } from '../input/request-options.ts';
+import type { ReadOptions, RequestOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isMarker, NULL, PLACEHOLDER } from './cached-markers.ts';
 import { limitValidation, type NamespaceHost } from './host.ts';
@@ -20,7 +22,8 @@ const LOCK_PREFIX_BYTES_MAX = 65_000;
 /** @internal An encoded result. Each caller decodes its own copy. */
 export type Result = Uint8Array | null;
 
-interface Reading {
+/** @internal */
+export interface Reading {
   readonly revision: bigint;
   /** Set if the key has a value that the codec and the schema accept. */
   readonly hit?: { readonly result: Result; readonly value: unknown; readonly leftMs: number };
@@ -29,33 +32,78 @@ interface Reading {
 /** @internal */
 export class CachedEntry {
   readonly key: Key;
+  /** The `keyText` of the key. */
+  readonly name: string;
+  readonly timeoutMs: number;
   readonly #host: NamespaceHost;
   readonly #scope: Scope<unknown>;
   readonly #options: RequestOptions;
 
   constructor(host: NamespaceHost, scope: Scope<unknown>, key: Key, options: RequestOptions) {
     this.key = scope.keyOf(key);
+    this.name = cacheKeyOf(this.key) ?? keyText(this.key);
     this.#host = host;
     this.#scope = scope;
     const { timeoutMs = host.core.settings.timeoutMs, failFast = true } = options;
+    this.timeoutMs = timeoutMs;
     this.#options = { timeoutMs, failFast };
   }
 
-  async read(signal?: AbortSignal): Promise<Reading> {
-    const { readFlags } = this.#host.core.settings;
-    const fresh = freshReadFlagsOf(readFlags) !== readFlags && ({ reads: 'strict' } as const);
-    const entry = await this.#host.bytes.getEntry(this.key, { ...this.#options, ...fresh, ...(signal && { signal }) });
-    if (entry === null || PLACEHOLDER.equals(entry.value)) return { revision: entry?.revision ?? 0n };
-    const result = NULL.equals(entry.value) ? null : entry.value;
-    return this.decode(result, signal).then(
-      (value) => ({ revision: entry.revision, hit: { result, value, leftMs: entry.ttlMs ?? Infinity } }),
-      () => ({ revision: entry.revision }),
-    );
+  read(signal?: AbortSignal): Promise<Reading> {
+    const { settings, cache } = this.#host.core;
+    let options: ReadOptions = this.#optionsWith(signal);
+    if (freshReadFlagsOf(settings.readFlags) !== settings.readFlags) options = { ...options, reads: 'strict' };
+    const start = this.observe();
+    return this.#host.bytes.getEntry(this.key, options).then((entry) => {
+      const revision = entry?.revision ?? 0n;
+      const leftMs = entry?.ttlMs ?? Infinity;
+      const bytes = entry === null || (isMarker(entry.value) && PLACEHOLDER.equals(entry.value)) ? null : entry.value;
+      if (start) cache.lastValues?.onRead(start, revision, bytes, leftMs);
+      return bytes === null ? { revision } : this.#toReading(revision, bytes, leftMs, signal);
+    });
   }
 
-  async decode(result: Result, signal: AbortSignal | undefined): Promise<unknown> {
+  /** Makes the client retain the last value of the key for `readLast`. */
+  retainValues(): void {
+    const { cache, dispatcher } = this.#host.core;
+    cache.lastValues ??= new LastValues(dispatcher.ports.clock);
+    cache.lastValues.track(this.name);
+  }
+
+  /** Call this before a computation, and pass the result to `store`. */
+  observe(): Observation | undefined {
+    return this.#host.core.cache.lastValues?.observe(this.name);
+  }
+
+  /** Reads the client's last value, unless it is too old or the client is writing the key. */
+  async readLast(ageMsMax: number, signal: AbortSignal | undefined): Promise<Reading | undefined> {
+    const { cache, dispatcher } = this.#host.core;
+    const bytes = dispatcher.order.hasWrite(this.key) ? undefined : cache.lastValues?.get(this.name, ageMsMax);
+    return bytes && this.#toReading(0n, bytes, Infinity, signal);
+  }
+
+  #toReading(revision: bigint, bytes: Uint8Array, leftMs: number, signal?: AbortSignal): Reading | Promise<Reading> {
+    const result = isMarker(bytes) ? null : bytes;
+    try {
+      const value = this.decode(result, signal);
+      if (!(value instanceof Promise)) return { revision, hit: { result, value, leftMs } };
+      return value.then(
+        (output) => ({ revision, hit: { result, value: output, leftMs } }),
+        () => ({ revision }),
+      );
+    } catch {
+      return { revision };
+    }
+  }
+
+  /** Returns a new copy of the value, as a promise only if the schema is asynchronous. Throws if the value is invalid. */
+  decode(result: Result, signal: AbortSignal | undefined): unknown {
     const value = result && this.#scope.parse(this.key, result);
-    return limitValidation(this.#host, this.key, value, { ...this.#options, ...(signal && { signal }) });
+    return limitValidation(this.#host, this.key, value, this.#optionsWith(signal));
+  }
+
+  #optionsWith(signal: AbortSignal | undefined): RequestOptions {
+    return signal ? { timeoutMs: this.timeoutMs, failFast: this.#options.failFast, signal } : this.#options;
   }
 
   async encode(value: unknown): Promise<Result> {
@@ -94,10 +142,20 @@ export class CachedEntry {
       .catch((error: KeyvalError) => (error.code === 'KV_LOCK_BUSY' ? null : Promise.reject(error)));
   }
 
-  /** Replaces `revision` if it is current. Returns false for a value that readers would mistake for a marker. */
-  async store(revision: bigint, result: Result, ttlMs: number): Promise<boolean> {
+  /**
+   * Replaces `revision` if it is current. Returns false without a request if that is 0n, because the key was not claimed,
+   * or if readers would mistake the value for a marker.
+   */
+  async store(revision: bigint, result: Result, ttlMs: number, start: Observation | undefined): Promise<boolean> {
     if (result !== null && isMarker(result)) return false;
-    await this.#host.bytes.cas(this.key, revision, result ?? NULL, { ...this.#options, ttlMs });
+    const { lastValues } = this.#host.core.cache;
+    const bytes = result ?? NULL;
+    if (revision === 0n) {
+      if (start) lastValues?.onComputed(start, bytes, ttlMs);
+      return false;
+    }
+    const swap = await this.#host.bytes.cas(this.key, revision, bytes, { ...this.#options, ttlMs });
+    if (start && swap.ok) lastValues?.onStored(start, revision, swap.revision, bytes, ttlMs);
     return true;
   }
 }

@@ -32,7 +32,7 @@ import { LockGroup } from '../locks/lock-group.ts';
 import type { RegisterOptions, Registration } from '../locks/registration.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { Barrier } from '../recipes/barrier.ts';
-import type { CachedOptions } from '../recipes/cached.ts';
+import type { CachedOptionsFor } from '../recipes/cached-options.ts';
 import { type DistributedItems, type DistributeOptions, distribute, type ItemCallback } from '../recipes/distribute.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from '../recipes/election.ts';
 import type { EphemeralValues } from '../recipes/ephemeral-values.ts';
@@ -431,12 +431,16 @@ export class Namespace<V = string, Input = V> {
   /** Returns the value of a key, which one caller computes if it is missing or invalid. See `Client.cached`. */
   cached<T extends Input>(
     key: Key,
-    options: CachedOptions,
+    options: CachedOptionsFor<T>,
     compute: () => PromiseLike<T> | T,
   ): Promise<unknown extends V ? T : V>;
   /** Like the other form, for a computation that can return null, which the schema need not accept. */
-  cached(key: Key, options: CachedOptions, compute: () => PromiseLike<Input | null> | Input | null): Promise<V | null>;
-  cached(key: Key, options: CachedOptions, compute: () => unknown): Promise<unknown> {
+  cached(
+    key: Key,
+    options: CachedOptionsFor<Input | null>,
+    compute: () => PromiseLike<Input | null> | Input | null,
+  ): Promise<V | null>;
+  cached(key: Key, options: CachedOptionsFor<never>, compute: () => unknown): Promise<unknown> {
     return this.#host.cached.get(this.#scope, key, options, compute);
   }
 

@@ -112,7 +112,7 @@ export class Dispatcher implements LinkOwner {
   readonly #links: LinkSet;
   readonly #events: DispatcherEvents;
   readonly #fragments: FragmentedReplies = new FragmentedReplies();
-  readonly #cache: CachedReads | null;
+  readonly cache: CachedReads | null;
   readonly #waiting: Waiting;
   readonly #endings: Endings;
   readonly #retries: Retries;
@@ -178,7 +178,7 @@ export class Dispatcher implements LinkOwner {
     this.ports = ports;
     this.session = session;
     this.#events = events;
-    this.#cache = cache;
+    this.cache = cache;
     this.#waiting = waiting;
     this.#endings = endings;
     this.#links = links;
@@ -252,7 +252,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   copyPushed(body: Uint8Array): void {
-    this.#cache?.pushed(body);
+    this.cache?.pushed(body);
   }
 
   attachmentLost(partition: number, reason: string): void {

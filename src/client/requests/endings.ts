@@ -1,6 +1,6 @@
 /** Completes requests. Each request is resolved or rejected exactly once, and all client state for it is released. */
 import { KeyvalError, rejectWithCaller, withStackLimit } from '../../errors.ts';
-import { ATOM, CNCL, MGET } from '../../protocol/opcode.ts';
+import { ATOM, CNCL, GETK, MGET } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { Shape } from '../connection/reply-decoders.ts';
@@ -45,6 +45,7 @@ export class Endings {
     this.forget(operation, true);
     if (operation.done) return;
     operation.done = true;
+    if (result === null && operation.opcode === GETK) this.#cache?.lastValues?.invalidate(operation.key);
     if (this.#settling > 0 && operation.caller !== null) void this.#settleInOrder(operation.resolve, result);
     else operation.resolve(result);
   }

@@ -73,7 +73,8 @@ export class OwnWrites {
   }
 }
 
-function writesOf({ row, key, payload, flags }: Operation): KeyWrite[] {
+/** Returns the keys that a request may change, each as its `keyText`. */
+export function writesOf({ row, key, payload, flags }: Operation): KeyWrite[] {
   if (row.writesKey === 'never' || (row.writesKey !== 'always' && (flags & WriteFlag.store) === 0)) return [];
   const writes: KeyWrite[] = [];
   if (row.keys === null || payload === null) {

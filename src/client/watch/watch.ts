@@ -340,6 +340,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   }
 
   #changesOf(events: WatchEvent<V>[]): WatchUpdate<V>[] {
+    this.parts.dispatcher.cache?.lastValues?.onEvents(events);
     return events.length === 0 ? [] : [{ type: 'changes', events, cursor: this.#cursor }];
   }
 
