@@ -87,7 +87,7 @@ export class TextReader {
   read(bytes: Uint8Array, start: number, end: number): string {
     if (bytes !== this.#chunk) {
       this.#chunk = bytes;
-      this.#view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+      this.#view = bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     }
     return this.#view.toString(undefined, start, end); // UTF-8 is the default, and naming it would cost a lookup.
   }

@@ -6,7 +6,7 @@ import { type KeyvalError, usage } from '../../errors.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import { cacheKeyOf } from '../cache/cached-reads.ts';
 import { LastValues, type Observation } from '../cache/last-values.ts';
-import { type Key, keyText } from '../input/key-buffer.ts';
+import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { freshReadFlagsOf } from '../input/options.ts';
@@ -32,21 +32,26 @@ export interface Reading {
 /** @internal */
 export class CachedEntry {
   readonly key: Key;
-  /** The `keyText` of the key. */
-  readonly name: string;
-  readonly timeoutMs: number;
+  /** The longest time that `read` can take. The request and the schema each have a timeout. */
+  readonly readMsMax: number;
+  #name: string | null = null;
   readonly #host: NamespaceHost;
   readonly #scope: Scope<unknown>;
-  readonly #options: RequestOptions;
+  readonly #options: { readonly timeoutMs: number; readonly failFast: boolean };
 
   constructor(host: NamespaceHost, scope: Scope<unknown>, key: Key, options: RequestOptions) {
     this.key = scope.keyOf(key);
-    this.name = cacheKeyOf(this.key) ?? keyText(this.key);
     this.#host = host;
     this.#scope = scope;
     const { timeoutMs = host.core.settings.timeoutMs, failFast = true } = options;
-    this.timeoutMs = timeoutMs;
+    this.readMsMax = scope.schema === null ? timeoutMs : 2 * timeoutMs;
     this.#options = { timeoutMs, failFast };
+  }
+
+  /** The `keyText` of the key. An invalid key, which its read rejects, may have the empty name. */
+  get name(): string {
+    this.#name ??= cacheKeyOf(this.key) ?? '';
+    return this.#name;
   }
 
   read(signal?: AbortSignal): Promise<Reading> {
@@ -103,7 +108,7 @@ export class CachedEntry {
   }
 
   #optionsWith(signal: AbortSignal | undefined): RequestOptions {
-    return signal ? { timeoutMs: this.timeoutMs, failFast: this.#options.failFast, signal } : this.#options;
+    return signal ? { timeoutMs: this.#options.timeoutMs, failFast: this.#options.failFast, signal } : this.#options;
   }
 
   async encode(value: unknown): Promise<Result> {

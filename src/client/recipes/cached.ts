@@ -1,4 +1,5 @@
 /** Implements `cached`. Every call reads the key, and the calls of one client that miss share a flight. */
+import { Bag } from '../../base/bag.ts';
 import { KeyvalError, withCaller } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -31,6 +32,9 @@ interface Call extends Job {
   takeovers: number;
   /** True if the call has outlasted a flight that was aborted. */
   hasSeenAbort: boolean;
+  slot: Slot | null;
+  /** The index in `CachedCalls.#withoutSlot`. */
+  place: number;
 }
 
 /** One attempt to obtain a missing value. */
@@ -57,6 +61,8 @@ export class CachedCalls {
   readonly #core: ClientCore<unknown>;
   readonly #open: OpenEntry;
   readonly #slots: Map<string, Slot> = new Map();
+  /** A call needs its slot only once a flight ends, so most hits never look it up. */
+  readonly #withoutSlot: Bag<Call> = new Bag();
   readonly #computations: CachedComputations;
   #sequence = 0;
 
@@ -77,7 +83,7 @@ export class CachedCalls {
     const { waitMs, signal } = settings;
     const entry = this.#open(scope, key, options);
     const startedAt = ++this.#sequence;
-    const call = {
+    const call: Call = {
       entry,
       compute,
       settings,
@@ -86,15 +92,17 @@ export class CachedCalls {
       futileWaits: 0,
       takeovers: 0,
       hasSeenAbort: false,
+      slot: null,
+      place: -1,
     };
     const { timers, clock } = this.#core.dispatcher.ports;
     const untilMs = clock.monotonicMs() + waitMs;
     if (settings.fallbackMs > 0) entry.retainValues();
-    const slot = this.#enterSlot(entry);
+    this.#withoutSlot.add(call);
     try {
       const read = entry.read(signal);
-      // The request and the schema each have a timeout. If both fit into waitMs, a hit needs no timer of its own.
-      if (2 * entry.timeoutMs <= waitMs) {
+      // A hit needs no timer if the read times out early enough by itself.
+      if (entry.readMsMax <= waitMs) {
         try {
           const reading = await read;
           if (reading.hit && !signal?.aborted) return this.#serve(call, reading);
@@ -109,7 +117,8 @@ export class CachedCalls {
       throw sourceErrors.has(error as KeyvalError) ? error : withCaller(error);
     } finally {
       call.isAwaited = false;
-      this.#leaveSlot(entry, slot);
+      if (call.slot === null) this.#withoutSlot.delete(call);
+      else this.#leaveSlot(entry, call.slot);
     }
   }
 
@@ -173,6 +182,10 @@ export class CachedCalls {
     slot.flight = flight;
     const onEnd = (): void => {
       flight.endedAt = ++this.#sequence;
+      for (const call of this.#withoutSlot.all()) {
+        this.#withoutSlot.delete(call);
+        call.slot = this.#enterSlot(call.entry);
+      }
       this.#leaveSlot(owner.entry, slot);
     };
     resolve(this.#computations.fill(owner, flight).finally(onEnd));

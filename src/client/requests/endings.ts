@@ -45,7 +45,8 @@ export class Endings {
     this.forget(operation, true);
     if (operation.done) return;
     operation.done = true;
-    if (result === null && operation.opcode === GETK) this.#cache?.lastValues?.invalidate(operation.key);
+    if (result === null && operation.opcode === GETK && operation.sink === null)
+      this.#cache?.lastValues?.invalidate(operation.key);
     if (this.#settling > 0 && operation.caller !== null) void this.#settleInOrder(operation.resolve, result);
     else operation.resolve(result);
   }
