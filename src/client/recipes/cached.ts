@@ -100,7 +100,7 @@ export class CachedCalls {
     if (settings.fallbackMs > 0) entry.retainValues();
     this.#withoutSlot.add(call);
     try {
-      const read = entry.read(signal);
+      let read = entry.read(signal);
       // A hit needs no timer if the read times out early enough by itself.
       if (entry.readMsMax <= waitMs) {
         try {
@@ -109,6 +109,9 @@ export class CachedCalls {
         } catch {
           // #obtain handles the failure.
         }
+      } else {
+        // Both branches take one microtask, so that the first of several concurrent calls starts the flight.
+        read = read.then();
       }
       const ms = Math.max(0, Math.round(untilMs - clock.monotonicMs()));
       const limit = { timers, ms, signal, timeoutError: () => lateError(entry, waitMs) };
