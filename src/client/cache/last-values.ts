@@ -5,8 +5,7 @@
 import type { Clock } from '../../base/ports.ts';
 import { LOAD } from '../../protocol/opcode.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
-import type { Operation } from '../requests/operation.ts';
-import { writesOf } from '../requests/own-writes.ts';
+import { type KeyRequest, writesOf } from '../requests/key-writes.ts';
 import { LruMap } from './lru-map.ts';
 
 const KEYS_MAX = 10_000;
@@ -81,7 +80,7 @@ export class LastValues {
     if (invalidations === start.invalidations && reads === start.reads) this.#retain(start, bytes, ttlMs);
   }
 
-  onRequestEnd(operation: Operation): void {
+  onRequestEnd(operation: KeyRequest): void {
     if (operation.opcode === LOAD) this.#states.clear();
     else if (operation.row.mutates) for (const { key } of writesOf(operation)) this.#invalidate(key);
   }

@@ -3,20 +3,12 @@
  * async context attributes a write to a callback. It is only a hint, because pools and queues pass it on to other requests.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
-import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_OUTCOME, DoneOutcome } from '../../protocol/client-codec.ts';
-import { changesKey } from '../../protocol/request-keys.ts';
-import { WriteFlag } from '../../protocol/write.ts';
 import type { SwapResult } from '../connection/reply-decoders.ts';
-import { keyText } from '../input/key-buffer.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import type { Attempt } from '../transactions/attempt.ts';
+import { type KeyWrite, writesOf } from './key-writes.ts';
 import type { Operation } from './operation.ts';
-
-interface KeyWrite {
-  readonly key: string;
-  readonly isTtlOnly: boolean;
-}
 
 /** This is separate from the storage of locks, which cannot be disabled between calls. */
 const runs = new AsyncLocalStorage<OwnWrites>();
@@ -71,22 +63,6 @@ export class OwnWrites {
   findCause(changedKey: string, hasSameValue: boolean): KeyWrite | undefined {
     return this.#writes.find(({ key, isTtlOnly }) => key === changedKey && (hasSameValue || !isTtlOnly));
   }
-}
-
-/** Returns the keys that a request may change, each as its `keyText`. */
-export function writesOf({ row, key, payload, flags }: Operation): KeyWrite[] {
-  if (row.writesKey === 'never' || (row.writesKey !== 'always' && (flags & WriteFlag.store) === 0)) return [];
-  const writes: KeyWrite[] = [];
-  if (row.keys === null || payload === null) {
-    // The sender rejects an invalid key, so this must not throw.
-    const isKey = typeof key === 'string' || key instanceof Uint8Array;
-    return isKey ? [{ key: Buffer.from(key).toString('latin1'), isTtlOnly: row.memory === 'deadline' }] : [];
-  }
-  for (const step = row.keys.keysIn(payload, 0, payload.length); step.next(); ) {
-    const isTtlOnly = 'kind' in step && step.kind === AtomicKind.expire;
-    if (changesKey(step)) writes.push({ key: keyText(payload.subarray(step.keyStart, step.keyEnd)), isTtlOnly });
-  }
-  return writes;
 }
 
 /** Returns false for the result of a write whose condition failed or whose key did not exist. */
