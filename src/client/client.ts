@@ -1118,9 +1118,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
 
   /**
    * Divides `items` evenly among the callers with this name, and runs `body` for each item that this caller owns. An item
-   * moves only after its body has ended or its lease has expired. A body that throws is reported and restarted.
+   * moves only after its body has ended or its lease has expired. A body that throws is reported and restarted, and its
+   * item moves to another caller if it keeps failing.
    * @throws KeyvalError KV_ABORTED or KV_CLOSED, once all bodies have ended; KV_USAGE if an item is invalid or listed
-   *   twice; KV_FORBIDDEN; any error of the source of the items.
+   *   twice; KV_FORBIDDEN; any error of an iterable of lists.
    * @example
    * ```ts
    * const shop = kv.namespace('{shop}/');

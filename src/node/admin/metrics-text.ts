@@ -204,7 +204,7 @@ function writeKeyAndLockMetrics(out: Exposition, node: Node): void {
 
 function writeLockAgeMetrics(out: Exposition, node: Node, user: User | null): void {
   const { holdMs, waitMs, stuck } = node.dataPlane.lockAges.read(user);
-  const scope = 'on this primary, without leaders, registrations and distributed items.';
+  const scope = 'on this primary, without leaders, registrations and the owners of distributed items.';
   out.gauge('keyval_lock_longest_hold_seconds', `The longest current hold of a lock ${scope}`, holdMs / 1000);
   out.gauge('keyval_lock_longest_wait_seconds', `The longest current wait for a lock ${scope}`, waitMs / 1000);
   // Hidden and shortened keys can be equal, but a series must be unique.
