@@ -27,7 +27,7 @@ declare module 'express-session' {
 }
 
 const { HOST = '127.0.0.1', PORT = '3000', SHOP = 'shop', CONCURRENT_REPORTS = '2', SESSION_SECRET } = process.env;
-const { KEYVAL_ENDPOINTS, EVENTS_ORIGIN = 'http://127.0.0.1:6234' } = process.env;
+const { KEYVAL_ENDPOINTS, EVENTS_ORIGIN = 'http://127.0.0.1:6234', CURRENCY = 'EUR' } = process.env;
 if (!SESSION_SECRET) throw new Error('set SESSION_SECRET to the same random string in every copy of the service');
 /** Unique to this process, so that it never waits for the registration of a crashed predecessor. */
 const instance = `${hostname()}-${process.pid}-${Date.now()}`;
@@ -203,6 +203,16 @@ async function updateRates(): Promise<void> {
   });
 }
 
+async function bill(): Promise<void> {
+  // If a run fails, another copy retries it before the next one is due.
+  await shop.schedule('billing', { everyMs: 5000, retryDelaysMs: [250] }, async (run) => {
+    const time = run.scheduledAt.toISOString(); // Charge your customers here, with this as the idempotency key.
+    const total = new Intl.NumberFormat('en', { style: 'currency', currency: CURRENCY }).format(4);
+    await shop.put(`invoices/${time}`, total, { fence: run, ttlMs: DAY_MS });
+    console.log(`billed for ${time}`);
+  });
+}
+
 async function countStock(): Promise<void> {
   await shop.distribute('warehouses', WAREHOUSES, async (warehouse, ownership) => {
     ownerships.set(warehouse, ownership);
@@ -225,7 +235,15 @@ server.prependListener('request', (_request, response) => {
 await once(server, 'listening');
 console.log(`listening on http://${HOST}:${PORT}`);
 try {
-  const tasks = [followSettings(), followOrders(), stayRegistered(), sweepWhileLeading(), updateRates(), countStock()];
+  const tasks = [
+    followSettings(),
+    followOrders(),
+    stayRegistered(),
+    sweepWhileLeading(),
+    updateRates(),
+    bill(),
+    countStock(),
+  ];
   await Promise.race([stopSignal, ...tasks]);
 } finally {
   for (const response of responses) if (!response.headersSent) response.setHeader('Connection', 'close');

@@ -59,7 +59,7 @@ Scenarios:
   planned-stop   sends SIGTERM to each node in turn; clients must see no errors
   recipes        checks semaphores, elections, barriers, latches and channels under the faults of locks
   redis          checks the history and the SET NX locks of Redis clients on all nodes, next to native clients
-  service        runs examples/service/ through outages, directly and behind nginx; needs PostgreSQL and nginx
+  service        runs examples/service/ through outages and bad deployments; needs PostgreSQL, nginx and git history
   stale-reads    resumes a paused primary after a failover; it must not serve stale data
   total-loss     kills all nodes at the same time and restarts them
 

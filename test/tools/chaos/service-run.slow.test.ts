@@ -23,18 +23,19 @@ const ROUNDS: readonly Round[] = (
   ] as const
 ).map((round) => ({ node: 0, cut: 'hold', ...round }));
 
-needs('postgres', 'nginx')(
-  'the example service survives cluster outages, connected directly and through nginx',
-  async (t) => {
-    t.timeout(900_000, 'the scenario waits for several outages and leases');
-    const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
-    const args = ['--port', `${await reservePort()}`];
-    const { values: options } = (await parseOptions(chaosTool, args)) as { values: ChaosOptions };
-    const course = { options, folder, say: (line: string) => t.log(line), stop: new AbortController().signal };
-    const { text, failures, delays, played } = await playRounds(course, ROUNDS, USE_INTERVAL_MS);
-    t.log([text, ...delays].join('\n'));
-    t.deepEqual(failures, [], `the logs are in ${folder}`);
-    t.is(played, ROUNDS.length);
-    rmSync(folder, { recursive: true, force: true });
-  },
-);
+needs(
+  'postgres',
+  'nginx',
+  'git-history',
+)('the example service survives cluster outages, connected directly and through nginx', async (t) => {
+  t.timeout(900_000, 'the scenario waits for several outages and leases');
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-chaos-test-'));
+  const args = ['--port', `${await reservePort()}`];
+  const { values: options } = (await parseOptions(chaosTool, args)) as { values: ChaosOptions };
+  const course = { options, folder, say: (line: string) => t.log(line), stop: new AbortController().signal };
+  const { text, failures, delays, played } = await playRounds(course, ROUNDS, USE_INTERVAL_MS);
+  t.log([text, ...delays].join('\n'));
+  t.deepEqual(failures, [], `the logs are in ${folder}`);
+  t.is(played, ROUNDS.length);
+  rmSync(folder, { recursive: true, force: true });
+});

@@ -100,12 +100,13 @@ test('the checker does not mistake successive leaders, or the leaders of separat
   t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
 });
 
-test('the chaos checker fails a deployment that overlaps or repeats runs, drops a write or interrupts no run', (t) => {
+test('the chaos checker fails a deployment that overlaps, repeats or loses runs, drops a write or interrupts no run', (t) => {
   const run = { copy: 'a', election: 'shop', key: 'k', startedAt: 0, endedAt: 800 };
   const next = { ...run, copy: 'b', startedAt: 800, endedAt: null };
+  const billing = { firstAt: 0, lastAt: 10_000, billed: [0, 5000, 10_000], failures: 1, releasedRuns: 1 };
   const problemsWith = (changes: Partial<Deployment>): string =>
     problemsOf({
-      deployments: [{ runs: [run, next], occurrences: ['1', '2'], interruptions: 1, writes: [], ...changes }],
+      deployments: [{ runs: [run, next], occurrences: ['1', '2'], interruptions: 1, writes: [], billing, ...changes }],
     });
   t.is(problemsWith({ runs: [run, next, { ...run, election: 'other' }] }), '');
   for (const endedAt of [801, null])
@@ -114,6 +115,19 @@ test('the chaos checker fails a deployment that overlaps or repeats runs, drops 
   t.is(problemsWith({ occurrences: ['1', '2', '1'] }), 'failure: the schedule repeated 1');
   t.regex(problemsWith({ occurrences: [] }), /^failure: the schedule did not run/);
   t.regex(problemsWith({ interruptions: 0 }), /^failure: no deployment stopped/);
+  for (const lost of billing.billed) {
+    const billed = billing.billed.filter((at) => at !== lost);
+    t.is(
+      problemsWith({ billing: { ...billing, billed } }),
+      `failure: the billing job lost ${new Date(lost).toISOString()}`,
+    );
+  }
+  t.regex(
+    problemsWith({ billing: { ...billing, billed: [0, ...billing.billed] } }),
+    /^failure: the billing job repeated/,
+  );
+  t.regex(problemsWith({ billing: { ...billing, failures: 0 } }), /^failure: the bad canary never/);
+  t.regex(problemsWith({ billing: { ...billing, releasedRuns: 0 } }), /^failure: the client of version 0.3.0 never/);
 });
 
 test('a chaos run of the example service fails if no instance ever became leader, or if no HTTP request was sent while a node was killed', (t) => {

@@ -13,6 +13,7 @@ import { poll } from '../../until.ts';
 import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
 import { AgedRun } from '../service/aged.ts';
+import { Canary } from '../service/canary.ts';
 import { type Copy, isServed } from '../service/copy.ts';
 import { judgeService, type Verdict } from '../service/judge.ts';
 import {
@@ -186,10 +187,11 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
 /**
  * Simulates a deployment: restarts the service instances in turn with a different semaphore limit. A long-running
  * request holds a permit under the old limit throughout, so the limit changes while the semaphore is in use. A leader is
- * stopped just after it has started a run of its job.
+ * stopped just after it has started a run of its job. The first instance is a bad canary, which is rolled back last.
  */
 async function deploy(site: Site): Promise<Deployment> {
   const { copies, cluster } = site;
+  await using canary = await Canary.start(site);
   const startedAt = Date.now();
   const runsOf = (copy: Copy): JobRun[] => copy.readRuns().filter((run) => run.startedAt >= startedAt);
   const runs: JobRun[] = [];
@@ -204,7 +206,7 @@ async function deploy(site: Site): Promise<Deployment> {
   const permits = await Promise.all(
     Array.from(shops, (shop) => kv.semaphore(`{${shop}}/reports`, oldLimit).acquire({ waitMs: RECOVERY_MS_MAX })),
   );
-  for (const copy of copies) {
+  for (const copy of [...copies, canary.copy]) {
     copy.isListening = false;
     await delay(DRAIN_MS);
     const { length } = runsOf(copy);
@@ -218,12 +220,14 @@ async function deploy(site: Site): Promise<Deployment> {
     for (const key of [...keys, ...own.map((run) => run.key)])
       writes.push({ copy: copy.options.name, key, isStored: (await kv.get(key)) !== null });
     copy.concurrentReports = oldLimit === 2 ? 4 : 2;
+    await canary.onStopped(copy);
     await copy.start();
   }
   await delay(DRAIN_MS); // The last instance must also serve requests while the old permit is held.
+  const billing = await canary.finish();
   for (const permit of permits) permit.assertHeld();
   occurrences.push(...copies.flatMap((copy) => copy.readOccurrences(startedAt)));
-  return { runs: [...runs, ...copies.flatMap(runsOf)], occurrences, interruptions, writes };
+  return { runs: [...runs, ...copies.flatMap(runsOf)], occurrences, interruptions, writes, billing };
 }
 
 /** Stops an instance while the network delays the writes that it has accepted. Returns their keys and the time of SIGTERM. */

@@ -36,9 +36,12 @@ export class Copy implements AsyncDisposable {
   listeningMs = 0;
   /** The semaphore limit that the service instance uses at its next start. */
   concurrentReports = 2;
+  /** If true, the next start has an invalid setting, with which every run of the billing job throws. */
+  isBroken = false;
   #process: NodeProcess | null = null;
   #signalledMs: number | null = null;
   #logFile = '';
+  readonly #logFiles: string[] = [];
 
   constructor(options: CopyOptions) {
     this.options = options;
@@ -54,12 +57,14 @@ export class Copy implements AsyncDisposable {
       PORT: `${port}`,
       SHOP: shop,
       CONCURRENT_REPORTS: `${this.concurrentReports}`,
+      CURRENCY: this.isBroken ? 'EURO' : 'EUR',
       SESSION_SECRET: 'chaos',
       KEYVAL_ENDPOINTS: endpoints,
       EVENTS_ORIGIN: eventsOrigin,
     };
     this.#signalledMs = null;
     this.#logFile = join(folder, `${name}-${this.exits.length + 1}.log`);
+    this.#logFiles.push(this.#logFile);
     this.#process = new NodeProcess({
       entry: join(root, 'examples', 'service', 'service.ts'),
       args: [],
@@ -98,6 +103,13 @@ export class Copy implements AsyncDisposable {
   readOccurrences(since: number): string[] {
     const times = readFileSync(this.#logFile, 'utf8').match(/(?<=updated the rates for )\S+Z/g) ?? [];
     return times.filter((time) => Date.parse(time) >= since).map((time) => `${this.options.shop} ${time}`);
+  }
+
+  /** Returns the occurrence of each billing run with this result that the latest three processes have logged. */
+  readBilling(result: 'succeeded' | 'failed'): number[] {
+    const pattern = result === 'succeeded' ? /billed for (\S+Z)/g : /failed in attempt \d+ for (\S+Z).*EURO/g;
+    const logs = this.#logFiles.slice(-3).map((file) => readFileSync(file, 'utf8'));
+    return Array.from(logs.join('').matchAll(pattern), ([, time = '']) => Date.parse(time));
   }
 
   /** Sends SIGTERM, and resolves when the process has ended. */

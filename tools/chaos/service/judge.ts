@@ -1,6 +1,7 @@
 /** Checks the observations of the service scenario against what docs/guide/service.md promises. */
 import { count, milliseconds, percentile, table } from '../../figures.ts';
 import {
+  BILLING_MS,
   type Claim,
   type Deployment,
   type Exit,
@@ -42,6 +43,7 @@ export function judgeService(observations: Observations): Verdict {
     judgeClaims(claims, 'leader', 'led'),
     judgeClaims(observations.ownerships, 'owner', 'worked'),
     judgeSchedule(observations.deployments),
+    judgeBilling(observations.deployments),
     judgeDeployments(observations.deployments),
     judgeRequests(rounds),
     judgeIndependentPages(observations),
@@ -91,6 +93,28 @@ function judgeSchedule(deployments: readonly Deployment[]): Verdict {
   const text = `Repeated occurrences during deployments: ${failures.length} of ${all.length}.`;
   if (deployments.some(({ occurrences }) => occurrences.length === 0))
     failures.push('the schedule did not run during a deployment');
+  return { text, failures, delays: [] };
+}
+
+/** Checks that each occurrence of the billing job succeeds exactly once, from before a bad canary until its rollback. */
+function judgeBilling(deployments: readonly Deployment[]): Verdict {
+  const failures: string[] = [];
+  const totals = { due: 0, lost: 0, failed: 0, released: 0 };
+  for (const { billing } of deployments) {
+    for (let at = billing.firstAt; at <= billing.lastAt; at += BILLING_MS) {
+      const { length } = billing.billed.filter((one) => one === at);
+      totals.due += 1;
+      if (length === 0) totals.lost += 1;
+      if (length !== 1) failures.push(`the billing job ${length ? 'repeated' : 'lost'} ${new Date(at).toISOString()}`);
+    }
+    totals.failed += billing.failures;
+    totals.released += billing.releasedRuns;
+    if (billing.failures === 0) failures.push('the bad canary never failed a billing run');
+    if (billing.releasedRuns === 0) failures.push('the client of version 0.3.0 never had a billing run');
+  }
+  const text =
+    `Lost occurrences with a bad canary: ${totals.lost} of ${totals.due}. The canary failed ` +
+    `${count(totals.failed, 'attempt')}, and a client of version 0.3.0 had ${count(totals.released, 'run')}.`;
   return { text, failures, delays: [] };
 }
 

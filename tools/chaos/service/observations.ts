@@ -79,7 +79,24 @@ export interface JobRun {
   readonly endedAt: number | null;
 }
 
+/** The interval of the service's billing job. */
+export const BILLING_MS = 5000;
+
+/** The billing job of the shop with the bad canary. Its times are the Unix times of occurrences. */
+export interface Billing {
+  /** The first and the last occurrence that must succeed. */
+  readonly firstAt: number;
+  readonly lastAt: number;
+  /** The occurrence of each successful run. */
+  readonly billed: readonly number[];
+  /** How many attempts the canary has failed. */
+  readonly failures: number;
+  /** How many runs the client of version 0.3.0 has completed. */
+  readonly releasedRuns: number;
+}
+
 export interface Deployment {
+  readonly billing: Billing;
   /** The runs that started during the deployment. */
   readonly runs: readonly JobRun[];
   /** The shop and the time of each scheduled run for an occurrence during the deployment. */

@@ -16,6 +16,7 @@ import { ProcessCluster } from '../../cluster/cluster.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { PostgresServer } from '../../postgres.ts';
 import { startThread, type Thread } from '../../thread.ts';
+import { library, released as provideRelease, RELEASED_VERSION_7 } from '../../upgrade/versions.ts';
 import { BALANCER_HOST, hostsOf } from '../hosts.ts';
 import type { RelayNetwork } from '../relay.ts';
 import type { Course } from '../scene.ts';
@@ -36,6 +37,8 @@ export class Site implements AsyncDisposable {
   readonly cluster: ProcessCluster;
   readonly relays: Thread<RelayNetwork>['calls'];
   readonly copies: readonly Copy[];
+  /** The library of version 0.3.0. It is loaded in advance, because that would delay the users' requests. */
+  readonly released: Awaited<ReturnType<typeof library>>;
   readonly deployments: Deployment[] = [];
   readonly #browser: Child;
   readonly #started: AsyncDisposableStack;
@@ -46,6 +49,7 @@ export class Site implements AsyncDisposable {
   static async start({ options: { port, storeMode, roundTrip }, folder }: Course, aged: AgedRun | null): Promise<Site> {
     const entry = await buildEntry();
     await using started = new AsyncDisposableStack();
+    const released = await library(started.use(await provideRelease(RELEASED_VERSION_7)));
     const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
     const upstreams = hosts.nodes.map(({ address }) => address);
     const postgres = started.use(await PostgresServer.create({ syncs: false }));
@@ -91,11 +95,11 @@ export class Site implements AsyncDisposable {
       if (!isListening) throw new Error(`${options.name} did not start; see its log in ${folder}`);
       await browser.ask({ tab: options.name, html: await (await fetch(url)).text() } satisfies BrowserQuestion);
     }
-    return new Site({ postgres, cluster, relays, copies }, browser, started.move());
+    return new Site({ postgres, cluster, relays, copies, released }, browser, started.move());
   }
 
   private constructor(
-    parts: Pick<Site, 'postgres' | 'cluster' | 'relays' | 'copies'>,
+    parts: Pick<Site, 'postgres' | 'cluster' | 'relays' | 'copies' | 'released'>,
     browser: Child,
     started: AsyncDisposableStack,
   ) {
@@ -103,6 +107,7 @@ export class Site implements AsyncDisposable {
     this.cluster = parts.cluster;
     this.relays = parts.relays;
     this.copies = parts.copies;
+    this.released = parts.released;
     this.#browser = browser;
     this.#started = started;
   }
