@@ -1,6 +1,6 @@
 /**
  * Makes one instance in a deployment a bad canary, whose billing job always throws. The canary shares that schedule with
- * its healthy peer and with a client of version 0.3.0, until it is rolled back.
+ * its healthy peer until it is rolled back, and with a client of version 0.3.0 until the deployment reaches the next pair.
  */
 import type { Client } from '../../../src/index.ts';
 import { poll } from '../../until.ts';
@@ -37,10 +37,10 @@ export class Canary implements AsyncDisposable {
     if (copy === this.copy) {
       copy.isBroken = !copy.isBroken;
       if (copy.isBroken) this.#releasedJob = this.#runReleased().catch((error) => error);
-      else await this.#released.close();
-    }
-    // The peer stays down until both of the others have had a run, which would otherwise depend on chance.
-    if (copy === this.#peer) await poll(() => this.#billedByReleased.length > 0, Boolean, WAIT);
+    } else if (copy === this.#peer) {
+      // The peer stays down until both of the others have had a run, which would otherwise depend on chance.
+      await poll(() => this.#billedByReleased.length > 0, Boolean, WAIT);
+    } else await this.#released.close();
   }
 
   /** Joins the schedule after the canary's first failure. */
