@@ -23,6 +23,7 @@ const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   coordination: SECONDS,
   worlds: 0, // Each seed draws its duration.
   sick: DEFAULT_MIX.lasts,
+  apps: DEFAULT_MIX.lasts,
   raft: 20,
 };
 /**

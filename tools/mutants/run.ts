@@ -91,12 +91,12 @@ await runTool(
     notes: 'For example: npm run mutants -- --only R5',
     options: {
       only: text(
-        'run only the mutants that match this rule, part of a name, simulation (simulate, campaign, coordination, sick, raft) or test path',
+        'run only the mutants that match this rule, part of a name, simulation (simulate, campaign, coordination, sick, apps, raft) or test path',
         null,
       ),
       seeds: integer('maximum number of seeds per mutant, overriding the limit in its patch', null),
       seconds: decimal(
-        'simulated seconds per seed, instead of 30 (simulate), 60 (campaign, coordination), 16 (sick) or 20 (raft)',
+        'simulated seconds per seed, instead of 30 (simulate), 60 (campaign, coordination), 16 (sick, apps) or 20 (raft)',
         null,
       ),
       jobs: integer('number of mutants to test concurrently', 1),

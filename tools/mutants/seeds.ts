@@ -23,6 +23,7 @@ const simulations: Readonly<Record<string, () => Promise<Run>>> = {
   campaign: () => mixOf((seconds) => ({ seconds, coordination: 'none' })),
   coordination: () => mixOf((seconds) => ({ seconds, coordination: 'all' })),
   sick: () => mixOf((lasts) => ({ lasts, sick: 'all' })),
+  apps: () => mixOf((lasts) => ({ lasts, sick: 'apps' })),
   worlds: async () => {
     const { FIRST_WORLD_SEED } = await import('../simulate/worlds/draws.ts');
     const run = await mixOf((seconds) => ({ seconds: seconds || null }));

@@ -65,8 +65,8 @@ const OPTIONS = {
     'direct',
   ),
   sick: oneOf(
-    'lasting fault, during which the cluster must make progress (all lets the seed decide; mixed adds several to the ordinary faults)',
-    ['none', 'all', ...sicknessKinds, 'mixed'],
+    'lasting fault, during which the cluster must make progress (all lets the seed decide; mixed adds several to the ordinary faults; apps adds broken applications to them)',
+    ['none', 'all', ...sicknessKinds, 'mixed', 'apps'],
     DEFAULT_MIX.sick,
   ),
   size: integer('with --sick: size of the fault in ms, or in percent for loss; by default the seed decides', null),
@@ -202,6 +202,7 @@ await runTool<Options>(
   --seeds 100 --coordination all                 transactions, watches and ephemeral keys in every kind of run
   --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
   --seeds 300 --sick all --once                  slow nodes, lossy links and hung disks
+  --seeds 300 --sick apps --once                 schedules and items whose callbacks throw, hang or crash
   --replay 1 --sick delay --size 500 --brief     the nodes' log and the latencies while one node is 500 ms late
   --replay 17 --only 3,7                         seed 17 with two of its faults, with the full trace
   campaign --minutes 60                          new seeds for an hour, with a report of what they covered

@@ -35,6 +35,7 @@ import {
 import { Observer } from '../../../src/testing/observers/observer.ts';
 import { Counters } from '../../../src/testing/world/counters.ts';
 import { type Breach, World } from '../../../src/testing/world/world.ts';
+import { AppsRun } from '../apps/apps-run.ts';
 import { CombinedRun } from '../combined/combined-run.ts';
 import {
   type CombinedPlan,
@@ -110,6 +111,8 @@ export interface RunOptions {
   readonly sick?: SickPlan;
   /** If true, random lasting faults accompany the ordinary ones (sick/mixed-faults.ts). */
   readonly hasLastingFaults?: boolean;
+  /** If true, sick applications use `schedule` and `distribute` beside a light workload (apps/apps-run.ts). */
+  readonly hasSickApps?: boolean;
   /** If true, the seed's world also decides the options above that are omitted (worlds/configuration.ts). */
   readonly drawsRun?: boolean;
   /** Fixes these dimensions of the seed's world (worlds/draws.ts). */
@@ -221,6 +224,7 @@ class Scenario {
   readonly #store: StoreRun | null;
   readonly #ingredients: ReadonlySet<Ingredient> | null;
   readonly #coordination: CoordinationRun | null;
+  readonly #apps: AppsRun | null;
   #combined: CombinedRun | null = null;
   #figures: readonly string[] = [];
 
@@ -234,10 +238,12 @@ class Scenario {
     this.#sick = options.sick ?? null;
     const { ingredients: allowed } = options;
     this.#ingredients = allowed === undefined ? null : chooseIngredients(this.#world.random('ingredients'), allowed);
-    this.#loadSettings = this.#chooseLoad(options.load ?? 'all');
+    this.#loadSettings = this.#chooseLoad(options);
     // Nodes with the oldest protocol version cannot relay client traffic, which a load balancer requires.
     const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
-    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing };
+    // Nor do they have the watches that `distribute` requires.
+    const watching = options.hasSickApps ? { isUpgraded: false } : {};
+    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing, ...watching };
     const store = this.#storeChoice(options);
     const stored = store === null ? chosen : withStore(chosen, store, options.mergesBySize);
     const settings = this.#layoutDraws === null ? stored : drawCluster(this.#layoutDraws, options, stored);
@@ -254,6 +260,7 @@ class Scenario {
         this.#store?.copies.started(seat, node);
         this.#combined?.started(node);
         this.#coordination?.started(seat, node);
+        this.#apps?.started(node);
       },
       stopping: (node) => this.#store?.stops.stopping(node),
       stopped: (seat, node, isComplete) => this.#store?.stops.stopped(seat, node, isComplete),
@@ -269,6 +276,7 @@ class Scenario {
     this.#progress = new ProgressChecks(this.#load);
     this.#store = settings.store === undefined ? null : new StoreRun(this.#load);
     this.#coordination = options.coordination ? new CoordinationRun(this.#load) : null;
+    this.#apps = options.hasSickApps ? new AppsRun(this.#load) : null;
     this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
       allKilled: () => this.#onAllDown(),
@@ -278,10 +286,11 @@ class Scenario {
     if (this.#layoutDraws !== null) applyDrawnSettings(this.#layoutDraws, this.#cluster);
   }
 
-  #chooseLoad(kind: LoadKind): LoadSettings {
+  #chooseLoad({ load: kind = 'all', hasSickApps }: RunOptions): LoadSettings {
     const chosen = LOADS[kind](this.#world.random('load'));
     const load = this.#layoutDraws === null ? chosen : fitLoad(this.#layoutDraws, chosen);
     if (this.#sick !== null) return sickLoad(load);
+    if (hasSickApps) return { ...sickLoad(load), clients: 1, flowsPerClient: 1 };
     if (this.#ingredients !== null) return combinedLoad(load);
     return this.#draws === null ? load : withDrawnSizes(load, this.#draws);
   }
@@ -384,15 +393,17 @@ class Scenario {
     this.#load.start();
     if (this.#ingredients !== null) this.#startCombined(this.#ingredients);
     this.#coordination?.start();
+    this.#apps?.start();
     this.#runner.plan(this.faults);
     if (this.#sick !== null) this.#figures = [await new SickRun(this.#load, this.#sick).run(this.#untilMs)];
     else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
     await this.#combined?.mustRecover(this.#store);
     const healedMs = world.nowMs;
-    if (this.#layoutDraws !== null) await this.#checkLayout(this.#layoutDraws);
+    if (this.#layoutDraws !== null && this.#apps === null) await this.#checkLayout(this.#layoutDraws);
     await world.run(Math.max(0, AFTER_MS - (world.nowMs - healedMs)));
     await this.#settle();
     await this.#coordination?.finish();
+    await this.#apps?.finish();
     await this.#progress.mustTakeWrites();
     if (this.#draws !== null) await new WantedCheck(this.#load).mustNotifyHolder();
     if (this.#draws?.pick('resend', [false, true])) await new ResendCheck(this.#load).mustApplyOnce();
@@ -402,7 +413,7 @@ class Scenario {
     await this.#mustDropUploads();
     await this.#store?.mustStoreEverything();
     if (await this.#coordination?.mustProgress()) await this.#store?.mustStoreEverything();
-    if (this.#draws !== null && this.#sick === null) await this.#runSizes(this.#draws);
+    if (this.#draws !== null && this.#sick === null && this.#apps === null) await this.#runSizes(this.#draws);
     await this.#coordination?.mustDropFeeds();
     return this.#result();
   }

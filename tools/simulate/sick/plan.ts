@@ -12,7 +12,7 @@ export type Role = (typeof roles)[number];
 
 /** The options of `npm run simulate` for lasting faults. The seed decides those that are null, `any` or `some`. */
 export interface SickMix {
-  readonly sick: SicknessKind | 'mixed' | 'all' | 'none';
+  readonly sick: SicknessKind | 'mixed' | 'apps' | 'all' | 'none';
   readonly size: number | null;
   readonly role: Role | 'any';
   readonly kill: 'some' | 'all' | 'none';
@@ -60,6 +60,7 @@ export function sickRun(seed: number, mix: SickMix): RunOptions {
     KINDS.find((one) => one === mix.sick) ??
     (KINDS[(seed + KINDS.length - 1) % KINDS.length] as (typeof KINDS)[number]);
   const run = { seed, seconds: mix.lasts, nodes: pick(random('nodes'), [3, 5]), store: pick(random('store'), STORES) };
+  if (mix.sick === 'apps') return { ...run, nodes: 3, hasSickApps: true };
   if (kind === 'mixed') return { ...run, hasLastingFaults: true };
   const { sizes, roundTripMs } = SICKNESSES[kind];
   const size = mix.size ?? pick(random('size'), sizes);

@@ -61,8 +61,9 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
   const replicas = draws.pick('replicas', [1, 2, 2, ...times(6, [3]), 4, 5, 7]);
   const drawnMin = draws.pick('min', [...times(4, ['auto']), 1, 2, 3]);
   const min = drawnMin === 'auto' ? null : Math.min(drawnMin, replicas);
-  // Version 5 added relays, and the guarantees across restarts that the checks of stores and combined runs rely on.
-  const oldest = store || viaBalancer || options.ingredients ? VERSION_5 : PROTOCOL_VERSION_OLDEST;
+  // Version 5 added relays, watches, and the guarantees across restarts that stores and combined runs rely on.
+  const oldest =
+    store || viaBalancer || options.ingredients || options.hasSickApps ? VERSION_5 : PROTOCOL_VERSION_OLDEST;
   const older = Array.from({ length: PROTOCOL_VERSION - oldest }, (_, at) => oldest + at);
   const version = draws.pick('version', [...older, ...times(older.length + 2, [PROTOCOL_VERSION])]);
   const isUpgraded = version < PROTOCOL_VERSION && draws.pick('upgrade', ['rolling', 'rolling', 'none']) === 'rolling';
