@@ -98,7 +98,11 @@ export class AppsRun extends RunPart {
       await side.sleep(spread(random, 100, 4000));
       const scheduledAtMs = pick(random, [null, model.last, model.last, model.manual])?.scheduledAtMs;
       const isPast = (scheduledAtMs ?? 0) <= side.process.clock.unixMs();
-      if (isPast && chance(random, 0.5)) await send('runSchedule', admin.runSchedule(name, { scheduledAtMs }));
+      if (!isPast || !chance(random, 0.5)) return;
+      // The time may be that of a manual run which never started, or of a run whose record is lost.
+      const ifUnknown = (error: Error): unknown =>
+        error.message.includes('has no occurrence at') ? error.message : Promise.reject(error);
+      await send('runSchedule', admin.runSchedule(name, { scheduledAtMs }).catch(ifUnknown));
     };
     this.#operated.add(model);
     while (this.load.running) {
