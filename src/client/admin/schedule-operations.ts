@@ -68,7 +68,7 @@ export class ScheduleOperations {
     const state = await this.#requireState();
     const requestedAtMs = this.#nowMs;
     if (options?.scheduledAtMs !== undefined) await this.#checkOccurrence(options.scheduledAtMs, state);
-    const scheduledAtMs = options?.scheduledAtMs ?? (await this.#findUnusedTime(requestedAtMs));
+    const scheduledAtMs = options?.scheduledAtMs ?? (await this.#findUnusedTime(requestedAtMs, state.spec));
     const manual = {
       requestedAtMs,
       scheduledAtMs,
@@ -89,9 +89,13 @@ export class ScheduleOperations {
     return manual;
   }
 
-  /** Returns the first time from `nowMs` that no recorded run has, because callbacks use it as an idempotency key. */
-  async #findUnusedTime(nowMs: number): Promise<number> {
-    for (let timeMs = nowMs; ; timeMs += 1) if ((await this.#records.readAttempts(timeMs)).count === 0) return timeMs;
+  /** Returns the first time from `nowMs` that is no occurrence and has no run, because it serves as an idempotency key. */
+  async #findUnusedTime(nowMs: number, spec: string): Promise<number> {
+    for (let timeMs = nowMs; ; timeMs += 1) {
+      // The times of another version may include any whole second. With `everyMs: 1`, no time is unused.
+      if (timeMs % 1000 === 0 || (hasOccurrence(spec, timeMs) && !hasOccurrence(spec, timeMs + 1))) continue;
+      if ((await this.#records.readAttempts(timeMs)).count === 0) return timeMs;
+    }
   }
 
   async #checkOccurrence(timeMs: number, { spec, last, nextAtMs }: ScheduleState): Promise<void> {

@@ -220,6 +220,18 @@ timed('a failure that only the state has recorded stays in the history after its
   t.like(await admin.scheduleHistory(NAME), [{ result: 'succeeded' }, { error: 'Error: broken', process: null }]);
 });
 
+timed('a manual run does not take the time of an occurrence that has yet to run', async (t, c, job, admin) => {
+  void job.start(await c.client(), { everyMs: 500 });
+  await c.advance(0);
+  await admin.pauseSchedule(NAME);
+  await c.advance(500);
+  await admin.runSchedule(NAME);
+  await c.advance(0);
+  await admin.resumeSchedule(NAME);
+  await c.advance(0);
+  t.deepEqual(job.times, [c.now + 1, c.now]);
+});
+
 const network = {
   quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
   roomBytes: 2 ** 20,
