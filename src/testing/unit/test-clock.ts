@@ -66,10 +66,14 @@ export class TestClock {
     };
     this.#events.push(event);
     if (event.atMs === this.nowMs) this.#wake();
+    let active = event;
     return {
-      cancel: () => void (this.periodic.delete(event) || event.cancel()),
+      cancel: () => void (this.periodic.delete(active) || event.cancel()),
       markPeriodic: (owner) => {
-        if (!event.cancelled) this.periodic.set(event, owner);
+        if (event.cancelled) return;
+        // A jump changes the times of periodic timers, which would break the order of the heap.
+        active = new SimEvent(event.atMs, event.id, null, run);
+        this.periodic.set(active, owner);
         event.cancel();
       },
       markWatchdog: () => void waitInRealTime(ms).then(() => this.#after(0, runEarly)),
