@@ -81,7 +81,7 @@ export class OptionTable<T extends object> {
 function classOf(value: object): string | undefined {
   if (Array.isArray(value)) return 'Array';
   const name = value.constructor?.name;
-  return name === 'Object' ? undefined : name;
+  return name === 'Object' || name === '' ? undefined : name;
 }
 
 /** The maximum number of characters of a string value that an error message quotes. */

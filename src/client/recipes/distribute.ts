@@ -29,6 +29,7 @@ import {
   idOf,
   isCooperative,
   isFailuresKey,
+  isNeeded,
   listMembers,
   type Plan,
   readHashes,
@@ -54,6 +55,8 @@ const SETTLE_ROUNDS_MAX = 5;
 const SLICE = 100;
 /** A member announces its failing items at most this often. */
 const FAILURES_PAUSE_MS = 1000;
+/** Live members respond to a newcomer within this time. */
+const RESPONSE_MS = 500;
 
 function haveDifferentKeys<K>(a: Set<K> | Map<K, unknown>, b: typeof a): boolean {
   return a.size !== b.size || [...a.keys()].some((key) => !b.has(key));
@@ -200,9 +203,13 @@ class Member<V, I extends string | number> {
     this.#awaited = new Set(isFirst ? listMembers(keys).filter(isCooperative) : []);
     if (this.#awaited.size > 0 && !this.#call.signal.aborted) {
       const { leaseMs = this.#setup.core.settings.leaseMs } = this.#setup.options;
-      this.#cancelProbation = afterOrOnAbort(this.#ports.timers, leaseMs, this.#call.signal, () =>
-        this.#endProbation(),
-      );
+      const [{ timers }, { signal }, silent] = [this.#ports, this.#call, this.#awaited];
+      this.#cancelProbation = afterOrOnAbort(timers, Math.min(RESPONSE_MS, leaseMs), signal, (isAborted) => {
+        if (isAborted || isNeeded(keys, silent, this.#items.values())) return this.#endProbation();
+        this.#cancelProbation = afterOrOnAbort(timers, Math.max(0, leaseMs - RESPONSE_MS), signal, () =>
+          this.#endProbation(),
+        );
+      });
       this.#publishShare();
     }
     // A listing does not show the state from which the others have planned, so all members must plan again.
@@ -217,7 +224,11 @@ class Member<V, I extends string | number> {
 
   #onKeyChanged(key: string, isNew: boolean): void {
     const id = idOf(key);
-    if (this.#awaited?.delete(id) && this.#awaited.size === 0) this.#endProbation();
+    const hasLeft = key.startsWith(ITEMS_PREFIX) && !this.#state.has(key);
+    if (this.#awaited?.size && (hasLeft || this.#state.has(key))) {
+      // A newcomer also replaces a member that has responded and then left, as in a deployment.
+      if (this.#awaited.delete(id) ? this.#awaited.size === 0 : hasLeft) this.#endProbation();
+    }
     if (key.startsWith(ITEMS_PREFIX)) {
       this.#changes += 1;
       this.#snapshot = new Map(this.#state);

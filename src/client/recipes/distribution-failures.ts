@@ -3,20 +3,26 @@ import type { Random, Timers } from '../../base/ports.ts';
 import { afterOrOnAbort, Backoff, type BackoffPolicy, delay } from '../../waiting.ts';
 
 const RESTART_BACKOFF: BackoffPolicy = { baseMs: 500, capMs: 30_000 };
-/** An item is failing after this many errors in a row, or after one less if the last run was slow. */
+/** An item is failing after this many errors in a row, or after one less if they look like the same timeout. */
 const ERRORS_MAX = 3;
+/** Two runs of at least this length look like the same timeout if their lengths differ by at most this fraction. */
 const SLOW_RUN_MS = 5000;
+const TIMEOUT_TOLERANCE = 0.1;
+/** Any other error after a run of this length is unrelated to the previous ones. */
+const LONG_RUN_MS = 30_000;
 /** A failing item is no longer announced once a run has lasted this long, so that the others stop competing for it. */
 const RECOVERY_MS = 10_000;
-/** A run of this length ends a series of errors, and passes a trial. */
+/** A run of this length ends a series of errors. */
 const HEALTHY_RUN_MS = 150_000;
-const TRIAL_BACKOFF: BackoffPolicy = { baseMs: 300_000, capMs: 3_600_000 };
+const TRIAL_BACKOFF: BackoffPolicy = { baseMs: 25_000, capMs: 3_600_000 };
 
 /** The errors of one member's callbacks, by the hashes of the items. */
 export class Failures {
   /** The failing items, in the order in which they get a trial. */
   readonly failing: Set<number> = new Set();
-  readonly #series: Map<number, { errors: number; readonly backoff: Backoff }> = new Map();
+  readonly #series: Map<number, { errors: number; runMs: number; isRunning: boolean; readonly backoff: Backoff }> =
+    new Map();
+  readonly #trials: Backoff = new Backoff(TRIAL_BACKOFF);
   readonly #timers: Timers;
   readonly #random: Random;
   readonly #onChange: () => void;
@@ -29,22 +35,32 @@ export class Failures {
 
   /** Takes note that a run has started, and returns a function to call at its end. */
   onStart(hash: number, stop: AbortSignal): (() => void) | undefined {
-    if (!this.#series.has(hash)) return undefined;
+    const series = this.#series.get(hash);
+    if (series === undefined) return undefined;
+    series.isRunning = true;
     const cancels = [
       afterOrOnAbort(this.#timers, RECOVERY_MS, stop, (isAborted) => isAborted || this.#clear(hash)),
       afterOrOnAbort(this.#timers, HEALTHY_RUN_MS, stop, (isAborted) => isAborted || this.#series.delete(hash)),
     ];
     return () => {
+      series.isRunning = false;
       for (const cancel of cancels) cancel();
     };
   }
 
   onError(hash: number, runMs: number): void {
-    const series = this.#series.get(hash) ?? { errors: 0, backoff: new Backoff(RESTART_BACKOFF, this.#random) };
+    const series = this.#series.get(hash) ?? {
+      errors: 0,
+      runMs: 0,
+      isRunning: false,
+      backoff: new Backoff(RESTART_BACKOFF, this.#random),
+    };
     this.#series.set(hash, series);
-    if (runMs > RESTART_BACKOFF.capMs) series.backoff.reset();
-    series.errors += 1;
-    if (series.errors < ERRORS_MAX - (runMs >= SLOW_RUN_MS ? 1 : 0) || this.failing.has(hash)) return;
+    if (runMs > LONG_RUN_MS) series.backoff.reset();
+    const isTimeout = runMs >= SLOW_RUN_MS && Math.abs(runMs - series.runMs) <= TIMEOUT_TOLERANCE * runMs;
+    series.errors = runMs > LONG_RUN_MS && !isTimeout ? 1 : series.errors + 1;
+    series.runMs = runMs;
+    if (series.errors < ERRORS_MAX - (isTimeout ? 1 : 0) || this.failing.has(hash)) return;
     this.failing.add(hash);
     this.#onChange();
   }
@@ -60,15 +76,16 @@ export class Failures {
 
   /** While any item is failing, takes one back now and then, and the others too if that one works. */
   async runTrials(isOwn: (hash: number) => boolean, signal: AbortSignal): Promise<void> {
-    const backoff = new Backoff(TRIAL_BACKOFF);
     while (this.failing.size > 0 && !signal.aborted) {
-      await backoff.wait(this.#timers, signal);
+      await this.#trials.wait(this.#timers, signal);
       const hashes = [...this.failing];
       const sample = hashes.find(isOwn);
       if (sample !== undefined) {
         this.#clear(sample);
-        await delay(this.#timers, HEALTHY_RUN_MS, signal);
-        if (this.failing.has(sample)) continue;
+        const series = this.#series.get(sample);
+        await delay(this.#timers, RECOVERY_MS + Math.ceil(2 * (series?.runMs ?? 0)), signal);
+        if (this.failing.has(sample) || series?.isRunning === false) continue;
+        this.#trials.reset();
       }
       for (const hash of hashes) this.#clear(hash);
     }

@@ -3,6 +3,7 @@
  * them is called cooperative, and the end of its ID shows that. It announces its failing items as the share of an ID
  * without a list, which the plan ignores and the namespaces of 0.3.0 hide.
  */
+import { largestOf } from '../../base/arrays.ts';
 import { finish } from '../../base/mix.ts';
 import type { Random } from '../../base/ports.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
@@ -78,6 +79,14 @@ export function listMembers(keys: GroupKeys): string[] {
   );
 }
 
+/** Returns true if a newcomer must not wait for the `silent` members, because no other is alive or lists one of its items. */
+export function isNeeded(keys: GroupKeys, silent: ReadonlySet<string>, hashes: Iterable<number>): boolean {
+  const members = listMembers(keys);
+  const unlisted = new Set(hashes);
+  for (const id of members) if (unlisted.size > 0) for (const hash of hashesIn(listOf(keys, id))) unlisted.delete(hash);
+  return unlisted.size > 0 || members.every((id) => silent.has(id));
+}
+
 /** Returns the item that a member with a small share has only because it joined before one with a lower ID, if any. */
 export function findExtraItem(keys: GroupKeys, plan: Plan, self: string): number | undefined {
   const share = plan.get(self) ?? [];
@@ -124,7 +133,7 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
       // With rendezvous hashing, the choice does not depend on the other items.
       const weights: number[] = substitutes.map(({ seed }): number => finish(seed ^ hash));
       if (healthy.length === 0) duties.assigned.set(hash, owner === own ? 0 : candidates.length - 2);
-      else if (substitutes[weights.indexOf(Math.max(...weights))] !== own) duties.assigned.delete(hash);
+      else if (substitutes[weights.indexOf(largestOf(weights, -Infinity))] !== own) duties.assigned.delete(hash);
       else duties.assigned.set(hash, Math.floor((candidates.length - healthy.length) / MOVES_PER_DELAY));
     }
   return duties;

@@ -107,7 +107,7 @@ test('a broken process tries only one item again, and regains its share after it
   const healthy = join(await cluster.client(), range(0, 8));
   const broken = join(await cluster.client(), range(0, 8), () => isBroken && fail());
   await cluster.advance(10 * MINUTE_MS);
-  t.deepEqual([healthy.owned.size, broken.errors.length], [8, 4 * 3 + 1]);
+  t.deepEqual([healthy.owned.size, broken.errors.length], [8, 4 * 3 + 4]);
   isBroken = false;
   await cluster.advance(15 * MINUTE_MS);
   t.deepEqual([healthy.owned.size, broken.owned.size], [4, 4]);
@@ -216,4 +216,47 @@ test('a function for the items is called again after a list, an error and a hang
     signals.map(({ aborted }) => aborted),
     [true, false, true, false, true],
   );
+});
+
+for (const size of [2, 4])
+  test(`after a crash of one process of ${size}, a rolling deployment keeps half of the items running`, async (t) => {
+    await using cluster = await testCluster(NO_WAIT);
+    const crashed = await cluster.client();
+    join(crashed, range(0, 12));
+    const members = await Promise.all(range(1, size).map(async () => join(await cluster.client(), range(0, 12))));
+    await cluster.advance(1000);
+    await cluster.crash(crashed);
+    for (const member of [...members]) {
+      member.stop.abort();
+      await cluster.advance(0);
+      members.push(join(await cluster.client(), range(0, 12)));
+      await cluster.advance(1000);
+      t.true(members.reduce((sum, { owned }) => sum + owned.size, 0) >= 6);
+    }
+  });
+
+test('the shares are even again within a minute of a failure from which one process recovered first', async (t) => {
+  await using cluster = await testCluster(NO_WAIT);
+  const { now } = cluster;
+  const members = await Promise.all(
+    [2000, 15_000, 15_000].map(async (ms) =>
+      join(await cluster.client(), range(0, 30), () => cluster.now < now + ms && fail()),
+    ),
+  );
+  await cluster.advance(MINUTE_MS);
+  t.deepEqual(
+    members.map(({ owned }) => owned.size),
+    [10, 10, 10],
+  );
+});
+
+test('an item stays if its errors follow long runs of different lengths', async (t) => {
+  await using cluster = await testCluster(NO_WAIT);
+  let drop = idle;
+  const other = join(await cluster.client(), [1, 2]);
+  await cluster.advance(0);
+  const member = join(await cluster.client(), [1, 2], () => new Promise((_, reject) => (drop = reject)));
+  for (const seconds of [40, 90, 50, 120]) await cluster.advance(1000 * seconds).then(() => drop());
+  await cluster.advance(5000);
+  t.deepEqual([member.starts.length, other.starts.length], [5, 2]);
 });
