@@ -68,7 +68,11 @@ export function cachedSettings(options: CachedOptionsFor<never>): CachedSettings
 
 /** @internal Returns the TTL of the key for a result. Throws KV_USAGE if the `ttlMs` function returns no duration. */
 export function storedMsOf({ ttlMs, staleMs }: CachedSettings, result: unknown): number {
-  return staleMs + (typeof ttlMs === 'number' ? ttlMs : roundDuration('the result of ttlMs', ttlMs(result as never)));
+  if (typeof ttlMs === 'number') return staleMs + ttlMs;
+  const ms: unknown = ttlMs(result as never);
+  if (ms instanceof Promise) ms.catch(() => undefined);
+  // A result that has already expired is stored as briefly as possible.
+  return typeof ms === 'number' && ms <= 0 ? 1 : staleMs + roundDuration('the result of ttlMs', ms as number);
 }
 
 /** Rounds a duration up, because one with jitter is rarely an integer. Throws KV_USAGE if it is out of range. */

@@ -20,6 +20,9 @@ const TAKEOVERS_MAX = 3;
  * single invalidation would send every waiting process to the source.
  */
 const FUTILE_WAITS_MAX = 2;
+/** Each invalidation needs a new flight. Beyond this many, new calls first wait for one to end, for a limited time. */
+const FLIGHTS_MAX = 3;
+const VACANCY_WAIT_MS = 1000;
 
 type OpenEntry = (scope: Scope<unknown>, key: Key, options: RequestOptions) => CachedEntry;
 
@@ -41,6 +44,8 @@ interface Call extends Job {
 interface Flight extends Progress {
   /** The call whose computation the flight uses. */
   readonly owner: Call;
+  /** With `fallbackMs`, how many invalidations of the key the client knew at the start. */
+  readonly invalidations: number | undefined;
   readonly startedAt: number;
   endedAt: number;
   /** How many flights in a row have exceeded their limit before this one. */
@@ -54,6 +59,10 @@ interface Flight extends Progress {
 interface Slot {
   users: number;
   flight: Flight | null;
+  /** The number of flights that have not ended. */
+  running: number;
+  /** The wait of the calls that have found `FLIGHTS_MAX` flights. */
+  vacancy: { readonly ended: Promise<unknown>; end(): void } | null;
 }
 
 /** @internal The `cached` calls of one client and all its namespaces. */
@@ -117,7 +126,12 @@ export class CachedCalls {
       const limit = { timers, ms, signal, timeoutError: () => lateError(entry, waitMs) };
       return await withTimeout(this.#obtain(call, read), limit);
     } catch (error) {
-      throw sourceErrors.has(error as KeyvalError) ? error : withCaller(error);
+      if (sourceErrors.has(error as KeyvalError)) throw error;
+      // `waitMs` can end before the client recognizes an outage. A read that had succeeded would have discarded the value.
+      const isLate = settings.fallbackMs > 0 && (error as KeyvalError | null)?.code === 'KV_LOCK_BUSY';
+      const last = isLate ? await entry.readLast(settings.fallbackMs, signal) : undefined;
+      if (last?.hit) return last.hit.value;
+      throw withCaller(error);
     } finally {
       call.isAwaited = false;
       if (call.slot === null) this.#withoutSlot.delete(call);
@@ -143,8 +157,16 @@ export class CachedCalls {
       if (reading?.hit) return this.#serve(call, reading);
       if (last?.hit) return last.hit.value;
       const revision = reading?.revision ?? 'unknown';
-      const latest = this.#slots.get(entry.name)?.flight;
-      const flight = latest && canJoin(call, latest, revision, readAt) ? latest : this.#startFlight(call, revision);
+      const slot = this.#slots.get(entry.name);
+      const joined = slot?.flight && canJoin(call, slot.flight, revision, readAt) ? slot.flight : null;
+      if (joined === null && slot !== undefined && slot.running >= FLIGHTS_MAX && call.futileWaits === 0) {
+        await this.#awaitVacancy(slot);
+        if (!call.isAwaited) return undefined;
+        call.futileWaits += 1;
+        readAt = ++this.#sequence;
+        continue;
+      }
+      const flight = joined ?? this.#startFlight(call, revision);
       // Without a claim, a delete since the start of the flight would go unnoticed, so this call needs the next one.
       const isOutdated = flight.revision === 0n && flight.startedAt < call.startedAt;
       const result = await awaitFlight(call, flight);
@@ -159,8 +181,19 @@ export class CachedCalls {
     }
   }
 
+  /** Resumes all waiting calls together, so that they share the next flight. */
+  #awaitVacancy(slot: Slot): Promise<unknown> {
+    if (slot.vacancy !== null) return slot.vacancy.ended;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const ended = withTimeout(promise, { timers: this.#core.dispatcher.ports.timers, ms: VACANCY_WAIT_MS }).then(() => {
+      slot.vacancy = null;
+    });
+    slot.vacancy = { ended, end: resolve };
+    return ended;
+  }
+
   #enterSlot({ name }: CachedEntry): Slot {
-    const slot = this.#slots.get(name) ?? { users: 0, flight: null };
+    const slot = this.#slots.get(name) ?? { users: 0, flight: null, running: 0, vacancy: null };
     if (++slot.users === 1) this.#slots.set(name, slot);
     return slot;
   }
@@ -175,6 +208,7 @@ export class CachedCalls {
     const flight: Flight = {
       owner,
       revision,
+      invalidations: owner.entry.observe()?.invalidations,
       mayWait: owner.futileWaits < FUTILE_WAITS_MAX,
       startedAt: ++this.#sequence,
       endedAt: Infinity,
@@ -183,8 +217,10 @@ export class CachedCalls {
       survivors: [],
     };
     slot.flight = flight;
+    slot.running += 1;
     const onEnd = (): void => {
       flight.endedAt = ++this.#sequence;
+      if (--slot.running < FLIGHTS_MAX) slot.vacancy?.end();
       for (const call of this.#withoutSlot.all()) {
         this.#withoutSlot.delete(call);
         call.slot = this.#enterSlot(call.entry);
@@ -199,7 +235,8 @@ export class CachedCalls {
 /** Returns true if a call can use a flight, given that its read started at `readAt` and found `revision`. */
 function canJoin(call: Call, flight: Flight, revision: Flight['revision'], readAt: number): boolean {
   if (flight.endedAt <= readAt || (flight.mayWait && call.futileWaits >= FUTILE_WAITS_MAX)) return false;
-  if (flight.revision === 'claiming' || flight.revision === revision) return true;
+  const isInvalidated = revision === 'unknown' && flight.invalidations !== call.entry.observe()?.invalidations;
+  if (!isInvalidated && (flight.revision === 'claiming' || flight.revision === revision)) return true;
   // Any flight that started after the call is recent enough, but a wait for a replaced revision would be futile.
   return (flight.mayWait ? readAt : call.startedAt) < flight.startedAt;
 }

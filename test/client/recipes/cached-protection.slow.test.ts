@@ -161,7 +161,9 @@ scenario('ttlMs can depend on the result, and an invalid duration leaves no key'
   for (const [key, seconds] of Object.entries({ a: 9, b: 3, c: 4 }))
     t.is(Math.round(Number((await kv.getEntry(`n/${key}`))?.ttlMs) / 1000), seconds);
   const call = (options: object): Promise<string> => kv.cached('k', { ...HOUR, ...options }, () => 'value');
-  for (const ms of [0, -1, NaN, Infinity, '5', 5n, undefined])
+  t.is(await kv.cached('expired', { ttlMs: () => -1, staleMs: 9000 }, () => 'value'), 'value');
+  t.is(await kv.get('expired'), null);
+  for (const ms of [NaN, Infinity, '5', 5n, undefined])
     await t.throwsAsync(call({ ttlMs: () => ms }), { code: 'KV_USAGE', message: /the result of ttlMs/ });
   await t.throwsAsync(call({ ttlMs: JSON.parse }), { instanceOf: SyntaxError });
   for (const fallbackMs of [-1, NaN, Infinity, true])
@@ -232,5 +234,36 @@ scenario(
     await c.sleep(2500);
     await other.delete('null');
     t.is(await read('null', 'new'), 'new');
+  },
+);
+
+scenario('rapid invalidations cause only a few concurrent computations in one client', SETUP, async (t, c) => {
+  const [kv, calls] = [addClient(c), [] as Promise<unknown>[]];
+  let [running, peak] = [0, 0];
+  for (let count = 0; count < 60; count += 1) {
+    await c.client.delete('k');
+    const compute = () => {
+      peak = Math.max(peak, ++running);
+      return query(c, 1000, '').finally(() => running--);
+    };
+    calls.push(kv.cached('k', HOUR, compute));
+    await c.sleep(70);
+  }
+  await Promise.all(calls);
+  t.true(peak <= 5, `${peak} computations`);
+});
+
+scenario(
+  'in an outage, a short waitMs gets the last value, and a delete detaches a computation',
+  SETUP,
+  async (t, c) => {
+    const kv = addClient(c);
+    await kv.cached('warm', FALLBACK, () => 'last');
+    c.kill();
+    t.is(await kv.cached('warm', { ...FALLBACK, waitMs: 500 }, (): string => 'computed'), 'last');
+    const early = kv.cached('cold', FALLBACK, () => query(c, 5000, 'old'));
+    await c.sleep(4000);
+    await t.throwsAsync(kv.delete('cold', { failFast: true }));
+    t.deepEqual([await kv.cached('cold', FALLBACK, () => 'new'), await early], ['new', 'old']);
   },
 );
