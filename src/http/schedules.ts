@@ -30,6 +30,10 @@ const parameters = {
     schema: PRIMITIVES.count,
     description: 'The Unix time of the failed or missed occurrence to run, in milliseconds; default: the current time.',
   },
+  force: {
+    schema: PRIMITIVES.flag,
+    description: 'Runs the occurrence although no record shows whether it has succeeded.',
+  },
 };
 const named = { right: null, query: ['name'], parameters };
 const pausing = { ...named, responses: { 200: 'SchedulePause', 404: 'Error', 409: 'Error' } };
@@ -60,7 +64,7 @@ export const scheduleRoutes: Readonly<Record<string, Methods>> = {
       ...named,
       summary: 'Request one run of a schedule, without waiting for it',
       serve: requestRun,
-      query: ['name', 'scheduledAtMs'],
+      query: ['name', 'scheduledAtMs', 'force'],
       responses: { 200: 'ScheduleRequest', 404: 'Error', 409: 'Error' },
     },
   },
@@ -93,7 +97,7 @@ function setPaused(call: Call, paused: boolean): Promise<void> {
 function requestRun(call: Call): Promise<void> {
   const scheduledAtMs = call.query.integer('scheduledAtMs', Number.MAX_SAFE_INTEGER);
   return operate(call, async (schedule, name): Promise<ScheduleJson<'ScheduleRequest'>> => {
-    return { name, manual: await schedule.run({ scheduledAtMs }) };
+    return { name, manual: await schedule.run({ scheduledAtMs, force: call.query.flag('force') }) };
   });
 }
 

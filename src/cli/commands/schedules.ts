@@ -7,7 +7,7 @@ import type { ScheduleHistoryEntry } from '../../client/recipes/schedule-state.t
 import { ExitCode, type KeyvalError, usage } from '../../errors.ts';
 import { timeText } from '../locks/text.ts';
 import type { Command } from '../shared/command.ts';
-import { valueOption } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { type Format, printResult, printResults } from '../shared/output.ts';
@@ -36,6 +36,7 @@ export const schedules: Command = {
     resume: valueOption('resume the schedule with this name'),
     run: valueOption('request one run of the schedule with this name'),
     occurrence: valueOption('with --run, the time of the failed or missed occurrence to run', 'now'),
+    force: flag('with --occurrence, run it although no record shows whether it has succeeded'),
     remove: valueOption('delete the state of the retired schedule with this name'),
   },
   examples: [
@@ -55,6 +56,7 @@ function selectAction(values: Values): Action | undefined {
   const [action, other] = (Object.keys(ACTIONS) as Action[]).filter((name) => values.isGiven(name));
   if (other !== undefined) throw usage(`--${action} cannot be combined with --${other}; use one command for each`);
   if (action !== 'run' && values.isGiven('occurrence')) throw usage('--occurrence requires --run NAME');
+  if (values.isGiven('force') && !values.isGiven('occurrence')) throw usage('--force requires --occurrence TIME');
   // Scripts for version 0.3.0 may pass options that --remove ignores.
   if (action === undefined || action === 'remove') return action;
   for (const name of [action, 'occurrence']) values.rejectRepeated(name, 'use one command for each');
@@ -65,7 +67,11 @@ function selectAction(values: Values): Action | undefined {
 
 async function list(values: Values, format: Format): Promise<number> {
   const options = { prefix: values.text('prefix'), limit: values.integerInRange('limit', 1, SCHEDULES_LISTED_MAX) };
-  const document = await withClient(values, (client) => client.admin().schedules(options));
+  const document = await withClient(values, (client) => client.admin().schedules(options)).catch((error) => {
+    if (error?.code === 'KV_FORBIDDEN' && format === 'table')
+      note('pass --prefix with a prefix for which the user has the read permission');
+    throw error;
+  });
   const rows = document.schedules.map(rowOf);
   const optional = ['SCHEDULE', 'LAST RUN', 'ERROR', 'MANUAL RUN'];
   const text = rows.length === 0 ? 'no schedules' : fittedTable([HEADINGS, ...rows], optional);
@@ -84,7 +90,9 @@ async function showHistory(name: string, values: Values, format: Format): Promis
 async function pause(name: string, values: Values, format: Format): Promise<void> {
   await withClient(values, (client) => client.admin().pauseSchedule(name));
   await printResult(format, { name, paused: true }, `paused ${formatKey(name)}`);
-  note('a run in progress continues, and clients of version 0.3.0 ignore the pause');
+  note(
+    'a run in progress continues, a manual run that has not started is cancelled, and clients of version 0.3.0 ignore the pause',
+  );
 }
 
 async function resume(name: string, values: Values, format: Format): Promise<void> {
@@ -102,7 +110,10 @@ async function requestRun(name: string, values: Values, format: Format): Promise
     throw usage(`--occurrence must be the time of a past occurrence, got ${quoted(time)}`);
   };
   const manual = await withClient(values, (client) =>
-    client.admin().runSchedule(name, { scheduledAtMs }).catch(onError),
+    client
+      .admin()
+      .runSchedule(name, { scheduledAtMs, force: values.flag('force') })
+      .catch(onError),
   );
   await printResult(
     format,

@@ -525,7 +525,8 @@ export class ClusterAdmin {
    * Requests one attempt from the processes of a schedule, even if it is paused, and returns the request. The run
    * starts when no other is in progress, and {@link ClusterAdmin.schedules} reports its result as `manual`.
    * @throws KeyvalError KV_NOT_FOUND if there is no such schedule; KV_CONFLICT if another manual run has not ended, or
-   *   if the occurrence has succeeded or is still pending; KV_USAGE if it is not a past occurrence; the errors of `put`.
+   *   if the occurrence has succeeded, is still pending, or needs `force`;
+   *   KV_USAGE if it is not a past occurrence; the errors of `put`.
    * @example
    * ```ts
    * for (const { name, failed, last } of (await kv.admin().schedules()).schedules)

@@ -1,22 +1,24 @@
 /** Pauses, resumes, runs and removes a schedule by writing its keys (C50). The processes of the schedule do the rest. */
-import { describeValue, number, OptionTable } from '../../base/option-table.ts';
+import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { instantAt } from '../../waiting.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
 import { requireName } from '../recipes/names.ts';
 import { ScheduleRecords } from '../recipes/schedule-records.ts';
-import { type ManualRun, type ScheduleState, scheduleKeys } from '../recipes/schedule-state.ts';
-import { hasOccurrence } from '../recipes/schedule-times.ts';
+import { type ManualRun, OVERDUE_MS, type ScheduleState, scheduleKeys } from '../recipes/schedule-state.ts';
+import { findOccurrenceAfter, hasOccurrence } from '../recipes/schedule-times.ts';
 import { type AdminView, missingScheduleError } from './schedules.ts';
 
 /** The options of `ClusterAdmin.runSchedule`. */
 export interface RunScheduleOptions {
   /** The Unix time of the failed or missed occurrence to run, in milliseconds. By default, the run is for the current time. */
   readonly scheduledAtMs?: number | undefined;
+  /** Runs the occurrence even if no record shows whether it has already succeeded. The default is false. */
+  readonly force?: boolean | undefined;
 }
 
-const table = new OptionTable<RunScheduleOptions>('runSchedule', { scheduledAtMs: number });
+const table = new OptionTable<RunScheduleOptions>('runSchedule', { scheduledAtMs: number, force: flag });
 /** The start of 1971. A smaller time was given in seconds. */
 const TIME_MS_MIN = 31_536_000_000;
 
@@ -67,7 +69,7 @@ export class ScheduleOperations {
     validateOptions(table, options);
     const state = await this.#requireState();
     const requestedAtMs = this.#nowMs;
-    if (options?.scheduledAtMs !== undefined) await this.#checkOccurrence(options.scheduledAtMs, state);
+    if (options?.scheduledAtMs !== undefined) await this.#checkOccurrence(options.scheduledAtMs, state, options.force);
     const scheduledAtMs = options?.scheduledAtMs ?? (await this.#findUnusedTime(requestedAtMs, state.spec));
     const manual = {
       requestedAtMs,
@@ -98,8 +100,8 @@ export class ScheduleOperations {
     }
   }
 
-  async #checkOccurrence(timeMs: number, { spec, last, nextAtMs }: ScheduleState): Promise<void> {
-    const { count, success } = await this.#records.readAttempts(timeMs);
+  async #checkOccurrence(timeMs: number, { spec, last, nextAtMs }: ScheduleState, force = false): Promise<void> {
+    const { count, success, isSkipped } = await this.#records.readAttempts(timeMs);
     const isKnown = count > 0 || timeMs === last?.scheduledAtMs;
     if (!isKnown && !(Number.isInteger(timeMs) && timeMs >= TIME_MS_MIN && timeMs <= this.#nowMs))
       throw usage(`runSchedule: scheduledAtMs must be a past Unix time in milliseconds, got ${describeValue(timeMs)}`);
@@ -108,11 +110,18 @@ export class ScheduleOperations {
       throw this.#conflictError(
         `has already succeeded for ${time}; omit the occurrence to run it for the current time`,
       );
-    if (!isKnown && !hasOccurrence(spec, timeMs))
+    if (isKnown) return;
+    if (!hasOccurrence(spec, timeMs))
       throw usage(
         `the schedule ${formatKey(this.#name)} has no occurrence at ${time}; take the time from its history, which is in UTC`,
       );
-    if (!isKnown && timeMs >= (nextAtMs ?? Infinity))
+    const isMissed = timeMs >= (nextAtMs ?? Infinity);
+    if (!isMissed && !isSkipped && !force)
+      throw this.#conflictError(
+        `has no record for ${time}, which may have succeeded; to run it anyway, use the option force`,
+      );
+    // The schedule itself runs only the latest missed occurrence.
+    if (isMissed && findOccurrenceAfter(spec, timeMs) + OVERDUE_MS > this.#nowMs)
       throw this.#conflictError(
         `has not reached ${time}, and may still run it; resume the schedule or start a process first`,
       );

@@ -1,9 +1,11 @@
 /** Reports the failures of callbacks that run in the background, where no caller can receive an error. */
+import { types } from 'node:util';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { runOutsideCall } from '../connection/async-context.ts';
 
 export const ERROR_LENGTH_MAX = 500;
+const CAUSES_MAX = 3;
 
 /** The kind of the `onError` option. */
 export const errorHandler = { words: 'a function', accepts: (value: unknown): boolean => typeof value === 'function' };
@@ -34,6 +36,21 @@ export function errorText(error: unknown): string {
   } catch {
     return 'a value that cannot be converted to text';
   }
+}
+
+/** Like `errorText`, but adds the causes, without which `fetch failed` or an `AggregateError` explains nothing. */
+export function errorTextWithCauses(error: unknown): string {
+  let text = errorText(error);
+  try {
+    for (let depth = 0, outer = error as AggregateError; depth < CAUSES_MAX; depth += 1) {
+      outer = outer?.cause ?? outer?.errors?.[0];
+      if (!types.isNativeError(outer)) break;
+      if (!text.includes(outer.message)) text += `; caused by ${errorText(outer)}`;
+    }
+  } catch {
+    // A getter of the thrown value has failed, so the text so far is all that is known.
+  }
+  return errorText(text);
 }
 
 /** Omits nested objects, which may be cyclic or contain the credentials of a request. */

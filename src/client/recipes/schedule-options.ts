@@ -75,7 +75,7 @@ export function parsePolicy(subject: string, options: ScheduleOptions | undefine
   requireInteger(subject, 'attempts', attempts, ATTEMPTS_MAX);
   if (!Array.isArray(retryDelaysMs) || retryDelaysMs.length === 0 || retryDelaysMs.length > ATTEMPTS_MAX)
     throw usage(
-      `${subject}: retryDelaysMs must be an array of 1 to ${ATTEMPTS_MAX} delays, such as [10_000, 60_000], got ${describeValue(retryDelaysMs)}`,
+      `${subject}: retryDelaysMs must be an array of 1 to ${ATTEMPTS_MAX} delays, such as [10_000, 60_000], got ${Array.isArray(retryDelaysMs) ? retryDelaysMs.length : describeValue(retryDelaysMs)}`,
     );
   for (const [index, ms] of retryDelaysMs.entries())
     requireInteger(subject, `retryDelaysMs[${index}]`, ms, DURATION_MS_MAX);

@@ -30,6 +30,15 @@ const SHORT_ERROR_LENGTH = 200;
 type View = Pick<StateView, 'getEntry' | 'put'>;
 type Reading = Promise<Pick<Entry<string>, 'value' | 'revision'> | null>;
 
+/** What the state and the history record about one occurrence. */
+interface Attempts {
+  readonly count: number;
+  readonly success: ScheduleAttempt | null;
+  readonly hasRetry: boolean;
+  /** True if the time is within a range of occurrences that never started. */
+  readonly isSkipped: boolean;
+}
+
 /** @internal */
 export class ScheduleRecords {
   readonly #view: View;
@@ -79,16 +88,17 @@ export class ScheduleRecords {
     return this.#change(this.#keys.control, (value) => change(parseControl(value)));
   }
 
-  /** Returns how many attempts at an occurrence are on record, the one that has succeeded, and whether a retry is planned. */
-  async readAttempts(
-    scheduledAtMs: number,
-  ): Promise<{ count: number; success: ScheduleAttempt | null; hasRetry: boolean }> {
+  async readAttempts(scheduledAtMs: number): Promise<Attempts> {
     const [state, history] = await Promise.all([this.readState(), this.#read(this.#keys.history)]);
-    const all = [state?.last ?? [], parseHistory(history?.value).runs].flat();
+    const { runs } = parseHistory(history?.value);
+    const all = [state?.last ?? [], runs].flat();
     const own = all.filter((run) => run.scheduledAtMs === scheduledAtMs);
     const success = own.find(({ result }) => result === 'succeeded') ?? null;
     const hasRetry = state?.last?.scheduledAtMs === scheduledAtMs && !isFinalFailure(state);
-    return { hasRetry, count: own.reduce((count, { attempt }) => Math.max(count, attempt), 0), success };
+    const isSkipped =
+      own.some(({ attempt }) => attempt === 0) ||
+      runs.some((run) => run.scheduledAtMs <= scheduledAtMs && scheduledAtMs < (run.skippedUntilMs ?? 0));
+    return { hasRetry, isSkipped, count: own.reduce((count, { attempt }) => Math.max(count, attempt), 0), success };
   }
 
   /** Stores the result of an attempt, unless a later attempt has started. */

@@ -5,7 +5,7 @@ import type { ClientCore } from '../client-core.ts';
 import type { RunningCall } from '../drain.ts';
 import type { Lock } from '../locks/lock.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
-import { errorText, reportFailure } from './callback-failures.ts';
+import { errorTextWithCauses, reportFailure } from './callback-failures.ts';
 import { runJob } from './once-per.ts';
 import type { ScheduledRun, ScheduleOptions } from './schedule-options.ts';
 import type { ScheduleAttempt } from './schedule-state.ts';
@@ -66,7 +66,7 @@ export async function runAttempt(
     // A shutdown uses up no attempt, because a rolling deployment may interrupt one process after another.
     const isHandedOver = !hasStarted || (call.signal.aborted && !atMostOnce);
     const isExpected = isHandedOver && call.signal.aborted && error === scope.signal.reason;
-    const ended = { ...started, result: 'failed', durationMs: elapsedMs(), error: errorText(error) } as const;
+    const ended = { ...started, result: 'failed', durationMs: elapsedMs(), error: errorTextWithCauses(error) } as const;
     return { ended, isHandedOver, failure: isExpected ? null : { error } };
   }
 }

@@ -52,6 +52,8 @@ export interface ScheduleHistoryEntry extends ScheduleAttempt {
   readonly process: string | null;
   /** True if an operator requested the run. */
   readonly manual: boolean;
+  /** @internal For skipped occurrences, the time of the first one that was not skipped. */
+  readonly skippedUntilMs?: number;
 }
 
 /** @internal The JSON value of the control key. Every process watches that key, so any write of it wakes them. */

@@ -77,12 +77,17 @@ function requireZone(call: string, name: string): TimeZone {
 
 /** @internal Returns true if the times with this stored `spec` include `timeMs`. */
 export function hasOccurrence(spec: string, timeMs: number): boolean {
+  return findOccurrenceAfter(spec, timeMs - 1) === timeMs;
+}
+
+/** @internal Returns the first occurrence of a stored `spec` after `afterMs`, or Infinity if it has none or is invalid. */
+export function findOccurrenceAfter(spec: string, afterMs: number): number {
   const [, everyMs, cron = '', timeZone = ''] = /^every (\d+) ms$|^(.*) (\S+)$/.exec(spec) ?? [];
   try {
     const options = everyMs === undefined ? { cron, timeZone } : { everyMs: Number(everyMs) };
-    return parseTimes('', options, timeMs - 1).next(timeMs - 1) === timeMs;
+    return parseTimes('', options, afterMs).next(afterMs);
   } catch {
-    return false;
+    return Infinity;
   }
 }
 

@@ -34,6 +34,7 @@ import {
   CRASHED,
   isFinalFailure,
   type ManualRun,
+  OVERDUE_MS,
   parseState,
   type ScheduleAttempt,
   type ScheduleHistoryEntry,
@@ -176,7 +177,7 @@ class Scheduler {
   /** Waits for this process's turn if the step starts a run. Returns true if time has passed. */
   async #awaitTurn(step: Step): Promise<boolean> {
     if (this.#turns.hasTurn) return false;
-    if (step.kind === 'manual') return this.#turns.wait(0, Infinity);
+    if (step.kind === 'manual') return this.#turns.wait(0, this.#job.options.maxLateMs ?? Infinity);
     if (step.kind !== 'run') return false;
     const { last, nextAtMs } = step.state;
     const lateMs = this.#nowMs - last.scheduledAtMs;
@@ -224,6 +225,7 @@ class Scheduler {
     const { last } = step.state;
     if (before?.last?.result === 'failed' && before.last.scheduledAtMs !== last.scheduledAtMs)
       await this.#leaveFailure(before as Started, last.scheduledAtMs);
+    if (before?.spec === step.state.spec) await this.#recordSkipped(before, last.scheduledAtMs);
     if (step.kind === 'run') return this.#runOccurrence(hold, step.state);
     const lateText = `no attempt may start later than maxLateMs (${this.#job.options.maxLateMs}); ${RUN_ADVICE}`;
     const error =
@@ -239,6 +241,14 @@ class Scheduler {
     if (!isFinalFailure(before)) reportAttempt(this.#job, new KeyvalError('KV_DEADLINE', text), before.last, true);
     const failedAtMs = before.last.scheduledAtMs;
     await this.#tryWrite(this.#records.changeControl((control) => ({ ...control, failingAtMs, failedAtMs })));
+  }
+
+  /** Adds one entry to the history for the occurrences that an overdue or paused schedule has skipped. */
+  async #recordSkipped({ nextAtMs, last }: ScheduleState, skippedUntilMs: number): Promise<void> {
+    if (nextAtMs === null || nextAtMs >= skippedUntilMs || nextAtMs + OVERDUE_MS > this.#nowMs) return;
+    const error = `the schedule skipped this occurrence and continued with ${instantAt(skippedUntilMs).toISOString()}`;
+    const skipped = { scheduledAtMs: nextAtMs, attempt: 0, result: 'failed', durationMs: null, error } as const;
+    await this.#tryWrite(this.#records.addRun({ ...this.#describeRun(skipped, false), skippedUntilMs }, last));
   }
 
   /** Adds the index entry. Only listings need it, so a failure does not delay the schedule. */
@@ -285,6 +295,10 @@ class Scheduler {
     const { scheduledAtMs } = requested;
     const { count, success, hasRetry } = await this.#records.readAttempts(scheduledAtMs);
     if (success !== null) return this.#control.write({ ...requested, ...success }, hold.lock);
+    if (this.#nowMs - requested.requestedAtMs > (this.#job.options.maxLateMs ?? Infinity)) {
+      const error = 'it did not start within maxLateMs of the request; request it again';
+      return this.#control.write({ ...requested, result: 'failed', error }, hold.lock);
+    }
     const started = { scheduledAtMs, attempt: count + 1, result: 'running', durationMs: null, error: null } as const;
     await this.#control.write({ ...requested, ...started }, hold.lock);
     const entry = this.#describeRun(started, true);

@@ -232,6 +232,44 @@ timed('a manual run does not take the time of an occurrence that has yet to run'
   t.deepEqual(job.times, [c.now + 1, c.now]);
 });
 
+timed(
+  'skipped occurrences are listed and can be run, but one without a record needs force',
+  async (t, c, job, admin) => {
+    void job.start(await c.client(), HOURLY);
+    await c.advance(0);
+    await admin.pauseSchedule(NAME);
+    await c.advance(3.5 * HOUR);
+    const run = (hours: number, force = false) =>
+      admin.runSchedule(NAME, { scheduledAtMs: START + hours * HOUR, force }).then(() => c.advance(0));
+    await run(1);
+    await admin.resumeSchedule(NAME);
+    await c.advance(0);
+    t.like(await admin.scheduleHistory(NAME), [{ result: 'succeeded' }, { scheduledAtMs: START, attempt: 0 }]);
+    await run(2);
+    await t.throwsAsync(run(1, true), { message: /already succeeded/ });
+    await t.throwsAsync(run(-1), { code: 'KV_CONFLICT', message: /no record/ });
+    await run(-1, true);
+    t.deepEqual(
+      job.times.map((ms) => (ms - START) / HOUR),
+      [1, 3, 2, -1],
+    );
+  },
+);
+
+timed('the history has the causes of an error, and a request expires after maxLateMs', async (t, c, job, admin) => {
+  const [kv, options] = [await c.client(), { ...HOURLY, attempts: 1, maxLateMs: MINUTE }];
+  const cause = new AggregateError([new Error('ECONNREFUSED')]);
+  void job.start(kv, options, () => Promise.reject(new Error('fetch failed', { cause })));
+  await c.advance(MINUTE);
+  await kv.close();
+  await admin.runSchedule(NAME);
+  await c.advance(2 * MINUTE);
+  void job.start(await c.client(), options);
+  await c.advance(0);
+  t.like(await infoOf(admin), { manual: { result: 'failed', attempt: 0 } });
+  t.like(await admin.scheduleHistory(NAME), [{ error: 'Error: fetch failed; caused by Error: ECONNREFUSED' }]);
+});
+
 const network = {
   quality: { delayMs: 5, jitterMs: 1, bytesPerMs: 100_000, tears: 0 },
   roomBytes: 2 ** 20,

@@ -186,7 +186,7 @@ for (const prefix of ['{shop}/', 'shop/', ''])
     const changes = (await updates).filter((update) => update.type === 'changes');
     t.deepEqual(changes.flatMap(({ events }) => events.map(({ key }) => key)).sort(), keys);
     t.true(changes.every(({ events }) => events.length > 0));
-    if (prefix !== '') t.is(await shop.clear(), keys.length + 1);
+    if (prefix !== '') t.is(await shop.clear(), keys.length + 2);
   });
 
 for (const prefix of ['{shop}/', 'shop/'])
