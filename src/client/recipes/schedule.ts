@@ -49,6 +49,8 @@ export type { FailedRun, ScheduledRun, ScheduleOptions } from './schedule-option
 
 const MINUTE_MS = 60_000;
 const SILENT_TRIES_MAX = 12;
+/** A forgotten request must not start a run at some later deployment. */
+const REQUEST_AGE_MS_MAX = 24 * 60 * MINUTE_MS;
 /** If the next occurrence is closer than this, a run does not wait for its entry in the history. */
 const HURRY_MS = 1000;
 const RUN_ADVICE = "to run the occurrence anyway, use 'keyval schedules --run NAME --occurrence TIME'";
@@ -177,7 +179,7 @@ class Scheduler {
   /** Waits for this process's turn if the step starts a run. Returns true if time has passed. */
   async #awaitTurn(step: Step): Promise<boolean> {
     if (this.#turns.hasTurn) return false;
-    if (step.kind === 'manual') return this.#turns.wait(0, this.#job.options.maxLateMs ?? Infinity);
+    if (step.kind === 'manual') return this.#turns.wait(0, Infinity);
     if (step.kind !== 'run') return false;
     const { last, nextAtMs } = step.state;
     const lateMs = this.#nowMs - last.scheduledAtMs;
@@ -295,8 +297,8 @@ class Scheduler {
     const { scheduledAtMs } = requested;
     const { count, success, hasRetry } = await this.#records.readAttempts(scheduledAtMs);
     if (success !== null) return this.#control.write({ ...requested, ...success }, hold.lock);
-    if (this.#nowMs - requested.requestedAtMs > (this.#job.options.maxLateMs ?? Infinity)) {
-      const error = 'it did not start within maxLateMs of the request; request it again';
+    if (this.#nowMs - requested.requestedAtMs > REQUEST_AGE_MS_MAX) {
+      const error = 'it did not start within a day of the request; request it again';
       return this.#control.write({ ...requested, result: 'failed', error }, hold.lock);
     }
     const started = { scheduledAtMs, attempt: count + 1, result: 'running', durationMs: null, error: null } as const;

@@ -256,14 +256,14 @@ timed(
   },
 );
 
-timed('the history has the causes of an error, and a request expires after maxLateMs', async (t, c, job, admin) => {
-  const [kv, options] = [await c.client(), { ...HOURLY, attempts: 1, maxLateMs: MINUTE }];
+timed('the history has the causes of an error, and a request expires after a day', async (t, c, job, admin) => {
+  const [kv, options] = [await c.client(), { cron: '@monthly', attempts: 1 }];
   const cause = new AggregateError([new Error('ECONNREFUSED')]);
   void job.start(kv, options, () => Promise.reject(new Error('fetch failed', { cause })));
   await c.advance(MINUTE);
   await kv.close();
   await admin.runSchedule(NAME);
-  await c.advance(2 * MINUTE);
+  await c.advance(25 * HOUR);
   void job.start(await c.client(), options);
   await c.advance(0);
   t.like(await infoOf(admin), { manual: { result: 'failed', attempt: 0 } });
