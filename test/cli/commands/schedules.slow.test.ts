@@ -82,3 +82,15 @@ test('schedules rejects conflicting options, and a time that is invalid or has n
     t.regex(stderr, message);
   }
 });
+
+test('an occurrence without a record needs force, in the CLI and over HTTP', async (t) => {
+  const { address } = await readyNode(t, { partitions: 1 });
+  await using kv = await connect(address);
+  for (const name of ['a', 'b']) await storeFailedSchedule(kv, name, 'Error: no reply');
+  const time = new Date(Date.UTC(2020, Number(YEARLY.cron.split(' ')[3]) - 1, 1, 2, 30));
+  const args = ['schedules', '--run', 'a', '--occurrence', time.toISOString()];
+  t.deepEqual([(await keyval(t, address, args)).code, (await keyval(t, address, [...args, '--force'])).code], [4, 0]);
+  const url = `http://${address}/schedules/run?name=b&scheduledAtMs=${time.getTime()}`;
+  t.is((await fetch(url, { method: 'POST' })).status, 409);
+  t.is((await fetch(`${url}&force=true`, { method: 'POST' })).status, 200);
+});
