@@ -3,7 +3,7 @@
  * them is called cooperative, and the end of its ID shows that. It announces its failing items as the share of an ID
  * without a list, which the plan ignores and the namespaces of 0.3.0 hide.
  */
-import { largestOf } from '../../base/arrays.ts';
+import { largestOf, pushAll } from '../../base/arrays.ts';
 import { finish } from '../../base/mix.ts';
 import type { Random } from '../../base/ports.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
@@ -32,7 +32,7 @@ export class Identity implements Disposable {
     clients.set(owner, client);
     client.calls += 1;
     this.#client = client;
-    if (client.digits.length === 0) client.digits.push(...'0123456789abcdef');
+    if (client.digits.length === 0) pushAll(client.digits, '0123456789abcdef');
     const [digit] = client.digits.splice(random.u32() % client.digits.length, 1);
     const bytes = Buffer.alloc(8);
     random.fill(bytes);
