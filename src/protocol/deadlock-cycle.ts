@@ -17,9 +17,9 @@ const encoder = new TextEncoder();
 const lenient = new TextDecoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Prepares a key or client name for display: replaces control characters and truncates long text. */
+/** Truncates a key or client name for display, and replaces control characters, line separators and direction marks. */
 export function toDisplayText(text: string): string {
-  const plain = text.replaceAll(/\p{Cc}/gu, '\ufffd');
+  const plain = text.replaceAll(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu, '\ufffd');
   return plain.length <= SHOWN_MAX ? plain : `${plain.slice(0, SHOWN_MAX - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }
 
