@@ -8,7 +8,7 @@ import type { AtomicOperation } from '../client/transactions/operations.ts';
 import { runAtomic } from '../client/transactions/run.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../documents/atomic-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
-import { forbiddenText, type Right, type User } from '../node/access/user.ts';
+import { forbiddenRelayText, forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import type { Call } from './call.ts';
 import { sendBytes } from './responses.ts';
@@ -59,6 +59,10 @@ function requirePermissions(caller: User, operations: readonly object[]): void {
       const missing = RIGHTS[field]?.find((right) => !caller.may(right, key));
       if (missing !== undefined)
         throw new KeyvalError('KV_FORBIDDEN', `operation ${index}: ${forbiddenText(caller, missing, key)}`, { index });
+      if (field === 'publish' && !caller.permissions.allowsRelayed('write', key, 0, key.length, false))
+        throw new KeyvalError('KV_FORBIDDEN', `operation ${index}: ${forbiddenRelayText(caller, 'write', key)}`, {
+          index,
+        });
     }
   }
 }

@@ -4,7 +4,7 @@ import { KeyvalError, usage } from '../errors.ts';
 import type { Clients } from '../gateway/clients.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
-import { forbiddenText, type Right, type User } from '../node/access/user.ts';
+import { forbiddenRelayText, forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import { turnEnd } from '../waiting.ts';
 import type { HttpSettings } from './browsers.ts';
@@ -32,6 +32,13 @@ export interface Call {
  */
 export function requirePermission(caller: User, right: Right, key: Uint8Array): void {
   if (!caller.may(right, key)) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(caller, right, key));
+}
+
+/** Like `requirePermission`, for a channel or a prefix of channels. */
+export function requireChannelPermission(caller: User, right: Right, name: Uint8Array, isPrefix = false): void {
+  requirePermission(caller, right, name);
+  if (!caller.permissions.allowsRelayed(right, name, 0, name.length, isPrefix))
+    throw new KeyvalError('KV_FORBIDDEN', forbiddenRelayText(caller, right, name));
 }
 
 /**

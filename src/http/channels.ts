@@ -4,7 +4,7 @@ import type { WatchRange } from '../client/watch/cursor.ts';
 import { subscriptionUpdateToJson, type WatchJson } from '../documents/watch-json.ts';
 import { usage } from '../errors.ts';
 import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';
-import { type Call, requirePermission } from './call.ts';
+import { type Call, requireChannelPermission } from './call.ts';
 import { type FeedStart, serveFeed } from './feeds.ts';
 import { sendJson } from './responses.ts';
 import { bodyOf, fenceOf } from './writes.ts';
@@ -18,7 +18,7 @@ export async function publishMessage(call: Call): Promise<void> {
   const message = await bodyOf(call, ATOMIC_LIMITS.valueBytes);
   // The client can check the hash tag of a fence only if it knows the number of partitions (C5).
   await clients.awaitRouting(clients.keys);
-  requirePermission(caller, 'write', key); // The permission may have been revoked while the body arrived.
+  requireChannelPermission(caller, 'write', key); // The permission may have been revoked while the body arrived.
   const revision = await clients.keys.publish(key, message, fenceOf(call, null));
   sendJson(exchange, 200, { revision: `${revision}` } satisfies WatchJson<'Published'>);
 }

@@ -5,7 +5,7 @@ import { errorToJson } from '../documents/error-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { POLL_REPLY_BYTES } from '../node/watch/poll-replies.ts';
-import { type Call, requireEmptyBody, requirePermission } from './call.ts';
+import { type Call, requireChannelPermission, requireEmptyBody, requirePermission } from './call.ts';
 import type { EventStream } from './event-streams.ts';
 import { sendBytes, setContentType, statusOf } from './responses.ts';
 
@@ -42,9 +42,14 @@ export function sendReconnect(exchange: HttpExchange, error: KeyvalError): void 
 
 export async function serveFeed(call: Call, range: WatchRange, open: OpenFeed): Promise<void> {
   const { exchange, caller, key, node, streams } = call;
+  const checkPermission = (): void =>
+    range.isChannel
+      ? requireChannelPermission(caller, 'read', key, range.isPrefix)
+      : requirePermission(caller, 'read', key);
+  checkPermission();
   await requireEmptyBody(call, `a ${range.isChannel ? 'subscription' : 'watch'} request must not have a body`);
   const nodes = range.isPrefix ? Math.max(1, node.context.table.members.filter((address) => address !== '').length) : 1;
-  const stream = streams.open(exchange, () => requirePermission(caller, 'read', key), nodes * POLL_REPLY_BYTES);
+  const stream = streams.open(exchange, checkPermission, nodes * POLL_REPLY_BYTES);
   try {
     await sendUpdates(call, range, stream, open);
     stream.end('');

@@ -3,6 +3,7 @@
  * granted prefix may have. Its cost depends on the length of the key, not on the number of prefixes, and it allocates
  * nothing.
  */
+import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import type { StepCounter, Steps } from '../../base/steps.ts';
 
 export const RIGHTS = ['read', 'write', 'lock', 'admin'] as const;
@@ -11,6 +12,7 @@ export type Right = (typeof RIGHTS)[number];
 export type Grants = { readonly [right in Right]?: readonly string[] };
 
 const RIGHT_BITS: Readonly<Record<Right, number>> = { read: 1, write: 2, lock: 4, admin: 8 };
+const RELAY_BYTES = Buffer.from(RELAY_PREFIX);
 
 interface Entry {
   /** The UTF-8 bytes of the prefix, one per character. This takes far less memory than a typed array. */
@@ -41,20 +43,37 @@ export class Permissions {
     return permissions;
   }
 
-  /** Returns whether `right` is granted for a prefix of `key[start..end)`. */
-  allows(right: Right, key: Uint8Array, start: number, end: number): boolean {
+  /** Returns whether `right` is granted for a prefix of `key[start..end)` that has at least `lengthMin` bytes. */
+  allows(right: Right, key: Uint8Array, start: number, end: number, lengthMin = 0): boolean {
     const bit = RIGHT_BITS[right];
     const longest = Math.min(this.#longest, end - start);
     let hash = HASH_START;
     for (let length = 0; length <= longest; length += 1) {
       if (length > 0) hash = nextHash(hash, key[start + length - 1] as number);
-      if ((this.#lengths & (1 << length)) === 0) continue;
+      if ((this.#lengths & (1 << length)) === 0 || length < lengthMin) continue;
       for (let entry = this.#entries.get(hash); entry !== undefined; entry = entry.next) {
         if ((entry.rights & bit) !== 0 && entry.bytes.length === length && matches(entry.bytes, key, start))
           return true;
       }
     }
     return false;
+  }
+
+  /**
+   * Returns false if a channel, or a prefix of channels, reaches a Redis channel for which `right` is not granted. The
+   * channel `redis/{channels}/NAME` needs a grant for NAME or one that spells out `redis/{channels}`, because a shorter
+   * prefix such as `redis/` is meant for the databases' keys.
+   */
+  allowsRelayed(right: Right, name: Uint8Array, start: number, end: number, isPrefix: boolean): boolean {
+    const length = Math.min(end - start, RELAY_PREFIX.length);
+    if (length < RELAY_PREFIX.length && !isPrefix) return true;
+    for (let at = 0; at < length; at += 1) if (name[start + at] !== RELAY_BYTES[at]) return true;
+    const lengthMin = RELAY_PREFIX.length - 1;
+    return (
+      this.allows(right, name, start + length, end) ||
+      this.allows(right, name, start, end, lengthMin) ||
+      this.allows(right, RELAY_BYTES, 0, RELAY_BYTES.length, lengthMin)
+    );
   }
 
   allowsAnywhere(right: Right): boolean {
@@ -67,8 +86,11 @@ export class Permissions {
       for (let entry: Entry | undefined = first; entry !== undefined; entry = entry.next) {
         const { rights } = entry;
         const prefix = Buffer.from(entry.bytes, 'latin1');
+        const reachesRelay = (permissions: Permissions, right: Right): boolean =>
+          permissions.allowsRelayed(right, prefix, 0, prefix.length, true);
         const isLost = (right: Right): boolean =>
-          (rights & RIGHT_BITS[right]) !== 0 && !this.allows(right, prefix, 0, prefix.length);
+          (rights & RIGHT_BITS[right]) !== 0 &&
+          (!this.allows(right, prefix, 0, prefix.length) || (!reachesRelay(this, right) && reachesRelay(other, right)));
         if (RIGHTS.some(isLost)) return false;
         if (counter.count()) yield;
       }

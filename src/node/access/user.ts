@@ -2,6 +2,7 @@
 
 import { hashBytes } from '../../base/bytes.ts';
 import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
+import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { finish, StepCounter } from '../../base/steps.ts';
 import { displayKey, failText, splitFailText } from '../../protocol/deadlock-cycle.ts';
 import { type Grants, Permissions, type Right } from './permissions.ts';
@@ -65,6 +66,12 @@ export function forbiddenText(user: User, right: Right, name: Uint8Array, noun?:
   const label = noun === undefined ? '' : `the ${noun} `;
   const what = name.length === 0 ? `all ${noun ?? 'key'}s (the prefix "")` : `${label}'${displayKey(name)}'`;
   return `user '${user.name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file`;
+}
+
+/** Returns the KV_FORBIDDEN message for a channel or prefix that `Permissions.allowsRelayed` has rejected. */
+export function forbiddenRelayText(user: User, right: Right, name: Uint8Array): string {
+  const missing = forbiddenText(user, right, name.subarray(RELAY_PREFIX.length), 'channel');
+  return `'${RELAY_PREFIX}' carries the channels of Redis clients, and ${missing}`;
 }
 
 /**

@@ -14,6 +14,7 @@ import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
+import { POLL_FLAGS, PollFlag } from '../../protocol/poll-codec.ts';
 import { isQueued, TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
 import {
@@ -30,7 +31,7 @@ import {
   WRITE_KEY,
   WriteFlag,
 } from '../../protocol/write.ts';
-import { forbiddenText, type Right, type User } from '../access/user.ts';
+import { forbiddenRelayText, forbiddenText, type Right, type User } from '../access/user.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import { ForbiddenWrites } from '../connection/forbidden-writes.ts';
@@ -140,7 +141,9 @@ function admitsRead(from: Connection, row: OperationRow, keyStart: number): bool
   if (keyEnd > bodyEnd) return rejectTruncated(from);
   if (!admitsKeys(from, row, keyStart, keyEnd)) return false;
   if (row.opcode === op.MGET) rationTurn(from, keyEnd);
-  return true;
+  const flags = row.opcode === op.POLL ? (buffer[from.decoder.bodyStart + POLL_FLAGS] as number) : 0;
+  if ((flags & PollFlag.channel) === 0) return true;
+  return admitsRelayed(from, 'read', keyStart, keyEnd, (flags & PollFlag.prefix) !== 0);
 }
 
 /**
@@ -152,6 +155,7 @@ function admitsKeys(from: Connection, row: OperationRow, keyStart: number, keyEn
   if (row.keys === null) return true;
   for (const key = row.keys.keysIn(from.decoder.buffer, keyEnd, from.decoder.bodyEnd); key.next(); ) {
     if (key.isWrite && !requireRight(from, 'write', key.keyStart, key.keyEnd)) return false;
+    if (key.isChannel && !admitsRelayed(from, 'write', key.keyStart, key.keyEnd, false)) return false;
     if (key.isRead && !requireRight(from, 'read', key.keyStart, key.keyEnd)) return false;
   }
   return true;
@@ -217,6 +221,15 @@ function requireRight(from: Connection, right: Right, start: number, end: number
   const user = from.user as User;
   if (user.may(right, buffer, start, end)) return true;
   replyFail(from, messageId, 'KV_FORBIDDEN', forbiddenText(user, right, buffer.subarray(start, end)));
+  return false;
+}
+
+/** Like `requireRight`, for the Redis channels that a native channel or prefix reaches. */
+function admitsRelayed(from: Connection, right: Right, start: number, end: number, isPrefix: boolean): boolean {
+  const { buffer, messageId } = from.decoder;
+  const user = from.user as User;
+  if (user.permissions.allowsRelayed(right, buffer, start, end, isPrefix)) return true;
+  replyFail(from, messageId, 'KV_FORBIDDEN', forbiddenRelayText(user, right, buffer.subarray(start, end)));
   return false;
 }
 
