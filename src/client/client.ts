@@ -1413,8 +1413,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   }
 
   /**
-   * Returns up to 100 connections per node: those that use the most memory. For a node that does not reply, the result
-   * contains the error and an empty list.
+   * Returns up to 100 connections per node, including Redis and HTTP clients: the busiest, and those that use the most
+   * memory. For a node that does not reply, the result contains the error and an empty list.
    * @throws KeyvalError KV_ABORTED if the signal aborts; KV_FORBIDDEN if the user lacks the permission.
    * @example
    * ```ts

@@ -7,6 +7,7 @@ import { KeyvalError, usage } from '../errors.ts';
 import { Clients, type OpenClient } from '../gateway/clients.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
+import { SUPERUSER } from '../node/access/access.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import { BrowserGuard, type HttpSettings, servePreflight } from './browsers.ts';
@@ -79,6 +80,8 @@ export class Gateway {
       const user = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
       connection.all.admit(connection, this.#node.context.access.shareOf(user));
       caller = user;
+      connection.userName = user === SUPERUSER ? '' : user.name;
+      connection.userAgent = headers['user-agent'] ?? '';
       if (url.includes('#')) throw usage('the URL must not contain #; encode it as %23');
       const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;

@@ -88,13 +88,13 @@ export interface ConnectionFacts {
   readonly id: number;
   /** The remote address. */
   readonly from: string;
-  /** The name that the remote peer gave when it logged in. */
+  /** The name that the remote peer gave itself. For HTTP, it is the start of the User-Agent header. */
   readonly name: string;
   /** The kind of remote peer. `stranger` means that it has not logged in yet. */
   readonly role: 'client' | 'node' | 'stranger';
   /** How long the connection has been open. */
   readonly ageMs: number;
-  /** The number of frames received on the connection. */
+  /** The number of frames, Redis commands or HTTP requests received on the connection. */
   readonly framesIn: number;
   /** The number of bytes received on the connection. */
   readonly bytesIn: number;
@@ -109,7 +109,19 @@ export interface ConnectionFacts {
   readonly paused: boolean;
   /** True if the connection uses TLS. Older nodes omit this field. */
   readonly tls?: boolean;
+  /** The protocol of the connection. Older nodes omit this field, and list only native connections. */
+  readonly protocol?: 'native' | 'redis' | 'http';
+  /** The user that has logged in, or that sent the latest HTTP request. Absent if there is none, as with the secret. */
+  readonly user?: string;
+  /** The rate at which `framesIn` rose in the last one to two seconds. Older nodes omit this field. */
+  readonly framesPerSecond?: number;
 }
+
+/** What the server of a protocol reports about one of its connections. */
+export type ConnectionDescription = Omit<ConnectionFacts, 'id' | 'framesIn'> & { readonly id?: number };
+
+/** An element of a node's reply. Older clients require an array, so its first element counts the omitted connections. */
+export type ListedConnection = ConnectionFacts & { readonly omitted?: number };
 
 /** How far a node has got with reading the partitions that it needs from its store. */
 export interface ReadProgress {

@@ -3,6 +3,7 @@ import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 import { User } from '../node/access/user.ts';
 import { INLINE_VALUE_BYTES_MAX, LOGIN_FRAME_LENGTH_MAX } from '../protocol/limits.ts';
+import type { ConnectionDescription } from '../protocol/node-facts.ts';
 import type { Block } from './commands/blocks.ts';
 import { dispatch } from './dispatch.ts';
 import { Backlog } from './execution/backlog.ts';
@@ -45,6 +46,9 @@ export class Connection implements ChannelHandler {
   readonly openedAtMs: number;
   /** When the connection's input was last parsed. */
   activeAtMs = 0;
+  /** The number of commands and bytes received, for connection listings. */
+  framesIn = 0;
+  #bytesIn = 0;
   readonly library: Record<'lib-name' | 'lib-ver', string> = { 'lib-name': '', 'lib-ver': '' };
   user: User = ANONYMOUS;
   protocol: Protocol = 2;
@@ -143,6 +147,23 @@ export class Connection implements ChannelHandler {
     return this.#output.bytes;
   }
 
+  describe(): ConnectionDescription {
+    const { access, nowMs } = this.gateway.node.context;
+    return {
+      from: this.remoteAddress,
+      name: this.name,
+      role: this.isLoggedIn ? 'client' : 'stranger',
+      ageMs: Math.max(0, Math.round(nowMs - this.openedAtMs)),
+      bytesIn: this.#bytesIn,
+      unsentBytes: this.outputBytes,
+      memoryBytes: this.countedBytes,
+      paused: this.#isPaused,
+      tls: this.#channel.isTls === true,
+      protocol: 'redis',
+      ...(access.hasUser(this.user.name) && { user: this.user.name }),
+    };
+  }
+
   /** @throws KeyvalError KV_OVERLOADED if the node or the user has too many connections. */
   logIn(user: User): void {
     this.gateway.admit(this, user);
@@ -162,6 +183,7 @@ export class Connection implements ChannelHandler {
   received(chunk: Uint8Array): void {
     if (this.#hasInputEnded) return;
     this.gateway.stats.receivedBytes += chunk.length;
+    this.#bytesIn += chunk.length;
     this.#backlog.onReceived();
     this.#pipelineBytes =
       chunk.length < SHORT_CHUNK_BYTES && this.#output.bytes === 0 ? 0 : this.#pipelineBytes + chunk.length;
@@ -250,6 +272,7 @@ export class Connection implements ChannelHandler {
   #start(args: readonly string[]): void {
     if (!this.user.isValid) return this.gateway.closeRevoked(this);
     this.gateway.stats.commands += 1;
+    this.framesIn += 1;
     try {
       const holding = dispatch(this, args);
       if (holding === undefined) return;

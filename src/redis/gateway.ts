@@ -86,6 +86,7 @@ export class RedisGateway {
     this.cursors = new Cursors(node.context.ports, others);
     this.listings = new Listings(node.context.ports, clients, this.keys);
     this.listWaits = new ListWaits(node.context, clients);
+    node.connections.listing.addSource({ connections: this.#connections, describe: (one) => one.describe() });
     node.onRedisQuery = (query) => this.#onQuery(query);
   }
 

@@ -46,6 +46,7 @@ export function startHttp(
     gateway.serve.bind(gateway),
     new WebSocketGate(node, settings),
   );
+  node.connections.listing.addSource({ connections: server.connections, describe: (one) => one.describe() });
   return {
     accept: server.accept.bind(server),
     close: () => server.close(CLOSE_GRACE_MS).then(() => gateway.close()),

@@ -10,6 +10,7 @@ import type {
   FileLimitFacts,
   GossipFacts,
   HotKeyFacts,
+  ListedConnection,
   MemoryFacts,
   OptionMismatch,
   StoreFacts,
@@ -152,8 +153,10 @@ export interface ClusterStatus {
 export interface NodeConnections {
   /** The address of the node. */
   readonly endpoint: string;
-  /** Up to 100 connections that use the most memory, largest first. Empty if the node did not reply. */
+  /** Up to 100 of the busiest and largest connections, sorted by memory with the largest first. Empty if the node did not reply. */
   readonly connections: readonly ConnectionFacts[];
+  /** The number of further connections. Absent if there are none, or if the node is too old to count them. */
+  readonly omitted?: number;
   /** The reason why the node did not reply, or null if it replied. */
   readonly error: { readonly code: string; readonly message: string } | null;
 }
@@ -208,7 +211,10 @@ async function connectionsOf(dispatcher: Dispatcher, link: NodeLink, bounds: Bou
   const { endpoint } = link;
   try {
     const body = new Uint8Array([StatusOf.connections]);
-    return { endpoint, connections: await queryNode<ConnectionFacts[]>(dispatcher, link, body, bounds), error: null };
+    const listed = await queryNode<ListedConnection[]>(dispatcher, link, body, bounds);
+    const omitted = listed[0]?.omitted;
+    const connections = listed.map(({ omitted: _, ...facts }) => facts);
+    return { endpoint, connections, ...(omitted !== undefined && { omitted }), error: null };
   } catch (error) {
     return { endpoint, connections: [], error: failureOf(error) };
   }

@@ -5,7 +5,9 @@ import { formatAddress } from '../../base/address.ts';
 import { NO_USER, Shares } from '../../base/shares.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { TRANSFER_BYTES_PER_MS_MIN } from '../../protocol/limits.ts';
+import type { ConnectionDescription } from '../../protocol/node-facts.ts';
 import type { HttpConnectionInfo } from '../net/acceptor.ts';
+import { systemClock } from '../process/clock.ts';
 
 export interface HttpLimits {
   /** The maximum number of authenticated connections. */
@@ -42,6 +44,7 @@ const CREDIT_TIMEOUTS_MAX = 8;
  * node itself does not time out its clients.
  */
 const SWEEP_MS = 250;
+const LISTED_NAME_LENGTH_MAX = 64;
 
 export class HttpConnection {
   readonly all: HttpConnections;
@@ -57,6 +60,14 @@ export class HttpConnection {
   isLast = false;
   /** The parse error if the client has sent bytes that are not valid HTTP, otherwise null. */
   parseError: KeyvalError | null = null;
+  /** The number of requests so far, for connection listings. */
+  framesIn = 0;
+  /** The user of the latest authenticated request. It is empty if that needed no user, and null before the first. */
+  userName: string | null = null;
+  userAgent = '';
+  /** The memory that is reserved for the bodies of the current request and its response. */
+  reservedBytes = 0;
+  readonly #openedAtMs: number = systemClock.monotonicMs();
   #spentMs = 0;
   #isAwaitingPart = false;
   #bytesRead = 0;
@@ -82,6 +93,23 @@ export class HttpConnection {
     this.#abortController ??= new AbortController();
     if (this.isClosed || this.parseError !== null || this.all.isClosing) this.abort();
     return this.#abortController.signal;
+  }
+
+  describe(): ConnectionDescription {
+    const { socket, userName } = this;
+    return {
+      from: this.remoteAddress,
+      name: this.userAgent.slice(0, LISTED_NAME_LENGTH_MAX),
+      role: userName === null ? 'stranger' : 'client',
+      ageMs: Math.round(systemClock.monotonicMs() - this.#openedAtMs),
+      bytesIn: socket.bytesRead,
+      unsentBytes: socket.writableLength,
+      memoryBytes: socket.readableLength + Math.max(socket.writableLength, this.reservedBytes),
+      paused: socket.isPaused(),
+      tls: this.info.isTls,
+      protocol: 'http',
+      ...(userName ? { user: userName } : {}),
+    };
   }
 
   abort(): void {

@@ -74,6 +74,7 @@ export class HttpExchange {
     // A growing body is one request, so its own reservation does not count against the user's share.
     all.bodyBytes.add(this.#reservedFor, -this.#reservedBytes);
     const isAdmitted = all.bodyBytes.admits(this.#reservedFor, bytes, all.limits.bodyBytesMax);
+    if (isAdmitted) this.connection.reservedBytes += bytes - this.#reservedBytes;
     if (isAdmitted) this.#reservedBytes = bytes;
     all.bodyBytes.add(this.#reservedFor, this.#reservedBytes);
     if (!isAdmitted)
@@ -242,6 +243,7 @@ export class HttpExchange {
   #releaseMemory(): void {
     this.#isFinished = true;
     this.connection.all.bodyBytes.add(this.#reservedFor, -this.#reservedBytes);
+    this.connection.reservedBytes -= this.#reservedBytes;
     this.#reservedBytes = 0;
   }
 }

@@ -34,6 +34,10 @@ export class HttpServer {
     this.#serve = serve;
   }
 
+  get connections(): Iterable<HttpConnection> {
+    return this.#connections;
+  }
+
   accept(socket: Socket, info: HttpConnectionInfo): void {
     if (this.#isClosed || socket.destroyed) return void socket.destroy();
     const connection = this.#connections.add(socket, info);
@@ -73,6 +77,7 @@ export class HttpServer {
     const connection = this.#connections.of(request.socket);
     if (connection === undefined) return;
     connection.requests += 1;
+    connection.framesIn += 1;
     if (connection.requests > PIPELINED_MAX) return void connection.socket.destroy();
     if (response.socket !== null) this.#startExchange(connection, request, response);
     else response.once('socket', () => setImmediate(() => this.#startExchange(connection, request, response)));

@@ -6,11 +6,12 @@
 import { isLoopback } from '../../base/address.ts';
 import type { Channel } from '../../base/ports.ts';
 import { Shares } from '../../base/shares.ts';
-import type { ConnectionFacts } from '../../protocol/node-facts.ts';
+import type { ConnectionDescription, ListedConnection } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
 import type { ClientUploads } from './client-uploads.ts';
 import { Connection, type FrameHandler, QUEUE_PAUSE_BYTES } from './connection.ts';
+import { ConnectionList } from './connection-list.ts';
 import { FairShare } from './fair-share.ts';
 import { LentValues } from './lent-values.ts';
 
@@ -33,12 +34,12 @@ export const PAUSE_BYTES_CROWDED: number = 64 * 1024;
 export const UNSENT_BYTES_MAX: number = 512 * 1024 * 1024;
 /** The interval between checks for stuck connections. */
 const SWEEP_MS = 1000;
-/** The maximum number of connections in a listing. */
-const LISTED_MAX = 100;
 
 export class Connections {
   /** Tracks the large values that are being sent to clients, over both the native protocol and HTTP. */
   readonly lentValues: LentValues;
+  /** The gateways add their connections to this list. */
+  readonly listing: ConnectionList = new ConnectionList(() => this.nextId());
   readonly #context: NodeContext;
   readonly #uploads: Pick<ClientUploads, 'bytesOf'>;
   readonly #all: Map<number, Connection> = new Map();
@@ -64,6 +65,7 @@ export class Connections {
   constructor(context: NodeContext, uploads: Pick<ClientUploads, 'bytesOf'>, isCongested: () => boolean) {
     this.#context = context;
     this.#uploads = uploads;
+    this.listing.addSource<Connection>({ connections: this, describe: (connection) => this.#describe(connection) });
     this.#clientShares = new Shares(context.access);
     this.#fileShares = new Shares(context.access);
     this.lentValues = new LentValues(context.ports.timers, context.memory);
@@ -269,6 +271,7 @@ export class Connections {
     const { nowMs } = this.#context;
     if (nowMs - this.#lastSweepMs < SWEEP_MS) return;
     this.#lastSweepMs = nowMs;
+    this.listing.sample(nowMs);
     for (const connection of this.#all.values()) {
       const reason = connection.overdue;
       if (reason !== null) this.#drop(connection, reason);
@@ -323,15 +326,12 @@ export class Connections {
     connection.destroy();
   }
 
-  /** Returns up to 100 connections, sorted by memory usage with the largest first. */
-  list(): ConnectionFacts[] {
-    return [...this.#all.values()]
-      .map((connection) => this.#describe(connection))
-      .sort((a, b) => b.memoryBytes - a.memoryBytes || a.id - b.id)
-      .slice(0, LISTED_MAX);
+  /** Returns the reply to a request for the node's connections. */
+  list(): ListedConnection[] {
+    return this.listing.select(this.#context.nowMs);
   }
 
-  #describe(connection: Connection): ConnectionFacts {
+  #describe(connection: Connection): ConnectionDescription {
     const isUnauthenticated = this.#awaitsLogin(connection);
     return {
       id: connection.id,
@@ -339,12 +339,13 @@ export class Connections {
       name: connection.name,
       role: connection.peer >= 0 ? 'node' : isUnauthenticated ? 'stranger' : 'client',
       ageMs: Math.round(this.#context.nowMs - connection.openedAtMs),
-      framesIn: connection.framesIn,
       bytesIn: connection.bytesIn,
       unsentBytes: connection.queue.queuedBytes,
       memoryBytes: connection.memoryBytes + this.#uploads.bytesOf(connection),
       paused: connection.paused,
       tls: connection.channel.isTls === true,
+      protocol: 'native',
+      ...(connection.user !== null && { user: connection.user.name }),
     };
   }
 

@@ -1,7 +1,14 @@
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import test from 'ava';
 import { connectionsText } from '../../../src/cli/commands/connections.ts';
+import { bytesOfText } from '../../../src/redis/reply.ts';
 import { connect } from '../../helpers/connect.ts';
+import { httpOf } from '../../helpers/http.ts';
 import { readyNode } from '../../helpers/node.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { PASSWORD, usersText } from '../../helpers/users.ts';
+import { redisClient } from '../../redis/support/clients.ts';
 
 test('`keyval connections` lists each connection with its name, role and traffic counters', async (t) => {
   const node = await readyNode(t);
@@ -26,4 +33,38 @@ test('`keyval connections` reports an unreachable node as down instead of failin
     { endpoint: '10.0.0.2:6234', connections: [], error },
   ]);
   t.regex(text, /\n10\.0\.0\.2:6234 is down: KV_UNREACHABLE: /);
+});
+
+test('only an admin lists clients, and sees the user, name and protocol of each as text', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  writeFileSync(users, usersText([{ name: 'app', read: [''], admin: ['app/'] }]));
+  const { address } = await readyNode(t, { secret: 's', users });
+  await using admin = await connect(address, { secret: 's' });
+  await using app = await connect(address, { user: 'app', password: PASSWORD, name: 'a\n\u202e' });
+  const redis = await redisClient(t, address);
+  await redis.call('AUTH', 'app', bytesOfText(PASSWORD));
+  await redis.call('CLIENT', 'SETNAME', 'cache');
+  await t.throwsAsync(app.connections(), { code: 'KV_FORBIDDEN' });
+  t.regex(`${await redis.call('CLIENT', 'LIST')}`, /^-NOPERM/);
+  await httpOf(address, { auth: `app:${PASSWORD}` })('GET /kv/key', Buffer.alloc(0), { 'user-agent': 'web\t\x9b' });
+  const found = await admin.connections();
+  const text = connectionsText(found);
+  t.regex(text, /app@a\\n\\u202e +client .* app +native/);
+  t.regex(text, /127\.0\.0\.1:\d+ +cache +client .* app +redis +\d+ +3 /);
+  t.regex(text, /127\.0\.0\.1:\d+ +web\\t\\u009b +client .* app +http +\d+ +1 /);
+  const ids = found.flatMap((node) => node.connections.map(({ id }) => id));
+  t.is(new Set(ids).size, ids.length);
+});
+
+test('`keyval connections` says how many connections a node omits, and which nodes are older', async (t) => {
+  const { address } = await readyNode(t);
+  await using kv = await connect(address);
+  for (let at = 0; at < 110; at += 1) await (await redisClient(t, address)).call('PING');
+  const found = await kv.connections();
+  t.regex(connectionsText(found), / omits 11 connections /);
+  const connections = found.flatMap((node) => node.connections).map(({ protocol, framesPerSecond, ...old }) => old);
+  t.regex(
+    connectionsText([{ endpoint: 'old', connections, error: null }]),
+    / native +- .*\n\nold runs an older release/,
+  );
 });

@@ -148,3 +148,18 @@ test('a node lists its connections with their role and client name, highest memo
   t.is(listed[0]?.memoryBytes, 131_072 + 7, 'its buffer, and what it is sending in pieces');
   t.is(connections.memoryBytes, 131_072);
 });
+
+test('a long listing has the largest and the currently busiest connections, not those that were busy earlier', (t) => {
+  const { connections, client, sweep } = bench();
+  for (let at = 0; at < 130; at += 1) client().connection.framesIn = 1_000_000;
+  const [busy, large] = [client().connection, client().connection];
+  owe(large, 100_000);
+  for (let second = 0; second < 3; second += 1) {
+    busy.framesIn += 40;
+    sweep();
+  }
+  const listed = connections.list();
+  t.is(listed.length, 100);
+  t.like(listed[0], { id: large.id, framesPerSecond: 0, omitted: 32 });
+  t.is(listed.find(({ id }) => id === busy.id)?.framesPerSecond, 40);
+});
