@@ -25,6 +25,8 @@ export const WARNING_SEVERITIES = {
   'store-unused': 'warning',
   'option-mismatch': 'warning',
   'certificate-expiring': 'warning',
+  'ca-expiring': 'warning',
+  'state-directory-missing': 'warning',
   'lock-stuck': 'info',
   'critical-zone': 'info',
   'file-limit-low': 'info',

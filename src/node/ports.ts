@@ -10,7 +10,7 @@ import type { RescueFolder } from '../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../durable/store-port.ts';
 import type { KeyvalError } from '../errors.ts';
 import type { HelloFields } from '../protocol/login.ts';
-import type { DiskFacts } from '../protocol/node-facts.ts';
+import type { CertificateFacts, DiskFacts } from '../protocol/node-facts.ts';
 
 export interface NodePorts {
   readonly clock: Clock;
@@ -31,6 +31,8 @@ export interface NodePorts {
   readonly disk: Disk | null;
   /** Returns the latest measurements of free disk space. */
   diskFacts?(): readonly DiskFacts[];
+  /** Returns true if the latest check found the state directory deleted or replaced. It does not access the disk. */
+  isStateDirectoryMissing?(): boolean;
   /** The durable store for keys. The node opens the store, and the code that created the store closes it. */
   readonly store?: Store;
   /**
@@ -41,7 +43,7 @@ export interface NodePorts {
   /** The folder in which a stopping node saves writes that did not reach the durable store. */
   readonly rescueFolder?: RescueFolder;
   /** The current TLS certificate. `expiresAtMs` is a Unix time in milliseconds. */
-  readonly certificate?: { readonly expiresAtMs: number; readonly expiresSoon: boolean };
+  readonly certificate?: CertificateFacts;
   /** Opens a writer that routes each key to its primary, as a client does. It is called on the first bulk import. */
   openBulkWriter(): Promise<BulkWriter>;
   /** Returns the process ID, CPU time and resident memory for the node's status. */

@@ -260,6 +260,20 @@ export interface CertificateFacts {
   readonly expiresAtMs: number;
   /** True if less than 5 % of the certificate's lifetime remains, or if it has expired. */
   readonly expiresSoon: boolean;
+  /**
+   * The CA of the certificate's chain that expires first. Absent if the node knows no issuer of its certificate, and on
+   * nodes before protocol version 8.
+   */
+  readonly authority?:
+    | {
+        /** The distinguished name of the CA. */
+        readonly subject: string;
+        /** The Unix time in milliseconds at which the CA expires. */
+        readonly expiresAtMs: number;
+        /** True if the CA expires within 30 days, or has expired. */
+        readonly expiresSoon: boolean;
+      }
+    | undefined;
 }
 
 /** A lock that has blocked waiters for a minute, or is held for an hour. Its names need the permission to list it. */

@@ -83,6 +83,8 @@ export interface NodeFacts {
    * protocol version 7.
    */
   readonly disks?: readonly DiskFacts[];
+  /** Present if the node's state directory was deleted or replaced. Nodes before protocol version 8 omit it. */
+  readonly isStateDirectoryMissing?: boolean;
   /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;
   /** The number of keys in the partitions of which this node is the primary. */
