@@ -203,6 +203,7 @@ function run(
     multicast: multicastOf(checked.listen.host),
     disk: directory,
     diskFacts: () => running.disks?.facts ?? [],
+    isStateDirectoryMissing: () => running.disks?.isDirectoryMissing ?? false,
     ...stored?.ports,
     ...(tls && { certificate: tls }),
     openBulkWriter: () => bulkWriter(running),

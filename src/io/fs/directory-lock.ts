@@ -9,13 +9,14 @@
  * process has died, or whose process ID has been reused, is stale and is taken over.
  */
 
-import { linkSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { linkSync, readFileSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { KeyvalError } from '../../errors.ts';
 import { attempt, processExists, STAT, statFieldsOf, textOf } from '../process/proc-files.ts';
-import { isOutOfSpace } from './file-errors.ts';
+import { errorCodeOf, isOutOfSpace } from './file-errors.ts';
 import { takeKernelLock } from './kernel-lock.ts';
 
 const LOCK_FILE = 'lock';
@@ -64,6 +65,8 @@ export class DirectoryLock {
   readonly #directory: string;
   readonly #kernelLock: DatabaseSync | null;
   readonly #text: string;
+  /** The inode of the kernel lock's file. It cannot be reused, because the file stays open. */
+  readonly #inode: bigint | null;
   #isHeld = true;
   #hasFile = false;
 
@@ -71,6 +74,7 @@ export class DirectoryLock {
     this.#directory = directory;
     this.#text = text;
     this.#kernelLock = kernelLock;
+    this.#inode = kernelLock && statSync(join(directory, KERNEL_LOCK_FILE), { bigint: true }).ino;
     this.unsupportedReason = unsupportedReason;
   }
 
@@ -119,6 +123,16 @@ export class DirectoryLock {
       if (host === '') rejectIfAlive(path, text);
     } finally {
       rmSync(ownFile, { force: true });
+    }
+  }
+
+  /** Resolves to true if the directory at `path` no longer contains this lock, and to null if that is unknown. */
+  async isMissingFrom(path: string): Promise<boolean | null> {
+    try {
+      const { ino } = await stat(join(path, this.#inode === null ? LOCK_FILE : KERNEL_LOCK_FILE), { bigint: true });
+      return this.#inode !== null && ino !== this.#inode;
+    } catch (cause) {
+      return ['ENOENT', 'ENOTDIR', 'ESTALE'].includes(errorCodeOf(cause) ?? '') ? true : null;
     }
   }
 

@@ -1,4 +1,7 @@
-/** Measures the free space on the disks of the state directory and the SQLite store, and refills the reserve. */
+/**
+ * Measures the free space on the disks of the state directory and the SQLite store, checks that the directory still
+ * exists, and refills the reserve. Readers get the latest results, so they never wait for a disk.
+ */
 
 import type { Log } from '../../base/ports.ts';
 import type { DiskFacts } from '../../protocol/node-facts.ts';
@@ -48,6 +51,7 @@ export class DiskGauge {
 }
 
 export class DiskMonitor {
+  isDirectoryMissing = false;
   readonly #gauges: DiskGauge[] = [];
   readonly #directory: StateDirectory | null;
   readonly #hasStore: boolean;
@@ -72,9 +76,19 @@ export class DiskMonitor {
   }
 
   async #poll(): Promise<void> {
-    await Promise.all(this.#gauges.map((gauge) => this.#measure(gauge)));
-    await this.#directory?.maintain((this.#gauges[0] as DiskGauge).read, this.#hasStore);
+    await Promise.all([this.#checkDirectory(), ...this.#gauges.map((gauge) => this.#measure(gauge))]);
+    // A directory that has replaced the node's own may belong to another node.
+    if (!this.isDirectoryMissing) await this.#directory?.maintain((this.#gauges[0] as DiskGauge).read, this.#hasStore);
     this.#timer.refresh();
+  }
+
+  async #checkDirectory(): Promise<void> {
+    const isMissing = (await this.#directory?.isMissing()) ?? this.isDirectoryMissing;
+    if (isMissing === this.isDirectoryMissing) return;
+    this.isDirectoryMissing = isMissing;
+    const fields = { path: this.#directory?.path };
+    if (isMissing) this.#log.write('error', 'state directory has vanished', fields);
+    else this.#log.write('info', 'state directory is back', fields);
   }
 
   async #measure(gauge: DiskGauge): Promise<void> {

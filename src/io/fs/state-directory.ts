@@ -81,6 +81,11 @@ export class StateDirectory implements Disk {
     this.#markAtMs = Infinity;
   }
 
+  /** Resolves to true if the directory was deleted, emptied or replaced, and to null if the disk reports an error. */
+  isMissing(): Promise<boolean | null> {
+    return this.#lock.isMissingFrom(this.path);
+  }
+
   /** Enlarges the reserve, and writes the files that were postponed at the start. Call it periodically. */
   async maintain(readDisk: ReadDisk, hasStore: boolean): Promise<void> {
     await this.reserve.grow(readDisk, hasStore);

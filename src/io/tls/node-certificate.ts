@@ -9,6 +9,7 @@ import { parseAddress } from '../../base/address.ts';
 import type { NodeTlsFiles, TlsTexts } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type { NamedFile } from '../fs/watched-file.ts';
+import { firstExpiringAuthority } from './chain-expiry.ts';
 import {
   certificateFault,
   certificatesIn,
@@ -30,6 +31,8 @@ export interface NodeAddresses {
 export interface NodeCertificate {
   readonly texts: TlsTexts;
   readonly certificate: X509Certificate;
+  /** The CA of the certificate's chain that expires first, or null if the node knows none of its issuers. */
+  readonly authority: X509Certificate | null;
   /** The reason why another node would reject the certificate, or null if it would be accepted. */
   readonly rejectionReason: string | null;
   /** The result of each check; null means that it passed. */
@@ -80,7 +83,8 @@ export async function nodeCertificate(
   };
   const rejectionReason = faults.name ?? faults.trust;
   if (rejectionReason !== null && !hasNoPeers(addresses)) throw usage(rejectionReason);
-  return { texts, certificate, rejectionReason, faults };
+  const authority = firstExpiringAuthority(chain, trustedAuthorities(ca));
+  return { texts, certificate, authority, rejectionReason, faults };
 }
 
 /**
@@ -100,8 +104,7 @@ export function checkRenewal(current: NodeCertificate, next: NodeCertificate): v
  */
 export function validityTimes([cert = '', , ca]: readonly string[]): number[] {
   try {
-    const authorities = ca === undefined ? defaultAuthorities() : certificatesIn(ca, '--tls-ca');
-    const all = [...certificatesIn(cert, '--tls-cert'), ...authorities];
+    const all = [...certificatesIn(cert, '--tls-cert'), ...trustedAuthorities(ca)];
     return all.flatMap(({ validFromDate, validToDate }) => [validFromDate.getTime(), validToDate.getTime()]);
   } catch (error) {
     // A malformed file never becomes valid, so there is no time at which to retry.
@@ -120,7 +123,8 @@ function ownFault({ validFromDate: from, validToDate: to, keyUsage }: X509Certif
 
 let cachedAuthorities: readonly X509Certificate[] | null = null;
 
-function defaultAuthorities(): readonly X509Certificate[] {
+function trustedAuthorities(ca: string | undefined): readonly X509Certificate[] {
+  if (ca !== undefined) return certificatesIn(ca, '--tls-ca');
   cachedAuthorities ??= getCACertificates().map((text) => new X509Certificate(text));
   return cachedAuthorities;
 }

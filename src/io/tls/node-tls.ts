@@ -4,6 +4,7 @@
  */
 import { formatAddress } from '../../base/address.ts';
 import type { Log, NodeTlsFiles, TlsSettings, Transport } from '../../base/ports.ts';
+import type { CertificateFacts } from '../../protocol/node-facts.ts';
 import { readNamedFile, WatchedFiles } from '../fs/watched-file.ts';
 import { tcpTransportOf } from '../net/tcp-transport.ts';
 import {
@@ -19,6 +20,7 @@ import { TlsServer } from './tls-server.ts';
 const EXPIRY_CHECK_MS = 3_600_000;
 /** The fraction of a certificate's lifetime that remains when the node starts to warn about its expiry. */
 const EXPIRY_WARNING_FRACTION = 0.05;
+const AUTHORITY_WARNING_MS = 30 * 86_400_000;
 /** The maximum number of peers remembered in order to log the warning about an unencrypted link only once. */
 const PLAIN_NODES_MAX = 1000;
 
@@ -83,6 +85,16 @@ export class NodeTls {
     return this.#watched.current.certificate.validToDate.getTime();
   }
 
+  /** The CA of the current certificate's chain that expires first. */
+  get authority(): CertificateFacts['authority'] {
+    const { authority } = this.#watched.current;
+    if (authority === null) return undefined;
+    const { subject = '', validToDate } = authority;
+    const expiresAtMs = validToDate.getTime();
+    const expiresSoon = expiresAtMs - Date.now() < AUTHORITY_WARNING_MS;
+    return { subject: subject.replaceAll('\n', ', '), expiresAtMs, expiresSoon };
+  }
+
   /** True if the node's own certificate would pass verification when the node connects to its own address. */
   get trustsItself(): boolean {
     return this.#watched.current.rejectionReason === null;
@@ -133,6 +145,11 @@ export class NodeTls {
     const fields = { file: this.#files.cert, expires };
     if (leftMs <= 0) this.#log.write('error', 'TLS certificate has expired: new connections fail', fields);
     else if (this.expiresSoon) this.#log.write('warn', 'TLS certificate expires soon', fields);
+    const { authority } = this;
+    if (!authority?.expiresSoon) return;
+    const named = { subject: authority.subject, expires: new Date(authority.expiresAtMs) };
+    if (authority.expiresAtMs <= Date.now()) this.#log.write('error', 'TLS CA has expired', named);
+    else this.#log.write('warn', 'TLS CA expires soon', named);
   }
 
   close(): void {

@@ -112,6 +112,16 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
     'Unix time at which the current TLS certificate expires, or 0 without TLS.',
     (ports.certificate?.expiresAtMs ?? 0) / 1000,
   );
+  out.gauge(
+    'keyval_tls_ca_expiry_timestamp_seconds',
+    'Unix time at which the first CA in the chain of the TLS certificate expires, or 0 if there is none.',
+    (ports.certificate?.authority?.expiresAtMs ?? 0) / 1000,
+  );
+  out.gauge(
+    'keyval_state_directory_missing',
+    'Whether the state directory was deleted or replaced while the node was running.',
+    ports.isStateDirectoryMissing?.() ?? false,
+  );
   const disks = ports.diskFacts?.() ?? [];
   for (const [name, help, field] of DISK_GAUGES)
     out.gauge(name, help, ['use', Object.fromEntries(disks.map((disk) => [disk.use, Number(disk[field])]))]);

@@ -1,7 +1,7 @@
 /** Builds the JSON document with which a node replies to a status request (STAT). */
 
 import { hexOf } from '../../base/bytes.ts';
-import type { CounterFacts } from '../../protocol/node-facts.ts';
+import type { CertificateFacts, CounterFacts } from '../../protocol/node-facts.ts';
 import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
 import { ALL_KEYS, type User } from '../access/user.ts';
 import { BUCKETS_MS, type RequestStats } from '../connection/request-stats.ts';
@@ -45,8 +45,9 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(stuckLocks.length === 0 ? {} : { stuckLocks }),
     ...(mismatches.length === 0 ? {} : { mismatches }),
     ...(disks.length === 0 ? {} : { disks }),
+    ...(ports.isStateDirectoryMissing?.() && { isStateDirectoryMissing: true }),
     ...(gossip && { gossip }),
-    ...(certificate && { certificate: { expiresAtMs: certificate.expiresAtMs, expiresSoon: certificate.expiresSoon } }),
+    ...(certificate && { certificate: certificateStatus(certificate) }),
     ...(connectionsFit < connectionsMax && {
       lowFileLimit: { connections: connectionsFit, maxConnections: connectionsMax },
     }),
@@ -72,6 +73,10 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       reason: peer.reason === '' ? null : peer.reason,
     })),
   };
+}
+
+function certificateStatus({ expiresAtMs, expiresSoon, authority }: CertificateFacts): CertificateFacts {
+  return { expiresAtMs, expiresSoon, ...(authority && { authority }) };
 }
 
 function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes: number): object {
