@@ -140,6 +140,6 @@ export class MapNode implements ClusterHost {
   get #serving(): Record<string, unknown> {
     const { partitions = [], members = [] } = this.clusterMap ?? {};
     const serving = partitions.filter(({ primary }) => members[primary]?.address === this.address).length;
-    return { partitions: { total: partitions.length, serving }, obstacle: null };
+    return { partitions: { total: partitions.length, serving }, obstacle: null, memory: { usedBytes: 0, maxBytes: 0 } };
   }
 }

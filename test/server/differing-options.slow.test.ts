@@ -50,7 +50,7 @@ test('nodes with different --session-key-file contents report the mismatch witho
   );
   t.is(
     statusText(await client.status(), null, Number.POSITIVE_INFINITY).match(
-      /^--session-key-file of \S+ differs from that of \S+: users lose/gm,
+      /^The option --session-key-file of \S+ differs from that of \S+: users lose/gm,
     )?.length,
     1,
   );

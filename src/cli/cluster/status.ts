@@ -10,11 +10,8 @@ import {
   acceptsWrites,
   canLoseText,
   countPartitions,
-  criticalZoneText,
   NO_COMMANDER,
   obstacleText,
-  sickProblems,
-  upgradeLines,
   upNodes,
 } from '../../client/admin/health.ts';
 import { ExitCode } from '../../errors.ts';
@@ -23,6 +20,7 @@ import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable, joinParagraphs, reportWidth, wrapLines } from '../shared/table.ts';
 import { nonZero, orDash, timestampText } from './text.ts';
+import { warningsText } from './warnings-text.ts';
 
 export const statusAction: Action = {
   name: 'status',
@@ -63,22 +61,23 @@ export function bestView(views: readonly ClusterView[]): StatusAnswer | null {
 }
 
 /**
- * Formats the output of `keyval cluster status`. `found` adds information that the cluster map lacks: primaries that
- * reject writes, for example because they are out of memory.
+ * Formats the output of `keyval cluster status`. `found` adds information that the cluster map lacks: the nodes'
+ * warnings, and primaries that reject writes.
  */
 export function statusText(views: readonly ClusterView[], found: ClusterStatus | null = null): string {
   const best = bestView(views);
   const serving = found === null ? null : countPartitions(found).serving;
   const { ok = 0, incomplete = 0 } = best?.cluster?.partitions ?? {};
   const isBlocked = found !== null && serving !== null && serving < ok + incomplete;
-  const obstacles = isBlocked ? upNodes(found).flatMap((node) => obstacleText(node) ?? []) : [];
+  const nodes = found === null ? [] : upNodes(found);
+  const versions = views.flatMap((view) => ('answer' in view ? [view.answer.node] : []));
+  const obstacles = isBlocked ? nodes.flatMap((node) => obstacleText(node) ?? []) : [];
   return joinParagraphs([
     headline(best, isBlocked ? serving : null),
     fittedTable([HEADINGS, ...views.map(rowOf)], OPTIONAL_COLUMNS),
-    upgradeText(views),
     problemsText(views),
-    wrapLines(sickText(best), reportWidth()),
     obstacles.join('\n'),
+    wrapLines(warningsText({ summary: best?.cluster ?? null, nodes, versions }), reportWidth()),
   ]);
 }
 
@@ -117,20 +116,7 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
   if (evictsKeys(settings.eviction))
     lines.push(`Keys with a TTL are evicted near the memory limit (eviction=${settings.eviction})`);
   if (node.commander !== '') lines.push(canLoseText(cluster));
-  for (const zone of cluster.criticalZones ?? [])
-    lines.push(`${criticalZoneText(zone)}; add a witness in a third zone`);
   return lines.join('\n');
-}
-
-/** Returns a line for each sick member. */
-export function sickText(best: StatusAnswer | null): string {
-  const problems = best?.cluster ? sickProblems(best.cluster) : [];
-  return problems.map(({ text, fix }) => `${text}; ${fix.replaceAll('`', '')}`).join('\n');
-}
-
-function upgradeText(views: readonly ClusterView[]): string {
-  const nodes = views.flatMap((view) => ('answer' in view ? [view.answer.node] : []));
-  return upgradeLines(bestView(views)?.cluster ?? null, nodes).join('\n');
 }
 
 /**

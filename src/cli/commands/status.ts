@@ -5,19 +5,9 @@ import { type HotRow, hotGroups } from '../../client/admin/cluster-status.ts';
 import {
   canLoseText,
   countPartitions,
-  EXCESS_WRITES_FIX,
-  excessWritesText,
-  fileLimitText,
   heldKeysOf,
-  lowDiskText,
-  memoryProblems,
   NO_COMMANDER,
-  NO_STORE_WARNING,
   obstacleText,
-  optionProblems,
-  redisProblems,
-  STUCK_LOCK_FIX,
-  stuckLockText,
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
@@ -26,7 +16,8 @@ import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
 import { checkSchedules, type ScheduleCheck, schedulesText } from '../cluster/schedule-check.ts';
-import { bestView, sickText } from '../cluster/status.ts';
+import { bestView } from '../cluster/status.ts';
+import { warningsText } from '../cluster/warnings-text.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
@@ -108,38 +99,15 @@ export function statusText(
   const headline = `${first}${faultToleranceText(best)}`;
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
-  const stuck = up.flatMap(({ stuckLocks = [] }) => stuckLocks.map(stuckLockText));
-  const excess = up.flatMap((node) => excessWritesText(node) ?? []);
   const paragraphs = [
     headline,
     nodes,
-    sickText(best),
     up.map(workersOf).join('\n'),
     up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),
-    stuck.length === 0 ? '' : `${stuck.join('\n')}; ${STUCK_LOCK_FIX}`,
     schedules === null ? '' : schedulesText(schedules),
-    optionProblems(up)
-      .map(({ text, fix }) => `${text}; ${fix}`)
-      .join('\n'),
-    up
-      .flatMap(memoryProblems)
-      .map(({ code, text }) => (code === 'memory-full' ? `${text}; delete keys or raise the limit` : text))
-      .join('\n'),
-    up
-      .flatMap(redisProblems)
-      .map(({ text, fix }) => `${text}; ${fix}`)
-      .join('\n'),
-    up
-      .flatMap((node) => fileLimitText(node) ?? [])
-      .map((text) => `${text}; raise ulimit -n`)
-      .join('\n'),
-    up
-      .flatMap((node) => lowDiskText(node) ?? [])
-      .map((text) => `${text}; free some space`)
-      .join('\n'),
-    up.flatMap(storeOf).join('\n') || NO_STORE_WARNING,
-    excess.length === 0 ? '' : [...excess, EXCESS_WRITES_FIX].join('\n'),
+    up.flatMap(storeOf).join('\n'),
+    warningsText({ summary: best?.cluster ?? null, nodes: up }),
   ];
   return wrapLines(joinParagraphs(paragraphs), width);
 }
@@ -208,7 +176,7 @@ function gossipOf({ endpoint, gossip }: UpNode): string[] {
 
 function storeOf({ endpoint, store }: UpNode): string[] {
   if (store === undefined) return [];
-  const { name, mode, lagMs, backupLagMs, loading, reading, refusedRows, refusedKeys, failure } = store;
+  const { name, mode, lagMs, backupLagMs, loading, reading, refusedRows, refusedKeys } = store;
   const parts = [
     `${endpoint}: store ${name}`,
     mode === 'off' ? ', not in use' : `, write-${mode}, lag ${lagMs} ms`,
@@ -216,7 +184,6 @@ function storeOf({ endpoint, store }: UpNode): string[] {
     reading === undefined ? '' : `; ${readingText(reading)}`,
     loading > 0 ? `; ${counted(loading, 'partition')} to load` : '',
     refusedRows > 0 ? `; rows rejected: ${refusedRows} (${refusedKeys.join(', ')})` : '',
-    failure === null ? '' : `; ${failure}`,
   ];
   return [parts.join('')];
 }

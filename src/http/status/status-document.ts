@@ -17,8 +17,9 @@ import type {
 } from '../../documents/status-json.ts';
 import type { User } from '../../node/access/user.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
+import { toSentence } from './cluster-warnings.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
-import { toSentence, warningsOf } from './warnings.ts';
+import { warningsOf } from './warnings.ts';
 
 export function statusDocument(survey: Survey, caller?: User): StatusDocument {
   const { clusterName, address, control, summary, members } = survey;

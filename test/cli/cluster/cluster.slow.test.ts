@@ -279,7 +279,7 @@ test('cluster status during an upgrade names the node that still runs the old pr
   const admin = await adminOf(t, addresses);
   t.regex(
     statusText(await admin.views()),
-    new RegExp(`uses protocol version 1 until 127.0.0.2:21916 is upgraded, then ${PROTOCOL_VERSION}`),
+    new RegExp(`uses protocol version 1 until 127.0.0.2:21916 is upgraded,\\s+then ${PROTOCOL_VERSION}`),
   );
   await t.throwsAsync(admin.changeSettings({ min: 1 }), { code: 'KV_VERSION' });
 });

@@ -22,7 +22,10 @@ test('status of a healthy node fits all columns into 100 characters and exits wi
   t.regex(stdout, /\nNODE +MEMORY +PARTITIONS +BACKUP OF +UPTIME +VERSION\n/);
   t.regex(stdout, new RegExp(`\n${node.address} +[\\d.]+ KiB of 100\\.0 MiB +32 of 32 serving +0 +\\w+ +[\\d.]+\n`));
   t.notRegex(stdout, /.{101}/);
-  t.regex(stdout, /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n$/);
+  t.regex(
+    stdout,
+    /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n.*`--store`\.\n$/,
+  );
 });
 
 test.serial(
@@ -38,7 +41,8 @@ test.serial(
     t.is(code, 5);
     t.regex(stdout, /0 of 1 partition accepts writes/);
     t.regex(unwrapped(stdout), /uses \d+ % of --max-memory and is full/);
-    t.regex(unwrapped(stdout), /requests rejected for lack of memory since its start: 1\n/);
+    t.regex(unwrapped(stdout), /requests rejected for lack of memory since its start: 1\.\n/);
+    t.regex(unwrapped(stdout), /`keyval usage`/);
     const cluster = await keyval(t, node.address, ['cluster']);
     t.is(cluster.code, 5);
     t.regex(cluster.stdout, /\n1 partition: 0 accept writes; 1 fully replicated /);

@@ -51,7 +51,7 @@ onLinux('keyval status reports an open-file limit that is too low for --max-conn
   const status = await client.status();
   t.regex(
     statusText(status, null, Number.POSITIVE_INFINITY),
-    /open-file limit of \S+ allows only 1\d\d connections, but --max-connections is 10000; raise ulimit -n/,
+    /open-file limit of \S+ allows only 1\d\d connections, but --max-connections is 10000\.\nRaise `ulimit -n`/,
   );
   const nodes = status.nodes.map((node) => {
     const { lowFileLimit: _, ...older } = node as UpNode;

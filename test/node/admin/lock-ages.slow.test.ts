@@ -31,7 +31,7 @@ scenario('a stuck lock is named after a failover, until it passes on', {}, async
   t.deepEqual(stuckSeries(c), ['{key="report"}']);
   t.regex(
     statusText(await c.client.status(), null, 500),
-    /the lock 'report' has been held by worker-1 for (9|10)\d s, and requests have waited for [67]\d s; .*locks break/,
+    /The lock 'report' has been held by worker-1 for (9|10)\d s, and requests have waited for [67]\d s\.\n.*locks break/,
   );
   t.true(nodeOf(c).isServing);
   await lock.release();

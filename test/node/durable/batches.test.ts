@@ -103,7 +103,7 @@ scenario(
     t.notRegex(await text(), /store-merge/);
     const store = (c.primary.node as Node).context.ports.store as Store;
     Object.assign(store, { meter: { excess: { bytesPerSecond: 2e6, factor: 60 } } });
-    t.regex(await text(), /60 times .* 173 GB a day\n.*`keyval cluster settings store-merge=size`.*SQL/);
+    t.regex(await text(), /60 times .* 173 GB a day\.\n.*`keyval cluster settings store-merge=size`.*SQL/);
     await c.client.admin().changeSettings({ storeMergeMs: 'size' });
     await c.sleep(1000);
     t.notRegex(await text(), /store-merge/);

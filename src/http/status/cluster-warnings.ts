@@ -1,0 +1,236 @@
+/**
+ * The list of warnings that `keyval status`, `keyval cluster status`, `GET /status` and the dashboard share. They follow
+ * from the cluster map and the nodes' reports, and each says what is wrong and what to do.
+ */
+
+import { counted } from '../../base/counted.ts';
+import {
+  criticalZoneText,
+  EXCESS_WRITES_FIX,
+  excessWritesText,
+  fileLimitText,
+  lowDiskText,
+  type MemoryProblem,
+  memoryProblems,
+  NO_STORE_WARNING,
+  optionProblems,
+  redisProblems,
+  STUCK_LOCK_FIX,
+  sickProblems,
+  stuckLockText,
+  type UpNode,
+  upgradeLines,
+} from '../../client/admin/health.ts';
+import {
+  type Severity,
+  WARNING_SEVERITIES,
+  type WarningCode,
+  type WarningDocument,
+} from '../../documents/status-json.ts';
+import type { ClusterSummary, NodeInCluster } from '../../protocol/cluster-facts.ts';
+
+/** A store whose oldest unwritten change is older than this is reported as lagging. */
+const STORE_LAG_MS = 10_000;
+const SEVERITY_ORDER: readonly Severity[] = ['critical', 'warning', 'info'];
+
+export const FREE_MEMORY =
+  'Delete keys, add a node, or restart the nodes one at a time with a higher `--max-memory`. `keyval usage` shows which prefixes use the memory. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
+const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
+  'memory-high': FREE_MEMORY,
+  'memory-full': FREE_MEMORY,
+  'memory-lacking': FREE_MEMORY,
+  'memory-blocks-upgrade': 'Delete keys until the node uses less than 90 % of its limit, then continue the upgrade.',
+  'memory-rejections': 'If the number keeps growing, delete keys or raise `--max-memory`.',
+};
+
+export interface ClusterReports {
+  /** Null if there is no cluster map yet. */
+  readonly summary: ClusterSummary | null;
+  /** The nodes that have reported their status. */
+  readonly nodes: readonly UpNode[];
+  /** The addresses of the witnesses, which need no store. */
+  readonly witnesses?: readonly string[];
+  /** The nodes' protocol versions, which default to those in `nodes`. */
+  readonly versions?: readonly Pick<NodeInCluster, 'address' | 'protocolVersion'>[];
+  readonly unixMs: number;
+}
+
+/** Returns the warnings, the most severe first. */
+export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
+  const { summary, nodes, unixMs } = reports;
+  return sortBySeverity([
+    ...nodes.flatMap(lockWarnings),
+    ...nodes.flatMap((facts) => [
+      ...memoryProblems(facts).map(({ code, text }) => warning(code, facts.endpoint, `${text}.`, MEMORY_ACTIONS[code])),
+      ...storeWarnings(facts),
+      ...certificateWarnings(facts, unixMs),
+      ...authorityWarnings(facts, unixMs),
+      ...directoryWarnings(facts),
+      ...diskWarnings(facts),
+      ...fileLimitWarnings(facts),
+      ...redisWarnings(facts),
+    ]),
+    ...(summary === null ? [] : sickProblems(summary)).map(({ address, isAside, text, fix }) =>
+      warning(isAside ? 'node-set-aside' : 'node-late', address, `${text}.`, toSentence(fix)),
+    ),
+    ...optionProblems(nodes).map(({ node, text, fix }) =>
+      warning('option-mismatch', node, `The option ${text}.`, toSentence(fix)),
+    ),
+    ...(summary === null ? [] : partitionWarnings(summary)),
+    ...setupWarnings(reports),
+  ]);
+}
+
+export function sortBySeverity(found: readonly WarningDocument[]): WarningDocument[] {
+  return SEVERITY_ORDER.flatMap((severity) => found.filter((one) => one.severity === severity));
+}
+
+export function warning(code: WarningCode, node: string | null, message: string, action: string): WarningDocument {
+  return { code, severity: WARNING_SEVERITIES[code], node, message, action };
+}
+
+export function toSentence(text: string): string {
+  return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+}
+
+function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
+  const { lost, withoutPrimary, belowMin, incomplete, copying = 0 } = summary.partitions;
+  const have = (count: number): string => counted(count, 'partition has', 'partitions have');
+  const found: WarningDocument[] = [];
+  const add = (code: WarningCode, message: string, action: string): void =>
+    void found.push(warning(code, null, message, action));
+  if (lost > 0)
+    add(
+      'partitions-lost',
+      `${have(lost)} lost all replicas.`,
+      'Run `keyval cluster partitions --lost` to see where they were hosted. With a store, run `keyval cluster load`. Without one, `keyval cluster settings on-loss=empty` restarts them without their keys, and you can then restore a backup.',
+    );
+  if (withoutPrimary > 0)
+    add(
+      'partitions-unavailable',
+      `${have(withoutPrimary)} no primary.`,
+      'Restart the nodes that are down. If all nodes are up, `keyval status` shows what the partitions wait for.',
+    );
+  if (belowMin > 0)
+    add(
+      'partitions-unavailable',
+      `${have(belowMin)} too few in-sync replicas to accept writes (the minimum is ${summary.settings.min}).`,
+      'Restart the nodes that are down, or accept fewer replicas with `keyval cluster settings min=N`.',
+    );
+  if (incomplete > 0)
+    add(
+      'under-replicated',
+      `${have(incomplete)} fewer in-sync replicas than configured.`,
+      copying > 0
+        ? `Wait for ${counted(copying, 'replica')} to catch up before you stop another node.`
+        : summary.members.down === 0 && summary.sick !== undefined
+          ? 'Repair or replace the nodes that are set aside.'
+          : 'Restart or replace the nodes that are down, and stop no other node until then.',
+    );
+  return found;
+}
+
+function storeWarnings(facts: UpNode): WarningDocument[] {
+  const { endpoint, store } = facts;
+  if (store === undefined) return [];
+  const found: WarningDocument[] = [];
+  const add = (code: WarningCode, message: string, action: string): void =>
+    void found.push(warning(code, endpoint, message, action));
+  if (store.failure !== null)
+    add(
+      'store-failing',
+      `${endpoint} cannot use its store: ${store.failure}.`,
+      'Repair the database or its disk. Do not stop all nodes until the store has caught up.',
+    );
+  else if (store.mode === 'off')
+    add(
+      'store-unused',
+      `${endpoint} does not write to a durable store, although one is configured.`,
+      'Give every data node the same store options.',
+    );
+  else if (store.lagMs > STORE_LAG_MS)
+    add(
+      'store-lag',
+      `The store of ${endpoint} is ${Math.floor(store.lagMs / 1000)} s behind.`,
+      "Check the database's load and disk, or write less. The newer changes exist only in memory.",
+    );
+  if (store.refusedRows > 0)
+    add(
+      'store-rejects-rows',
+      `The database of ${endpoint} rejects ${counted(store.refusedRows, 'key')}, which only the nodes' memory holds.`,
+      'Overwrite or delete the keys, which `keyval status` lists with the store.',
+    );
+  const excess = excessWritesText(facts);
+  if (excess !== null) add('store-excess-writes', toSentence(excess), toSentence(EXCESS_WRITES_FIX));
+  return found;
+}
+
+function certificateWarnings({ endpoint, certificate }: UpNode, unixMs: number): WarningDocument[] {
+  if (!certificate?.expiresSoon) return [];
+  const message = `The TLS certificate of ${endpoint} ${expiryText(certificate.expiresAtMs, unixMs)}.`;
+  const action = 'Replace the certificate and key files. The node loads them without a restart.';
+  return [warning('certificate-expiring', endpoint, message, action)];
+}
+
+function authorityWarnings({ endpoint, certificate }: UpNode, unixMs: number): WarningDocument[] {
+  if (!certificate?.authority?.expiresSoon) return [];
+  const { subject, expiresAtMs } = certificate.authority;
+  const message = `The CA '${subject}' in the TLS certificate chain of ${endpoint} ${expiryText(expiresAtMs, unixMs)}.`;
+  const action =
+    'New connections need a valid chain. Make all nodes and clients trust a new CA, then replace the certificates with ones that it has issued.';
+  return [warning('ca-expiring', endpoint, message, action)];
+}
+
+function expiryText(expiresAtMs: number, unixMs: number): string {
+  return `${expiresAtMs > unixMs ? 'expires' : 'expired'} at ${new Date(expiresAtMs).toISOString()}`;
+}
+
+function directoryWarnings({ endpoint, isStateDirectoryMissing }: UpNode): WarningDocument[] {
+  if (!isStateDirectoryMissing) return [];
+  const message = `The state directory (--data) of ${endpoint} has vanished: it was deleted, emptied or replaced.`;
+  const action =
+    'Run `keyval backup` now. If the directory was moved, move it back. Otherwise restart one affected node at a time with an empty directory.';
+  return [warning('state-directory-missing', endpoint, message, action)];
+}
+
+function diskWarnings(facts: UpNode): WarningDocument[] {
+  const text = lowDiskText(facts);
+  const action = "Free some space, or enlarge the disk or the quota. Do not delete the node's own files.";
+  return text === null ? [] : [warning('disk-low', facts.endpoint, `${text}.`, action)];
+}
+
+function fileLimitWarnings(facts: UpNode): WarningDocument[] {
+  const text = fileLimitText(facts);
+  const action = 'Raise `ulimit -n` above twice `--max-connections`, or lower that option, and restart the node.';
+  return text === null ? [] : [warning('file-limit-low', facts.endpoint, toSentence(text), action)];
+}
+
+function lockWarnings({ endpoint, stuckLocks = [] }: UpNode): WarningDocument[] {
+  return stuckLocks.map((lock) =>
+    warning('lock-stuck', endpoint, toSentence(stuckLockText(lock)), toSentence(STUCK_LOCK_FIX)),
+  );
+}
+
+function redisWarnings(facts: UpNode): WarningDocument[] {
+  return redisProblems(facts).map(({ code, text, fix }) => warning(code, facts.endpoint, `${text}.`, toSentence(fix)));
+}
+
+function setupWarnings({ summary, nodes, witnesses = [], versions }: ClusterReports): WarningDocument[] {
+  const found = (summary?.criticalZones ?? []).map((zone) =>
+    warning('critical-zone', null, toSentence(criticalZoneText(zone)), 'Add a witness in a third zone.'),
+  );
+  const reported = nodes.map(({ endpoint, protocol }) => ({ address: endpoint, protocolVersion: protocol }));
+  const upgrade = upgradeLines(summary, versions ?? reported)
+    .map(toSentence)
+    .join(' ');
+  if (summary !== null && upgrade !== '') {
+    const action = 'Upgrade the remaining nodes one at a time, and wait for all replicas to be in sync after each.';
+    found.push(warning('upgrade-in-progress', null, upgrade, action));
+  }
+  const dataReports = nodes.filter(({ endpoint }) => !witnesses.includes(endpoint));
+  if (dataReports.length > 0 && dataReports.every(({ store }) => store === undefined))
+    found.push(
+      warning('no-store', null, NO_STORE_WARNING, 'If the keys must survive that, start the nodes with `--store`.'),
+    );
+  return found;
+}
