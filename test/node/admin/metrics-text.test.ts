@@ -15,6 +15,9 @@ import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
 const ALERTS = 'examples/keyval-alerts.yml';
+const INCIDENTS = 'docs/operations/incidents.md';
+/** `keyval backup` writes this metric, so nodes do not serve it. */
+const BACKUP_METRIC = 'keyval_backup_last_success_timestamp_seconds';
 
 async function scrape({ address }: RunningNode) {
   const text = await (await fetch(`http://${address}/metrics`)).text();
@@ -47,6 +50,8 @@ test('metrics count requests, errors, keys and locks, and the set of series stay
     keyval_lock_waiters: 1,
     keyval_is_commander: 1,
     keyval_tls_certificate_expiry_timestamp_seconds: 0,
+    keyval_tls_ca_expiry_timestamp_seconds: 0,
+    keyval_state_directory_missing: 0,
   });
   t.true(series['keyval_request_duration_seconds_sum{kind="write"}'] > 0);
   t.deepEqual(Object.keys(series), Object.keys(before.series));
@@ -96,7 +101,7 @@ test('the alert rules and the manual mention only metrics that exist', async (t)
   const names = [ALERTS, 'docs/operations/metrics.md'].flatMap(
     (file) => readFileSync(file, 'utf8').match(/\bkeyval_\w+/g) ?? [],
   );
-  for (const name of names) t.regex(text, new RegExp(`\\b${name}\\b`));
+  for (const name of names.filter((one) => one !== BACKUP_METRIC)) t.regex(text, new RegExp(`\\b${name}\\b`));
 });
 
 needs('promtool')('promtool accepts the metrics and the alert rules', async (t) => {
@@ -117,7 +122,10 @@ needs('promtool')('the alert for a stuck lock names it across a failover, and ig
     values,
   });
   const summary = 'The lock report has been held for 7m 0s and may be stuck. keyval status names its key and holder.';
-  const alert = { exp_labels: { job: 'keyval', key: 'report', severity: 'warning' }, exp_annotations: { summary } };
+  const alert = {
+    exp_labels: { job: 'keyval', key: 'report', severity: 'warning' },
+    exp_annotations: { summary, runbook_url: `${INCIDENTS}#locks-are-stuck-or-keep-expiring` },
+  };
   const run = {
     interval: '1m',
     input_series: [
@@ -165,6 +173,43 @@ needs('promtool')(
     });
   },
 );
+
+const DAY = 86_400;
+/** Each case has a sample for each minute, and the hours at which the alert is quiet, fires and has cleared. */
+const ALERT_CASES = [
+  [
+    'KeyvalCaExpires',
+    'keyval_tls_ca_expiry_timestamp_seconds',
+    `0x120 ${30.25 * DAY}x360 ${365 * DAY}x180`,
+    [1, 5],
+    7,
+    10,
+  ],
+  ['KeyvalStateDirectoryMissing', 'keyval_state_directory_missing', '0x120 1x120 0x180', [1], 3, 6],
+  ['KeyvalBackupStale', BACKUP_METRIC, `0x1680 ${DAY}x180`, [25], 27, 30],
+  ['KeyvalBackupMissing', BACKUP_METRIC, `_x1680 ${DAY}x180`, [25], 27, 30],
+] as const;
+
+for (const [alert, metric, values, quiet, fires, clears] of ALERT_CASES)
+  needs('promtool')(`the alert ${alert} fires and clears`, (t) => {
+    const at = (hour: number, count: number) => ({
+      expr: `count(ALERTS{alertname="${alert}",alertstate="firing"}) or vector(0)`,
+      eval_time: `${hour}h`,
+      exp_samples: [{ labels: '{}', value: count }],
+    });
+    testRules(t, {
+      interval: '1m',
+      input_series: [{ series: `${metric}{instance="a"}`, values }],
+      promql_expr_test: [...quiet.map((hour) => at(hour, 0)), at(fires, 1), at(clears, 0)],
+    });
+  });
+
+test('every alert links to a section of the page of incidents', (t) => {
+  const headings = readFileSync(INCIDENTS, 'utf8').match(/(?<=^## ).*/gm) ?? [];
+  const links = headings.map((heading) => `${INCIDENTS}#${heading.toLowerCase().replaceAll(' ', '-')}`);
+  for (const rule of readFileSync(ALERTS, 'utf8').split('- alert: ').slice(1))
+    t.true(links.includes(rule.match(/runbook_url: (\S+)/)?.[1] ?? ''), rule);
+});
 
 function testRules(t: ExecutionContext, run: object): void {
   const file = join(folderFor(t), 'test.yml');
