@@ -151,6 +151,8 @@ export const SECOND_REPLICA_VERSION = 8;
 export const ZONED_UPGRADE_VERSION = 8;
 /** A cancellation can undo a grant without recording an outcome, as a very old lock request requires (L5). */
 export const UNRECORDED_CANCEL_VERSION = 8;
+/** Adds counting the keys and bytes by prefix (the CLUS command `usage`). */
+export const USAGE_VERSION = 8;
 
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.
 export const VERSION_5 = 5;

@@ -17,6 +17,7 @@ import { sendBytes, sendJson } from './responses.ts';
 import { scheduleRoutes } from './schedules.ts';
 import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
 import { recentSchedules } from './status/schedule-survey.ts';
+import { usageRoute } from './usage.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
 import { deleteKey, patchTtl, postForm, postKey, putKey } from './writes.ts';
@@ -281,6 +282,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
       },
     },
     ...scheduleRoutes,
+    '/usage': { GET: usageRoute },
     '/hot-keys': {
       GET: { summary: 'The most frequently read keys', right: null, serve: getHotKeys, responses: { 200: 'HotKeys' } },
     },

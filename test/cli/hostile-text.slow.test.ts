@@ -57,6 +57,8 @@ test.serial('every command escapes control characters in keys, names and paths t
     ['subscribe', HOSTILE, '--after', HOSTILE],
     ['digest', absent],
     ['locate', HOSTILE],
+    ['usage'],
+    ['usage', HOSTILE, '--output', 'json'],
     ['scan'],
     ['range'],
     ['watch', HOSTILE, '--once'],

@@ -40,6 +40,7 @@ import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
 import { type RunScheduleOptions, ScheduleOperations } from './schedule-operations.ts';
 import type { AdminView } from './schedules.ts';
 import { listSchedules, readScheduleWithRuns, type ScheduleList, type SchedulesOptions } from './schedules.ts';
+import { type Usage, UsageSurvey } from './usage-survey.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
@@ -598,6 +599,14 @@ export class ClusterAdmin {
    */
   breakLock(key: Key, options: BreakOptions = {}): Promise<BrokenLock> {
     return this.#lockAdmin.break(key, options);
+  }
+
+  /** @internal Counts the keys with a prefix and their bytes, by folder. */
+  async usage(prefix: Buffer, delimiters?: Buffer): Promise<Usage> {
+    const survey = new UsageSurvey(this.#dispatcher, this.#bounds, prefix, delimiters);
+    // The survey needs the routing table of a bootstrapped cluster.
+    if (this.#dispatcher.router.version === 0) await this.members();
+    return await survey.run();
   }
 
   #anyLink(): NodeLink {

@@ -45,12 +45,13 @@ import {
 import { authorize } from './command-rights.ts';
 import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
 import { type RedisQueryHandler, replyToRedisQuery } from './redis-queries.ts';
+import { isUsageRequest, type Primaries, replyWithUsage } from './usage-page.ts';
 
 /** The parts of the node that the cluster request handlers need. */
 export interface ClusterHost {
   /** This node's address. */
   readonly address: string;
-  readonly context: { readonly ports: { readonly clock: Pick<Clock, 'unixMs'> } };
+  readonly context: { readonly ports: { readonly clock: Pick<Clock, 'unixMs'> }; readonly primaries?: Primaries };
   /** The latest applied cluster map, or null if this node has none yet. */
   readonly clusterMap: ClusterMap | null;
   /** The newest protocol version that this node supports. */
@@ -103,6 +104,7 @@ export function handleClusterFrame(
     const document = parsed(bytes.subarray(start, end), LOCK_REQUEST_BYTES_MAX);
     const ofRedis = replyToRedisQuery(host.onRedisQuery, to.user, document);
     if (ofRedis !== null) return replyDocument(to, messageId, ofRedis);
+    if (isUsageRequest(document)) return replyWithUsage(host.context.primaries ?? [], document, to, messageId);
     const ofLocks = locks === null ? null : parseLockRequest(document);
     if (locks !== null && ofLocks !== null) return locks.reply(authorize(to.user, ofLocks), to, messageId);
     const request = authorize(to.user, requestOf(bytes.subarray(start, end)));
