@@ -67,9 +67,31 @@ needs('chromium')('users can browse, create, edit and delete keys in the dashboa
   await openUnusualKeys(scene);
   await openLargeValue(scene);
   await openCollection(scene);
+  await showUsage(scene);
   await actAsShop(scene, await connect({ nearCache: true }));
   await createWithoutReading(scene);
 });
+
+async function showUsage(scene: Scene): Promise<void> {
+  const { t, page, client } = scene;
+  await client.put('sized/<b>carts/eu:1', 'v'.repeat(3053));
+  await client.put('sized/sess:1', 'v'.repeat(1012), { ttlMs: HOUR_MS });
+  await open(page, 'keys?prefix=sized/');
+  await link(page, 'sess:').waitFor();
+  await link(page, 'Usage').click();
+  const folders = page.getByRole('region', { name: 'Usage by folder' });
+  await folders.waitFor();
+  t.deepEqual((await names(page)).slice(0, 4), ['sized/<b>carts/', 'sized/<b>carts/eu:', 'sized/sess:', 'Total']);
+  t.deepEqual(await folders.getByRole('row').last().getByRole('cell').allInnerTexts(), ['4 KiB', '2', '100%', '75%']);
+  await checkLayout(scene);
+  await link(page, 'sized/sess:').click();
+  await link(page, 'sized/<b>carts/').waitFor({ state: 'detached' });
+  await folders.waitFor();
+  await client.put('sized/sess:2', 'new');
+  await button(page, 'Count again').click();
+  await link(page, 'sized/sess:2').click();
+  await shown(page, 'new');
+}
 
 async function openCollection(scene: Scene): Promise<void> {
   const { t, page, client } = scene;

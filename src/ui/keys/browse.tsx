@@ -12,24 +12,44 @@ import { Empty, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
 import { usePoll } from '../shared/poll.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
-import { type Cursor, cursorOf, type KeyPage, type Listing, loadPage, type Row } from './key-pages.ts';
+import { type Cursor, cursorOf, type KeyPage, loadPage, type Row } from './key-pages.ts';
 import { fitsInUrl, folderOf, shortenKey } from './key-text.ts';
-import { Breadcrumbs, EscapeNote, formatTtl, KeysTabs, linkToKey, linkToPrefix, TooLong } from './parts.tsx';
+import {
+  Breadcrumbs,
+  EscapeNote,
+  formatTtl,
+  KeysTabs,
+  type Layout,
+  linkToKey,
+  linkToPrefix,
+  TooLong,
+} from './parts.tsx';
+import { Usage } from './usage.tsx';
 
 const RELOAD_MS = 2000;
 /** Each folder costs a request to every primary, so a page is reloaded this much later for each of its folders. */
 const RELOAD_MS_PER_FOLDER = 200;
+const LAYOUTS = [
+  ['folders', 'Folders'],
+  ['flat', 'Flat list'],
+  ['usage', 'Usage'],
+] as const;
+
+interface View {
+  readonly prefix: string;
+  readonly layout: Layout;
+}
 
 export function Browse({ route: { query } }: { readonly route: Route }): VNode {
   const { user } = useSession();
-  const listing = { prefix: query.get('prefix') ?? '', flat: query.has('flat') };
-  const { prefix, flat } = listing;
+  const prefix = query.get('prefix') ?? '';
+  const layout = LAYOUTS.find(([name]) => query.has(name))?.[0] ?? 'folders';
   const cursor = cursorOf(query);
   const newKey = may(user, 'write', prefix) ? prefix : user.permissions.write.find((own) => own.startsWith(prefix));
 
   // Opening a folder removes the focused link, so the focus moves to the new rows.
   const results = useRef<HTMLDivElement>(null);
-  const href = linkTo('keys', { ...listing, ...cursor });
+  const href = linkTo('keys', { prefix, layout, ...cursor });
   const shownHref = useRef(href);
   useLayoutEffect(() => {
     if (shownHref.current !== href && document.activeElement === document.body) {
@@ -53,31 +73,30 @@ export function Browse({ route: { query } }: { readonly route: Route }): VNode {
     <Page title="Keys" actions={actions}>
       <section class="card">
         <div class="key-toolbar">
-          <PrefixField {...listing} />
+          <PrefixField prefix={prefix} layout={layout} />
           <nav class="tabs" aria-label="Layout">
-            <a href={linkToPrefix(prefix)} aria-current={flat ? undefined : 'true'}>
-              Folders
-            </a>
-            <a href={linkToPrefix(prefix, true)} aria-current={flat ? 'true' : undefined}>
-              Flat list
-            </a>
+            {LAYOUTS.map(([name, label]) => (
+              <a key={name} href={linkToPrefix(prefix, name)} aria-current={name === layout ? 'true' : undefined}>
+                {label}
+              </a>
+            ))}
           </nav>
         </div>
-        <Breadcrumbs path={prefix} flat={flat} />
+        <Breadcrumbs path={prefix} layout={layout} />
         <div ref={results} class="stack key-results" tabIndex={-1}>
-          <Results key={href} listing={listing} cursor={cursor} />
+          <Results key={href} prefix={prefix} layout={layout} cursor={cursor} />
         </div>
       </section>
     </Page>
   );
 }
 
-function PrefixField({ prefix, flat }: Listing): VNode {
+function PrefixField({ prefix, layout }: View): VNode {
   const [typed, setTyped] = useState('');
   useLayoutEffect(() => setTyped(escapeText(prefix)), [prefix]);
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();
-    navigate(linkToPrefix(resolveEscapes(typed), flat));
+    navigate(linkToPrefix(resolveEscapes(typed), layout));
   };
   return (
     <form onSubmit={onSubmit}>
@@ -96,15 +115,13 @@ function PrefixField({ prefix, flat }: Listing): VNode {
   );
 }
 
-interface ResultsProps {
-  readonly listing: Listing;
+interface ResultsProps extends View {
   readonly cursor: Cursor;
 }
 
 /** The node rejects a listing that is wider than the user's permissions, so the permitted prefixes are shown instead. */
-function Results({ listing, cursor }: ResultsProps): VNode {
+function Results({ prefix, layout, cursor }: ResultsProps): VNode {
   const { user } = useSession();
-  const { prefix, flat } = listing;
   if (!fitsInUrl(prefix)) return <TooLong what="prefix" />;
   const { read } = user.permissions;
   const narrower = read.some((own) => prefix.startsWith(own)) ? [] : read.filter((own) => own.startsWith(prefix));
@@ -112,22 +129,23 @@ function Results({ listing, cursor }: ResultsProps): VNode {
     return (
       <>
         <p class="hint">You may read the keys with these prefixes{user.truncated && ', and with others'}.</p>
-        <Rows rows={narrower.toSorted().map((name) => ({ name, details: null }))} prefix="" flat={flat} />
+        <Rows rows={narrower.toSorted().map((name) => ({ name, details: null }))} prefix="" layout={layout} />
       </>
     );
   if (!may(user, 'read', prefix))
     return <Notice tone="info">You do not have the permission to read {prefix === '' ? 'any' : 'these'} keys.</Notice>;
-  return <LivePage listing={listing} cursor={cursor} />;
+  if (layout === 'usage') return <Usage prefix={prefix} />;
+  return <LivePage prefix={prefix} layout={layout} cursor={cursor} />;
 }
 
 function reloadMsOf({ rows }: KeyPage): number {
   return RELOAD_MS + RELOAD_MS_PER_FOLDER * rows.filter(({ details }) => details === null).length;
 }
 
-function LivePage({ listing, cursor }: ResultsProps): VNode {
+function LivePage({ prefix, layout, cursor }: ResultsProps): VNode {
   const { api } = useSession();
-  const { prefix, flat } = listing;
-  const polled = usePoll('page', reloadMsOf, (signal) => loadPage(api, listing, cursor, signal));
+  const flat = layout === 'flat';
+  const polled = usePoll('page', reloadMsOf, (signal) => loadPage(api, { prefix, flat }, cursor, signal));
   const pageLink = (label: string, target: Cursor | null): VNode =>
     target === null ? (
       <button type="button" disabled>
@@ -144,7 +162,7 @@ function LivePage({ listing, cursor }: ResultsProps): VNode {
       {({ rows, previous, next }) => (
         <>
           {rows.length > 0 ? (
-            <Rows rows={rows} {...listing} />
+            <Rows rows={rows} prefix={prefix} layout={layout} />
           ) : (
             <Empty>{previous || next ? 'The keys of this page have been deleted.' : nothing}</Empty>
           )}
@@ -160,14 +178,14 @@ function LivePage({ listing, cursor }: ResultsProps): VNode {
   );
 }
 
-function Rows({ rows, prefix, flat }: Listing & { readonly rows: readonly Row[] }): VNode {
-  const start = flat ? 0 : folderOf(prefix).length;
+function Rows({ rows, prefix, layout }: View & { readonly rows: readonly Row[] }): VNode {
+  const start = layout === 'flat' ? 0 : folderOf(prefix).length;
   return (
     <Table label="Keys" columns={['Name', ['Size', 'number'], ['TTL', 'number'], ['Revision', 'number key-revision']]}>
       {rows.map(({ name, details }) => (
         <tr key={name}>
           <th scope="row" class="key-name">
-            <a class={details ? 'key' : 'folder'} href={details ? linkToKey(name) : linkToPrefix(name, flat)}>
+            <a class={details ? 'key' : 'folder'} href={details ? linkToKey(name) : linkToPrefix(name, layout)}>
               <UserText text={shortenKey(name.slice(start) || name)} />
             </a>
           </th>

@@ -14,8 +14,10 @@ export function linkToKey(key: string): string {
   return linkTo('keys/key', { key });
 }
 
-export function linkToPrefix(prefix: string, flat = false): string {
-  return linkTo('keys', { prefix: prefix || undefined, flat });
+export type Layout = 'folders' | 'flat' | 'usage';
+
+export function linkToPrefix(prefix: string, layout: Layout = 'folders'): string {
+  return linkTo('keys', { prefix: prefix || undefined, flat: layout === 'flat', usage: layout === 'usage' });
 }
 
 export function formatTtl(ttlMs: number | undefined): string {
@@ -36,19 +38,19 @@ export function KeysTabs({ current }: { readonly current: 'browse' | 'hot' }): V
 }
 
 /** Shows a key or prefix as a path in which each folder is a link. */
-export function Breadcrumbs({ path, flat = false }: { readonly path: string; readonly flat?: boolean }): VNode {
+export function Breadcrumbs({ path, layout }: { readonly path: string; readonly layout?: Layout }): VNode {
   const names = folderNamesOf(path);
   const last = path.slice(folderOf(path).length);
   const hidden = Math.max(0, names.length - CRUMBS_MAX);
   return (
     <nav class="breadcrumbs" aria-label="Breadcrumbs">
-      <a href={linkToPrefix('', flat)}>All keys</a>
+      <a href={linkToPrefix('', layout)}>All keys</a>
       {hidden > 0 && <span>…</span>}
       {names.slice(hidden).map((name, index) => {
         const prefix = names.slice(0, hidden + index + 1).join('');
         return (
           <span key={prefix}>
-            <a href={linkToPrefix(prefix, flat)}>
+            <a href={linkToPrefix(prefix, layout)}>
               <UserText text={shortenKey(name)} />
             </a>
           </span>
