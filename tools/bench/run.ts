@@ -19,6 +19,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   redis: ['./redis.ts', 'Redis clients on keyval, compared with Redis'],
   'redis-import': ['./redis-import.ts', 'the speed, memory and result of an import from Redis'],
   dashboard: ['./dashboard.ts', "the dashboard's load times and its CPU cost, with many keys and locks"],
+  usage: ['./usage.ts', 'the accuracy and cost of keyval usage, compared with a backup'],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
   'busy-key': ['./busy-key.ts', 'alternating writes and reads of one key at a fixed rate'],
   eviction: ['./eviction.ts', 'the hit rate of a cache under each eviction policy, compared with Redis'],
