@@ -153,6 +153,8 @@ export const ZONED_UPGRADE_VERSION = 8;
 export const UNRECORDED_CANCEL_VERSION = 8;
 /** Adds counting the keys and bytes by prefix (the CLUS command `usage`). */
 export const USAGE_VERSION = 8;
+/** Clients announce their actions for the audit trail, and a node's own clients identify themselves at the login. */
+export const AUDIT_VERSION = 8;
 
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.
 export const VERSION_5 = 5;

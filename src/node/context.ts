@@ -11,6 +11,7 @@ import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
 import { FeedBudget, feedBytesFor } from '../state/feeds/feed-budget.ts';
 import { AcceptedSecretLog } from './access/accepted-secret-log.ts';
 import { Access } from './access/access.ts';
+import { AuditTrail } from './audit/audit-trail.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import { tableOf } from './connection/routing-table.ts';
 import type { ControlPlane } from './control/control-plane.ts';
@@ -57,6 +58,7 @@ export class NodeContext {
   readonly transactions: TransactionStats = new TransactionStats();
   readonly lockWaits: LockWaitStats = new LockWaitStats();
   readonly access: Access;
+  readonly audit: AuditTrail;
   readonly shares: SessionShares = new SessionShares(this);
   readonly idle: IdleWatch = new IdleWatch(this);
   readonly epochGuard: EpochGuard = new EpochGuard(this);
@@ -107,6 +109,7 @@ export class NodeContext {
     this.memory = new NodeMemory(this.arena, settings.memoryBytesMax);
     this.feedBudget = new FeedBudget(feedBytesFor(settings.memoryBytesMax));
     this.access = new Access(settings.secret, ports, settings);
+    this.audit = new AuditTrail(ports.log, settings);
     const acceptedSecretLog = new AcceptedSecretLog(ports.log, () => this.table.members);
     this.access.onAcceptedSecret = (from, client): void => acceptedSecretLog.onLogin(from, client);
     this.startedAtMs = ports.clock.monotonicMs();

@@ -19,6 +19,7 @@ import { MemoryReport } from './admin/memory-report.ts';
 import { noPartitionServed, readiness } from './admin/readiness.ts';
 import type { RedisQueryHandler } from './admin/redis-queries.ts';
 import { counterFacts, nodeStatus } from './admin/status.ts';
+import { withWriteAudit } from './audit/write-auditor.ts';
 import { ClientUploads } from './connection/client-uploads.ts';
 import type { Connection } from './connection/connection.ts';
 import { Connections } from './connection/connections.ts';
@@ -111,9 +112,10 @@ export class Node implements ControlHost, PeerHost {
     this.memoryReport = new MemoryReport(context, this.dataPlane.catchUp.receiver, this.requestStats);
     const peerHandler = new PeerHandler(context, this.dataPlane, this.forwarder, this);
     this.#links = new Links(context, this.connections, this.dataPlane, this.forwarder, peerHandler);
+    const audited = withWriteAudit(context, this.#requests);
     const handlers = {
-      unlimited: this.#requests,
-      ofUsers: new UserGate(this.#requests, this.uploads, this.requestStats),
+      unlimited: audited,
+      ofUsers: new UserGate(audited, this.uploads, this.requestStats),
     };
     this.#login = new LoginHandler(context, this.connections, handlers, this.#links);
     context.access.onCurtailed = (users): void => this.connections.dropUsers(users);
@@ -204,6 +206,7 @@ export class Node implements ControlHost, PeerHost {
     while (connections.size > 0 && clock.monotonicMs() < drainDeadline) await delay(context.ports.timers, 5);
     for (const connection of [...connections]) connection.destroy();
     this.#links.stop();
+    context.audit.endWindow();
     turn.removeHook(this.#turnHook);
     return orderlyStop.finish();
   }
@@ -335,6 +338,7 @@ export class Node implements ControlHost, PeerHost {
     this.connections.tick();
     this.#pushes.tick();
     this.#login.tick();
+    if (isMaintenanceDue) context.audit.tick(context.nowMs);
     this.#requests.tick();
     if (isMaintenanceDue) this.gossip?.tick();
     this.#checkServing();

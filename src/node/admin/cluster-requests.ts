@@ -31,6 +31,8 @@ import type {
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
+import type { AuditTrail } from '../audit/audit-trail.ts';
+import { auditAnnouncement, auditClusterRequest } from '../audit/cluster-actions.ts';
 import { replyDocument, replyFail } from '../connection/reply.ts';
 import type { ControlStatus } from '../control/host.ts';
 import {
@@ -51,7 +53,11 @@ import { isUsageRequest, type Primaries, replyWithUsage } from './usage-page.ts'
 export interface ClusterHost {
   /** This node's address. */
   readonly address: string;
-  readonly context: { readonly ports: { readonly clock: Pick<Clock, 'unixMs'> }; readonly primaries?: Primaries };
+  readonly context: {
+    readonly ports: { readonly clock: Pick<Clock, 'unixMs'> };
+    readonly primaries?: Primaries;
+    readonly audit?: AuditTrail;
+  };
   /** The latest applied cluster map, or null if this node has none yet. */
   readonly clusterMap: ClusterMap | null;
   /** The newest protocol version that this node supports. */
@@ -102,13 +108,18 @@ export function handleClusterFrame(
   to.units += REPLY_UNITS;
   try {
     const document = parsed(bytes.subarray(start, end), LOCK_REQUEST_BYTES_MAX);
+    const { audit } = host.context;
+    if (auditAnnouncement(audit, to.actor, document))
+      return messageId === 0 ? undefined : replyDocument(to, messageId, {});
     const ofRedis = replyToRedisQuery(host.onRedisQuery, to.user, document);
     if (ofRedis !== null) return replyDocument(to, messageId, ofRedis);
     if (isUsageRequest(document)) return replyWithUsage(host.context.primaries ?? [], document, to, messageId);
     const ofLocks = locks === null ? null : parseLockRequest(document);
     if (locks !== null && ofLocks !== null) return locks.reply(authorize(to.user, ofLocks), to, messageId);
     const request = authorize(to.user, requestOf(bytes.subarray(start, end)));
-    replyDocument(to, messageId, handleClusterRequest(host, request));
+    const reply = handleClusterRequest(host, request);
+    if (audit && to.actor) auditClusterRequest(audit, to.actor, request, reply, host.clusterMap);
+    replyDocument(to, messageId, reply);
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
     replyFail(to, messageId, error.code, error.message);
@@ -154,7 +165,7 @@ const requestSchema = v.variant('command', [
     stays: optionalFlag,
   }),
   v.object({ command: v.literal('load'), acceptsLoss: v.boolean() }),
-  v.object({ command: v.literal('raise-epochs'), above: natural, isAboveClock: v.boolean() }),
+  v.object({ command: v.literal('raise-epochs'), above: natural, isAboveClock: v.boolean(), isRepeat: optionalFlag }),
   v.object({ command: v.literal('reform'), isTrial: v.boolean() }),
 ]);
 
