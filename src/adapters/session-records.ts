@@ -160,7 +160,8 @@ export class SessionRecords {
     const unfinished = [...this.#pending.keys()];
     const remove = (id: string): Promise<boolean> => this.destroy(id).then(() => true, skipEphemeralKey);
     if (this.#index === null) await awaitAllWrites<unknown>([this.#clearKeys(), ...unfinished.map(remove)]);
-    else await deleteListed(this.#sweeps.start({ unfinished, includes: () => true, remove }), this.#ids(), toName);
+    else
+      await deleteListed(this.#sweeps.start({ unfinished, includes: () => true, remove }), this.#idsToClear(), toName);
   }
 
   async #clearKeys(): Promise<void> {
@@ -169,6 +170,13 @@ export class SessionRecords {
 
   async *#ids(): AsyncGenerator<string, void> {
     yield* this.#keys.names(await this.#connection.open());
+  }
+
+  async *#idsToClear(): AsyncGenerator<string, void> {
+    const kv = await this.#connection.open();
+    // The client may be from an older release.
+    kv.dispatcher?.announcements?.add('delete-prefix', this.#keys.prefix);
+    yield* this.#keys.names(kv);
   }
 
   /** A store without `userOf` may have given an indexed session to another user, so each session is checked. */

@@ -172,9 +172,14 @@ export interface MulticastGroup {
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'fatal';
 
+/** The event of the audit trail, which is logged at every level except `silent`. */
+export const AUDIT_EVENT = 'audit';
+
 /** A structured logger. Each record has a level, an event name and named fields. */
 export interface Log {
   write(level: LogLevel, event: string, fields: Readonly<Record<string, unknown>>): void;
+  /** @internal Returns true if the log's reader is so far behind that lines may soon be dropped. */
+  isBackedUp?(): boolean;
 }
 
 /** The cryptographic primitives for authentication. `hmac` computes HMAC-SHA256. */

@@ -696,6 +696,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
     const listed = listEntries('scan', this.#requester, listing, this.#requester.freshReadFlags);
     return this.#core.drain.track(() => {
+      this.#core.dispatcher.announcements.add('delete-prefix', listing.prefix);
       this.#core.cache.lastValues?.invalidatePrefix(listing.prefix); // In an outage, the listing finds no key.
       const sweep = this.#core.dispatcher.order.sweeps.startForPrefix(listing.prefix, (key) =>
         remove(key).catch(skipEphemeralKey),

@@ -10,6 +10,7 @@ import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../d
 import { KeyvalError, usage } from '../errors.ts';
 import { forbiddenRelayText, forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
+import { auditWrite } from './audit.ts';
 import type { Call } from './call.ts';
 import { sendBytes } from './responses.ts';
 import { bodyOf, fenceOf } from './writes.ts';
@@ -48,8 +49,14 @@ export async function postAtomic(call: Call): Promise<void> {
     exchange.reserve(Math.max(expectedBytes, bytes));
   };
   onRead(0);
+  if (call.node.context.audit.hasPrefixes) auditWrites(call, operations);
   const result = atomicResultToJson(await runAtomic({ ...clients.keys.transactionParts(fence), onRead }, operations));
   sendBytes(exchange, 200, 'application/json', Buffer.from(`${JSON.stringify(result)}\n`));
+}
+
+function auditWrites(call: Call, operations: readonly object[]): void {
+  for (const [field, key] of operations.flatMap(Object.entries))
+    if (field !== 'publish' && RIGHTS[field]?.includes('write')) auditWrite(call, 'transaction', key);
 }
 
 /** @throws KeyvalError KV_FORBIDDEN with the index of the first operation that the caller may not run. */

@@ -21,6 +21,7 @@ import { usage } from '../errors.ts';
 import { queryAllowanceMs } from '../node/peers/peer.ts';
 import { LOCKS_LISTED_MAX } from '../protocol/lock-facts.ts';
 import { SEARCH_LENGTH_MAX } from '../protocol/lock-search.ts';
+import { actorOf } from './audit.ts';
 import { type Call, requirePermission } from './call.ts';
 import { graphDocument } from './lock-graph.ts';
 import { parseRevision } from './parameters.ts';
@@ -144,14 +145,22 @@ async function showLock(call: Call): Promise<void> {
 }
 
 /** The token is required, so that a late or repeated request cannot break the lock of the next holder. */
-async function breakLock({ key, query, caller, exchange, clients }: Call): Promise<void> {
+async function breakLock(call: Call): Promise<void> {
+  const { key, query, caller, exchange, clients, node } = call;
   const given = query.text('token') ?? '';
   const token = parseRevision(given);
   if (token === null)
     throw usage(
       `token must be a holder's fencing token from GET /locks?key=KEY, got ${given ? formatKey(given) : 'none'}`,
     );
-  const { broken, lock } = await clients.withUserClient(caller, (client) => client.admin().breakLock(key, { token }));
+  const audit = (): void => node.context.audit.record('admin', actorOf(call), 'break-lock', key);
+  const { broken, lock } = await clients
+    .withUserClient(caller, (client) => client.admin().breakLock(key, { token }))
+    .catch((error: KeyvalError) => {
+      if (error.outcome === 'unknown') audit();
+      throw error;
+    });
+  audit();
   clients.lockReads.clear();
   const document: BrokenLockDocument = {
     ...bytesField('key', key),

@@ -7,6 +7,7 @@ import { bytesField, type KeyJson, type ListingRow } from '../documents/key-json
 import { KeyvalError, usage } from '../errors.ts';
 import type { Found } from '../gateway/local-reads.ts';
 import { AGE_UNKNOWN, LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
+import { auditAction, auditWrite } from './audit.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { readAll, readDetails, readOutline, readWithValue } from './entries.ts';
 import { delimitersOf, Folders } from './folders.ts';
@@ -146,9 +147,11 @@ export async function deletePrefix(call: Call): Promise<void> {
 async function deleteAll(call: Call): Promise<{ deleted: number; ephemeral: number }> {
   let deleted = 0;
   let ephemeral = 0;
+  auditAction(call, 'delete-prefix', call.key);
   try {
     for await (const keys of batchesOf(call)) {
       requirePermission(call.caller, 'write', call.key);
+      for (const key of keys) auditWrite(call, 'delete', key);
       const results = await Promise.allSettled(keys.map((key) => call.clients.keys.delete(key)));
       deleted += results.filter((result) => result.status === 'fulfilled' && result.value).length;
       const failed = results.flatMap((result) => (result.status === 'rejected' ? [result.reason as KeyvalError] : []));

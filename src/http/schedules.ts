@@ -19,6 +19,7 @@ import type { ScheduleJson } from '../documents/schedule-json.ts';
 import { PRIMITIVES } from '../documents/schema.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
+import { auditAction, auditWrite } from './audit.ts';
 import { type Call, requireEmptyBody, requirePermission } from './call.ts';
 import { readOutline } from './entries.ts';
 import { sendError, sendJson } from './responses.ts';
@@ -88,15 +89,19 @@ async function getHistory(call: Call): Promise<void> {
 }
 
 function setPaused(call: Call, paused: boolean): Promise<void> {
-  return operate(call, async (schedule, name): Promise<ScheduleJson<'SchedulePause'>> => {
-    await (paused ? schedule.pause() : schedule.resume());
-    return { name, paused };
-  });
+  return operate(
+    call,
+    paused ? 'pause-schedule' : 'resume-schedule',
+    async (schedule, name): Promise<ScheduleJson<'SchedulePause'>> => {
+      await (paused ? schedule.pause() : schedule.resume());
+      return { name, paused };
+    },
+  );
 }
 
 function requestRun(call: Call): Promise<void> {
   const scheduledAtMs = call.query.integer('scheduledAtMs', Number.MAX_SAFE_INTEGER);
-  return operate(call, async (schedule, name): Promise<ScheduleJson<'ScheduleRequest'>> => {
+  return operate(call, 'run-schedule', async (schedule, name): Promise<ScheduleJson<'ScheduleRequest'>> => {
     return { name, manual: await schedule.run({ scheduledAtMs, force: call.query.flag('force') }) };
   });
 }
@@ -104,6 +109,7 @@ function requestRun(call: Call): Promise<void> {
 /** Changes the schedule that the request names, and responds with the result of `change`. */
 async function operate(
   call: Call,
+  action: string,
   change: (schedule: ScheduleOperations, name: string) => Promise<object>,
 ): Promise<void> {
   const { exchange, clients, caller } = call;
@@ -112,6 +118,7 @@ async function operate(
   await requireEmptyBody(call, 'this request takes no body; pass its parameters in the query string');
   let hasWritten = false;
   const view = createView(call, () => {
+    if (!hasWritten) auditAction(call, action, name);
     hasWritten = true;
   });
   // The operation has no signal, so that a disconnect does not stop it between two writes.
@@ -122,6 +129,7 @@ async function operate(
     if (!(error instanceof KeyvalError)) throw error;
     // Every error status except 504 guarantees that the request had no effect (R24).
     if (hasWritten) throw new KeyvalError(error.code, error.message, { outcome: 'unknown' });
+    if (error.outcome === 'unknown') auditAction(call, action, name);
     if (error.code !== 'KV_CONFLICT') throw error;
     sendError(exchange, error, 409);
   }
@@ -141,6 +149,7 @@ function createView(call: Call, onPut?: () => void): AdminView {
   const permitted = (right: 'read' | 'write', key: Key): Buffer => {
     const bytes = Buffer.from(key);
     requirePermission(call.caller, right, bytes);
+    if (right === 'write') auditWrite(call, 'put', bytes);
     return bytes;
   };
   // A large value is not the state of a schedule, and must not take the node's memory. It appears as empty.

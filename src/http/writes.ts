@@ -13,6 +13,7 @@ import { KeyvalError, usage } from '../errors.ts';
 import { BUFFERED_BYTES_MAX } from '../gateway/clients.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import { auditWrite } from './audit.ts';
 import { type Call, requireEmptyBody, requirePermission } from './call.ts';
 import { parseForm } from './forms.ts';
 import { parseRevision, percentDecoded, percentEncoded } from './parameters.ts';
@@ -37,6 +38,7 @@ type Condition = bigint | '*' | null;
 export async function putKey(call: Call): Promise<void> {
   const options = { ...ttlOf(call), ...fenceOf(call, call.key) };
   const put = call.query.flag('ephemeral') ? putEphemeral : putBody;
+  auditWrite(call, 'put', call.key);
   respondStored(call, 200, await put(call, conditionOf(call), options));
 }
 
@@ -96,6 +98,7 @@ export async function postForm(call: Call): Promise<void> {
     return create(call, key, (options) => clients.keys.put(key, value, { ...options, ifAbsent: true }));
   requirePermission(call.caller, 'write', key);
   const options = { ...ttlOf(call), ...fenceOf(call, key) };
+  auditWrite(call, 'put', key);
   respondStored(
     call,
     200,
@@ -109,6 +112,7 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
   const { exchange, caller } = call;
   requirePermission(caller, 'write', key);
   if (conditionOf(call)) throw usage('POST only creates new keys, so it does not support If-Match; use PUT');
+  auditWrite(call, 'put', key);
   try {
     const revision = await putIfAbsent({ ...ttlOf(call), ...fenceOf(call, key) });
     const location = locationOf(key);
@@ -147,6 +151,7 @@ export async function patchTtl(call: Call): Promise<void> {
   if (condition === 0n) throw usage('PATCH needs an existing key, so it does not support If-None-Match; use PUT');
   await requireEmptyBody(call, 'PATCH changes only the TTL, so it must not have a body; use PUT to store a value');
   const fence = fenceOf(call, key);
+  auditWrite(call, 'expire', key);
   const exists = await withCondition(condition, (precondition) =>
     clients.keys.expire(key, ttlMs ?? Number.POSITIVE_INFINITY, { ...fence, ...precondition }),
   );
@@ -157,6 +162,7 @@ export async function patchTtl(call: Call): Promise<void> {
 export async function deleteKey(call: Call): Promise<void> {
   const isStrict = call.query.flag('strict');
   const fence = fenceOf(call, call.key);
+  auditWrite(call, 'delete', call.key);
   const existed = await withCondition(conditionOf(call), (precondition) =>
     call.clients.keys.delete(call.key, { ...fence, ...precondition }),
   );

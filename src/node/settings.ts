@@ -28,6 +28,8 @@ export interface HotSettings {
   readonly hotReads: number;
   /** The maximum age of a cached copy of a key, or 0 to disable copies. */
   readonly hotCopyMs: number;
+  /** The prefixes of the keys whose writes are added to the audit trail. */
+  readonly auditPrefixes?: readonly string[];
 }
 
 export interface NodeSettings extends HotSettings, RotationSettings {

@@ -11,7 +11,8 @@
  *
  *   HELO   versionOldest u16 | version u16 | role u8 | flags u8 | nonce 16 bytes | cluster text8 | name text8 |
  *          from a client: owner 8 bytes (optional; the prefix of its session ids) | then, each only with its flag:
- *            user text8 | target text8 (from version 5) | onBehalfOf text8 (from version 5)
+ *            user text8 | target text8 (from version 5) | onBehalfOf text8 (from version 5) |
+ *            origin text8 (optional, after onBehalfOf)
  *          from a node: incarnation 8 bytes | address text8 | partitions u16 | replicas u8 | count u16 |
  *            address text8 × count | nodeId u48 | clusterId text8 ('' if none yet)
  *   CHAL   nonce 16 bytes | between nodes from version 2: version u16 | for a password login: salt 16 bytes
@@ -47,6 +48,8 @@ export const HelloFlag = {
   target: 4,
   /** The sender is a node that relays a client's connection. The HELO includes that client's user name. */
   relayed: 8,
+  /** The client is part of a node, which adds the actions of the real callers to the audit trail itself. */
+  internal: 16,
 } as const;
 /** The user name that a client sends in order to be identified by its TLS certificate. */
 export const BY_CERTIFICATE = '';
@@ -84,6 +87,8 @@ export interface Hello {
   readonly target?: string;
   /** The user that a relaying node has authenticated, or '' if the relayed client has no user. */
   readonly onBehalfOf?: string;
+  /** The address of the relayed client. Requires `onBehalfOf`. Nodes before version 8 omit and ignore it. */
+  readonly origin?: string;
   /** The identity of the calling node, or null if the caller is a client. */
   readonly peer: PeerHello | null;
 }
@@ -179,6 +184,7 @@ export function encodeHello(writer: FrameWriter, hello: Hello): void {
   writeText(writer, hello.name);
   if (hello.owner !== null) writer.bytes(hello.owner, 0, OWNER_BYTES);
   for (const [field] of OPTIONAL_TEXTS) if (hello[field] !== undefined) writeText(writer, hello[field]);
+  if (hello.origin !== undefined) writeText(writer, hello.origin);
   if (hello.peer !== null) encodePeer(writer, hello.peer);
 }
 
@@ -211,6 +217,7 @@ export function decodeHello(bytes: Uint8Array): Hello {
   // Callers older than version 5 were allowed to set flags that were undefined then, so those flags are ignored.
   const known = owner === null ? 0 : flags & (version >= CONNECTION_RELAY_VERSION ? 0xff : HelloFlag.user);
   const texts = OPTIONAL_TEXTS.flatMap(([field, flag]) => ((known & flag) === 0 ? [] : [[field, reader.text()]]));
+  if ((known & HelloFlag.relayed) !== 0 && !reader.isAtEnd) texts.push(['origin', reader.text()]);
   return { ...hello, ...Object.fromEntries(texts) };
 }
 

@@ -10,6 +10,7 @@ import type { Clients } from '../gateway/clients.ts';
 import { forbiddenText, type Right } from '../node/access/user.ts';
 import type { NodePorts } from '../node/ports.ts';
 import { Backoff, turnEnd } from '../waiting.ts';
+import { actorOf } from './audit.ts';
 import type { Connection } from './connection.ts';
 import type { Position } from './cursors.ts';
 import { OutageError } from './errors.ts';
@@ -204,11 +205,16 @@ export class Listings {
    * @throws OutageError AMBIGUOUS if it fails after it has started to delete.
    */
   async deleteAll(walk: Walk): Promise<void> {
+    const { audit } = walk.connection.gateway.node.context;
+    const actor = actorOf(walk.connection);
+    const command = walk.spansDatabases ? 'flushall' : 'flushdb';
+    audit.record('gateway', actor, command, walk.prefix);
     let hasStarted = false;
     try {
       for await (const batch of this.all(walk)) {
         const keys = batch.filter((key) => !key.endsWith(KEEP_SUFFIX) && !key.startsWith(ELECTION_PREFIX)).map(bytesOf);
         hasStarted ||= keys.length > 0;
+        if (audit.hasPrefixes) for (const key of keys) audit.recordWrite(actor, command, key);
         await awaitAllWrites(keys.map((key) => this.#keys.client.delete(key).catch(skipEphemeralKey)));
       }
     } catch (error) {

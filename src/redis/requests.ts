@@ -10,6 +10,7 @@ import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { turnEnd } from '../waiting.ts';
+import { auditUnit } from './audit.ts';
 import { type Args, type Call, type DataCommand, type Effect, rightsOf } from './commands/command.ts';
 import type { Connection } from './connection.ts';
 import { OutageError, RestrictionError } from './errors.ts';
@@ -116,6 +117,7 @@ export function unitOf(call: Call, onEnded: (outcome: Outcome) => void): Unit {
   const unique = keys.length > 1 ? uniqueKeys(connection, keys) : keys;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
   if (connection.watched !== null) unit.observed = observedBy(connection, unit);
+  if (connection.gateway.node.context.audit.hasPrefixes) auditUnit(connection, unit);
   return unit;
 }
 
@@ -182,6 +184,7 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
     unit.observed = observedBy(connection, unit);
     unit.fence = fence && ({ key: bytesOf(fence.key), token: fence.token } satisfies Fence);
     unit.isAlone = fence !== null;
+    if (connection.gateway.node.context.audit.hasPrefixes) auditUnit(connection, unit);
     units.push(unit);
   });
   const hasSucceeded = async (): Promise<boolean> => {

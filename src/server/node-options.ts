@@ -207,6 +207,8 @@ export interface NodeOptions {
   readonly workerThreads?: number;
   /** The lowest severity that is logged. `silent` disables logging. Default: `info`. */
   readonly logLevel?: LogLevel | 'silent';
+  /** The node logs each write of a key with one of these prefixes, and its user. Set it on every node. Default: none. */
+  readonly auditPrefixes?: readonly string[];
   /**
    * A second secret that the node accepts from clients and other nodes while the secret is being rotated. The node
    * itself always logs in with `secret`. Default: only `secret` is accepted.
@@ -678,6 +680,11 @@ export const nodeOptions: NodeOptionTable = {
     type: choice(['silent', 'fatal', 'error', 'warn', 'info', 'debug']),
     defaultValue: 'info',
     describe: 'minimum severity to log',
+  },
+  auditPrefixes: {
+    name: 'audit-prefix',
+    type: list('comma-separated, such as config/'),
+    describe: 'prefixes of the keys whose writes are logged with their user',
   },
 };
 

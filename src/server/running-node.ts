@@ -173,7 +173,7 @@ export class RunningNode implements AsyncDisposable {
     const ports = this.#ports();
     const flows = new Flows(ports.random);
     if (owner !== null) flows.owner.set(owner);
-    return new Client<V>(this.#settingsOf(options), ports, { flows });
+    return new Client<V>({ ...this.#settingsOf(options), isInternal: true }, ports, { flows });
   }
 
   #settingsOf<V>(options: ConnectOptions<V>): ClientSettings<V> {

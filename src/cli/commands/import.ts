@@ -191,7 +191,13 @@ async function run(path: string, values: Values): Promise<number> {
   try {
     isComplete = await (dryRun
       ? new ImportRun({ ...job, load: async (chunk) => checkChunk(chunk) }).run()
-      : withClient(values, (client) => importInto(client, job, values, isRedis)));
+      : withClient(values, (client) => {
+          client.dispatcher.announcements.add(
+            'import',
+            isRedis ? redactCredentials(path).replace(/[?#].*/s, '') : path,
+          );
+          return importInto(client, job, values, isRedis);
+        }));
   } catch (error) {
     cannotResume = error instanceof KeyvalError && (error.code === 'KV_RESTARTED' || error.code === 'KV_USAGE');
     throw error;

@@ -94,6 +94,7 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   // This abort signal never fires. A restore needs no cleanup, so Ctrl-C simply ends the process.
   const limits = { ...retryLimitsOf(values), signal: new AbortController().signal };
   await using client = await openClient(values);
+  client.dispatcher.announcements.add('restore', Buffer.concat([job.under, job.prefix]), job.source.name);
   using progress = new Progress('restore', job.counters);
   const { expiry } = job;
   const options = { ...limits, note: (line: string) => progress.note(`keyval: ${line}`) };

@@ -382,7 +382,7 @@ export class ClusterAdmin {
     const command = 'raise-epochs';
     const first = await this.#requestAny<EpochsAnswer>(this.#anyLink(), { command, above, isAboveClock: true });
     const { epoch } = first.answer;
-    const request = { command, above: epoch - 1, isAboveClock: false } as const;
+    const request = { command, above: epoch - 1, isAboveClock: false, isRepeat: true } as const;
     const what = 'the new epoch was';
     const node = this.at(first.by.endpoint);
     await node.#proposeAndWait(request, what);

@@ -1,6 +1,7 @@
 /** Pauses, resumes, runs and removes a schedule by writing its keys (C50). The processes of the schedule do the rest. */
 import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
+import type { AnnouncedAction } from '../../protocol/announcement.ts';
 import { instantAt } from '../../waiting.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
@@ -47,8 +48,13 @@ export class ScheduleOperations {
     return state;
   }
 
+  #announce(action: AnnouncedAction): void {
+    this.#view.dispatcher.announcements.add(action, this.#name);
+  }
+
   async pause(): Promise<void> {
     await this.#requireState();
+    this.#announce('pause-schedule');
     await this.#records.changeControl((control) => ({
       ...control,
       pausedAtMs: control.pausedAtMs ?? this.#nowMs,
@@ -60,6 +66,7 @@ export class ScheduleOperations {
 
   async resume(): Promise<void> {
     await this.#requireState();
+    this.#announce('resume-schedule');
     await this.#records.changeControl((control) =>
       control.pausedAtMs === null ? null : { ...control, pausedAtMs: null },
     );
@@ -79,6 +86,7 @@ export class ScheduleOperations {
       durationMs: null,
       error: null,
     } as const;
+    this.#announce('run-schedule');
     await this.#records.changeControl((control) => {
       if (control.manual?.result === 'requested')
         throw this.#conflictError(
@@ -133,6 +141,7 @@ export class ScheduleOperations {
 
   async remove(): Promise<boolean> {
     const { index, state, history, control } = scheduleKeys(this.#name);
+    this.#announce('remove-schedule');
     let hasExisted = false;
     for (const key of [index, state, history, control])
       if (await this.#view.delete(key, this.#request)) hasExisted = true;

@@ -135,8 +135,9 @@ export class NodeConnection implements ChannelHandler {
     const { cluster, name, secret, owner } = options;
     const user = userNameOf(options);
     const { target } = this.route;
+    const flags = HelloFlag.routes | (options.isInternal ? HelloFlag.internal : 0);
     const hello = {
-      ...{ role: Role.client, flags: HelloFlag.routes, cluster, name, owner, peer: null },
+      ...{ role: Role.client, flags, cluster, name, owner, peer: null },
       ...(user === undefined ? {} : { user }),
       ...(target === undefined ? {} : { target }),
     };

@@ -523,6 +523,8 @@ export interface LinkOptions {
    * The default is true.
    */
   readonly directRouting?: boolean;
+  /** See `HelloFlag.internal`. */
+  readonly isInternal?: boolean;
   /**
    * How long a connection may be silent while a reply is pending before the client sends a PING. Tests with scripted
    * nodes raise it.

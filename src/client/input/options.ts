@@ -188,6 +188,8 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
 });
 
 export interface ClientSettings<V> {
+  /** @internal See `HelloFlag.internal`. */
+  readonly isInternal?: boolean;
   readonly endpoints: readonly string[];
   readonly codec: Codec<V>;
   readonly timeoutMs: number;

@@ -23,6 +23,7 @@ import { SilenceChecks } from '../connection/silence-watch.ts';
 import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
 import { CallOrder } from '../order/call-order.ts';
+import { Announcements } from './announcements.ts';
 import { Availability, MissingPrimaries } from './availability.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
@@ -114,6 +115,7 @@ export class Dispatcher implements LinkOwner {
   readonly #fragments: FragmentedReplies = new FragmentedReplies();
   readonly cache: CachedReads | null;
   readonly #waiting: Waiting;
+  readonly announcements: Announcements = new Announcements();
   readonly #endings: Endings;
   readonly #retries: Retries;
   readonly #sender: Sender;
@@ -233,6 +235,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   reply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+    if (this.announcements.unsent.length > 0) this.announcements.send([link, ...this.#links]);
     this.#replies.take(link, operation, frame);
   }
 

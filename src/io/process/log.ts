@@ -6,11 +6,15 @@
 
 import { constants, fstatSync, openSync } from 'node:fs';
 import { type DestinationStream, type Logger, pino } from 'pino';
-import type { Log, LogLevel } from '../../base/ports.ts';
+import { AUDIT_EVENT, type Log, type LogLevel } from '../../base/ports.ts';
 import { printable } from '../../base/printable.ts';
 import { journalPrefixes } from './journal.ts';
 
-let sharedOutput: DestinationStream | null = null;
+interface LogOutput extends DestinationStream {
+  isBackedUp(): boolean;
+}
+
+let sharedOutput: LogOutput | null = null;
 
 const STANDARD_OUTPUT = 1;
 const BUFFER_BYTES_MAX: number = 1024 * 1024;
@@ -18,12 +22,14 @@ const RETRY_MS = 100;
 /** At exit, the number of 100 ms retries that give a slow reader time to receive the buffered lines. */
 const LAST_TRIES = 10;
 
-/** Called once the log buffer has been flushed, with the number of dropped lines and the time of the first drop. */
-type OnDropped = (lines: number, since: Date) => void;
+/** Called once the log buffer has been flushed, with the numbers of dropped lines and the time of the first drop. */
+type OnDropped = (lines: number, since: Date, auditLines: number) => void;
 
 /** Opens the log destination. Create only one per process, so that partly written lines are never interleaved. */
-function openLogOutput(onDropped: OnDropped): DestinationStream {
+function openLogOutput(onDropped: OnDropped): LogOutput {
   let dropped = 0;
+  let auditDropped = 0;
+  let bufferedBytes = 0;
   let since = new Date();
   let timer: NodeJS.Timeout | null = null;
   let tries = 0;
@@ -40,9 +46,10 @@ function openLogOutput(onDropped: OnDropped): DestinationStream {
     timer = null;
     output.write(''); // This flushes the buffer. A failure sets the timer again.
     if (timer !== null || dropped === 0) return;
-    const lines = dropped;
+    const [lines, auditLines] = [dropped, auditDropped];
     dropped = 0;
-    onDropped(lines, since);
+    auditDropped = 0;
+    onDropped(lines, since, auditLines);
   };
   // Remove pino's error listener, which throws, and stops logging after EPIPE although a named pipe may get a new
   // reader.
@@ -50,7 +57,12 @@ function openLogOutput(onDropped: OnDropped): DestinationStream {
   output.on('error', () => {
     timer ??= setTimeout(retry, RETRY_MS).unref();
   });
-  output.on('drop', () => {
+  output.on('write', (bytes: number) => {
+    bufferedBytes -= bytes;
+  });
+  output.on('drop', (line: string) => {
+    bufferedBytes -= Buffer.byteLength(line);
+    if (line.endsWith(`"msg":"${AUDIT_EVENT}"}\n`)) auditDropped += 1;
     if (dropped === 0) since = new Date();
     dropped += 1;
   });
@@ -58,7 +70,13 @@ function openLogOutput(onDropped: OnDropped): DestinationStream {
     tries = LAST_TRIES;
     if (timer !== null) retry();
   });
-  return output;
+  return {
+    write(line) {
+      bufferedBytes = (timer === null ? 0 : bufferedBytes) + Buffer.byteLength(line);
+      output.write(line);
+    },
+    isBackedUp: () => timer !== null && bufferedBytes > BUFFER_BYTES_MAX / 2,
+  };
 }
 
 /**
@@ -81,16 +99,20 @@ function descriptor(): number {
 
 export function createLog(level: LogLevel | 'silent'): Log {
   const logger = loggerOf(level);
+  const auditLogger = level === 'silent' ? logger : logger.child({}, { level: 'info' });
   return {
     write(at: LogLevel, event: string, fields: Readonly<Record<string, unknown>>): void {
-      logger[at](fields, event);
+      (event === AUDIT_EVENT ? auditLogger : logger)[at](fields, event);
     },
+    isBackedUp: () => sharedOutput?.isBackedUp() === true,
   };
 }
 
 function loggerOf(level: LogLevel | 'silent'): Logger {
-  sharedOutput ??= openLogOutput((lines, since) => {
+  sharedOutput ??= openLogOutput((lines, since, auditLines) => {
     loggerOf('warn').warn({ lines, since }, 'log lines dropped: standard output did not take them');
+    if (auditLines > 0)
+      loggerOf('warn').warn({ action: 'lines-dropped', target: 'output', lines: auditLines }, AUDIT_EVENT);
   });
   const prefixes = journalPrefixes(STANDARD_OUTPUT);
   const prefixOf = (line: string): string => prefixes[/^{"level":"(\w+)"/.exec(line)?.[1] ?? ''] ?? '';

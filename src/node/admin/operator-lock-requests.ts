@@ -18,6 +18,7 @@ import {
   tokenText,
 } from '../../protocol/lock-facts.ts';
 import { LockSearch, SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
+import type { Actor } from '../audit/audit-trail.ts';
 import { type ReplyTarget, replyDocument, replyFail, replyMoved } from '../connection/reply.ts';
 import { rejectionText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
@@ -29,6 +30,7 @@ import { hasAuthoritativeLocks, surveyLocks } from './lock-survey.ts';
 /** The connection that sent a request, with the client's name if it has one. */
 export interface Asker extends ReplyTarget {
   readonly name?: string;
+  readonly actor?: Actor | null;
 }
 
 /**
@@ -125,6 +127,7 @@ export class OperatorLockRequests {
       for (const loss of losses) this.#log(partition, key, loss);
       replyDocument(to, messageId, brokenAnswer(partition, key, losses));
     });
+    if (begun && to.actor) this.#context.audit.record('admin', to.actor, 'break-lock', key);
     if (begun) return;
     // This may be a retry after a lost reply, so report success if these tokens were already broken.
     const before = partition.state.losses

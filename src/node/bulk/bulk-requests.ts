@@ -237,6 +237,10 @@ export class BulkRequests {
 
   #write(load: Load, batch: RowBatch, units: number, nowMs: number): void {
     if (batch.lines.length === 0) return;
+    const { actor } = load.to;
+    if (actor && this.#context.audit.hasPrefixes)
+      for (const row = new WireRowReader(batch.rows); row.next(); )
+        this.#context.audit.recordWrite(actor, 'import', row.bytes, row.keyStart, row.keyEnd);
     load.inFlight += 1;
     this.#inFlight += units;
     void this.#writeRows(load, batch, nowMs).then(() => this.#onWriteDone(load, units, nowMs));

@@ -18,6 +18,7 @@ import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LOGIN_FRAME_LENGTH_MAX, TRANSFER_BYTES_PER_MS_MIN } from '../../protocol/limits.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { User } from '../access/user.ts';
+import type { Actor } from '../audit/audit-trail.ts';
 import { type FairShare, type Sharer, unitsOf, unitsOfTime } from './fair-share.ts';
 import type { ForbiddenWrites } from './forbidden-writes.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
@@ -101,6 +102,8 @@ export class Connection implements ChannelHandler, Sharer {
    * cluster secret or the cluster has none.
    */
   user: User | null = null;
+  /** The client as the audit trail names it. Null for a node's internal client, whose callers that node audits. */
+  actor: Actor | null = null;
   /** The ID of the user against whose share of the node's limits this connection counts (base/shares.ts). */
   userId: number = NO_USER;
   /**

@@ -8,7 +8,7 @@
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
-import { CONNECTION_RELAY_VERSION, TICKETS_VERSION } from '../../base/versions.ts';
+import { AUDIT_VERSION, CONNECTION_RELAY_VERSION, TICKETS_VERSION } from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Ticket, type Welcome } from '../../protocol/hello-codec.ts';
@@ -23,6 +23,7 @@ import { Callee } from '../../protocol/login.ts';
 import { FAIL, HELO, opcodeName, PROV } from '../../protocol/opcode.ts';
 import { SecretGuesses } from '../access/secret-guesses.ts';
 import type { User } from '../access/user.ts';
+import type { Actor } from '../audit/audit-trail.ts';
 import { type Connection, type FrameHandler, NO_OWNER } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import { checkCalled, checkPeerHello } from '../connection/peer-hello.ts';
@@ -166,6 +167,7 @@ export class LoginHandler implements FrameHandler {
     connection.loggedIn();
     connection.name = nameOf(hello, user);
     connection.client = client;
+    connection.actor = actorOf(connection, hello, user);
     connection.owner = client ?? NO_OWNER;
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
@@ -310,6 +312,13 @@ function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, Ticke
     if (tickets.size === TICKETS_MAX) break;
   }
   return tickets;
+}
+
+/** Only a caller that has logged in with the secret can be a node, so a user can neither hide nor name an address. */
+function actorOf({ channel }: Connection, hello: Hello, user: User | null): Actor | null {
+  if (user === null && hello.version >= AUDIT_VERSION && (hello.flags & HelloFlag.internal) !== 0) return null;
+  const address = (hello.user === undefined && hello.origin) || channel.remoteAddress;
+  return { user, address, protocol: 'native', client: hello.name };
 }
 
 function nameOf({ name }: Hello, user: User | null): string {

@@ -51,13 +51,14 @@ export class Relay implements FrameHandler {
     this.#request = request;
     const fields = {
       role: Role.client,
-      flags: hello.flags & HelloFlag.routes,
+      flags: hello.flags & (HelloFlag.routes | HelloFlag.internal),
       version: Math.min(hello.version, settings.own.protocolVersion),
       cluster: hello.cluster,
       name: hello.name,
       owner: hello.owner,
       peer: null,
       onBehalfOf: client.user?.name ?? '',
+      origin: client.channel.remoteAddress,
     };
     this.#caller = new Caller(fields, settings.secret, ports.crypto, ports.random);
   }

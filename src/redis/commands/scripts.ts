@@ -3,6 +3,7 @@ import { hash } from 'node:crypto';
 import { nameOf, tagOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { delay } from '../../waiting.ts';
+import { onScriptCall, onScriptStart } from '../audit.ts';
 import type { Connection } from '../connection.ts';
 import { RestrictionError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
@@ -111,6 +112,7 @@ function runScript(run: Run, call: Call, table: Table): Reply {
   };
   shared.inputs.set(call, inputs);
   const caller = { run, script: call, table, time: inputs.time };
+  if (node.context.audit.hasPrefixes) onScriptStart(call);
   const restart = run.savepoint();
   try {
     return (scripts.engine as LuaEngine).run({
@@ -165,7 +167,8 @@ function callFromScript({ run, script, table, time }: Caller, args: Args): Reply
 }
 
 /** Checks the permissions and the slot of a command's keys, and records those that are not in KEYS (Y11). */
-function checkedCall(run: Run, { connection, prefix, keys }: Call, command: DataCommand, args: Args): Call {
+function checkedCall(run: Run, script: Call, command: DataCommand, args: Args): Call {
+  const { connection, prefix, keys } = script;
   const call = callOf(connection, command, args, prefix);
   const { slot } = run.unit as Unit;
   for (const key of call.keys) {
@@ -179,6 +182,7 @@ function checkedCall(run: Run, { connection, prefix, keys }: Call, command: Data
       connection.gateway.node.context.transactions.crossTag.redis += 1;
     run.useUndeclared(key);
   }
+  if (connection.gateway.node.context.audit.hasPrefixes) onScriptCall(script, call);
   return call;
 }
 

@@ -26,7 +26,7 @@ export class Unit {
   readonly calls: readonly Call[];
   /** The keys to read, without duplicates. */
   readonly keys: readonly string[];
-  readonly onEnded: (outcome: Outcome) => void;
+  onEnded: (outcome: Outcome) => void;
   /** The number of calls whose reply can contain a value. */
   readonly valueCount: number = 0;
   /** True if the unit only publishes from a numbered database, so that it commits in the relay's partition (X21). */

@@ -124,6 +124,7 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
   users: [['a.json', resolve('a.json')], same('/b.json'), same('/c.json')],
   insecure: [same(true), ['false', false], same(true)],
   'log-level': [same('fatal'), same('error'), same('warn')],
+  'audit-prefix': [['a/,b/', ['a/', 'b/']], ['c/', ['c/']], same(['d/'])],
 };
 
 function existingFiles(): readonly (readonly [string, Setting])[] {

@@ -74,3 +74,19 @@ needs('linux')('a process does not crash if its log is on a full disk', async (t
   const [code] = await once(child, 'exit');
   t.is(code, 0);
 });
+
+test('the logger writes audit lines at the level error, reports a backlog, and counts those that it drops', async (t) => {
+  const audited = program(LINES)
+    .replace("createLog('info')", "createLog('error'); const before = log.isBackedUp()")
+    .replace("'line'", "'audit'")
+    .replace("'written'", '[before, log.isBackedUp()].join()');
+  const child = spawn(process.execPath, ['--input-type=module', '--eval', audited]);
+  t.is(`${(await once(child.stderr, 'data'))[0]}`, 'false,true');
+  let output = '';
+  for await (const chunk of child.stdout) {
+    output += chunk;
+    if (output.includes('lines-dropped')) child.stdin.end();
+  }
+  const lines = parsed(output).filter(({ msg }) => msg === 'audit');
+  t.like(lines.pop(), { action: 'lines-dropped', target: 'output', lines: LINES - lines.length });
+});

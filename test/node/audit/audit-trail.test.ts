@@ -1,0 +1,89 @@
+/** The limits of the audit trail and of a client's announcements. */
+import test from 'ava';
+import type { NodeLink } from '../../../src/client/connection/node-link.ts';
+import { Announcements } from '../../../src/client/requests/announcements.ts';
+import { User } from '../../../src/node/access/user.ts';
+import { type Actor, AuditTrail } from '../../../src/node/audit/audit-trail.ts';
+import { auditAnnouncement, auditClusterRequest } from '../../../src/node/audit/cluster-actions.ts';
+
+const actorOf = (name: string): Actor => ({
+  user: new User(name),
+  address: 'host:1',
+  protocol: 'native',
+  client: 'app',
+});
+const [ann, bob] = [actorOf('ann'), actorOf('bob')];
+
+function createTrail(isBackedUp = () => false): { trail: AuditTrail; lines: Record<string, unknown>[] } {
+  const lines: Record<string, unknown>[] = [];
+  const trail = new AuditTrail(
+    { write: (_, __, fields) => lines.push(fields), isBackedUp },
+    { secret: null, auditPrefixes: ['c/'] },
+  );
+  return { trail, lines };
+}
+
+for (const [state, allowed] of [
+  ['idle', 1000],
+  ['backed up', 10],
+] as const) {
+  test(`a flood drops and counts only the lines of its user and kind while the log is ${state}`, (t) => {
+    let isBackedUp = state !== 'idle';
+    const { trail, lines } = createTrail(() => isBackedUp);
+    for (let count = 0; count < 1500; count += 1) trail.recordWrite(ann, 'put', Buffer.from('c/a'));
+    t.is(lines.splice(0).length, allowed);
+    trail.recordWrite(bob, 'put', Buffer.from('c/a'));
+    trail.record('admin', ann, 'load', 'cluster');
+    isBackedUp = false;
+    trail.tick(10_000);
+    trail.recordWrite(ann, 'put', Buffer.from('c/a'));
+    t.like(lines, [
+      { user: 'bob' },
+      { action: 'load' },
+      { user: 'ann', target: 'write', lines: 1500 - allowed },
+      { action: 'write' },
+    ]);
+  });
+}
+
+test('the trail escapes and shortens a key, and matches no prefix beyond its end', (t) => {
+  const { trail, lines } = createTrail();
+  trail.recordWrite(ann, 'put', Buffer.from('c/a'), 0, 1);
+  trail.recordWrite(ann, 'put', Buffer.from(`c/\n\xff${'k'.repeat(65_000)}`, 'latin1'));
+  t.deepEqual(
+    lines.map(({ target }) => target),
+    [`c/\\n\\xff${'k'.repeat(252)}…`],
+  );
+});
+
+test('an announcement cannot choose its user, its address or an action that nodes log', (t) => {
+  const { trail, lines } = createTrail();
+  t.false(auditAnnouncement(trail, ann, { command: 'announce', action: 'import', target: 1 }));
+  auditAnnouncement(trail, ann, { command: 'announce', action: 'recover', target: 't', user: 'bob', address: 'x' });
+  t.deepEqual(lines, [{ ...ann, user: 'ann', action: 'other', target: 't', reportedByClient: true }]);
+});
+
+test('a polled change has one line, the same change later has another, and a trial has none', (t) => {
+  const { trail, lines } = createTrail();
+  for (const isDone of [false, false, true, false])
+    auditClusterRequest(trail, ann, { command: 'remove', address: 'a:1' }, { isDone }, null);
+  auditClusterRequest(trail, ann, { command: 'load', acceptsLoss: true }, { isDone: false }, null);
+  for (const isTrial of [true, false]) auditClusterRequest(trail, ann, { command: 'reform', isTrial }, {}, null);
+  t.deepEqual(
+    lines.map(({ action }) => action),
+    ['remove-member', 'remove-member', 'load', 'recover'],
+  );
+});
+
+test('a client sends no announcement to an old node, and reports how many it has dropped', (t) => {
+  const { trail, lines } = createTrail();
+  const write = (_: number, __: number, body: Buffer): boolean => auditAnnouncement(trail, ann, JSON.parse(`${body}`));
+  const old = { up: true, version: 7, frames: { write: () => t.fail() } } as unknown as NodeLink;
+  const announcements = new Announcements();
+  announcements.add('import', 'file');
+  announcements.send([old]);
+  for (let count = 0; count < 1005; count += 1) announcements.add('delete-prefix', 'p/');
+  announcements.send([old, { up: true, version: 8, frames: { write } } as unknown as NodeLink]);
+  trail.endWindow();
+  t.deepEqual(lines.slice(1000), [{ user: 'ann', action: 'lines-dropped', target: 'reported', lines: 5 }]);
+});
