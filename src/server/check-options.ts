@@ -140,7 +140,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     deadlockAfterMs: valueOrDefault(options, 'deadlockAfterMs'),
     hotReads: valueOrDefault(options, 'hotReads'),
     hotCopyMs: valueOrDefault(options, 'hotCopyMs'),
-    auditPrefixes: valueOrDefault(options, 'auditPrefixes', []),
+    ...(options.auditPrefixes && { auditPrefixes: options.auditPrefixes }),
     secret,
     ...rotationSettingsOf(options),
     memoryBytesMax: valueOrDefault(options, 'maxMemoryBytes', 0),

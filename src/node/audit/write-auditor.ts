@@ -2,22 +2,34 @@
  * Adds the writes of native clients to the audit trail. It is installed between the permission check and the request
  * handler, and only with `--audit-prefix`. The client's own node logs a forwarded write, because it knows the user.
  */
+
+import { hashBytes, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
+import { shortenForAudit } from '../../protocol/announcement.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
 import { changesKey } from '../../protocol/request-keys.ts';
-import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
+import { keyEndOf, WRITE_KEY, WRITE_SEQUENCE } from '../../protocol/write.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
+import type { Actor, AuditTrail } from './audit-trail.ts';
 
+type RecentWrites = Map<number, { readonly id: string; readonly atMs: number }>;
+
+/** Entries expire, because the sequence numbers restart when a session is attached again. */
+const RETRY_MS = 5000;
+/** The size of the table of recent writes. After a collision, a retry has a second line. */
+const RECENT_SLOTS = 4096;
 /** The names of the operations whose `feature` is a phrase. */
 const NAMES: Readonly<Record<string, string>> = { ATOM: 'transaction', PUTS: 'put', RATE: 'rate-limit' };
 
 /** Returns a handler that audits writes and passes all frames on, or `requests` itself if no prefix is audited. */
 export function withWriteAudit(context: NodeContext, requests: FrameHandler): FrameHandler {
   if (!context.audit.hasPrefixes) return requests;
+  const recent: RecentWrites = new Map();
   return {
     frame(connection) {
-      auditFrame(context, connection);
+      auditFrame(context, recent, connection);
       requests.frame(connection);
     },
     badLength: (connection, length) => requests.badLength(connection, length),
@@ -25,7 +37,11 @@ export function withWriteAudit(context: NodeContext, requests: FrameHandler): Fr
   };
 }
 
-function auditFrame({ audit, primaries, elected, partitionCount }: NodeContext, from: Connection): void {
+function auditFrame(
+  { audit, primaries, elected, partitionCount }: NodeContext,
+  recent: RecentWrites,
+  from: Connection,
+): void {
   const { actor } = from;
   const { opcode, buffer, bodyStart, bodyEnd } = from.decoder;
   const row = operationOf(opcode);
@@ -36,8 +52,28 @@ function auditFrame({ audit, primaries, elected, partitionCount }: NodeContext, 
   const partition = hashSlot(buffer, keyStart, keyEnd) >>> partitionShift(partitionCount);
   // A client that is redirected sends its write again.
   if (from.routes && !primaries[partition] && !elected.has(partition)) return;
-  const operation = NAMES[row.name] ?? row.feature;
-  if (row.keys === null) return audit.recordWrite(actor, operation, buffer, keyStart, keyEnd);
+  if (row.keys === null) return auditKey(audit, recent, from, row, keyStart, keyEnd);
   for (const key = row.keys.keysIn(buffer, keyEnd, bodyEnd); key.next(); )
-    if (changesKey(key)) audit.recordWrite(actor, operation, buffer, key.keyStart, key.keyEnd);
+    if (changesKey(key)) auditKey(audit, recent, from, row, key.keyStart, key.keyEnd);
+}
+
+/** Logs one key of the current frame, unless it is a retry, which has the sequence number of its first attempt (R22). */
+function auditKey(
+  audit: AuditTrail,
+  recent: RecentWrites,
+  from: Connection,
+  row: OperationRow,
+  start: number,
+  end: number,
+): void {
+  const { buffer, bodyStart } = from.decoder;
+  if (!audit.covers(buffer, start, end)) return;
+  const sequence = readU32(buffer, bodyStart + WRITE_SEQUENCE);
+  const hash = hashBytes(buffer, start, end);
+  const slot = ((hash + sequence + from.id) >>> 0) % RECENT_SLOTS;
+  const id = `${from.id} ${sequence} ${row.name} ${hash} ${shortenForAudit(buffer.subarray(start, end))}`;
+  const known = recent.get(slot);
+  if (known?.id === id && from.heardAtMs - known.atMs < RETRY_MS) return;
+  recent.set(slot, { id, atMs: from.heardAtMs });
+  audit.recordWrite(from.actor as Actor, NAMES[row.name] ?? row.feature, buffer, start, end);
 }

@@ -84,18 +84,14 @@ test.serial('native writes under a prefix are logged, unlike reads, other keys a
 });
 
 test.serial('a relayed write is logged with the address of its client', async (t) => {
-  await using relayed = await connect(address, { ...login, directRouting: false });
-  const keys = Array.from({ length: 20 }, (_, at) => `c/r${at}`);
-  for (const key of keys) await relayed.delete(key);
-  const taken = await takeLines(
-    t,
-    'native',
-    keys.map((key) => `delete ${key}`),
-  );
-  const listings = await kv.connections();
-  const accepted = JSON.stringify(listings.find((node) => node.endpoint === address));
-  t.is(new Set(taken.map((line) => line.address)).size, 3);
-  for (const line of taken) t.true(accepted.includes(`"${line.address}"`));
+  // Two of the three nodes have to relay.
+  for (const entry of cluster.addresses) {
+    await using relayed = await connect(entry, { ...login, directRouting: false });
+    await relayed.delete('c/r');
+    const [line] = await takeLines(t, 'native', ['delete c/r']);
+    const listing = (await kv.connections()).find(({ endpoint }) => endpoint === entry);
+    t.true(listing?.connections.some(({ from }) => from === line?.address));
+  }
 });
 
 test.serial('the HTTP gateway logs its writes, prefix deletions and broken locks', async (t) => {
