@@ -17,7 +17,7 @@ import {
   missingNodes,
 } from '../documents/lock-json.ts';
 import { PRIMITIVES } from '../documents/schema.ts';
-import { usage } from '../errors.ts';
+import { type KeyvalError, usage } from '../errors.ts';
 import { queryAllowanceMs } from '../node/peers/peer.ts';
 import { LOCKS_LISTED_MAX } from '../protocol/lock-facts.ts';
 import { SEARCH_LENGTH_MAX } from '../protocol/lock-search.ts';
