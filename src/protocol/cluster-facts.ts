@@ -49,8 +49,8 @@ export interface EpochsChange {
   readonly above: number;
   /** If true, the epochs must also exceed the current Unix time, in seconds, of the node that receives the request. */
   readonly isAboveClock: boolean;
-  /** True if the client waits for a change that a node has already accepted and added to its audit trail. */
-  readonly isRepeat?: boolean;
+  /** If true, the node only reports whether it has applied the change. Nodes below version 8 ignore this field. */
+  readonly isTrial?: boolean;
 }
 
 /** The reply to a request to raise the partitions' epochs. */

@@ -382,12 +382,14 @@ export class ClusterAdmin {
     const command = 'raise-epochs';
     const first = await this.#requestAny<EpochsAnswer>(this.#anyLink(), { command, above, isAboveClock: true });
     const { epoch } = first.answer;
-    const request = { command, above: epoch - 1, isAboveClock: false, isRepeat: true } as const;
+    const request = { command, above: epoch - 1, isAboveClock: false } as const;
     const what = 'the new epoch was';
     const node = this.at(first.by.endpoint);
     await node.#proposeAndWait(request, what);
     const primaries = new Set((await node.partitions()).flatMap(({ primary }) => primary ?? []));
-    await Promise.all([...primaries].map((address) => this.at(address).#proposeAndWait(request, what)));
+    await Promise.all(
+      [...primaries].map((address) => this.at(address).#proposeAndWait({ ...request, isTrial: true }, what)),
+    );
     return epoch;
   }
 

@@ -165,7 +165,7 @@ const requestSchema = v.variant('command', [
     stays: optionalFlag,
   }),
   v.object({ command: v.literal('load'), acceptsLoss: v.boolean() }),
-  v.object({ command: v.literal('raise-epochs'), above: natural, isAboveClock: v.boolean(), isRepeat: optionalFlag }),
+  v.object({ command: v.literal('raise-epochs'), above: natural, isAboveClock: v.boolean(), isTrial: optionalFlag }),
   v.object({ command: v.literal('reform'), isTrial: v.boolean() }),
 ]);
 
@@ -226,7 +226,7 @@ export function handleClusterRequest(host: ClusterHost, request: ClusterRequest)
       return proposeIfNeeded(host, askLoadCommand(mapOf(host), request.acceptsLoss));
     case 'raise-epochs': {
       const command = raiseEpochsCommand(mapOf(host), request, host.context.ports.clock.unixMs());
-      return { ...proposeIfNeeded(host, command), epoch: command.epoch };
+      return { ...proposeIfNeeded(host, command, request.isTrial), epoch: command.epoch };
     }
     case 'reform':
       return recover(host, request.isTrial);
@@ -323,9 +323,9 @@ function settings(
 
 /**
  * Proposes the command unless the cluster map already reflects it, and reports which case applies. A null command means
- * that there is nothing to do.
+ * that there is nothing to do. A trial proposes nothing.
  */
-function proposeIfNeeded(host: ClusterHost, command: Command | null): SettingsAnswer {
+function proposeIfNeeded(host: ClusterHost, command: Command | null, isTrial = false): SettingsAnswer {
   const clusterMap = mapOf(host);
   if (command === null) return { isDone: true };
   if (clusterMap.settings.clusterVersion < versionNeededBy(command)) {
@@ -334,7 +334,7 @@ function proposeIfNeeded(host: ClusterHost, command: Command | null): SettingsAn
   }
   const { clusterMap: after, refused } = applyCommand(clusterMap, command);
   if (refused !== null) throw usage(refused);
-  if (after !== clusterMap) host.propose(command);
+  if (after !== clusterMap && !isTrial) host.propose(command);
   return { isDone: after === clusterMap };
 }
 

@@ -52,7 +52,7 @@ export function auditClusterRequest(
     case 'load':
       return recordOnce('load', 'cluster', { acceptsLoss: request.acceptsLoss });
     case 'raise-epochs':
-      if (!request.isRepeat) recordOnce('raise-epochs', 'cluster', { epoch: (reply as EpochsAnswer).epoch });
+      if (!request.isTrial) recordOnce('raise-epochs', 'cluster', { epoch: (reply as EpochsAnswer).epoch });
       return;
     case 'transfer': {
       const { partition, from, to } = reply as TransferAnswer;
