@@ -9,11 +9,11 @@ import { startNode } from '../../src/index.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { cleanEnvironment } from '../helpers/processes.ts';
 
-test('the commands in keyval-backup.service create a backup, verify it and delete old backups', async (t) => {
+test('the commands in keyval-backup.service create a backup, verify it, record its time and delete old backups', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent', partitions: 4 });
   t.teardown(() => node.close());
   await node.ready();
-  const [bin, cwd] = [folderFor(t), folderFor(t)];
+  const [bin, cwd, cache] = [folderFor(t), folderFor(t), folderFor(t)];
   const root = fileURLToPath(new URL('../..', import.meta.url));
   const launcher = `#!/bin/sh\nexec "${process.execPath}" "${root}src/cli/keyval.ts" "$@" --timeout 30s\n`;
   writeFileSync(join(bin, 'keyval'), launcher, { mode: 0o755 });
@@ -23,8 +23,12 @@ test('the commands in keyval-backup.service create a backup, verify it and delet
   const env = { ...cleanEnvironment, KEYVAL_ENDPOINTS: node.address, PATH: `${bin}:${process.env.PATH}` };
   const { stdout } = await promisify(execFile)('sh', ['-ec', lines.join('\n').replaceAll(/([$%])\1/g, '$1')], {
     cwd,
-    env,
+    env: { ...env, CACHE_DIRECTORY: cache },
   });
   t.regex(stdout, /is valid: 0 keys in 4 partitions, from cluster [0-9a-f]+ at /);
+  t.regex(
+    readFileSync(join(cache, 'keyval-backup.prom'), 'utf8'),
+    /^keyval_backup_last_success_timestamp_seconds \d+$/m,
+  );
   t.regex(readdirSync(cwd).sort().join(' '), /^keyval-\d{8}T\d{6}Z\.kvb keyval-recent\.kvb$/);
 });

@@ -7,6 +7,7 @@ import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { backUpCluster } from '../backup/from-cluster.ts';
 import { backUpStores, type ReadableStore } from '../backup/from-store.ts';
 import type { BackupJob } from '../backup/job.ts';
+import { recordSuccess } from '../backup/metrics-file.ts';
 import { retryLimitsOf } from '../bulk/attempts.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { BackupFile, StreamOutput } from '../bulk/output.ts';
@@ -15,6 +16,7 @@ import { RateLimiter } from '../bulk/rate-limiter.ts';
 import type { Command, Invocation } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
+import { prefixOf, quoted } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
 import { print, ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
@@ -31,6 +33,7 @@ Use keyval restore to load the backup. With --store, the cluster does not need t
   options: {
     prefix: valueOption('include only keys that start with this prefix'),
     force: flag('overwrite an existing FILE once the new file is complete'),
+    'metrics-file': valueOption('after a complete backup, write its time to this file as a Prometheus metric'),
     rate: valueOption('maximum number of keys per second'),
     'retry-for': valueOption('how long to retry when a node does not reply', '1m'),
     store: valueOption('read from this durable store instead of a running cluster: sqlite:PATH or postgres://…'),
@@ -50,13 +53,14 @@ Use keyval restore to load the backup. With --store, the cluster does not need t
 async function run({ operands: [path = ''], values, format }: Invocation): Promise<number> {
   const urls = values.texts('store');
   validateArguments(path, urls.length > 0, values);
+  const prefix = prefixOf(values) ?? '';
   const interruption = new Interruption();
   await using file = path === '-' ? null : await BackupFile.open(path, values.flag('force'));
   const output = file ?? new StreamOutput(printBlock);
   const counters: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   using progress = new Progress('backup', counters);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
-  const job = { output, prefix: values.text('prefix') ?? '', counters, interruption, note };
+  const job = { output, prefix, counters, interruption, note };
   const isComplete = await (urls.length === 0 ? fromCluster(job, values) : fromStores(urls, job, values)).catch(
     (error: unknown) => {
       if (interruption.signal.aborted) return false;
@@ -72,8 +76,14 @@ async function run({ operands: [path = ''], values, format }: Invocation): Promi
   const { rows: keys, done: partitions, total: partitionsTotal } = counters;
   const seconds = progress.elapsedMs / 1000;
   const text = `backed up ${countText(keys, 'key')} from ${counted(partitions, 'partition')} in ${seconds.toFixed(1)} s`;
+  if (keys === 0 && prefix !== '') note(`--prefix ${quoted(prefix)} matches no key, so the backup is empty`);
   if (path === '-') progress.note(text);
   else await unlessReaderGone(printResult(format, { file: path, keys, partitions, partitionsTotal, seconds }, text));
+  const metricsPath = values.text('metrics-file');
+  if (metricsPath !== undefined) {
+    if (partitions === partitionsTotal) await recordSuccess(metricsPath, path);
+    else note('--metrics-file was not updated, because the backup lacks partitions');
+  }
   return ExitCode.ok;
 }
 
@@ -91,6 +101,10 @@ function validateArguments(path: string, hasStore: boolean, values: Values): voi
   if (path === '-' && process.stdout.isTTY)
     throw usage('cannot write a binary backup to a terminal; pass a file name or redirect standard output');
   if (!hasStore && values.flag('skip-damaged')) throw usage('--skip-damaged needs --store');
+  const metricsPath = values.text('metrics-file');
+  if (metricsPath === '' || metricsPath === '-') throw usage('--metrics-file needs a file name, such as backup.prom');
+  if (metricsPath !== undefined && values.flag('skip-damaged'))
+    throw usage('--metrics-file cannot be combined with --skip-damaged, because such a backup may be incomplete');
   if (hasStore && (values.isGiven('rate') || values.isGiven('retry-for'))) {
     throw usage('--rate and --retry-for cannot be combined with --store');
   }

@@ -4,6 +4,7 @@
  */
 import { createReadStream } from 'node:fs';
 import {
+  chmod,
   type FileHandle,
   lstat,
   open,
@@ -33,6 +34,12 @@ export interface FileInfo {
 export async function fileInfo(path: string): Promise<FileInfo | null> {
   const found = await stat(path).catch(nullIfMissing(path));
   return found && { size: found.size, mtimeMs: found.mtimeMs, regular: found.isFile() };
+}
+
+/** Returns true if both paths lead to the same existing file. */
+export async function isSameFile(...paths: [string, string]): Promise<boolean> {
+  const [one, other] = await Promise.all(paths.map((path) => stat(path, { bigint: true }).catch(() => undefined)));
+  return one !== undefined && one.dev === other?.dev && one.ino === other.ino;
 }
 
 /** Returns the names in a directory, or none if `path` is not a readable directory. */
@@ -164,11 +171,15 @@ export function readSmallText(path: string): Promise<string | null> {
   return readFile(path, 'utf8').catch(nullIfMissing(path));
 }
 
-/** Replaces a small text file atomically, so that a reader sees either the old or the new contents. */
-export async function writeAtomically(path: string, text: string): Promise<void> {
+/**
+ * Replaces a small text file atomically, so that a reader sees either the old or the new contents. `mode` applies
+ * regardless of the umask.
+ */
+export async function writeAtomically(path: string, text: string, mode?: number): Promise<void> {
   const temporary = `${path}.${process.pid}.tmp`;
   try {
     await writeFile(temporary, text);
+    if (mode !== undefined) await chmod(temporary, mode);
     await rename(temporary, path);
   } catch (cause) {
     await removeLeftover(temporary);
