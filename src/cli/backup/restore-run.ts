@@ -53,6 +53,8 @@ export interface RestoreJob {
 }
 
 export interface CheckedBackup extends BackupContents {
+  /** The number of keys that match the prefix, including expired keys. */
+  readonly matching: number;
   /** The number of selected keys whose TTL has expired since the backup was made. */
   readonly expired: number;
   /** The reason why this machine's clock would make a restore fail, or null if the clock is plausible. */
@@ -68,6 +70,7 @@ export async function checkBackup(
   partition: BackupVisitor['partition'] = () => undefined,
 ): Promise<CheckedBackup> {
   const { source, expiry } = job;
+  let matching = 0;
   let expired = 0;
   let clockProblem: string | null = null;
   const contents = await source.read({
@@ -77,13 +80,14 @@ export async function checkBackup(
     },
     rows: (rows) => {
       const wanted = wantedRows(rows, job);
+      matching += wanted.count;
       clockProblem ??= expiry.clockProblem(wanted);
       if (!wanted.hasTtls) return;
       for (const row = new WireRowReader(wanted.bytes); row.next(); )
         if (expiry.remainingMs(row) === null) expired += 1;
     },
   });
-  return { ...contents, expired, clockProblem };
+  return { ...contents, matching, expired, clockProblem };
 }
 
 export async function restoreBackup(

@@ -76,9 +76,14 @@ export class Progress {
     this.#terminal.write(`${this.#terminal.isTTY === true ? ERASE : ''}${printable(line)}\n`);
   }
 
+  /** Erases the progress line until its next update, so that standard output can use the same terminal. */
+  erase(): void {
+    if (this.#timer !== null) this.#terminal.write(ERASE);
+  }
+
   [Symbol.dispose](): void {
     this.#timer?.cancel();
-    if (this.#timer !== null) this.#terminal.write(ERASE);
+    this.erase();
     this.#timer = null;
   }
 }
