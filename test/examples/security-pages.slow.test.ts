@@ -14,6 +14,7 @@ import { connect } from '../helpers/connect.ts';
 import { commandEnvironment, install, publishedFiles } from '../helpers/installed-package.ts';
 import { codeBlocks } from '../helpers/manual.ts';
 import { needs } from '../helpers/needs.ts';
+import { administer, type Production, undoMistakes } from './support/operator-procedures.ts';
 
 const USERS_PORT = 26_410;
 const TLS_PORT = 26_411;
@@ -92,8 +93,8 @@ needs('openssl').serial(
   },
 );
 
-needs('curl', 'openssl').serial(
-  'production.md starts a cluster that its operator, its metrics user and its client reach over TLS',
+needs('curl', 'openssl', 'redis-tools').serial(
+  'production.md starts a cluster that its users reach over TLS, and on which its operator can follow the manual',
   async (t) => {
     const [credentials = '', config = '', start = '', check = '', client = '', ...others] = codeBlocks(
       'docs/operations/production.md',
@@ -128,5 +129,9 @@ needs('curl', 'openssl').serial(
 
     writeFileSync(join(cwd, 'client.ts'), withPort(client));
     t.is(stripVTControlCharacters(await runScript('node client.ts', cwd)), '1n\n');
+
+    const production: Production = { shell: shellOptions(cwd), port: TLS_PORT };
+    await undoMistakes(t, production);
+    await administer(t, production);
   },
 );
