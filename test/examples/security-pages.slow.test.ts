@@ -96,6 +96,7 @@ needs('openssl').serial(
 needs('curl', 'openssl', 'redis-tools').serial(
   'production.md starts a cluster that its users reach over TLS, and on which its operator can follow the manual',
   async (t) => {
+    t.timeout(300_000);
     const [credentials = '', config = '', start = '', check = '', client = '', ...others] = codeBlocks(
       'docs/operations/production.md',
     ).map(({ code }) => code.replaceAll('10.0.0.', '127.0.0.'));
