@@ -34,15 +34,18 @@ export function digestOfContent({ bytes, revision }: Content): ValueDigest | nul
   return bytes && { sha256: createHash('sha256').update(bytes).digest('hex'), length: bytes.length, revision };
 }
 
+/** Shared by all calls, because a buffer has room for the longest key. */
+let scratch: KeyBuffer | undefined;
+
 /** Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. */
 export async function digestOfValue(dispatcher: Dispatcher, key: Key, bounds: Bounds): Promise<ValueDigest | null> {
-  const buffer = new KeyBuffer();
-  buffer.set(key);
-  const body = new Uint8Array(codec.HASH_KEY + buffer.length);
+  scratch ??= new KeyBuffer();
+  scratch.set(key);
+  const body = new Uint8Array(codec.HASH_KEY + scratch.length);
   writeU32(body, 0, NO_LIMIT_MS);
   body[codec.HASH_KIND] = codec.HashKind.value;
-  writeU16(body, codec.HASH_KEY_LENGTH, buffer.length);
-  body.set(buffer.bytes.subarray(0, buffer.length), codec.HASH_KEY);
+  writeU16(body, codec.HASH_KEY_LENGTH, scratch.length);
+  body.set(scratch.bytes.subarray(0, scratch.length), codec.HASH_KEY);
   const reply = await requestBody(dispatcher, { opcode: HASH, key, body, partition: NO_PARTITION, ...bounds });
   if (reply[codec.HASHED_STATE] === codec.HashedState.absent) return null;
   return {
