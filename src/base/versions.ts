@@ -155,6 +155,8 @@ export const UNRECORDED_CANCEL_VERSION = 8;
 export const USAGE_VERSION = 8;
 /** Clients announce their actions for the audit trail, and a node's own clients identify themselves at the login. */
 export const AUDIT_VERSION = 8;
+/** Adds the CLUS command `top`, which samples a node's requests. */
+export const TOP_VERSION = 8;
 
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.
 export const VERSION_5 = 5;

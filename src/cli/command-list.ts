@@ -33,6 +33,7 @@ const loaders: Readonly<Record<string, () => Promise<Command>>> = {
   usage: async () => (await import('./commands/usage.ts')).usage,
   locate: async () => (await import('./commands/locate.ts')).locate,
   connections: async () => (await import('./commands/connections.ts')).connections,
+  top: async () => (await import('./commands/top.ts')).top,
   cluster: async () => (await import('./commands/cluster.ts')).cluster,
   user: async () => (await import('./commands/user.ts')).user,
   ping: async () => (await import('./commands/ping.ts')).ping,

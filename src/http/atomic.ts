@@ -9,6 +9,7 @@ import { runAtomic } from '../client/transactions/run.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../documents/atomic-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { forbiddenRelayText, forbiddenText, type Right, type User } from '../node/access/user.ts';
+import type { Sample } from '../node/connection/traffic-sampler.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { auditWrite } from './audit.ts';
 import type { Call } from './call.ts';
@@ -38,6 +39,8 @@ export async function postAtomic(call: Call): Promise<void> {
   const operations = parseAtomicJson(body) as AtomicOperation<Buffer>[];
   // The client can check the hash tags only if it knows the number of partitions (C5).
   await clients.awaitRouting(clients.keys);
+  const sample = call.node.requestStats.sampler.current;
+  if (sample !== null) sampleKeys(sample, operations);
   requirePermissions(caller, operations);
   const fence = fenceOf(call, null);
   const gets = operations.filter((operation) => 'get' in operation).length;
@@ -57,6 +60,13 @@ export async function postAtomic(call: Call): Promise<void> {
 function auditWrites(call: Call, operations: readonly object[]): void {
   for (const [field, key] of operations.flatMap(Object.entries))
     if (field !== 'publish' && RIGHTS[field]?.includes('write')) auditWrite(call, 'transaction', key);
+}
+
+function sampleKeys(sample: Sample, operations: readonly object[]): void {
+  for (const [field, key] of operations.flatMap(Object.entries)) {
+    const rights = RIGHTS[field];
+    if (rights && field !== 'publish') sample.countKey(rights.includes('write') ? 'writes' : 'reads', key);
+  }
 }
 
 /** @throws KeyvalError KV_FORBIDDEN with the index of the first operation that the caller may not run. */

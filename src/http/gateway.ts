@@ -20,6 +20,7 @@ import { Parameters, percentDecoded } from './parameters.ts';
 import { sendError, statusOf } from './responses.ts';
 import { isStreamTarget, type Methods, routeOf, routes, variantOf } from './routes.ts';
 import { serveAnonymous, serveProbe } from './status/routes.ts';
+import { kindOfRequest, namesOneKey } from './top.ts';
 
 const NO_QUERY = new Parameters('', []);
 const PATHS = [...routes.keys()]
@@ -82,25 +83,24 @@ export class Gateway {
       caller = user;
       connection.userName = user === SUPERUSER ? '' : user.name;
       connection.userAgent = headers['user-agent'] ?? '';
+      const { users, sampler } = this.#node.requestStats;
+      users.of(user).requests += 1;
+      sampler.current?.countRequest(kindOfRequest(method, path), 'http', connection, user, headers['user-agent'] ?? '');
       if (url.includes('#')) throw usage('the URL must not contain #; encode it as %23');
       const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;
     } catch (error) {
       if (path === '/whoami' && (method === 'GET' || method === 'HEAD') && isMissingLogin(exchange, error))
         return serveAnonymous(exchange, this.#node, error);
-      this.#fail(
-        exchange,
-        target,
-        error instanceof KeyvalError ? error : this.#toInternalError(error),
-        caller !== null,
-      );
+      this.#fail(exchange, target, error instanceof KeyvalError ? error : this.#toInternalError(error), caller);
     }
   }
 
-  #fail(exchange: HttpExchange, { path, search }: RequestTarget, error: KeyvalError, isLoggedIn: boolean): void {
+  #fail(exchange: HttpExchange, { path, search }: RequestTarget, error: KeyvalError, caller: User | null): void {
+    const isLoggedIn = caller !== null;
     const { connection } = exchange;
     // Do not count the error in the metrics if the caller has disconnected, because no status is sent.
-    if (!connection.isClosed) this.#node.requestStats.httpFailed(statusOf(error));
+    if (!connection.isClosed) this.#node.requestStats.httpFailed(statusOf(error), caller);
     if (!isLoggedIn) connection.isLast = true;
     if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedByGateway(connection.remoteAddress, error);
     if (isStreamTarget(path, search) && shouldReconnect(exchange, error)) sendReconnect(exchange, error);
@@ -118,6 +118,9 @@ export class Gateway {
     const key = selector === undefined ? percentDecoded(encoded) : (query.bytes(selector) as Buffer);
     if (selector === 'key' && key.length === 0)
       throw new KeyvalError('KV_BAD_KEY', 'the parameter key must not be empty');
+    const sample = this.#node.requestStats.sampler.current;
+    if (sample !== null && namesOneKey(exchange.method, path, selector))
+      sample.countKey(kindOfRequest(exchange.method, path), key);
     if (route.right !== null) requirePermission(caller, route.right, key);
     return route.serve({
       exchange,

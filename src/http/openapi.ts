@@ -8,6 +8,7 @@ import { LOCK_SHAPES } from '../documents/lock-json.ts';
 import { SCHEDULE_SHAPES } from '../documents/schedule-json.ts';
 import { componentsOf, PRIMITIVES, schemaOf } from '../documents/schema.ts';
 import { STATUS_SHAPES, WARNING_SEVERITIES } from '../documents/status-json.ts';
+import { TOP_SHAPES } from '../documents/top-json.ts';
 import { USAGE_SHAPES } from '../documents/usage-json.ts';
 import { WATCH_SHAPES } from '../documents/watch-json.ts';
 import { codes } from '../errors.ts';
@@ -199,6 +200,7 @@ function schemas(): object {
     ...componentsOf(LOCK_SHAPES),
     ...componentsOf(SCHEDULE_SHAPES),
     ...componentsOf(USAGE_SHAPES),
+    ...componentsOf(TOP_SHAPES),
     ...componentsOf({
       ...STATUS_SHAPES,
       warningCode: Object.keys(WARNING_SEVERITIES),

@@ -17,6 +17,7 @@ import { sendBytes, sendJson } from './responses.ts';
 import { scheduleRoutes } from './schedules.ts';
 import { getHotKeys, getPartitions, getStatus, whoami } from './status/routes.ts';
 import { recentSchedules } from './status/schedule-survey.ts';
+import { topRoute } from './top.ts';
 import { usageRoute } from './usage.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
@@ -286,6 +287,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/hot-keys': {
       GET: { summary: 'The most frequently read keys', right: null, serve: getHotKeys, responses: { 200: 'HotKeys' } },
     },
+    '/top': { GET: topRoute },
     '/whoami': {
       GET: { summary: "The caller's name and permissions", right: null, serve: whoami, responses: { 200: 'Whoami' } },
     },

@@ -94,6 +94,7 @@ async function streamBody(call: Call, length: number, options: StreamedOptions):
 export async function postForm(call: Call): Promise<void> {
   const { exchange, query, clients } = call;
   const { key, value } = parseForm(exchange.header('content-type') ?? '', await bodyOf(call, FORM_BYTES_MAX));
+  call.node.requestStats.sampler.current?.countKey('writes', key);
   if (!query.flag('overwrite'))
     return create(call, key, (options) => clients.keys.put(key, value, { ...options, ifAbsent: true }));
   requirePermission(call.caller, 'write', key);

@@ -19,6 +19,7 @@ import { MemoryReport } from './admin/memory-report.ts';
 import { noPartitionServed, readiness } from './admin/readiness.ts';
 import type { RedisQueryHandler } from './admin/redis-queries.ts';
 import { counterFacts, nodeStatus } from './admin/status.ts';
+import { TopRequests } from './admin/top-requests.ts';
 import { withWriteAudit } from './audit/write-auditor.ts';
 import { ClientUploads } from './connection/client-uploads.ts';
 import type { Connection } from './connection/connection.ts';
@@ -58,6 +59,7 @@ export class Node implements ControlHost, PeerHost {
   readonly forwarder: Forwarder;
   readonly dataPlane: DataPlane;
   readonly requestStats: RequestStats;
+  readonly top: TopRequests;
   readonly memoryReport: MemoryReport;
   /** Called when the node hits a fatal error. The program that runs the node is responsible for stopping it. */
   onFailure: ((error: KeyvalError) => void) | null = null;
@@ -99,6 +101,7 @@ export class Node implements ControlHost, PeerHost {
     });
     this.#duties = new CommanderDuties(context, this.dataPlane.handOvers, this.dataPlane.leases.health);
     this.requestStats = new RequestStats(ports.clock);
+    this.top = new TopRequests(context, this.requestStats.sampler);
     this.#requests = new RequestHandler(this);
     context.memory.remeasure = (): void => {
       const { uploadedBytes, exportBytes } = this.#requests;

@@ -2,6 +2,7 @@
 import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 import { User } from '../node/access/user.ts';
+import type { UserCounts } from '../node/connection/user-stats.ts';
 import { INLINE_VALUE_BYTES_MAX, LOGIN_FRAME_LENGTH_MAX } from '../protocol/limits.ts';
 import type { ConnectionDescription } from '../protocol/node-facts.ts';
 import type { Block } from './commands/blocks.ts';
@@ -74,6 +75,8 @@ export class Connection implements ChannelHandler {
   countedBytes = 0;
   /** The most that its commands in flight can add to that memory. */
   expectedBytes = 0;
+  /** The metrics of the user, or null before the login. */
+  #userCounts: UserCounts | null = null;
   readonly #channel: Channel;
   readonly #output: Output;
   readonly #aborter: AbortController = new AbortController();
@@ -168,6 +171,7 @@ export class Connection implements ChannelHandler {
   logIn(user: User): void {
     this.gateway.admit(this, user);
     this.user = user;
+    this.#userCounts = this.gateway.node.requestStats.users.of(user);
   }
 
   /** Returns the connection to its initial state. */
@@ -175,6 +179,7 @@ export class Connection implements ChannelHandler {
     Object.assign(this, { user: ANONYMOUS, protocol: 2, name: '', prefix: '', block: null, watched: null });
     this.hasStrayFence = false;
     this.hasInvalidDatabase = false;
+    this.#userCounts = null;
     this.gateway.onReset(this);
   }
 
@@ -273,6 +278,7 @@ export class Connection implements ChannelHandler {
     if (!this.user.isValid) return this.gateway.closeRevoked(this);
     this.gateway.stats.commands += 1;
     this.framesIn += 1;
+    if (this.#userCounts !== null) this.#userCounts.requests += 1;
     try {
       const holding = dispatch(this, args);
       if (holding === undefined) return;
@@ -368,7 +374,10 @@ export class Connection implements ChannelHandler {
   }
 
   #encode(reply: Reply, { protocol, command, prefix }: Connection | PendingReply): Parts {
-    if (reply instanceof ReplyError) this.gateway.onErrorReply(reply, this.remoteHost, command, prefix);
+    if (reply instanceof ReplyError) {
+      this.gateway.onErrorReply(reply, this.remoteHost, command, prefix);
+      if (this.#userCounts !== null) this.#userCounts.errors += 1;
+    }
     try {
       return encodeParts(reply, protocol);
     } catch {

@@ -9,6 +9,7 @@ import {
   type DataCommand,
   findWrongArity,
   type MultiKeyCommand,
+  mayWrite,
   mergeOrFail,
 } from './commands/command.ts';
 import { get } from './commands/strings.ts';
@@ -17,6 +18,7 @@ import type { Connection } from './connection.ts';
 import { arityError } from './errors.ts';
 import { ReplyError } from './reply.ts';
 import { CALLS_PER_SLICE, callOf, runSlices, slotOf, submitCall, submitRequest } from './requests.ts';
+import { sampleCommand } from './sampling.ts';
 
 /**
  * Starts a command. If it returns a promise, the connection's later commands wait for that.
@@ -24,6 +26,8 @@ import { CALLS_PER_SLICE, callOf, runSlices, slotOf, submitCall, submitRequest }
  */
 export function dispatch(connection: Connection, args: Args): Promise<void> | void {
   const command = commandOf(args[0] as string);
+  const sample = connection.gateway.sampler.current;
+  if (sample !== null) sampleCommand(sample, connection, command, args);
   if (command === undefined) throw unknownCommandError(args);
   connection.command = command.name;
   if (command.name === 'kv.fence' && connection.block === null) connection.hasStrayFence = true;
@@ -58,11 +62,6 @@ function checkState(connection: Connection, command: Command): void {
     throw new ReplyError(
       'ERR this connection has sent KV.FENCE outside MULTI, so it rejects unfenced writes; send MULTI before KV.FENCE, and send RESET or reconnect to allow other writes',
     );
-}
-
-function mayWrite(command: Command): boolean {
-  if (command.form === 'connection') return command.name.startsWith('flush');
-  return (command.form === 'data' ? command : command.part).effect !== 'read';
 }
 
 function startCall(connection: Connection, command: DataCommand, args: Args): Promise<void> | void {

@@ -9,6 +9,7 @@ import { SUPERUSER } from '../node/access/access.ts';
 import type { User } from '../node/access/user.ts';
 import type { RedisQuery } from '../node/admin/redis-queries.ts';
 import type { RedisStats } from '../node/connection/request-stats.ts';
+import type { TrafficSampler } from '../node/connection/traffic-sampler.ts';
 import type { Node } from '../node/node.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
 import { delay } from '../waiting.ts';
@@ -56,6 +57,7 @@ export class RedisGateway {
   readonly listWaits: ListWaits;
   readonly buffers: Buffers;
   readonly stats: RedisStats;
+  readonly sampler: TrafficSampler;
   /** The number of connections so far, which is also the ID of the latest. */
   acceptedCount = 0;
   readonly #connections: Set<Connection> = new Set();
@@ -75,6 +77,7 @@ export class RedisGateway {
     this.settings = settings;
     this.clients = clients;
     this.stats = node.requestStats.redis;
+    this.sampler = node.requestStats.sampler;
     this.buffers = new Buffers(node.context, this.#connections);
     this.keys = new NativeKeys(node, clients);
     this.transactions = new Transactions(node, this.keys);

@@ -7,6 +7,7 @@ import { nameOf, tagOf, tooManyError } from '../client/transactions/operations.t
 import { KeyvalError } from '../errors.ts';
 import { SUPERUSER } from '../node/access/access.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
+import type { Sample } from '../node/connection/traffic-sampler.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { turnEnd } from '../waiting.ts';
@@ -19,6 +20,7 @@ import { bytesOf } from './execution/native-keys.ts';
 import type { Watched } from './execution/overlay.ts';
 import { isRelease, type Outcome, taskUnit, Unit } from './execution/unit.ts';
 import { bytesOfText, NULL_ARRAY, type Reply, ReplyError, ReplyPairs, ReplySet } from './reply.ts';
+import { kindOfCommand } from './sampling.ts';
 
 /** A command with many keys yields after this many calls, so that it does not stall the node. */
 export const CALLS_PER_SLICE = 2048;
@@ -83,7 +85,7 @@ function withPrefix(prefix: string, args: Args, keyIndexes: readonly number[] = 
 }
 
 /**
- * Returns the call of a command, by default in the connection's database.
+ * Returns the call of a command, by default in the connection's database, and counts its keys in `sample`.
  * @throws KeyvalError as `checkKey` does.
  */
 export function callOf(
@@ -91,11 +93,13 @@ export function callOf(
   command: DataCommand,
   sent: Args,
   prefix: string = connection.prefix,
+  sample: Sample | null = connection.gateway.sampler.current,
 ): Call {
   const indexes = command.keyIndexes?.(sent);
   const args = command.withPrefixes?.(sent, prefix) ?? (prefix === '' ? sent : withPrefix(prefix, sent, indexes));
   const keys = indexes?.map((at) => args[at] as string) ?? [args[1] as string];
   const call = { connection, prefix, command, args, keys, script: null, reply: null };
+  if (sample !== null) for (const key of keys) sample.countKey(kindOfCommand(command), key);
   checkCall(call);
   return call;
 }

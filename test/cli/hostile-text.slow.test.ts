@@ -77,6 +77,7 @@ test.serial('every command escapes control characters in keys, names and paths t
     ['locks', 'graph'],
     ['locks', 'graph', '--dot'],
     ['connections'],
+    ['top', '--duration', '100ms'],
     ['schedules', '--remove', HOSTILE],
     ['locks', 'break', HOSTILE],
     ['locks', 'break', HOSTILE, '--yes'],

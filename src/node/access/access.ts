@@ -66,6 +66,11 @@ export function redisNameOf(caller: User, host: string): string {
   return `${callerAt(caller, host)} (Redis)`;
 }
 
+/** Returns true for the name of a gateway's internal client or session. */
+export function isGatewayName(name: string): boolean {
+  return GATEWAY_SUFFIX.test(name);
+}
+
 function callerAt(caller: User, host: string): string {
   return caller === SUPERUSER ? host : `${caller.name}@${host}`;
 }
@@ -119,7 +124,7 @@ export class Access {
    */
   userIdOf(user: User | null, name = ''): number {
     if (user !== null) return user === SUPERUSER ? NO_USER : user.id;
-    if (!this.hasUsers || !GATEWAY_SUFFIX.test(name)) return NO_USER;
+    if (!this.hasUsers || !isGatewayName(name)) return NO_USER;
     return this.#accounts.get(name.slice(0, Math.max(0, name.lastIndexOf('@'))))?.user.id ?? NO_USER;
   }
 

@@ -47,6 +47,7 @@ import {
 import { authorize } from './command-rights.ts';
 import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
 import { type RedisQueryHandler, replyToRedisQuery } from './redis-queries.ts';
+import type { TopRequests } from './top-requests.ts';
 import { isUsageRequest, type Primaries, replyWithUsage } from './usage-page.ts';
 
 /** The parts of the node that the cluster request handlers need. */
@@ -63,6 +64,7 @@ export interface ClusterHost {
   /** The newest protocol version that this node supports. */
   readonly protocolVersion: number;
   readonly onRedisQuery?: RedisQueryHandler | null;
+  readonly top?: TopRequests;
   controlStatus(): ControlStatus;
   /** Sends a command to the commander. There is no reply, so the caller must watch the cluster map for the result. */
   propose(command: Command): void;
@@ -111,6 +113,7 @@ export function handleClusterFrame(
     const { audit } = host.context;
     if (auditAnnouncement(audit, to.actor, document))
       return messageId === 0 ? undefined : replyDocument(to, messageId, {});
+    if (host.top?.serve(document, to, messageId)) return;
     const ofRedis = replyToRedisQuery(host.onRedisQuery, to.user, document);
     if (ofRedis !== null) return replyDocument(to, messageId, ofRedis);
     if (isUsageRequest(document)) return replyWithUsage(host.context.primaries ?? [], document, to, messageId);

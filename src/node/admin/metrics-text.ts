@@ -157,6 +157,8 @@ function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogi
     'Well-formed HTTP requests that were rejected or failed, excluding health probes.',
     ['status', Object.fromEntries(stats.httpErrors)],
   );
+  out.counter('keyval_user_requests_total', 'Native, Redis and HTTP requests by user.', stats.users.series('requests'));
+  out.counter('keyval_user_errors_total', 'Native, Redis and HTTP errors by user.', stats.users.series('errors'));
   const { redis } = stats;
   out.gauge('keyval_redis_connections', 'Open connections of Redis clients.', redis.connections);
   out.counter('keyval_redis_commands_total', 'Commands received from Redis clients.', redis.commands);

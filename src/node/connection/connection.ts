@@ -23,6 +23,7 @@ import { type FairShare, type Sharer, unitsOf, unitsOfTime } from './fair-share.
 import type { ForbiddenWrites } from './forbidden-writes.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
 import { beginGot, replyFail } from './reply.ts';
+import type { UserCounts } from './user-stats.ts';
 
 /** The node stops reading from a connection that has more than this many unsent bytes. */
 export const QUEUE_PAUSE_BYTES: number = 1024 * 1024;
@@ -106,6 +107,10 @@ export class Connection implements ChannelHandler, Sharer {
   actor: Actor | null = null;
   /** The ID of the user against whose share of the node's limits this connection counts (base/shares.ts). */
   userId: number = NO_USER;
+  /** The user's metrics, from the first request on. Null for a gateway's client, because the gateway counts itself. */
+  userCounts: UserCounts | null = null;
+  /** True if the remote address is that of a node that relays the client. */
+  isRelayed = false;
   /**
    * For a user's connection, the owner ID that the client sent in HELO (`claimed`, in hex) and the user-specific ID
    * that replaces it inside the cluster (`owner`).

@@ -9,7 +9,11 @@ import type { Clock } from '../../base/ports.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
+import { isGatewayName, SUPERUSER } from '../access/access.ts';
+import type { User } from '../access/user.ts';
 import type { Connection } from './connection.ts';
+import { TrafficSampler } from './traffic-sampler.ts';
+import { UserStats } from './user-stats.ts';
 
 /** The number of leading entries of `METRIC_KINDS` (read, write and lock) whose latency is measured. */
 export const TIMED_KINDS = 3;
@@ -53,6 +57,8 @@ export class RedisStats {
 
 export class RequestStats {
   readonly redis: RedisStats = new RedisStats();
+  readonly users: UserStats = new UserStats();
+  readonly sampler: TrafficSampler = new TrafficSampler();
   /** The number of requests of each kind, indexed like `METRIC_KINDS`. */
   readonly requests: Float64Array = new Float64Array(METRIC_KINDS.length);
   readonly sumsMs: Float64Array = new Float64Array(TIMED_KINDS);
@@ -77,6 +83,10 @@ export class RequestStats {
 
   began(from: Connection, row: OperationRow | null, messageId: number): void {
     if (from.frames.onFlush === null) this.#watch(from);
+    if (from.userCounts !== null && row?.opcode !== op.BTCH) {
+      from.userCounts.requests += 1;
+      this.sampler.current?.countFrame(from, row);
+    }
     const kind = kindOf(row?.metric ?? 'other');
     count(this.requests, kind);
     if (kind >= TIMED_KINDS) return;
@@ -94,21 +104,28 @@ export class RequestStats {
     count(this.buckets[kind] as Float64Array, 0);
   }
 
-  httpFailed(status: number): void {
+  httpFailed(status: number, caller: User | null): void {
     const before = this.httpErrors.get(status);
-    if (before !== undefined) this.httpErrors.set(status, before + 1);
+    if (before === undefined) return;
+    this.httpErrors.set(status, before + 1);
+    if (caller !== null) this.users.of(caller).errors += 1;
   }
 
-  #watch({ id, frames }: Connection): void {
-    frames.onFlush = (bytes, length): void => this.#recordReplies(id, bytes, length);
+  #watch(from: Connection): void {
+    const { frames, user, name } = from;
+    if (user !== null || !isGatewayName(name)) from.userCounts = this.users.of(user ?? SUPERUSER);
+    frames.onFlush = (bytes, length): void => this.#recordReplies(from, bytes, length);
   }
 
-  #recordReplies(connection: number, bytes: Uint8Array, length: number): void {
+  #recordReplies({ id: connection, userCounts }: Connection, bytes: Uint8Array, length: number): void {
     const nowMs = this.#clock.monotonicMs();
     const open = this.#inFlight;
     for (let frame = 0; frame < length; frame += 4 + readU32(bytes, frame)) {
       const opcode = readI32(bytes, frame + 4);
-      if (opcode === op.FAIL) count(this.errors, readU16(bytes, frame + FRAME_HEADER_BYTES));
+      if (opcode === op.FAIL) {
+        count(this.errors, readU16(bytes, frame + FRAME_HEADER_BYTES));
+        if (userCounts !== null) userCounts.errors += 1;
+      }
       const messageId = readI32(bytes, frame + 8);
       const at = slotOffset(connection, messageId);
       if (open[at] !== connection || open[at + 1] !== messageId || isPushed(opcode)) continue;

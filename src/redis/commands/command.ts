@@ -105,6 +105,11 @@ export const READ: readonly Right[] = ['read'];
 export const WRITE: readonly Right[] = ['write'];
 export const READ_WRITE: readonly Right[] = ['read', 'write'];
 
+export function mayWrite(command: Command): boolean {
+  if (command.form === 'connection') return command.name.startsWith('flush');
+  return (command.form === 'data' ? command : command.part).effect !== 'read';
+}
+
 export function rightsOf({ command: { rights }, args }: Call): readonly Right[] {
   return typeof rights === 'function' ? rights(args) : rights;
 }

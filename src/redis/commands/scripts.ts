@@ -13,6 +13,7 @@ import type { LuaEngine, Script } from '../lua/engine.ts';
 import { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError, STARVED, TimeLimit } from '../lua/limits.ts';
 import { bytesOfText, OK, type Reply, ReplyError } from '../reply.ts';
 import { callOf, slotOf } from '../requests.ts';
+import { sampleUndeclared } from '../sampling.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
 import {
   type Args,
@@ -169,7 +170,8 @@ function callFromScript({ run, script, table, time }: Caller, args: Args): Reply
 /** Checks the permissions and the slot of a command's keys, and records those that are not in KEYS (Y11). */
 function checkedCall(run: Run, script: Call, command: DataCommand, args: Args): Call {
   const { connection, prefix, keys } = script;
-  const call = callOf(connection, command, args, prefix);
+  // A script can run several times, so its keys are sampled only when they are declared or first used.
+  const call = callOf(connection, command, args, prefix, null);
   const { slot } = run.unit as Unit;
   for (const key of call.keys) {
     if (keys.includes(key)) continue;
@@ -180,6 +182,7 @@ function checkedCall(run: Run, script: Call, command: DataCommand, args: Args): 
       );
     if (slot === '' && tagOf(key) !== tagOf(keys[0] ?? prefix))
       connection.gateway.node.context.transactions.crossTag.redis += 1;
+    sampleUndeclared(script, key);
     run.useUndeclared(key);
   }
   if (connection.gateway.node.context.audit.hasPrefixes) onScriptCall(script, call);

@@ -10,6 +10,7 @@ import { SchedulesView } from '../schedules/schedules-view.tsx';
 import { Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { linkTo, type Route, useRoute } from '../shared/route.ts';
 import { SessionContext } from '../shared/session.ts';
+import { TopView } from '../top/top-view.tsx';
 import { HeaderHealth, StaleGuard } from './health.tsx';
 import { Login, type LoginState, useLogin } from './login.tsx';
 
@@ -19,6 +20,7 @@ const VIEWS = [
   { path: 'locks', label: 'Locks', View: LocksView },
   { path: 'keys', label: 'Keys', View: KeysView },
   { path: 'schedules', label: 'Schedules', View: SchedulesView },
+  { path: 'top', label: 'Top', View: TopView },
 ] as const;
 
 export function Shell(): VNode {

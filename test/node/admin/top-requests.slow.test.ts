@@ -1,0 +1,108 @@
+import { type ClusterTop, sampleCluster } from '../../../src/client/admin/top.ts';
+import type { TopOrder } from '../../../src/protocol/top-facts.ts';
+import { keyAt, SimGateway } from '../../redis/support/simulated.ts';
+import { nodeOf } from '../support/coordination.ts';
+import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+const top = (c: StoredCluster, durationMs = 2000, by: TopOrder = 'all'): Promise<ClusterTop> =>
+  sampleCluster(c.client.dispatcher, { durationMs, by, limit: 100, replyMs: 1000 });
+const keysOf = ({ keys }: ClusterTop): Record<string, number[]> =>
+  Object.fromEntries(
+    keys.map((row) => [atob(row.key64) + (row.truncated ? '…' : ''), [row.reads, row.writes, row.locks]]),
+  );
+const clientsOf = ({ clients }: ClusterTop): unknown[] =>
+  (clients ?? [])
+    .filter(({ reads, writes, locks }) => reads + writes + locks > 0)
+    .map(({ name, reads, writes, locks }) => [name, reads, writes, locks]);
+const isSampling = (c: StoredCluster): boolean =>
+  c.seats.some((seat) => nodeOf(seat).requestStats.sampler.current !== null);
+
+for (const directRouting of [true, false]) {
+  scenario(
+    `a native client of three nodes is one row, with directRouting ${directRouting}`,
+    { partitions: 8 },
+    async (t, c) => {
+      await c.client.admin().changeSettings({ primaries: 'spread' });
+      await c.until(() => new Set(c.map.partitions.map(({ primary }) => primary)).size === 3);
+      await c.sleep(10_000);
+      const kv = c.sim.addClient({ name: 'web', directRouting }).client;
+      const keys = c.seats.map((seat) => keyAt(seat, 'k'));
+      for (const key of keys) await kv.put(key, '');
+      const sample = top(c);
+      await c.sleep(100);
+      for (const key of keys) await kv.put(key, '');
+      await kv.atomic([{ check: '{t}a', exists: false }, { incr: '{t}b' }]);
+      await kv.get('x'.repeat(65_535));
+      await (await kv.lock('job')).release();
+      const found = await sample;
+      t.deepEqual(clientsOf(found), [['web', 1, 4, 1]]);
+      t.deepEqual(keysOf(found), {
+        ...Object.fromEntries(keys.map((key) => [key, [0, 1, 0]])),
+        '{t}a': [1, 0, 0],
+        '{t}b': [0, 1, 0],
+        [`${'x'.repeat(512)}…`]: [1, 0, 0],
+        job: [0, 0, 1],
+      });
+    },
+  );
+}
+
+scenario('Redis commands and scripts count once, and not for the internal client', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  await redis.call('CLIENT', 'SETNAME', 'cache');
+  await c.client.put('u', '1');
+  const sample = top(c, 10_000);
+  await c.sleep(100);
+  await redis.call('MSET', 'a', 1, 'b', 2);
+  await redis.call('GET', 'a');
+  t.is(await redis.call('EVAL', "redis.call('incr', KEYS[1]) return redis.call('incr', 'u')", 1, 's'), 2);
+  await redis.pipeline(['MULTI'], ['INCR', 'b'], ['EXEC'], ['KV.LOCK', 'job']);
+  const found = await sample;
+  t.deepEqual(clientsOf(found), [['cache', 1, 3, 1]]);
+  t.deepEqual(keysOf(found), { a: [1, 1, 0], b: [0, 2, 0], s: [0, 1, 0], u: [0, 1, 0], job: [0, 0, 1] });
+});
+
+scenario('overlapping viewers get their own windows, which are limited and end by themselves', {}, async (t, c) => {
+  await c.client.put('a', '');
+  t.false(isSampling(c));
+  const long = top(c, 30_000);
+  await c.sleep(100);
+  await c.client.get('a');
+  const [short, writes] = [top(c), top(c, 2000, 'writes')];
+  await c.sleep(100);
+  await c.client.get('a');
+  t.deepEqual([keysOf(await short), keysOf(await writes)], [{ a: [1, 0, 0] }, {}]);
+  await c.client.get('a');
+  t.deepEqual((await long).missing, []);
+  t.deepEqual(keysOf(await long), { a: [3, 0, 0] });
+  t.false(isSampling(c));
+
+  const many = await Promise.all(Array.from({ length: 17 }, () => top(c)));
+  t.deepEqual(
+    many.flatMap(({ missing }) => missing.map(({ code }) => code)),
+    new Array(3).fill('KV_OVERLOADED'),
+  );
+  t.is((await top(c, 30_001)).missing[0]?.code, 'KV_BAD_REQUEST');
+  void top(c, 30_000);
+  await c.until(() => isSampling(c));
+  await c.client.destroy();
+  await c.sleep(1000);
+  t.false(isSampling(c));
+});
+
+scenario(
+  'a sample names the nodes that are too old or unreachable',
+  { isUpgraded: true, upgradedFrom: 7 },
+  async (t, c) => {
+    const [upgraded, dead] = c.backups;
+    const old = c.primary;
+    await c.stop([upgraded]);
+    await c.start([upgraded]);
+    await c.client.put('a', '');
+    await c.sleep(5000);
+    c.kill([dead]);
+    await c.sleep(100);
+    const codes = Object.fromEntries((await top(c)).missing.map(({ node, code }) => [node, code]));
+    t.deepEqual(codes, { [old.address]: 'KV_VERSION', [dead.address]: 'KV_UNREACHABLE' });
+  },
+);
