@@ -77,7 +77,7 @@ test.serial('every command escapes control characters in keys, names and paths t
     ['locks', 'graph'],
     ['locks', 'graph', '--dot'],
     ['connections'],
-    ['top', '--duration', '100ms'],
+    ['top'],
     ['schedules', '--remove', HOSTILE],
     ['locks', 'break', HOSTILE],
     ['locks', 'break', HOSTILE, '--yes'],
@@ -98,7 +98,8 @@ test.serial('every command escapes control characters in keys, names and paths t
   /** These lines succeed without repeating the text. */
   const silent = /^(locate|backup|user add bert|export)/;
   for (const args of [...lines, [HOSTILE], ['get', `--${HOSTILE}`]]) {
-    const { stdout, stderr } = await keyval(t, address, args);
+    const reads = args[0] === 'top' ? setInterval(() => void holder.get(HOSTILE), 20) : undefined;
+    const { stdout, stderr } = await keyval(t, address, args).finally(() => clearInterval(reads));
     const title = JSON.stringify(args);
     t.notRegex(stdout + stderr, UNESCAPED, title);
     if (!silent.test(args.join(' '))) t.regex(stdout + stderr, /evil/, title);
