@@ -9,8 +9,7 @@ export const TOP_SHAPES = {
   client: {
     protocol: ['native', 'redis', 'http'],
     name: 'text',
-    /** Null if all of the client's requests were relayed. */
-    host: 'text | null',
+    host: 'text',
     '...': 'user',
   },
   /** With `truncated`, the row counts all longer keys that start with these bytes. */

@@ -21,8 +21,7 @@ export interface TopClient {
   readonly protocol: 'native' | 'redis' | 'http';
   readonly user: string | null;
   readonly name: string;
-  /** Null if the connection is relayed. */
-  readonly host: string | null;
+  readonly host: string;
   /** The owner ID of a native client, which is the same on all of its connections. */
   readonly id: string | null;
 }

@@ -67,7 +67,7 @@ export function topText({ durationMs, users, clients, keys, missing }: ClusterTo
     list(clients ?? [], ['USER', 'PROTOCOL', 'FROM', 'CLIENT'], (row) => [
       row.user ?? '-',
       row.protocol,
-      row.host ?? '(relayed)',
+      row.host,
       shortened(row.name) || '-',
     ]),
     list(keys, ['KEY'], ({ key64, truncated }) => [oneLine(Buffer.from(key64, 'base64')) + (truncated ? '…' : '')]),

@@ -42,12 +42,8 @@ export async function sampleCluster(
   const answers = results.filter((result) => 'keys' in result);
   const merge = <Row extends TopCounts>(rows: Row[], identityOf: (row: Row) => unknown): Row[] =>
     busiest([...Map.groupBy(rows, identityOf).values()].map(sumOf), request.by, limit);
-  // A sum takes its host from the first row, so the rows of relayed connections come last.
-  const connections = answers
-    .flatMap((answer) => answer.clients ?? [])
-    .sort((one, other) => Number(one.host === null) - Number(other.host === null));
   const clients = merge(
-    connections,
+    answers.flatMap((answer) => answer.clients ?? []),
     ({ protocol, user, name, id, host }) => `${protocol} ${user ?? ''} ${id ?? host} ${name}`,
   );
   return {

@@ -109,8 +109,6 @@ export class Connection implements ChannelHandler, Sharer {
   userId: number = NO_USER;
   /** The user's metrics, from the first request on. Null for a gateway's client, because the gateway counts itself. */
   userCounts: UserCounts | null = null;
-  /** True if the remote address is that of a node that relays the client. */
-  isRelayed = false;
   /**
    * For a user's connection, the owner ID that the client sent in HELO (`claimed`, in hex) and the user-specific ID
    * that replaces it inside the cluster (`owner`).

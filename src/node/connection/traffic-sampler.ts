@@ -112,8 +112,8 @@ export class Sample {
 
 type ClientInfo = Omit<TopClient, 'user'>;
 
-function describeNative({ user, name, channel, isRelayed, client }: Connection): ClientInfo {
-  const host = isRelayed ? null : channel.remoteAddress.replace(/:\d+$/, '');
+function describeNative({ user, name, channel, actor, client }: Connection): ClientInfo {
+  const host = (actor?.address ?? channel.remoteAddress).replace(/:\d+$/, '');
   return { protocol: 'native', name: user === null ? name : name.slice(user.name.length + 1), host, id: client };
 }
 

@@ -168,7 +168,6 @@ export class LoginHandler implements FrameHandler {
     connection.name = nameOf(hello, user);
     connection.client = client;
     connection.actor = actorOf(connection, hello, user);
-    connection.isRelayed = hello.onBehalfOf !== undefined;
     connection.owner = client ?? NO_OWNER;
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;

@@ -59,7 +59,7 @@ const CLIENT_COLUMNS: Columns<TopJson<'client'>> = {
   Client: ({ name }) => (name === '' ? 'Unnamed' : <UserText text={shortenKey(name)} />),
   User: userCell,
   Protocol: ({ protocol }) => ({ native: 'Native', redis: 'Redis', http: 'HTTP' })[protocol],
-  From: ({ host }) => host ?? 'Relayed',
+  From: ({ host }) => host,
 };
 
 function userCell({ user }: TopJson<'user'>): ComponentChildren {

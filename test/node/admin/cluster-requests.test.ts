@@ -337,3 +337,13 @@ test('H15: status names a zone whose loss would leave the voters without a major
       .criticalZones;
   t.deepEqual(['aab', 'abc', 'aaa'].map(criticalOf), [['a'], [], []]);
 });
+
+test('a trial of raise-epochs, which is not audited, proposes nothing', (t) => {
+  const clusterMap = { ...three, settings: { ...three.settings, clusterVersion: PROTOCOL_VERSION } };
+  for (const isTrial of [true, false]) {
+    const proposals: unknown[] = [];
+    const request = { command: 'raise-epochs', above: 0, isAboveClock: true, isTrial } as const;
+    t.like(ask(clusterMap, request, { propose: (one) => void proposals.push(one) }), { isDone: false });
+    t.is(proposals.length, isTrial ? 0 : 1);
+  }
+});
