@@ -24,10 +24,12 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 export type Primaries = readonly (PartitionPrimary | null)[];
 
 /** The work for one page, which limits its duration and size. Long keys cost more than `KEY_WORK`. */
-const PAGE_WORK = 32_768;
+const PAGE_WORK = 16_384;
 const KEY_WORK = 2;
 const NAME_BYTES_PER_WORK = 24;
 const FOLDER_WORK = 4;
+const RUN_KEYS_MAX: number = PAGE_WORK / KEY_WORK;
+const BATCH_KEYS = 64;
 /** Folders are found only this many levels, and this many bytes, below the prefix. */
 const DEPTH_MAX = 8;
 const NAME_BYTES_MAX = 1024;
@@ -56,13 +58,21 @@ export function replyWithUsage(primaries: Primaries, request: UsageRequest, to: 
 }
 
 /** Consecutive keys of one partition. Element `n` of each list of sums covers the first `n` keys. */
-interface Run {
+interface Run extends RunLists {
   readonly table: KeyTable;
-  readonly slots: number[];
-  readonly bytes: number[];
-  readonly keysWithoutTtl: number[];
-  readonly bytesWithoutTtl: number[];
+  readonly keys: number;
 }
+
+class RunLists {
+  readonly slots: Int32Array = new Int32Array(RUN_KEYS_MAX + BATCH_KEYS);
+  readonly keyLengths: Int32Array = new Int32Array(RUN_KEYS_MAX + BATCH_KEYS);
+  readonly bytes: Float64Array = new Float64Array(RUN_KEYS_MAX + 1);
+  readonly keysWithoutTtl: Float64Array = new Float64Array(RUN_KEYS_MAX + 1);
+  readonly bytesWithoutTtl: Float64Array = new Float64Array(RUN_KEYS_MAX + 1);
+}
+
+/** All runs share these lists, because each run is counted synchronously. */
+let sharedLists: RunLists | undefined;
 
 class PageCounter {
   work = 0;
@@ -105,24 +115,40 @@ class PageCounter {
     const range = this.#range.setPrefix(this.#prefix, 0, start);
     const first = Buffer.concat([this.#prefix, Buffer.from(from, 'base64')]);
     range.limitFrom(first, 0, first.length);
-    const run: Run = { table, slots: [], bytes: [0], keysWithoutTtl: [0], bytesWithoutTtl: [0] };
-    const sum = new UsageTree();
+    sharedLists ??= new RunLists();
+    const { slots, keyLengths } = sharedLists;
+    let keys = 0;
     let slot = range.first(table, false);
-    for (; slot >= 0 && this.work < PAGE_WORK; slot = range.next(table, false)) {
-      const keyLength = table.keyLength(slot);
-      const bytes = keyLength + table.valueLength(slot);
-      const hasTtl = table.deadlineMs(slot) !== 0;
-      sum.add(1, bytes, hasTtl ? 0 : 1, hasTtl ? 0 : bytes);
-      run.slots.push(slot);
-      run.bytes.push(sum.bytes);
-      run.keysWithoutTtl.push(sum.keysWithoutTtl);
-      run.bytesWithoutTtl.push(sum.bytesWithoutTtl);
-      if (bytes > (this.#largest[LARGEST_KEYS - 1]?.bytes ?? 0)) this.#addLargeKey(table, slot, bytes);
-      this.work += KEY_WORK + Math.floor(Math.min(keyLength, start + NAME_BYTES_MAX) / NAME_BYTES_PER_WORK);
+    while (slot >= 0 && this.work < PAGE_WORK) {
+      let end = keys;
+      for (; slot >= 0 && end < keys + BATCH_KEYS; slot = range.next(table, false)) slots[end++] = slot;
+      // Adjacent keys are scattered in memory. In a loop this short, the processor overlaps their cache misses.
+      for (let at = keys; at < end; at += 1) keyLengths[at] = table.keyLength(slots[at] as number);
+      keys = this.#sumKeys(table, sharedLists, keys, end);
+      if (keys < end) slot = slots[keys] as number;
     }
     this.work += FOLDER_WORK + Math.floor(start / NAME_BYTES_PER_WORK);
-    this.#countFolder(this.#root, run, 0, sum.keys, start, 0);
+    this.#countFolder(this.#root, { table, keys, ...sharedLists }, 0, keys, start, 0);
     return slot < 0 ? null : encodeName(table, slot, start, table.keyLength(slot));
+  }
+
+  /** Extends the sums by the keys `[from, to)` until the page is full. Returns the index of the next key. */
+  #sumKeys(table: KeyTable, lists: RunLists, from: number, to: number): number {
+    const { slots, keyLengths, bytes, keysWithoutTtl, bytesWithoutTtl } = lists;
+    const nameEnd = this.#prefix.length + NAME_BYTES_MAX;
+    let at = from;
+    for (; at < to && this.work < PAGE_WORK; at += 1) {
+      const slot = slots[at] as number;
+      const keyLength = keyLengths[at] as number;
+      const size = keyLength + table.valueLength(slot);
+      const hasTtl = table.deadlineMs(slot) !== 0;
+      bytes[at + 1] = (bytes[at] as number) + size;
+      keysWithoutTtl[at + 1] = (keysWithoutTtl[at] as number) + (hasTtl ? 0 : 1);
+      bytesWithoutTtl[at + 1] = (bytesWithoutTtl[at] as number) + (hasTtl ? 0 : size);
+      if (size > (this.#largest[LARGEST_KEYS - 1]?.bytes ?? 0)) this.#addLargeKey(table, slot, size);
+      this.work += KEY_WORK + Math.floor(Math.min(keyLength, nameEnd) / NAME_BYTES_PER_WORK);
+    }
+    return at;
   }
 
   #addLargeKey(table: KeyTable, slot: number, bytes: number): void {
@@ -173,11 +199,11 @@ function findFolderEnd({ table, slots }: Run, first: number, to: number, length:
   return last + 1;
 }
 
-function shareOfRun({ slots, bytes }: Run, from: number, to: number): number {
-  return Math.max((to - from) / slots.length, sumOf(bytes, from, to) / sumOf(bytes, 0, slots.length));
+function shareOfRun({ keys, bytes }: Run, from: number, to: number): number {
+  return Math.max((to - from) / keys, sumOf(bytes, from, to) / sumOf(bytes, 0, keys));
 }
 
-function sumOf(sums: readonly number[], from: number, to: number): number {
+function sumOf(sums: Float64Array, from: number, to: number): number {
   return (sums[to] as number) - (sums[from] as number);
 }
 
