@@ -15,7 +15,7 @@ for (const partitions of [1, 4])
     `usage counts each key of ${partitions} partitions once if a primary fails midway`,
     { ...ROUND_TRIP_10_MS, partitions },
     async (t, c) => {
-      // A page has fewer than 800 of these long keys.
+      // A page has fewer than 400 of these long keys.
       const keys = Array.from({ length: 4000 }, (_, index) => `a/${index}`.padEnd(1000, '.'));
       await forEachItem(keys, 200, (key) => c.client.put(key, ''));
       const { primary } = c;
@@ -30,6 +30,18 @@ for (const partitions of [1, 4])
       t.not(c.primary.address, primary.address, 'the count had to wait for the failover');
     },
   );
+
+scenario(
+  'usage is complete with a witness, even a dead one',
+  { ...ROUND_TRIP_10_MS, partitions: 4, witness: 2 },
+  async (t, c) => {
+    for (const name of 'abcdefgh') await c.client.put(`a/${name}`, 'v');
+    const expected = { complete: true, total: { keys: 8, bytes: 32 } };
+    t.like(await count(c), expected);
+    c.kill(c.seats.filter(({ isWitness }) => isWitness));
+    t.like(await count(c), expected);
+  },
+);
 
 scenario('usage is incomplete and names the primary if no node takes over', {}, async (t, c) => {
   await c.client.put('a', '');

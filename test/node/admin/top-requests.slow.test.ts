@@ -1,6 +1,10 @@
 import { type ClusterTop, sampleCluster } from '../../../src/client/admin/top.ts';
 import type { TopOrder } from '../../../src/protocol/top-facts.ts';
+import * as bodies from '../../helpers/bodies.ts';
+import { decodeOne } from '../../helpers/decode.ts';
+import { ScriptedConnection } from '../../helpers/scripted-node.ts';
 import { keyAt, SimGateway } from '../../redis/support/simulated.ts';
+import { ROUND_TRIP_10_MS } from '../support/conditions.ts';
 import { nodeOf } from '../support/coordination.ts';
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
@@ -46,6 +50,40 @@ for (const directRouting of [true, false]) {
     },
   );
 }
+
+scenario('a relayed client is shown with its own host', ROUND_TRIP_10_MS, async (t, c) => {
+  const { client, process } = c.sim.addClient({ name: 'web', directRouting: false }, undefined, [c.backups[0].address]);
+  await client.put('a', '');
+  t.truthy(client.dispatcher.router.linkOf(0)?.relayedBy);
+  await c.client.get('a');
+  const sample = top(c, 2000, 'writes');
+  await c.sleep(500);
+  await client.put('a', '');
+  t.deepEqual(
+    (await sample).clients?.map(({ name, host, writes }) => [name, host, writes]),
+    [['web', process.host, 1]],
+  );
+});
+
+scenario(
+  'a request that a backup or a witness forwards counts once',
+  { ...ROUND_TRIP_10_MS, witness: 2 },
+  async (t, c) => {
+    await c.client.put('a', 'stored');
+    const sample = top(c, 5000);
+    for (const seat of c.seats.filter((other) => other !== c.primary)) {
+      const connection = new ScriptedConnection(nodeOf(seat), () => undefined);
+      connection.send(bodies.frame('HELO', 0, bodies.hello({ owner: bodies.OWNER })));
+      await c.sleep(500);
+      connection.received();
+      connection.send(bodies.frame('GETK', 1, bodies.getk('a')));
+      await c.sleep(500);
+      t.true(Buffer.from(decodeOne(connection.received()).body).includes('stored'));
+    }
+    const found = await sample;
+    t.deepEqual([found.missing, keysOf(found), found.users.map(({ reads }) => reads)], [[], { a: [2, 0, 0] }, [2]]);
+  },
+);
 
 scenario('Redis commands and scripts count once, and not for the internal client', {}, async (t, c) => {
   const redis = await new SimGateway(c).connect();
