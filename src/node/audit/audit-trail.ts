@@ -19,7 +19,7 @@ export interface Actor {
 
 const WINDOW_MS = 10_000;
 /** The lines of one user in a window. Moving all primaries off a node takes one `admin` line for each partition. */
-const LINES_MAX = { admin: 20_000, gateway: 1000, reported: 1000, write: 1000 } as const;
+const LINES_MAX = { admin: 20_000, gateway: 1000, reported: 1000, steal: 1000, write: 1000 } as const;
 /** The allowance while the log's reader is behind, which leaves the log's buffer to `admin` lines and quiet users. */
 const BACKED_UP_LINES_MAX = 10;
 /** A client that waits for a change repeats its request more often than this. */

@@ -1,6 +1,6 @@
 /**
- * Adds the writes of native clients to the audit trail. It is installed between the permission check and the request
- * handler, and only with `--audit-prefix`. The client's own node logs a forwarded write, because it knows the user.
+ * Adds the writes of native clients, and the locks that they steal, to the audit trail. Both are logged after the
+ * permission check. The client's own node logs a forwarded request, because it knows the user.
  */
 
 import { hashBytes, readU32 } from '../../base/bytes.ts';
@@ -9,7 +9,7 @@ import { shortenForAudit } from '../../protocol/announcement.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
 import { changesKey } from '../../protocol/request-keys.ts';
-import { keyEndOf, WRITE_KEY, WRITE_SEQUENCE } from '../../protocol/write.ts';
+import { keyEndOf, LOCK_STEALS, lockFlagsOf, WRITE_KEY, WRITE_SEQUENCE } from '../../protocol/write.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { Actor, AuditTrail } from './audit-trail.ts';
@@ -37,21 +37,32 @@ export function withWriteAudit(context: NodeContext, requests: FrameHandler): Fr
   };
 }
 
-function auditFrame(
-  { audit, primaries, elected, partitionCount }: NodeContext,
-  recent: RecentWrites,
-  from: Connection,
-): void {
+/** Logs the current frame, which is a lock request, if it asks to steal the lock. */
+export function auditSteal(context: NodeContext, from: Connection): void {
+  const { buffer, bodyStart, bodyEnd } = from.decoder;
+  const keyStart = bodyStart + WRITE_KEY;
+  if (keyStart > bodyEnd) return;
+  const keyEnd = keyEndOf(buffer, bodyStart);
+  if (keyEnd > bodyEnd || lockFlagsOf(buffer, keyEnd, bodyEnd) !== LOCK_STEALS) return;
+  if (from.actor !== null && !isRedirected(context, from, keyStart, keyEnd))
+    context.audit.record('steal', from.actor, 'steal-lock', buffer.subarray(keyStart, keyEnd));
+}
+
+/** Returns true if the client will have to send its request for this key again, to another node. */
+function isRedirected(context: NodeContext, from: Connection, keyStart: number, keyEnd: number): boolean {
+  const partition = hashSlot(from.decoder.buffer, keyStart, keyEnd) >>> partitionShift(context.partitionCount);
+  return from.routes && !context.primaries[partition] && !context.elected.has(partition);
+}
+
+function auditFrame(context: NodeContext, recent: RecentWrites, from: Connection): void {
+  const { audit } = context;
   const { actor } = from;
   const { opcode, buffer, bodyStart, bodyEnd } = from.decoder;
   const row = operationOf(opcode);
   const keyStart = bodyStart + WRITE_KEY;
   if (actor === null || row === null || row.payload === null || keyStart > bodyEnd) return;
   const keyEnd = keyEndOf(buffer, bodyStart);
-  if (keyEnd > bodyEnd || !writesKey(row, buffer, bodyStart)) return;
-  const partition = hashSlot(buffer, keyStart, keyEnd) >>> partitionShift(partitionCount);
-  // A client that is redirected sends its write again.
-  if (from.routes && !primaries[partition] && !elected.has(partition)) return;
+  if (keyEnd > bodyEnd || !writesKey(row, buffer, bodyStart) || isRedirected(context, from, keyStart, keyEnd)) return;
   if (row.keys === null) return auditKey(audit, recent, from, row, keyStart, keyEnd);
   for (const key = row.keys.keysIn(buffer, keyEnd, bodyEnd); key.next(); )
     if (changesKey(key)) auditKey(audit, recent, from, row, key.keyStart, key.keyEnd);

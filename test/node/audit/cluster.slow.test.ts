@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { Redis } from 'ioredis';
+import { KeyvalSessionStore } from '../../../src/adapters/express-session.ts';
 import type { Client } from '../../../src/index.ts';
 import { until } from '../../../tools/until.ts';
 import { connect } from '../../helpers/connect.ts';
@@ -23,7 +24,13 @@ let kv: Client;
 
 test.before(async () => {
   const users = join(folder, 'users.json');
-  writeFileSync(users, usersText([{ name: 'ann', read: [''], write: [''], lock: [''], admin: [''] }, { name: 'bob' }]));
+  writeFileSync(
+    users,
+    usersText([
+      { name: 'ann', read: [''], write: [''], lock: [''], admin: [''] },
+      { name: 'bob', lock: [''] },
+    ]),
+  );
   cluster = await LocalCluster.start({
     secret: 'the secret of the audit tests',
     users,
@@ -81,6 +88,24 @@ test.serial('native writes under a prefix are logged, unlike reads, other keys a
   );
   await using _ = await kv.register('c/e', VALUE);
   await takeLines(t, 'native', ['transaction c/e']);
+});
+
+test.serial('a stolen lock is logged, unlike an ordinary or forbidden request', async (t) => {
+  await using bob = await connect(address, { ...login, user: 'bob' });
+  const request = (client: Client, steal: boolean): Promise<void> =>
+    client.lockManager('web').request('a', { steal }, () => undefined);
+  await request(bob, false);
+  await t.throwsAsync(request(bob, true), { any: true });
+  await request(kv, true);
+  await takeLines(t, 'native', ['steal-lock web/{web}/a']);
+});
+
+test.serial('clearing an adapter is logged once, with or without an index of users', async (t) => {
+  for (const options of [{}, { userOf: () => 'ann' }]) {
+    const store = new KeyvalSessionStore(kv, { prefix: 'sessions/', ...options });
+    t.falsy(await new Promise((resolve) => store.clear(resolve)));
+    await takeLines(t, 'native', ['delete-prefix sessions/']);
+  }
 });
 
 test.serial('a relayed write is logged with the address of its client', async (t) => {
@@ -188,4 +213,21 @@ test.serial('each administrative action has one line, although the client repeat
   await takeLines(t, 'native', ['break-lock held', 'change-settings eviction=lru', 'transfer partition 0']);
   await admin.raiseEpochs(Math.floor(Date.now() / 1000) + 100);
   await takeLines(t, 'native', ['raise-epochs cluster']);
+});
+
+test.serial('FLUSHALL has one line for all databases, and one for each audited key', async (t) => {
+  const redis = new Redis(`redis://ann:${encodeURIComponent(PASSWORD)}@${address}/1`);
+  t.teardown(() => redis.disconnect());
+  await redis.set('c/f', VALUE);
+  await kv.deleteMany(['c/a', 'c/l', 'c/t']);
+  lines.length = 0;
+  await redis.flushall();
+  await takeLines(t, 'redis', ['flushall ', 'flushall redis/{db1}/c/f']);
+});
+
+test.serial("a prefix deletion is announced once although the client's first node has stopped", async (t) => {
+  await Promise.all(Array.from({ length: 20 }, (_, index) => kv.put(`f/${index}`, VALUE)));
+  await cluster.nodes[0]?.close();
+  t.is(await kv.deletePrefix('f/'), 20);
+  await takeLines(t, 'native', ['delete-prefix f/']);
 });
