@@ -1,15 +1,16 @@
 /**
  * Tests the commander field of WLCM, WebSocket, `locate` and `deleteMany` against two older
- * releases. Uses port 29960.
+ * releases, and the audit trail and the operators' reports next to a node of version 7. Uses port 29960.
  */
 
 import { join } from 'node:path';
 import { startNode } from '../../src/index.ts';
 import { decodeWelcome } from '../../src/protocol/hello-codec.ts';
 import { until } from '../../tools/until.ts';
-import { library, RELEASED, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { library, RELEASED, RELEASED_VERSION_4, RELEASED_VERSION_7, released } from '../../tools/upgrade/versions.ts';
 import { hello } from '../helpers/bodies.ts';
 import { connect, PATIENT } from '../helpers/connect.ts';
+import { httpOf } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { keyval } from '../helpers/processes.ts';
@@ -115,3 +116,48 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
     );
   }
 }
+
+needs('git-history').serial('the audit trail and the reports work next to a node of version 7', async (t) => {
+  await using version = await released(RELEASED_VERSION_7);
+  const old = await library(version);
+  const peers = ['127.0.0.1:29960', '127.0.0.2:29960'] as const;
+  const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
+  const nodes = await Promise.all([
+    old.startNode({ ...options, listen: peers[0] }),
+    startNode({ ...options, listen: peers[1] }),
+  ]);
+  t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
+  await Promise.all(nodes.map((node) => node.ready()));
+  await using operator = await connect(peers, { secret: SECRET });
+  await until(
+    async () => {
+      if ((await operator.admin().partitions())[0]?.primary === peers[0]) return true;
+      await operator
+        .admin()
+        .transfer(0, peers[0])
+        .catch(() => undefined);
+      return false;
+    },
+    { goal: 'the old node is a primary', timeoutMs: 30_000 },
+  );
+  const ask = httpOf(peers[1], { auth: `:${SECRET}` });
+  t.like((await ask('GET /usage')).json, { complete: false, missing: [{ node: peers[0], code: 'KV_VERSION' }] });
+
+  const targets: unknown[] = [];
+  nodes[1].log.write = (_, event, { target }) => event === 'audit' && targets.push(target);
+
+  for (const [name, open] of Object.entries({ old: old.connect, new: connect }))
+    for (const entry of peers) {
+      await using kv = await open(entry, { ...PATIENT, secret: SECRET, directRouting: false });
+      const prefix = `${name}/${entry}/`;
+      await Promise.all(Array.from({ length: 16 }, (_, index) => kv.put(`${prefix}${index}`, 'v')));
+      t.is(await kv.deletePrefix(prefix), 16);
+      t.deepEqual(
+        (await kv.connections()).map(({ connections }) => connections.length > 0),
+        [true, true],
+      );
+    }
+  t.deepEqual(targets, [`new/${peers[1]}/`]);
+
+  t.like(await ask('GET /top'), { status: 200, json: { missing: [{ node: peers[0] }] } });
+});
