@@ -9,7 +9,7 @@ import { shortenForAudit } from '../../protocol/announcement.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
 import { changesKey } from '../../protocol/request-keys.ts';
-import { keyEndOf, LOCK_STEALS, lockFlagsOf, WRITE_KEY, WRITE_SEQUENCE } from '../../protocol/write.ts';
+import { keyEndOf, WRITE_KEY, WRITE_SEQUENCE } from '../../protocol/write.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { Actor, AuditTrail } from './audit-trail.ts';
@@ -37,15 +37,16 @@ export function withWriteAudit(context: NodeContext, requests: FrameHandler): Fr
   };
 }
 
-/** Logs the current frame, which is a lock request, if it asks to steal the lock. */
-export function auditSteal(context: NodeContext, from: Connection): void {
-  const { buffer, bodyStart, bodyEnd } = from.decoder;
-  const keyStart = bodyStart + WRITE_KEY;
-  if (keyStart > bodyEnd) return;
-  const keyEnd = keyEndOf(buffer, bodyStart);
-  if (keyEnd > bodyEnd || lockFlagsOf(buffer, keyEnd, bodyEnd) !== LOCK_STEALS) return;
-  if (from.actor !== null && !isRedirected(context, from, keyStart, keyEnd))
-    context.audit.record('steal', from.actor, 'steal-lock', buffer.subarray(keyStart, keyEnd));
+/** Logs a request to steal a lock. A deferred request returns as a copy of its frame, and is not logged again. */
+export function auditSteal(
+  context: NodeContext,
+  from: Connection,
+  bytes: Uint8Array,
+  keyStart: number,
+  keyEnd: number,
+): void {
+  if (from.actor && bytes === from.decoder.buffer && !isRedirected(context, from, keyStart, keyEnd))
+    context.audit.record('steal', from.actor, 'steal-lock', bytes.subarray(keyStart, keyEnd));
 }
 
 /** Returns true if the client will have to send its request for this key again, to another node. */

@@ -27,7 +27,6 @@ import { operationsEndOf } from '../../protocol/turn-codec.ts';
 import { hasFlag, keyEndOf, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { handleClusterFrame } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
-import { auditSteal } from '../audit/write-auditor.ts';
 import { BulkRequests } from '../bulk/bulk-requests.ts';
 import { poolWork } from '../bulk/bulk-work.ts';
 import { ExportRequests } from '../bulk/export-requests.ts';
@@ -96,7 +95,6 @@ export class RequestHandler implements FrameHandler {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = connection.decoder;
     const row = operationOf(opcode);
     if (connection.peer < 0) this.#host.requestStats.began(connection, row, messageId);
-    if (opcode === op.LCKK) auditSteal(this.#context, connection);
     if (row === null) unknownOpcode(connection, messageId, opcode);
     else this.#dispatch(row, connection, messageId, buffer, bodyStart, bodyEnd);
   }

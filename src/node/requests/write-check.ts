@@ -28,6 +28,7 @@ import {
   WRITE_KEY,
   WriteFlag,
 } from '../../protocol/write.ts';
+import { auditSteal } from '../audit/write-auditor.ts';
 import type { Connection } from '../connection/connection.ts';
 import {
   emptyKey,
@@ -44,7 +45,7 @@ import type { NodeContext } from '../context.ts';
 
 /** Validates a write. Returns the offset at which its key ends, or -1 if the request was rejected. */
 export function checkWrite(
-  context: Pick<NodeContext, 'clusterMap' | 'stopping'>,
+  context: NodeContext,
   row: OperationRow,
   from: Connection,
   messageId: number,
@@ -79,6 +80,7 @@ export function checkWrite(
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
   if (row.opcode === ATOM && rejectIfStepsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end))
     return REJECTED;
+  if (lockFlags === LOCK_STEALS) auditSteal(context, from, bytes, start + WRITE_KEY, keyEnd);
   return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REJECTED : keyEnd;
 }
 
