@@ -76,12 +76,14 @@ async function run({ operands: [path = ''], values, format }: Invocation): Promi
   const { rows: keys, done: partitions, total: partitionsTotal } = counters;
   const seconds = progress.elapsedMs / 1000;
   const text = `backed up ${countText(keys, 'key')} from ${counted(partitions, 'partition')} in ${seconds.toFixed(1)} s`;
-  if (keys === 0 && prefix !== '') note(`--prefix ${quoted(prefix)} matches no key, so the backup is empty`);
+  const isUnmatched = keys === 0 && prefix !== '';
+  if (isUnmatched) note(`--prefix ${quoted(prefix)} matches no key, so the backup is empty`);
   if (path === '-') progress.note(text);
   else await unlessReaderGone(printResult(format, { file: path, keys, partitions, partitionsTotal, seconds }, text));
   const metricsPath = values.text('metrics-file');
   if (metricsPath !== undefined) {
-    if (partitions === partitionsTotal) await recordSuccess(metricsPath, path);
+    if (isUnmatched) note('--metrics-file was not updated, because the backup is empty');
+    else if (partitions === partitionsTotal) await recordSuccess(metricsPath, path);
     else note('--metrics-file was not updated, because the backup lacks partitions');
   }
   return ExitCode.ok;
@@ -102,6 +104,7 @@ function validateArguments(path: string, hasStore: boolean, values: Values): voi
     throw usage('cannot write a binary backup to a terminal; pass a file name or redirect standard output');
   if (!hasStore && values.flag('skip-damaged')) throw usage('--skip-damaged needs --store');
   const metricsPath = values.text('metrics-file');
+  if (metricsPath !== undefined) values.rejectRepeated('prefix', 'take one backup for each prefix');
   if (metricsPath === '' || metricsPath === '-') throw usage('--metrics-file needs a file name, such as backup.prom');
   if (metricsPath !== undefined && values.flag('skip-damaged'))
     throw usage('--metrics-file cannot be combined with --skip-damaged, because such a backup may be incomplete');

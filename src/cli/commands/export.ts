@@ -1,4 +1,5 @@
 /** `keyval export` writes all keys and values of the cluster as NDJSON. */
+
 import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
@@ -12,6 +13,7 @@ import { RestartDetector } from '../bulk/restart-detector.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
+import { prefixOf } from '../shared/key.ts';
 import { type Format, formatOf, printResult } from '../shared/output.ts';
 import { ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
@@ -55,7 +57,7 @@ exit code is 0 only if every key was written.`,
 };
 
 async function run(client: BytesClient, file: string | null, values: Values): Promise<number> {
-  const prefix = values.text('prefix') ?? '';
+  const prefix = prefixOf(values) ?? '';
   const rateLimiter = new RateLimiter(values.integerInRange('rate', 1));
   const format = formatOf(values);
   const { timeoutMs, retryForMs } = retryLimitsOf(values);

@@ -34,6 +34,7 @@ export const usage: Command = {
     const delimiters = values.text('delimiters');
     const bytes = delimiters === undefined ? undefined : Buffer.from(delimiters);
     if (operand.endsWith('*')) note('PREFIX is not a pattern, so its * matches only a literal *');
+    if (operand.includes('\\x')) note('PREFIX has no escapes; pass binary bytes with --base64-key');
     const document = usageDocument(await withClient(values, (client) => client.admin().usage(prefix, bytes)), limit);
     await printReport(format, document, usageText(document, delimiters));
     return document.complete ? ExitCode.ok : ExitCode.error;

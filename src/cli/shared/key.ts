@@ -31,9 +31,10 @@ export function channelOf(operand: string, values: Values): Key {
   return channel;
 }
 
-/** Returns `--prefix`, and prints a note if it looks like a Redis pattern. */
+/** Returns `--prefix`, and prints a note if it is repeated or looks like a Redis pattern. */
 export function prefixOf(values: Values): string | undefined {
   const prefix = values.text('prefix');
+  if (values.texts('prefix').length > 1) note('only the last --prefix applies; run the command once for each prefix');
   if (prefix?.endsWith('*')) note('--prefix is not a pattern, so its * matches only a literal *');
   return prefix;
 }

@@ -31,7 +31,7 @@ needs('promtool').serial(
   },
 );
 
-test.serial('a backup that fails or lacks partitions records no success', async (t) => {
+test.serial('a backup that fails, matches no key or lacks partitions records no success', async (t) => {
   const { address } = await shared.node();
   const folder = folderFor(t);
   const [path, store] = [join(folder, 'backup.prom'), join(folder, 'keys.db')];
@@ -47,6 +47,10 @@ test.serial('a backup that fails or lacks partitions records no success', async 
   const args = ['backup', `--store=sqlite:${store}`, '--metrics-file', path, '-'];
   t.regex((await keyval(t, address, args)).stderr, /not updated, because the backup lacks partitions/);
   t.regex((await keyval(t, address, [...args, '--skip-damaged'])).stderr, /cannot be combined with --skip-damaged/);
+  const prefixes = ['backup', '-', '--prefix=a/', '--prefix=b/'];
+  t.regex((await keyval(t, address, prefixes)).stderr, /only the last --prefix applies/);
+  t.is((await keyval(t, address, [...prefixes, '--metrics-file', path])).code, 2);
+  t.regex((await keyval(t, address, [...prefixes.slice(0, 3), '--metrics-file', path])).stderr, /not updated/);
   t.false(existsSync(path));
 });
 
