@@ -26,7 +26,7 @@ export const WARNING_SEVERITIES = {
   'option-mismatch': 'warning',
   'certificate-expiring': 'warning',
   'ca-expiring': 'warning',
-  'state-directory-missing': 'warning',
+  'state-directory-missing': 'critical',
   'lock-stuck': 'info',
   'critical-zone': 'info',
   'file-limit-low': 'info',

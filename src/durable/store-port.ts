@@ -235,7 +235,7 @@ export interface LocalStore extends StorePort {
   readonly kind: 'local';
   /** Deletes a partition's rows and watermark. Rows newer than `rescueAbove` are saved to a backup file first (S19). */
   drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]>;
-  /** Renames a corrupt database file and returns its new path. The next `open` creates a new file (S24). */
+  /** Renames a corrupt database file and returns its new path, or '' if it has vanished. `open` creates a new one (S24). */
   setAside(): Promise<string>;
   /** Returns the stored rosters (lists of the members that hold data), at most one per cluster (S29). */
   readRosters(): Promise<readonly Roster[]>;

@@ -62,10 +62,10 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
     ...nodes.flatMap(lockWarnings),
     ...nodes.flatMap((facts) => [
       ...memoryProblems(facts).map(({ code, text }) => warning(code, facts.endpoint, `${text}.`, MEMORY_ACTIONS[code])),
+      ...directoryWarnings(facts),
       ...storeWarnings(facts),
       ...certificateWarnings(facts, unixMs),
       ...authorityWarnings(facts, unixMs),
-      ...directoryWarnings(facts),
       ...diskWarnings(facts),
       ...fileLimitWarnings(facts),
       ...redisWarnings(facts),

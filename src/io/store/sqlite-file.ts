@@ -83,9 +83,10 @@ export class SqliteFile {
   setAside(): string {
     this.acquire();
     const aside = `${this.path}.damaged-${new Date().toISOString().replaceAll(/[-:.]/g, '')}`;
-    for (const end of FILE_SUFFIXES) if (existsSync(this.path + end)) renameSync(this.path + end, aside + end);
+    const ends = FILE_SUFFIXES.filter((end) => existsSync(this.path + end));
+    for (const end of ends) renameSync(this.path + end, aside + end);
     this.release();
-    return aside;
+    return ends.length > 0 ? aside : '';
   }
 
   release(): void {

@@ -2,6 +2,7 @@
  * Writes the log event `audit`, which says who did what. Each user has its own allowance for each kind of line, so a
  * flood drops only lines of the same user and kind.
  */
+import { hashBytes } from '../../base/bytes.ts';
 import { AUDIT_EVENT, type Log } from '../../base/ports.ts';
 import { printable } from '../../base/printable.ts';
 import { shortenForAudit } from '../../protocol/announcement.ts';
@@ -38,6 +39,8 @@ interface Allowance {
 export class AuditTrail {
   /** True if writes are audited. The request paths check it before they do any work for the trail. */
   readonly hasPrefixes: boolean;
+  /** Identifies the set of audited prefixes, so that the nodes can compare their options (H25). */
+  readonly fingerprint: string;
   readonly #prefixes: readonly Uint8Array[];
   readonly #log: Log;
   readonly #defaultUser: string;
@@ -49,7 +52,10 @@ export class AuditTrail {
 
   constructor(log: Log, { secret, auditPrefixes = [] }: Pick<NodeSettings, 'secret' | 'auditPrefixes'>) {
     this.#log = log;
-    this.#prefixes = auditPrefixes.map((prefix) => Buffer.from(prefix));
+    const prefixes = [...new Set(auditPrefixes.map((prefix) => prefix.trim().replace(/\*$/, '')))].sort();
+    const encoded = Buffer.from(JSON.stringify(prefixes));
+    this.fingerprint = hashBytes(encoded, 0, encoded.length).toString(16);
+    this.#prefixes = prefixes.map((prefix) => Buffer.from(prefix));
     this.hasPrefixes = auditPrefixes.length > 0;
     this.#defaultUser = secret === null ? '(anonymous)' : SUPERUSER.name;
   }

@@ -23,7 +23,14 @@ export function auditAnnouncement(
   const result = v.safeParse(announcementSchema, document, { abortEarly: true });
   if (!result.success || !trail || !actor) return result.success;
   const { action, target, source, omitted = 0 } = result.output;
-  trail.record('reported', actor, action, target, { ...(source && { source }), reportedByClient: true });
+  // A shortened or escaped target is not the prefix itself, so its permission is unknown.
+  const isPrefix = action === 'delete-prefix' && target.isWellFormed() && !/[\\…\ufffd]/.test(target);
+  const lacksPermission = isPrefix && actor.user?.may('write', Buffer.from(target)) === false;
+  trail.record('reported', actor, action, target, {
+    ...(source && { source }),
+    ...(lacksPermission && { lacksPermission }),
+    reportedByClient: true,
+  });
   trail.countOmitted(actor, omitted);
   return true;
 }

@@ -53,6 +53,7 @@ export const COMPARED_OPTIONS: readonly ComparedOption[] = [
     isSecret: true,
     maySettle: true,
   },
+  { option: 'audit-prefix', effect: 'some writes are missing from the audit trail', fix: SAME_VALUE, isSecret: true },
   { option: 'reads', effect: 'the default read mode of a key changes with its primary', fix: SAME_VALUE },
   { option: 'hot-copy', effect: 'the maximum age of a cached read changes with the primary', fix: SAME_VALUE },
   { option: 'deadlock-period', effect: COMMANDER_DECIDES, fix: SAME_VALUE },
@@ -84,9 +85,10 @@ export const OTHER_DATABASE: ComparedOption = {
 
 export const NO_STORE = 'none';
 
-/** Returns the values of this node's compared options, except the secret ones. A witness omits those that concern keys. */
-export function plainOptionsOf({ settings, ports }: NodeContext): AnnouncedOptions {
+/** Returns the values of this node's compared options, except the credentials. A witness omits those that concern keys. */
+export function plainOptionsOf({ settings, ports, audit }: NodeContext): AnnouncedOptions {
   const common = {
+    'audit-prefix': audit.fingerprint,
     'deadlock-period': `${settings.deadlockPeriodMs}ms`,
     'deadlock-after': `${settings.deadlockAfterMs}ms`,
     eviction: settings.own.eviction ?? 'none',

@@ -87,3 +87,23 @@ test('a client sends no announcement to an old node, and reports how many it has
   trail.endWindow();
   t.deepEqual(lines.slice(1000), [{ user: 'ann', action: 'lines-dropped', target: 'reported', lines: 5 }]);
 });
+
+test('audited prefixes ignore their order, surrounding spaces and a final asterisk', (t) => {
+  const trailOf = (...auditPrefixes: string[]) => new AuditTrail({ write() {} }, { secret: null, auditPrefixes });
+  t.true(trailOf('*').covers(Buffer.from('any')));
+  t.true(trailOf(' b/*').covers(Buffer.from('b/1')));
+  t.false(trailOf(' b/*').covers(Buffer.from('a/1')));
+  t.is(trailOf('a/', ' b/*').fingerprint, trailOf('b/', 'a/').fingerprint);
+  t.is(new Set([trailOf(), trailOf('*'), trailOf('a/')].map(({ fingerprint }) => fingerprint)).size, 3);
+});
+
+test('a reported deletion is marked if the user may not write its prefix', (t) => {
+  const { trail, lines } = createTrail();
+  const actor = { ...ann, user: new User('ann', { write: ['a/'] }) };
+  for (const target of ['a/1', 'b/'])
+    auditAnnouncement(trail, actor, { command: 'announce', action: 'delete-prefix', target });
+  t.deepEqual(
+    lines.map((line) => line.lacksPermission),
+    [undefined, true],
+  );
+});
