@@ -157,6 +157,8 @@ export const USAGE_VERSION = 8;
 export const AUDIT_VERSION = 8;
 /** Adds the CLUS command `top`, which samples a node's requests. */
 export const TOP_VERSION = 8;
+/** Raises the limits on a transaction's operations and bytes again, for bulk writes and invalidations. */
+export const BULK_TRANSACTIONS_VERSION = 8;
 
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.
 export const VERSION_5 = 5;

@@ -18,6 +18,7 @@ import { compareBytes } from '../base/byte-order.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
 import { hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
 import {
+  BULK_TRANSACTIONS_VERSION,
   LARGE_TRANSACTIONS_VERSION,
   PATCH_VERSION,
   TRANSACTION_TTL_VERSION,
@@ -107,11 +108,19 @@ const BASE_LIMITS: AtomicLimits = {
   bytes: ATOMIC_BYTES_MAX,
   valueBytes: ATOMIC_VALUE_BYTES_MAX,
 };
-/** The limits from cluster version 7. The operations fit a client's frame together with the longest key and fence. */
-export const ATOMIC_LIMITS: AtomicLimits = { operations: 4096, bytes: 1792 * 1024, valueBytes: 1024 * 1024 };
+/** The limits of cluster version 7. The operations fit a client's frame together with the longest key and fence. */
+export const LARGE_LIMITS: AtomicLimits = { operations: 4096, bytes: 1792 * 1024, valueBytes: 1024 * 1024 };
+/** The limits from cluster version 8. They allow for 4 MiB of values in 10,000 checked keys with names of 128 bytes. */
+export const ATOMIC_LIMITS: AtomicLimits = { ...LARGE_LIMITS, operations: 10_240, bytes: 7 * 1024 * 1024 };
+
+/** Returns true for the limits of cluster version 7 or later, which also has patches and gets with a value limit. */
+export function allowsLargeValues(limits: AtomicLimits): boolean {
+  return limits.valueBytes > ATOMIC_VALUE_BYTES_MAX;
+}
 
 export function atomicLimitsAt(clusterVersion: number): AtomicLimits {
-  return clusterVersion >= LARGE_TRANSACTIONS_VERSION ? ATOMIC_LIMITS : BASE_LIMITS;
+  if (clusterVersion >= BULK_TRANSACTIONS_VERSION) return ATOMIC_LIMITS;
+  return clusterVersion >= LARGE_TRANSACTIONS_VERSION ? LARGE_LIMITS : BASE_LIMITS;
 }
 
 export const ATOMIC_COUNT_BYTES = 2;
@@ -246,20 +255,24 @@ export function describeExcess(version: number, bytes: Uint8Array, start: number
   let valueBytes = 0;
   while (operation.next()) {
     if (operation.isWrite) writes += 1;
+    // The argument of a patch can be longer than the value that it builds.
+    if (operation.kind === AtomicKind.patch && allowsLargeValues(limits)) continue;
     const ttlBytes = operation.kind === AtomicKind.put ? TTL_BYTES : 0;
     valueBytes = Math.max(valueBytes, operation.end - operation.keyEnd - ttlBytes);
   }
   return (
-    excessText(writes, limits.operations, 'writes') ??
-    excessText(operation.index + 1 - writes, limits.operations, 'reads and checks') ??
-    excessText(valueBytes, limits.valueBytes, 'bytes in one value or message') ??
-    excessText(operation.end - start, limits.bytes, 'bytes')
+    excessText(writes, limits, 'operations', 'writes') ??
+    excessText(operation.index + 1 - writes, limits, 'operations', 'reads and checks') ??
+    excessText(valueBytes, limits, 'valueBytes', 'bytes in one value or message') ??
+    excessText(operation.end - start, limits, 'bytes', 'bytes')
   );
 }
 
-function excessText(count: number, limit: number, unit: string): string | null {
+function excessText(count: number, limits: AtomicLimits, name: keyof AtomicLimits, unit: string): string | null {
+  const limit = limits[name];
   if (count <= limit) return null;
-  return `the request has ${count} ${unit}, but the limit is ${limit} below cluster version ${LARGE_TRANSACTIONS_VERSION}; split it, or upgrade all nodes`;
+  const version = limits === BASE_LIMITS ? LARGE_TRANSACTIONS_VERSION : BULK_TRANSACTIONS_VERSION;
+  return `the request has ${count} ${unit}, but the limit is ${limit} below cluster version ${version}; split it, or upgrade all nodes`;
 }
 
 /** Encodes a list of operations that only checks that `key` exists. */

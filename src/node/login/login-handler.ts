@@ -13,11 +13,11 @@ import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Ticket, type Welcome } from '../../protocol/hello-codec.ts';
 import {
-  CLIENT_FRAME_LENGTH_MAX,
   LOGIN_FRAME_LENGTH_MAX,
   LOGIN_TIMEOUT_MS,
   PROTOCOL_VERSION,
   PROTOCOL_VERSION_OLDEST,
+  TRANSACTION_FRAME_LENGTH_MAX,
 } from '../../protocol/limits.ts';
 import { Callee } from '../../protocol/login.ts';
 import { FAIL, HELO, opcodeName, PROV } from '../../protocol/opcode.ts';
@@ -170,7 +170,7 @@ export class LoginHandler implements FrameHandler {
     connection.actor = actorOf(connection, hello, user);
     connection.owner = client ?? NO_OWNER;
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
-    connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
+    connection.decoder.lengthMax = TRANSACTION_FRAME_LENGTH_MAX;
     const { nodeId, clusterId, address } = identity;
     const version = Math.min(hello.version, settings.own.protocolVersion);
     connection.version = version;

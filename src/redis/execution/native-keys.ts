@@ -11,7 +11,7 @@ import type { KeyvalError } from '../../errors.ts';
 import { BUFFERED_BYTES_MAX, type Clients } from '../../gateway/clients.ts';
 import { storedValue, tryReadSync } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
-import { ATOMIC_LIMITS, type AtomicLimits, atomicLimitsAt } from '../../protocol/atomic-codec.ts';
+import { type AtomicLimits, allowsLargeValues, atomicLimitsAt } from '../../protocol/atomic-codec.ts';
 import { OmitFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
@@ -68,7 +68,7 @@ export class NativeKeys {
   /** Reads a key with only the first bytes of its value (Y3). A cluster without collections needs none. */
   async readHeader(key: string): Promise<Overlay> {
     const { limits, unixMs } = this;
-    if (limits !== ATOMIC_LIMITS) {
+    if (!allowsLargeValues(limits)) {
       const { revision, size } = (await this.outline(key)) ?? ABSENT;
       return new Overlay({ entryOf: () => ({ ...ABSENT, revision, size }) }, unixMs, limits);
     }

@@ -12,7 +12,7 @@ import {
 import { COLLECTIONS_VERSION } from '../../base/versions.ts';
 import { nameOf } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import { type AtomicLimits, allowsLargeValues } from '../../protocol/atomic-codec.ts';
 import { WrongTypeError } from '../errors.ts';
 import { bytesOfText, latin1Of, ReplyError } from '../reply.ts';
 
@@ -64,8 +64,8 @@ export function storedOf(key: string, text: string, source: { readonly limits: A
 }
 
 /** @throws KeyvalError KV_VERSION if the limits are those of a cluster version without collections (Y5). */
-export function requireTypes(key: string, subject: string, { operations }: AtomicLimits): void {
-  if (operations >= ATOMIC_LIMITS.operations) return;
+export function requireTypes(key: string, subject: string, limits: AtomicLimits): void {
+  if (allowsLargeValues(limits)) return;
   const problem = `${nameOf({ key })} cannot hold ${subject} before cluster version ${COLLECTIONS_VERSION}`;
   throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes`);
 }

@@ -6,7 +6,7 @@ import { repeat, type TransactionParts } from '../../client/transactions/run.ts'
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { Node } from '../../node/node.ts';
-import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import { type AtomicLimits, allowsLargeValues } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { delay } from '../../waiting.ts';
 import type { Call } from '../commands/command.ts';
@@ -113,7 +113,7 @@ export class Transactions {
   #partsFor(fence: Unit['fence'], valueLimitOf: (key: string) => number): TransactionParts<string> {
     const parts = this.#keys.client.transactionParts(fence ? { fence } : undefined);
     parts.onRead = requireReadable;
-    if (this.limits === ATOMIC_LIMITS) parts.valueLimitOf = valueLimitOf;
+    if (allowsLargeValues(this.limits)) parts.valueLimitOf = valueLimitOf;
     return parts;
   }
 

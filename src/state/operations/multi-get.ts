@@ -8,6 +8,7 @@ import {
   AtomicKind,
   AtomicReader,
   isGetKind,
+  LARGE_LIMITS,
   VALUE_PREFIX_BYTES,
 } from '../../protocol/atomic-codec.ts';
 import { DoneOutcome } from '../../protocol/client-codec.ts';
@@ -16,8 +17,8 @@ import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { passesCheck } from './atomic.ts';
 
-/** The size of a page of gets that have value limits. It holds all that one transaction can write, and fits 2 MiB. */
-const LARGE_PAGE_BYTES: number = ATOMIC_LIMITS.bytes + 128 * 1024;
+/** The size of a page of gets that have value limits. It fits 2 MiB. */
+const LARGE_PAGE_BYTES: number = LARGE_LIMITS.bytes + 128 * 1024;
 
 const cursor = new AtomicReader();
 
