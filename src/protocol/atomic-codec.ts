@@ -296,11 +296,9 @@ export const multiGetKeys: KeyList = {
   isValid: (bytes, start, end) => areValidOperations(bytes, start, end, true),
 };
 
-/**
- * The hash and offset of each key that the request being validated writes, sorted by hash and then by key. Unlike a
- * hash table, this stays fast if a client chooses keys that collide.
- */
+/** The hash and offset of each key that the request being validated writes. */
 const writtenKeys: Int32Array = new Int32Array(2 * ATOMIC_LIMITS.operations);
+const mergedKeys: Int32Array = new Int32Array(writtenKeys.length);
 
 /** Returns whether `bytes[start, end)` are valid operations for ATOM or, with `isRead`, for MGET. */
 export function areValidOperations(bytes: Uint8Array, start: number, end: number, isRead: boolean): boolean {
@@ -313,11 +311,11 @@ export function areValidOperations(bytes: Uint8Array, start: number, end: number
     if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
     if (isRead ? operation.isWrite : isGetKind(operation.kind)) return false;
     if (operation.isWrite && writes++ === ATOMIC_LIMITS.operations) return false;
-    if (changesKey(operation) && !recordWrite(operation, changedKeys++)) return false;
+    if (changesKey(operation)) recordWrite(operation, changedKeys++);
     if (operation.index + 1 - writes > ATOMIC_LIMITS.operations) return false;
     if (operation.kind === AtomicKind.patch) patchedBytes += operation.valueBytes;
   }
-  return operation.isAtEnd && patchedBytes <= PATCHED_BYTES_MAX;
+  return operation.isAtEnd && patchedBytes <= PATCHED_BYTES_MAX && areDistinct(bytes, changedKeys);
 }
 
 function hasValidArgument(operation: AtomicReader): boolean {
@@ -359,22 +357,52 @@ function hasValidArgument(operation: AtomicReader): boolean {
   }
 }
 
-/** Records the operation's key among the `count` earlier ones. Returns false if it is one of them (C1). */
-function recordWrite({ bytes, keyStart, keyEnd }: AtomicReader, count: number): boolean {
-  const hash = hashBytes(bytes, keyStart, keyEnd) >>> 2;
-  let low = 0;
-  for (let high = count; low < high; ) {
-    const middle = (low + high) >>> 1;
-    const start = writtenKeys[2 * middle + 1] as number;
-    const order =
-      hash - (writtenKeys[2 * middle] as number) ||
-      compareBytes(bytes, keyStart, keyEnd, bytes, start, start + readU16(bytes, start - OPERATION_HEAD_BYTES + 1));
-    if (order === 0) return false;
-    if (order < 0) high = middle;
-    else low = middle + 1;
+/**
+ * Returns whether the first `count` of `writtenKeys` all differ (C1). A merge sort compares equal keys with each other
+ * at some point, and unlike a hash table, it stays fast if a client chooses keys that collide.
+ */
+function areDistinct(bytes: Uint8Array, count: number): boolean {
+  const length = 2 * count;
+  for (let width = 2, from = writtenKeys; width < length; width *= 2) {
+    const to = from === writtenKeys ? mergedKeys : writtenKeys;
+    for (let at = 0; at < length; at += 2 * width)
+      if (!merge(bytes, from, to, at, Math.min(at + width, length), Math.min(at + 2 * width, length))) return false;
+    from = to;
   }
-  if (low < count) writtenKeys.copyWithin(2 * low + 2, 2 * low, 2 * count);
-  writtenKeys[2 * low] = hash;
-  writtenKeys[2 * low + 1] = keyStart;
   return true;
+}
+
+/** Merges the sorted keys in `from[start, middle)` and `from[middle, end)`. Returns false if two are equal. */
+function merge(
+  bytes: Uint8Array,
+  from: Int32Array,
+  to: Int32Array,
+  start: number,
+  middle: number,
+  end: number,
+): boolean {
+  for (let at = start, left = start, right = middle; at < end; at += 2) {
+    let order = left < middle ? -1 : 1;
+    if (left < middle && right < end)
+      order =
+        (from[left] as number) - (from[right] as number) ||
+        compareKeys(bytes, from[left + 1] as number, from[right + 1] as number);
+    if (order === 0) return false;
+    const taken = order < 0 ? left : right;
+    to[at] = from[taken] as number;
+    to[at + 1] = from[taken + 1] as number;
+    if (order < 0) left += 2;
+    else right += 2;
+  }
+  return true;
+}
+
+function compareKeys(bytes: Uint8Array, one: number, other: number): number {
+  const oneEnd = one + readU16(bytes, one - OPERATION_HEAD_BYTES + 1);
+  return compareBytes(bytes, one, oneEnd, bytes, other, other + readU16(bytes, other - OPERATION_HEAD_BYTES + 1));
+}
+
+function recordWrite({ bytes, keyStart, keyEnd }: AtomicReader, index: number): void {
+  writtenKeys[2 * index] = hashBytes(bytes, keyStart, keyEnd) >>> 2;
+  writtenKeys[2 * index + 1] = keyStart;
 }

@@ -7,10 +7,12 @@
  *
  * Numbers are big-endian, and the length counts all bytes that follow it. A frame that is contained in one chunk is
  * read in place. A frame that spans chunks is assembled in `#carry`, which grows only as data arrives, so a peer cannot
- * consume memory by merely announcing a large frame. The length is validated as soon as its four bytes have arrived.
+ * consume memory by merely announcing a large frame. The length is validated as soon as its four bytes have arrived,
+ * or with the opcode if only a transaction may be that long.
  */
 import { returnBuffer, takeBuffer } from './buffer-pool.ts';
-import { FRAME_HEADER_BYTES, FRAME_LENGTH_MAX, FRAME_LENGTH_MIN } from './limits.ts';
+import { FRAME_HEADER_BYTES, FRAME_LENGTH_MAX, FRAME_LENGTH_MIN, TRANSACTION_FRAME_LENGTH_MAX } from './limits.ts';
+import { ATOM, MGET, MGTL } from './request-opcodes.ts';
 
 export const DecodeStatus = { needMore: 0, frame: 1, badLength: 2 } as const;
 
@@ -18,11 +20,14 @@ const CARRY_BYTES_MIN = 1024;
 /** The largest reassembly buffer that a decoder retains. A larger one returns to the pool after its frame. */
 const CARRY_REUSED_BYTES_MAX = 256 * 1024;
 const LENGTH_BYTES = 4;
+const OPCODE_END = 8;
 const EMPTY: Uint8Array = new Uint8Array(0);
 
 export class FrameDecoder {
   /** The largest frame length that is currently accepted. It is raised after a successful login. */
   lengthMax: number;
+  /** True if a transaction may exceed `lengthMax`, up to TRANSACTION_FRAME_LENGTH_MAX. */
+  acceptsLongFrames = false;
 
   // These fields describe the current frame. They are valid until the next call to `next` or `push`.
   opcode = 0;
@@ -47,6 +52,11 @@ export class FrameDecoder {
   /** The number of buffered bytes that belong to an incomplete frame. */
   get heldBytes(): number {
     return this.#carried;
+  }
+
+  /** True if the incomplete frame exceeds `lengthMax`. */
+  get holdsLongFrame(): boolean {
+    return this.#carried >= LENGTH_BYTES && lengthAt(this.#carry, 0) > this.lengthMax;
   }
 
   /** The number of bytes in the current chunk that `next` has not consumed yet. */
@@ -84,6 +94,10 @@ export class FrameDecoder {
    * later.
    */
   retainRest(): void {
+    if (this.acceptsLongFrames && this.#carried === 0 && this.#carry.length > this.lengthMax) {
+      this.#replaceCarry(EMPTY);
+      this.buffer = EMPTY;
+    }
     if (this.#ownsChunk) return;
     this.#chunk = this.#chunk.slice(this.#at);
     this.#at = 0;
@@ -119,7 +133,8 @@ export class FrameDecoder {
     const available = chunk.length - at;
     if (available < LENGTH_BYTES) return this.#bufferRemainder(chunk, at, available);
     const length = lengthAt(chunk, at);
-    if (length < FRAME_LENGTH_MIN || length > this.lengthMax) return this.#rejectLength(length);
+    if (length < FRAME_LENGTH_MIN || (length > this.lengthMax && !this.#mayBeLong(chunk, at, available)))
+      return this.#rejectLength(length);
     if (available < LENGTH_BYTES + length) return this.#bufferRemainder(chunk, at, available);
     this.#at = at + LENGTH_BYTES + length;
     this.#setFrame(chunk, at, length);
@@ -134,6 +149,14 @@ export class FrameDecoder {
     this.bodyEnd = at + LENGTH_BYTES + length;
   }
 
+  /** Returns whether the `available` bytes at `bytes[at]` can be the start of an acceptable long frame. */
+  #mayBeLong(bytes: Uint8Array, at: number, available: number): boolean {
+    if (!this.acceptsLongFrames || lengthAt(bytes, at) > TRANSACTION_FRAME_LENGTH_MAX) return false;
+    if (available < OPCODE_END) return true;
+    const opcode = wordAt(bytes, at + LENGTH_BYTES);
+    return opcode === ATOM || opcode === MGET || opcode === MGTL;
+  }
+
   #rejectLength(length: number): number {
     this.badLength = length;
     return DecodeStatus.badLength;
@@ -143,7 +166,9 @@ export class FrameDecoder {
   #nextCarried(): number {
     if (!this.#fill(LENGTH_BYTES)) return this.#releaseChunk();
     const length = lengthAt(this.#carry, 0);
-    if (length < FRAME_LENGTH_MIN || length > this.lengthMax) return this.#rejectLength(length);
+    this.#fill(OPCODE_END);
+    if (length < FRAME_LENGTH_MIN || (length > this.lengthMax && !this.#mayBeLong(this.#carry, 0, this.#carried)))
+      return this.#rejectLength(length);
     if (!this.#fill(LENGTH_BYTES + length)) return this.#releaseChunk();
     this.#setFrame(this.#carry, 0, length);
     this.#carried = 0;

@@ -9,7 +9,8 @@ import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { SnapshotState, TableSnapshot } from '../../src/keyspace/table-snapshot.ts';
 import { UseOrder } from '../../src/node/eviction/use-order.ts';
 import { ReplicationLog } from '../../src/replication/replication-log.ts';
-import { integer, runTool } from '../options.ts';
+import { integer, runTool, someOf } from '../options.ts';
+import { measureLargestBlocks } from './largest-block.ts';
 
 const BATCH = 256;
 const HOUR_MS = 3_600_000;
@@ -127,12 +128,18 @@ function measureLog(): void {
 await runTool(
   {
     name: 'bench -- longest-step',
-    about: 'Measures the longest step of a partition whose keys all have TTLs.',
-    options: { keys: integer('the number of keys', 10_000_000) },
+    about:
+      'Measures the longest step of a partition whose keys all have TTLs, and of nodes that commit the largest Redis blocks.',
+    options: {
+      groups: someOf('the measurements to run', ['table', 'log', 'blocks']),
+      keys: integer('the number of keys', 10_000_000),
+      port: integer('the first port to try', 26_940, 1, 65_000),
+    },
   },
-  async ({ keys }) => {
-    measureTable(keys);
-    measureLog();
+  async ({ groups, keys, port }) => {
+    if (groups.includes('table')) measureTable(keys);
+    if (groups.includes('log')) measureLog();
+    if (groups.includes('blocks')) await measureLargestBlocks(port);
     return 0;
   },
 );

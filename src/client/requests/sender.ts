@@ -8,9 +8,9 @@ import { readI32, readU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock } from '../../base/ports.ts';
 import {
+  BULK_TRANSACTIONS_VERSION,
   COPIES_VERSION,
   FAST_REJECTION_VERSION,
-  LARGE_TRANSACTIONS_VERSION,
   LOGGED_READS_VERSION,
   TURN_ROUND_TRIP_VERSION,
   TURNS_VERSION,
@@ -129,7 +129,7 @@ export class Sender {
     if (!link.up) return this.#waitFor(operation, link);
     if (link.version < PROTOCOL_VERSION && link.version < operation.version)
       return this.#retries.failed(operation, tooOld(link));
-    const excess = link.version < LARGE_TRANSACTIONS_VERSION ? operation.excessAt(link.version) : null;
+    const excess = link.version < BULK_TRANSACTIONS_VERSION ? operation.excessAt(link.version) : null;
     if (excess !== null) return this.#retries.failed(operation, new KeyvalError('KV_TOO_LARGE', excess));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);

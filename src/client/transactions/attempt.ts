@@ -101,6 +101,8 @@ export class Attempt {
   #failure: Conflict | null = null;
   /** The keys of the read in flight. */
   #wanted: readonly string[] = NO_KEYS;
+  /** An index of `#wanted`, which is built on demand and may still have keys that have been read since. */
+  #wantedSet: ReadonlySet<string> | null = null;
   #readBytes = 0;
 
   constructor(link: TransactionLink, contention: Contention | null) {
@@ -114,7 +116,8 @@ export class Attempt {
 
   /** Returns whether a key has been read or is being read. */
   hasRequested(key: string): boolean {
-    return this.#values.has(key) || this.#wanted.includes(key);
+    this.#wantedSet ??= new Set(this.#wanted);
+    return this.#values.has(key) || this.#wantedSet.has(key);
   }
 
   /** The keys that were involved in `conflict`, which must not be null. */
@@ -172,6 +175,7 @@ export class Attempt {
     if (this.conflict !== null) throw this.conflict;
     const hasTtls = kind === AtomicKind.getEntry;
     this.#wanted = wanted;
+    this.#wantedSet = null;
     this.#takeReadAhead(wanted, hasTtls);
     while (wanted.length > 0) {
       const extra = this.#completesEntries(wanted, hasTtls) ? NO_KEYS : this.#keysToReadAhead(wanted, checks.length);

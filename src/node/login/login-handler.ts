@@ -8,16 +8,21 @@
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
-import { AUDIT_VERSION, CONNECTION_RELAY_VERSION, TICKETS_VERSION } from '../../base/versions.ts';
+import {
+  AUDIT_VERSION,
+  BULK_TRANSACTIONS_VERSION,
+  CONNECTION_RELAY_VERSION,
+  TICKETS_VERSION,
+} from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Ticket, type Welcome } from '../../protocol/hello-codec.ts';
 import {
+  CLIENT_FRAME_LENGTH_MAX,
   LOGIN_FRAME_LENGTH_MAX,
   LOGIN_TIMEOUT_MS,
   PROTOCOL_VERSION,
   PROTOCOL_VERSION_OLDEST,
-  TRANSACTION_FRAME_LENGTH_MAX,
 } from '../../protocol/limits.ts';
 import { Callee } from '../../protocol/login.ts';
 import { FAIL, HELO, opcodeName, PROV } from '../../protocol/opcode.ts';
@@ -170,10 +175,11 @@ export class LoginHandler implements FrameHandler {
     connection.actor = actorOf(connection, hello, user);
     connection.owner = client ?? NO_OWNER;
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
-    connection.decoder.lengthMax = TRANSACTION_FRAME_LENGTH_MAX;
+    connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
     const { nodeId, clusterId, address } = identity;
     const version = Math.min(hello.version, settings.own.protocolVersion);
     connection.version = version;
+    connection.decoder.acceptsLongFrames = hello.peer === null && version >= BULK_TRANSACTIONS_VERSION;
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
     const tickets = connection.routes && version >= TICKETS_VERSION ? { tickets: issueTickets(this.#context) } : {};

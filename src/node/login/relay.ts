@@ -9,11 +9,11 @@
  * relay keeps no state about requests, so a failure looks to both ends like a broken connection.
  */
 import type { Channel } from '../../base/ports.ts';
-import { CONNECTION_RELAY_VERSION } from '../../base/versions.ts';
+import { BULK_TRANSACTIONS_VERSION, CONNECTION_RELAY_VERSION } from '../../base/versions.ts';
 import { codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
-import { FRAME_LENGTH_MAX, TRANSACTION_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
+import { CLIENT_FRAME_LENGTH_MAX, FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { Caller } from '../../protocol/login.ts';
 import { FAIL, FRAG } from '../../protocol/opcode.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
@@ -117,7 +117,8 @@ export class Relay implements FrameHandler {
       if (client.user !== null && welcome.version < CONNECTION_RELAY_VERSION)
         throw new KeyvalError('KV_VERSION', 'this node is too old to accept a relayed user; upgrade it');
       client.loggedIn();
-      client.decoder.lengthMax = TRANSACTION_FRAME_LENGTH_MAX;
+      client.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
+      client.decoder.acceptsLongFrames = welcome.version >= BULK_TRANSACTIONS_VERSION;
       client.partner = upstream;
       upstream.partner = client;
       this.#request.sendWelcome({ ...welcome, relayedBy: this.#context.settings.address });

@@ -9,7 +9,7 @@ import {
 } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { ATOM, PUTS } from '../../protocol/opcode.ts';
+import { ATOM, MGTL, PUTS } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { setStoresRate } from '../../protocol/token-bucket.ts';
 import {
@@ -78,8 +78,8 @@ export function checkWrite(
   if (payload === Payload.rate)
     setStoresRate(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= STORED_RATE_VERSION);
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
-  if (row.opcode === ATOM && rejectIfStepsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end))
-    return REJECTED;
+  const hasSteps = row.opcode === ATOM || row.opcode === MGTL;
+  if (hasSteps && rejectIfStepsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end)) return REJECTED;
   if (lockFlags === LOCK_STEALS) auditSteal(context, from, bytes, start + WRITE_KEY, keyEnd);
   return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REJECTED : keyEnd;
 }

@@ -12,7 +12,17 @@ import {
   STUCK_MS,
 } from '../../../src/node/connection/connection.ts';
 import { FairShare, IMMEDIATE_UNITS, TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
-import { LOGIN_FRAME_LENGTH_MAX, TRANSFER_BYTES_PER_MS_MIN } from '../../../src/protocol/limits.ts';
+import {
+  CONTENDED_FRAME_MS,
+  LONG_FRAMES_MAX,
+  LongFrames,
+  UNQUEUED_BYTES_MAX,
+} from '../../../src/node/connection/long-frames.ts';
+import {
+  LOGIN_FRAME_LENGTH_MAX,
+  TRANSACTION_FRAME_LENGTH_MAX,
+  TRANSFER_BYTES_PER_MS_MIN,
+} from '../../../src/protocol/limits.ts';
 import { decodeFail } from '../../../src/protocol/login.ts';
 import { opcodeName, PONG } from '../../../src/protocol/opcode.ts';
 import { frame } from '../../helpers/bodies.ts';
@@ -429,4 +439,44 @@ test('an aborted connection closes immediately if it is sending a large value', 
   connection.sendLarge(7, { value: new Uint8Array(1 << 20), isStored: () => true }, 1, 1, 0);
   connection.abort('the node stalled');
   t.true(channel.destroyed);
+});
+
+const LONG_BODY = Buffer.alloc(2 * UNQUEUED_BYTES_MAX);
+
+test('only a transaction may exceed the frame limit, wherever its header is split', (t) => {
+  for (let split = 0; split <= 12; split += 1)
+    for (const [bytes, event] of [
+      [frame('ATOM', 1, LONG_BODY), 'ATOM 1'],
+      [frame('PUTK', 1, LONG_BODY), `length ${LONG_BODY.length + 8}`],
+      [frame('ATOM', 1, LONG_BODY, TRANSACTION_FRAME_LENGTH_MAX + 1), `length ${TRANSACTION_FRAME_LENGTH_MAX + 1}`],
+    ] as const) {
+      const { connection, recorder } = bench();
+      connection.decoder.acceptsLongFrames = true;
+      connection.received(bytes.subarray(0, split));
+      connection.received(bytes.subarray(split));
+      t.deepEqual(recorder.events, [event]);
+    }
+});
+
+test('senders of long frames take turns, and a slow one is overdue only while others wait', (t) => {
+  const longFrames = new LongFrames((run) => run());
+  const bytes = frame('ATOM', 1, LONG_BODY);
+  const start = (): Bench => {
+    const sender = bench();
+    sender.connection.longFrames = longFrames;
+    sender.connection.decoder.acceptsLongFrames = true;
+    sender.connection.received(bytes.subarray(0, -1));
+    return sender;
+  };
+  const [slow, fast] = Array.from({ length: LONG_FRAMES_MAX }, start) as [Bench, Bench];
+  slow.clock.nowMs += CONTENDED_FRAME_MS + 1;
+  t.is(slow.connection.overdue, null);
+  const waiting = [start(), start()];
+  const paused = (): boolean[] => waiting.map(({ connection }) => connection.paused);
+  t.deepEqual(paused(), [true, true]);
+  t.regex(`${slow.connection.overdue}`, /too slowly/);
+  fast.connection.received(bytes.subarray(-1));
+  t.deepEqual(paused(), [false, true]);
+  slow.connection.ended(null);
+  t.deepEqual(paused(), [false, false]);
 });

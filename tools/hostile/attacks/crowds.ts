@@ -3,6 +3,7 @@
  * sessions or packets.
  */
 
+import { TRANSACTION_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import { attach, frame, getk, keep, u32, upload } from '../../../test/helpers/bodies.ts';
 import { forEachItem, runLoops } from '../../load.ts';
 import { type Attack, newSession, partitionsOf, patience, pause, sourceAddress, untilOver } from '../attack.ts';
@@ -109,6 +110,20 @@ const uploadedUnnamed: Attack = {
   },
 };
 
+const unfinishedTransactions: Attack = {
+  name: 'unfinished-transactions',
+  does: 'sends all but the last byte of the longest transaction frame on 100 connections',
+  async run({ nodes, seconds, tally }) {
+    const logins = await Promise.all(Array.from({ length: 100 }, () => Wire.login(nodes[0] as string)));
+    const bytes = frame('ATOM', 1, Buffer.alloc(TRANSACTION_FRAME_LENGTH_MAX - 8)).subarray(0, -1);
+    tally.attempts += logins.length;
+    for (const { wire } of logins) wire.send(bytes);
+    await pause(seconds * 1000);
+    tally.notes.push(`${logins.filter(({ wire }) => !wire.closed).length} held`);
+    for (const { wire } of logins) wire.destroy();
+  },
+};
+
 const endlessBodies: Attack = {
   name: 'endless-bodies',
   does: 'announces the largest possible frame or value on 50 connections, and sends only 64 KiB per second',
@@ -210,6 +225,7 @@ export const crowds: readonly Attack[] = [
   manyStrangers,
   uploadedUnnamed,
   endlessBodies,
+  unfinishedTransactions,
   manySessions,
   tinyPackets,
 ];

@@ -63,11 +63,12 @@ const SIZES = {
   ),
   'transaction-writes': [
     ...times(6, [1, 2, ...around(atomic.ATOMIC_OPERATIONS_MAX)]),
-    ...around(CHANGED_KEYS_PART_MAX, atomic.ATOMIC_LIMITS.operations),
+    ...around(CHANGED_KEYS_PART_MAX, atomic.LARGE_LIMITS.operations, atomic.ATOMIC_LIMITS.operations),
   ],
   'transaction-bytes': [
     ...times(2, [0, ...around(limits.LOGGED_REPLY_BYTES_MAX, atomic.ATOMIC_VALUE_BYTES_MAX)]),
-    ...around(atomic.ATOMIC_BYTES_MAX, atomic.ATOMIC_LIMITS.bytes),
+    ...around(atomic.ATOMIC_BYTES_MAX, atomic.LARGE_LIMITS.bytes, atomic.ATOMIC_LIMITS.bytes),
+    limits.CLIENT_FRAME_LENGTH_MAX,
   ],
   'batch-operations': [
     ...times(6, around(GROUP_ENTRIES, NODE_ENTRIES_MAX)),
@@ -253,6 +254,8 @@ class SizesPhase extends LoadPhase {
     }
     assert.ok(fits(), `a transaction of ${keys.length} writes and ${bytes} bytes was accepted`);
     assertSame('the values', await client.transaction((tx) => tx.getMany(keys)), values);
+    await client.atomic(keys.flatMap((key) => [{ check: key, exists: true }, { delete: key }]));
+    assertSame('the keys after their deletion', await scanKeys(client, prefix), []);
   }
 
   /** Every write of a batch is applied, and its keys expire together. */

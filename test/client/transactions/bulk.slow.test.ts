@@ -1,0 +1,122 @@
+/** Transactions with 10,000 keys or 4 MiB of values, on a simulated cluster with a round trip of 10 ms. */
+import { VERSION_7 } from '../../../src/base/versions.ts';
+import { LONG_FRAMES_MAX } from '../../../src/node/connection/long-frames.ts';
+import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
+import { nodeOf, replicaVerdicts } from '../../node/support/coordination.ts';
+import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
+
+const MIB = 1024 * 1024;
+const KEYS = Array.from({ length: 10_000 }, (_, index) => `k${index}`.padEnd(128, '.'));
+const puts = (count: number, bytes: number) => KEYS.slice(0, count).map((put) => ({ put, value: put.padEnd(bytes) }));
+const WRITE = [...KEYS.map((check) => ({ check, revision: 0n })), ...puts(KEYS.length, 420)];
+const DELETE = KEYS.flatMap((key) => [{ check: key, exists: true }, { delete: key }]);
+
+scenario(
+  'a bulk write commits once during a failover, and survives a restart',
+  { ...ROUND_TRIP_10_MS, store: LOCAL_THROUGH },
+  async (t, c) => {
+    await c.client.put('runs', '0');
+    const written = c.client.atomic([...WRITE, { incr: 'runs' }]);
+    await c.until(() => Number(nodeOf(c.primary).context.primaries[0]?.log.usedBytes) > 4 * MIB);
+    c.kill([c.primary]);
+    await written;
+    await c.start();
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+    await c.killAndStart();
+    const content = await c.content();
+    t.true(KEYS.every((key) => content[key] === key.padEnd(420)));
+    await c.client.atomic(DELETE);
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { runs: '1' });
+  },
+);
+
+scenario('a backup that missed a bulk write catches up', ROUND_TRIP_10_MS, async (t, c) => {
+  const heal = c.cutOff(c.backups[0]);
+  await c.client.atomic(puts(200, 20 * 1024));
+  heal();
+  await c.until(() => c.map.partitions[0]?.isr.length === 3);
+  t.deepEqual(await replicaVerdicts(c), ['same']);
+});
+
+for (const viaBalancer of [false, true])
+  scenario(
+    `concurrent bulk writes ${viaBalancer ? 'through relays' : 'to the primary'} cost no lock and no member`,
+    { ...ROUND_TRIP_10_MS, viaBalancer },
+    async (t, c) => {
+      const write = (_: unknown, index: number): Promise<void> => {
+        const { client } = c.sim.addClient({ timeoutMs: 60_000 });
+        return client.lock(`lock${index}`, async (fence) => {
+          await client.atomic([...puts(4, MIB), { incr: 'runs' }], { fence });
+          t.false(fence.signal.aborted);
+        });
+      };
+      await Promise.all(Array.from({ length: 2 * LONG_FRAMES_MAX }, write));
+      t.is(await c.client.get('runs'), `${2 * LONG_FRAMES_MAX}`);
+      t.deepEqual(
+        ['member down', 'member set aside', 'connection dropped'].flatMap((event) => c.logged(event)),
+        [],
+      );
+    },
+  );
+
+scenario(
+  'a full node rejects a bulk write without effect, and accepts a bulk deletion',
+  { ...ROUND_TRIP_10_MS, memoryBytesMax: 32 * MIB },
+  async (t, c) => {
+    await c.client.atomic(WRITE);
+    const fill = async (): Promise<void> => {
+      for (let index = 0; index < 1000; index += 1) await c.client.put(`fill${index}`, 'x'.repeat(60_000));
+    };
+    await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+    await t.throwsAsync(c.client.atomic([{ incr: 'runs' }, ...puts(4, MIB)]), { code: 'KV_OUT_OF_MEMORY' });
+    await c.client.atomic(DELETE);
+    t.deepEqual(await Array.fromAsync(c.client.scan({ prefix: 'k' })), []);
+    t.is(await c.client.get('runs'), null);
+  },
+);
+
+scenario(
+  'a watcher of version 7 is reset by a bulk write, and receives a bulk deletion as one update',
+  ROUND_TRIP_10_MS,
+  async (t, c) => {
+    const updates = c.sim.addClient().client.watch({ prefix: 'k' })[Symbol.asyncIterator]();
+    const countUntilSynced = async (): Promise<number> => {
+      const { value } = await updates.next();
+      return value.type === 'synced' ? 0 : (value.events?.length ?? 0) + (await countUntilSynced());
+    };
+    await countUntilSynced();
+    for (const connection of nodeOf(c.primary).connections) if (connection.peer < 0) connection.version = VERSION_7;
+    await c.client.atomic(WRITE);
+    t.like((await updates.next()).value, { type: 'reset' });
+    t.is(await countUntilSynced(), KEYS.length);
+    await c.client.atomic(DELETE);
+    t.is((await updates.next()).value.events.length, KEYS.length);
+  },
+);
+
+scenario('a subscriber receives all messages of a transaction that publishes 6 MiB', ROUND_TRIP_10_MS, async (t, c) => {
+  const messages = (await c.sim.addClient().client.subscribe({ channel: 'news' }))[Symbol.asyncIterator]();
+  const sent = puts(6, MIB).map(({ value }) => ({ publish: 'news', value }));
+  await c.client.atomic(sent);
+  for (const { value } of sent) t.true((await messages.next()).value.value === value);
+});
+
+scenario(
+  'the limits of version 7 apply until the last node is upgraded',
+  { ...ROUND_TRIP_10_MS, isUpgraded: true, upgradedFrom: VERSION_7 },
+  async (t, c) => {
+    for (const seat of c.seats) {
+      for (const [operations, message] of [
+        [puts(4097, 0), /4097 writes, but the limit is 4096 below cluster version 8/],
+        [puts(4, MIB), /the limit is 1835008 below cluster version 8/],
+      ] as const)
+        await t.throwsAsync(c.client.atomic(operations), { code: 'KV_TOO_LARGE', message });
+      await c.stop([seat]);
+      await c.start([seat]);
+    }
+    await c.until(() => c.seats.every((seat) => nodeOf(seat).clusterMap?.settings.clusterVersion !== VERSION_7));
+    await c.client.atomic(puts(4, MIB));
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+  },
+);
