@@ -19,6 +19,8 @@ export const DecodeStatus = { needMore: 0, frame: 1, badLength: 2 } as const;
 const CARRY_BYTES_MIN = 1024;
 /** The largest reassembly buffer that a decoder retains. A larger one returns to the pool after its frame. */
 const CARRY_REUSED_BYTES_MAX = 256 * 1024;
+/** Once this much of a frame has arrived, the buffer grows to its final size, which saves copying megabytes. */
+const CARRY_DOUBLED_BYTES_MAX = 896 * 1024;
 const LENGTH_BYTES = 4;
 const OPCODE_END = 8;
 const EMPTY: Uint8Array = new Uint8Array(0);
@@ -206,7 +208,8 @@ export class FrameDecoder {
   #carryMore(chunk: Uint8Array, at: number, bytes: number): void {
     const wanted = this.#carried + bytes;
     if (wanted > this.#carry.length) {
-      const larger = takeBuffer(Math.max(CARRY_BYTES_MIN, wanted));
+      const isLong = this.#carried >= CARRY_DOUBLED_BYTES_MAX;
+      const larger = takeBuffer(isLong ? LENGTH_BYTES + lengthAt(this.#carry, 0) : Math.max(CARRY_BYTES_MIN, wanted));
       larger.set(this.#carry.subarray(0, this.#carried));
       this.#replaceCarry(larger);
     }

@@ -83,15 +83,16 @@ scenario(
     const updates = c.sim.addClient().client.watch({ prefix: 'k' })[Symbol.asyncIterator]();
     const countUntilSynced = async (): Promise<number> => {
       const { value } = await updates.next();
-      return value.type === 'synced' ? 0 : (value.events?.length ?? 0) + (await countUntilSynced());
+      return value?.type === 'changes' ? value.events.length + (await countUntilSynced()) : 0;
     };
-    await countUntilSynced();
+    while ((await updates.next()).value?.type !== 'synced');
     for (const connection of nodeOf(c.primary).connections) if (connection.peer < 0) connection.version = VERSION_7;
     await c.client.atomic(WRITE);
     t.like((await updates.next()).value, { type: 'reset' });
     t.is(await countUntilSynced(), KEYS.length);
     await c.client.atomic(DELETE);
-    t.is((await updates.next()).value.events.length, KEYS.length);
+    const { value } = await updates.next();
+    t.is(value?.type === 'changes' && value.events.length, KEYS.length);
   },
 );
 
@@ -99,7 +100,7 @@ scenario('a subscriber receives all messages of a transaction that publishes 6 M
   const messages = (await c.sim.addClient().client.subscribe({ channel: 'news' }))[Symbol.asyncIterator]();
   const sent = puts(6, MIB).map(({ value }) => ({ publish: 'news', value }));
   await c.client.atomic(sent);
-  for (const { value } of sent) t.true((await messages.next()).value.value === value);
+  for (const { value } of sent) t.like((await messages.next()).value, { value });
 });
 
 scenario(
