@@ -290,9 +290,10 @@ export class Connection implements ChannelHandler, Sharer {
         return spent;
       }
     }
-    if (decoder.heldBytes === 0) this.#frameSinceMs = 0;
+    const { heldBytes } = decoder;
+    if (heldBytes === 0) this.#frameSinceMs = 0;
     else if (this.#frameSinceMs === 0 || this.framesIn !== this.#framesBefore) this.#startFrameTimeout();
-    if (decoder.heldBytes > UNQUEUED_BYTES_MAX) this.#queueIfLongFrame();
+    if (heldBytes > UNQUEUED_BYTES_MAX) this.#queueIfLongFrame();
     return spent;
   }
 
