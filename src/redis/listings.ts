@@ -38,6 +38,8 @@ export interface Walk {
   /** True if the walk includes the keys of other databases than the connection's. */
   readonly spansDatabases?: boolean;
   readonly noun?: 'channel';
+  /** The prefix of a script's database. A script runs even if its connection has closed or selected another one. */
+  readonly scriptDatabase?: string;
 }
 
 export class Listings {
@@ -172,7 +174,7 @@ export class Listings {
     const matches: string[] = [];
     for (const key of keys) {
       for (let pause = this.#pause(); pause !== null; pause = this.#pause()) await pause.then(() => checkWalk(walk));
-      const name = key.slice(walk.connection.prefix.length);
+      const name = key.slice((walk.scriptDatabase ?? walk.connection.prefix).length);
       if (includes(walk, key) && this.#pacer.charge(() => glob.matches(name))) matches.push(name);
     }
     return matches;
@@ -239,8 +241,8 @@ export class Listings {
   }
 }
 
-function includes({ connection, spansDatabases }: Walk, key: string): boolean {
-  return spansDatabases === true || databasePrefixOf(key) === connection.prefix;
+function includes({ connection, spansDatabases, scriptDatabase }: Walk, key: string): boolean {
+  return spansDatabases === true || scriptDatabase !== undefined || databasePrefixOf(key) === connection.prefix;
 }
 
 /** Returns the first key of the next page. A scan that has entered another numbered database skips the rest of it. */
@@ -263,9 +265,10 @@ function keyBetween(least: string, greatest: string): string {
 }
 
 /** Ends a walk that has lost its permission, or a listing that has lost its client. A flush outlives its client. */
-function checkWalk({ connection, right, prefix, noun }: Walk): void {
+export function checkWalk({ connection, right, prefix, noun, scriptDatabase }: Walk): void {
   const { user } = connection;
   const bytes = bytesOf(prefix);
   if (!user.may(right, bytes)) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, right, bytes, noun));
-  if (right === 'read' && connection.isClosed) throw new KeyvalError('KV_CLOSED', 'the connection has closed');
+  if (right === 'read' && connection.isClosed && scriptDatabase === undefined)
+    throw new KeyvalError('KV_CLOSED', 'the connection has closed');
 }

@@ -14,6 +14,9 @@ export type Args = readonly string[];
 /** What a unit may do. Every effect other than `read` and `write` can release a lock (X8). */
 export type Effect = 'read' | 'write' | 'delete' | 'remove' | 'push' | 'publish' | 'script' | 'unlock' | 'several';
 
+/** The values that a script may read. */
+export type ValueUse = 'none' | 'collections' | 'any';
+
 interface Named {
   /** The name in lower case. */
   readonly name: string;
@@ -43,6 +46,8 @@ export interface DataCommand extends Named {
   keyIndexes?(args: Args): readonly number[];
   /** Adds the prefixes of the databases, if some keys may be outside the call's own. */
   withPrefixes?(args: Args, prefix: string): Args;
+  /** Estimates which values a script reads. A wrong estimate only costs time (Y14). */
+  valueUseOf?(script: Script): ValueUse;
   /** Loads what `run` needs. The connection's later commands wait for a returned promise. */
   prepare?(call: Call): Promise<void> | void;
   /** Runs the command in a transaction (X2). It must not change the overlay if it throws a ReplyError. */
@@ -112,6 +117,11 @@ export function mayWrite(command: Command): boolean {
 
 export function rightsOf({ command: { rights }, args }: Call): readonly Right[] {
   return typeof rights === 'function' ? rights(args) : rights;
+}
+
+/** Returns false if a call only overwrites, deletes, tests or prolongs its keys. */
+export function usesValues(call: Call): boolean {
+  return call.command.opensCollections || (!call.command.ignoresValues && rightsOf(call).includes('read'));
 }
 
 /** Returns the name of the command or subcommand, such as `memory|usage`, if it has the wrong number of arguments. */

@@ -12,7 +12,7 @@ import type { Args, ConnectionCommand } from './command.ts';
 const DEFAULT_COUNT = 10;
 const KEYS_REPLY_BYTES_MAX: number = 32 * 1024 * 1024;
 
-function scanOptionsOf(args: Args): { glob: Glob; count: number; type: string | null } {
+export function scanOptionsOf(args: Args): { pattern: string; count: number; type: string | null } {
   let [pattern, count] = ['*', DEFAULT_COUNT];
   let type: string | null = null;
   for (let at = 2; at < args.length; at += 2) {
@@ -24,7 +24,7 @@ function scanOptionsOf(args: Args): { glob: Glob; count: number; type: string | 
     else throw syntaxError();
     if (count < 1) throw syntaxError();
   }
-  return { glob: new Glob(pattern), count, type };
+  return { pattern, count, type };
 }
 
 /** Returns the walk over the keys that can match. The user needs `read` for the pattern's literal prefix. */
@@ -45,7 +45,8 @@ async function scan(connection: Connection, args: Args): Promise<Reply> {
   const { listings, cursors } = connection.gateway;
   const cursor = args[1] as string;
   if (!/^\d{1,20}$/.test(cursor)) throw new ReplyError('ERR invalid cursor');
-  const { glob, count, type } = scanOptionsOf(args);
+  const { pattern, count, type } = scanOptionsOf(args);
+  const glob = new Glob(pattern);
   const walk = listingOf(connection, glob);
   return listings.run(walk, async () => {
     const start = await positionOf(connection, cursor);

@@ -8,10 +8,11 @@ import type { Connection } from '../connection.ts';
 import { RestrictionError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import { executeCall, type Run } from '../execution/run.ts';
+import { listKeys } from '../execution/script-listings.ts';
 import type { Unit } from '../execution/unit.ts';
 import type { LuaEngine, Script } from '../lua/engine.ts';
 import { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError, STARVED, TimeLimit } from '../lua/limits.ts';
-import { bytesOfText, OK, type Reply, ReplyError } from '../reply.ts';
+import { bytesOfText, OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { callOf, slotOf } from '../requests.ts';
 import { sampleUndeclared } from '../sampling.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
@@ -25,7 +26,9 @@ import {
   mergeOrFail,
   READ,
   READ_WRITE,
+  type ValueUse,
 } from './command.ts';
+import { scanOptionsOf } from './database.ts';
 import { helpOf } from './server.ts';
 
 /** Looks up the commands that scripts call. It is passed in, because the table of commands includes these. */
@@ -41,6 +44,24 @@ interface Caller {
   readonly script: Call;
   readonly table: Table;
   readonly time: Reply;
+  readonly declared: ReadonlySet<string>;
+}
+
+/** Matches every mention of `call` or `pcall`, and captures the name of its command if that is a literal. */
+const CALL = /\bp?call\b(?:\s*\(\s*['"](\w+)['"]\s*[,)])?/g;
+const valueUses: WeakMap<Script, ValueUse> = new WeakMap();
+
+function estimateValueUse({ source }: Script, table: Table): ValueUse {
+  let use: ValueUse = 'none';
+  for (const [, name] of source.matchAll(CALL)) {
+    if (name === undefined) return 'any';
+    const command = table.commandOf(name);
+    const data = command?.form === 'multi-key' ? command.part : command;
+    if (data?.form !== 'data' || data.ignoresValues) continue;
+    if (data.opensCollections) use = 'collections';
+    else if (typeof data.rights === 'function' || data.rights.includes('read')) return 'any';
+  }
+  return use;
 }
 
 /** Returns no keys if their number is invalid, which `runScript` reports. */
@@ -81,7 +102,9 @@ function load(
 }
 
 function prepareSource(call: Call): Promise<void> | void {
-  call.script = scriptOf(call.args[1] as string);
+  const script = scriptOf(call.args[1] as string);
+  const cached = call.connection.gateway.scripts.get(call.connection.user, script.sha);
+  call.script = cached?.source === script.source ? cached : script;
   const loading = load(call.connection, call.script);
   if (loading instanceof Promise) return loading.then(() => undefined);
 }
@@ -112,7 +135,7 @@ function runScript(run: Run, call: Call, table: Table): Reply {
     time: (table.commandOf('time') as ConnectionCommand).serve(connection, ['time']) as Reply,
   };
   shared.inputs.set(call, inputs);
-  const caller = { run, script: call, table, time: inputs.time };
+  const caller = { run, script: call, table, time: inputs.time, declared: new Set(keys) };
   if (node.context.audit.hasPrefixes) onScriptStart(call);
   const restart = run.savepoint();
   try {
@@ -137,7 +160,8 @@ function runScript(run: Run, call: Call, table: Table): Reply {
 }
 
 /** Runs a command for `redis.call`. It throws only errors that the script must not catch. */
-function callFromScript({ run, script, table, time }: Caller, args: Args): Reply {
+function callFromScript(caller: Caller, args: Args): Reply {
+  const { run, script, table, time } = caller;
   const command = table.commandOf(args[0] ?? '');
   if (command === undefined) {
     const start = `ERR Unknown Redis command called from script: '${shortened(args[0] ?? '')}'`;
@@ -146,44 +170,75 @@ function callFromScript({ run, script, table, time }: Caller, args: Args): Reply
   }
   if (findWrongArity(command, args) !== null)
     return new ReplyError('ERR Wrong number of args calling Redis command from script');
-  if (command.form === 'connection' ? command.scope !== 'script' : command.form === 'data' && command.prepare)
+  const isListing = command.name === 'scan' || command.name === 'keys';
+  if (isListing && script.prefix === '')
+    return new ReplyError(
+      'ERR This Redis command is not allowed from script in database 0; use database 1 (redis://HOST:PORT/1)',
+    );
+  if (
+    command.form === 'connection'
+      ? command.scope !== 'script' && !isListing
+      : command.form === 'data' && command.prepare
+  )
     return new ReplyError('ERR This Redis command is not allowed from script');
   const data = command.form === 'multi-key' ? command.part : command;
   if (script.command.effect === 'read' && data.form === 'data' && data.effect !== 'read')
     return new ReplyError('ERR Write commands are not allowed from read-only scripts.');
   try {
     if (command.name === 'time') return time;
+    if (command.name === 'scan') return scanFromScript(caller, args);
+    if (command.name === 'keys') return listKeys(run, script, args[1] as string, '0', Number.POSITIVE_INFINITY).names;
     if (command.form === 'connection') return command.serve(script.connection, args) as Reply;
-    if (command.form === 'data') return executeCall(checkedCall(run, script, command, args), run);
-    const calls = command.split(args).map((part) => checkedCall(run, script, command.part, part));
+    if (command.form === 'data') return executeCall(checkedCall(caller, command, args), run);
+    const calls = command.split(args).map((part) => checkedCall(caller, command.part, part));
     return mergeOrFail(
       command,
       calls.map((call) => executeCall(call, run)),
     );
   } catch (error) {
+    if (error === STARVED || error instanceof ScriptLimitError) throw error;
     if (error instanceof RestrictionError || (error instanceof KeyvalError && error.code === 'KV_TOO_LARGE'))
       throw error;
     return script.connection.gateway.toReply(error);
   }
 }
 
-/** Checks the permissions and the slot of a command's keys, and records those that are not in KEYS (Y11). */
-function checkedCall(run: Run, script: Call, command: DataCommand, args: Args): Call {
-  const { connection, prefix, keys } = script;
+function scanFromScript(caller: Caller, args: Args): Reply {
+  const { pattern, count, type } = scanOptionsOf(args);
+  const { cursor, names } = listKeys(caller.run, caller.script, pattern, args[1] as string, count);
+  const hasType = (name: string): boolean => {
+    caller.run.checkScriptTime();
+    const reply = callFromScript(caller, ['type', name]);
+    return reply instanceof Status && reply.text === type;
+  };
+  return [cursor, type === null ? names : names.filter(hasType)];
+}
+
+/** @throws RestrictionError CROSSSLOT unless a key outside KEYS is in the script's slot. */
+function checkSlot({ run, script: { connection, prefix, keys } }: Caller, key: string): void {
+  const { slot } = run.unit as Unit;
+  if (slotOf(connection, key) !== slot)
+    throw new RestrictionError(
+      `CROSSSLOT the script had no effect, because its undeclared key ${bytesOfText(nameOf({ key }))} shares no hash tag with its KEYS; use database 1 (redis://HOST:PORT/1), where any keys work together, or pass a key with the same {tag} in KEYS`,
+      'its keys span hash tags',
+    );
+  if (slot === '' && tagOf(key) !== tagOf(keys[0] ?? prefix))
+    connection.gateway.node.context.transactions.crossTag.redis += 1;
+}
+
+/** Checks the permissions and the slot of a command's keys, and records how it uses them (Y11). */
+function checkedCall(caller: Caller, command: DataCommand, args: Args): Call {
+  const { run, script, declared } = caller;
+  const { connection, prefix } = script;
   // A script can run several times, so its keys are sampled only when they are declared or first used.
   const call = callOf(connection, command, args, prefix, null);
-  const { slot } = run.unit as Unit;
   for (const key of call.keys) {
-    if (keys.includes(key)) continue;
-    if (slotOf(connection, key) !== slot)
-      throw new RestrictionError(
-        `CROSSSLOT the script had no effect, because its undeclared key ${bytesOfText(nameOf({ key }))} shares no hash tag with its KEYS; use database 1 (redis://HOST:PORT/1), where any keys work together, or pass a key with the same {tag} in KEYS`,
-        'its keys span hash tags',
-      );
-    if (slot === '' && tagOf(key) !== tagOf(keys[0] ?? prefix))
-      connection.gateway.node.context.transactions.crossTag.redis += 1;
-    sampleUndeclared(script, key);
-    run.useUndeclared(key);
+    const isDeclared = declared.has(key);
+    if (!isDeclared) {
+      checkSlot(caller, key);
+      sampleUndeclared(script, key);
+    }
+    run.use(key, call, isDeclared);
   }
   if (connection.gateway.node.context.audit.hasPrefixes) onScriptCall(script, call);
   return call;
@@ -218,6 +273,10 @@ export function scriptCommands(table: Table): Command[] {
     effect: isReadOnly ? 'read' : 'script',
     keyIndexes: keyIndexesOf,
     prepare,
+    valueUseOf(script) {
+      if (!valueUses.has(script)) valueUses.set(script, estimateValueUse(script, table));
+      return valueUses.get(script) as ValueUse;
+    },
     run: (overlay, _, call) => runScript(overlay as Run, call, table),
   });
   return [

@@ -45,6 +45,8 @@ export class Overlay {
   readonly unixMs: number;
   readonly changes: Map<string, Change> = new Map();
   readonly messages: Message[] = [];
+  /** The keys that have received a value, in order, even if that was undone later. */
+  readonly writtenKeys: string[] = [];
   /** The keys whose snapshot the units have used. The flag is true if they have also used the TTL. */
   readonly used: Map<string, boolean> = new Map();
   /** The total size of the values and messages that were written. */
@@ -222,8 +224,9 @@ export class Overlay {
   }
 
   #write(key: string, value: string | Collection, ttlMs: number, patched?: ReadEntry): void {
-    const earlier = ttlMs === KEEP_TTL ? this.changes.get(key) : undefined;
-    this.#change(key, { value, patched, ttlMs: earlier?.ttlMs ?? ttlMs });
+    const earlier = this.changes.get(key);
+    if (!earlier?.value) this.writtenKeys.push(key);
+    this.#change(key, { value, patched, ttlMs: ttlMs === KEEP_TTL ? (earlier?.ttlMs ?? ttlMs) : ttlMs });
   }
 
   /** Sets or removes the TTL of a key that exists. */

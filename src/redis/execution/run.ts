@@ -4,11 +4,12 @@ import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import type { Call } from '../commands/command.ts';
-import { STARVED, TimeLimit } from '../lua/limits.ts';
+import { type Call, usesValues } from '../commands/command.ts';
+import { outOfTime, STARVED, TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
 import { Overlay } from './overlay.ts';
+import type { ScriptListings } from './script-listings.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
 /** A batch takes no further unit after running for this long, or once its replies have this size. */
@@ -16,15 +17,20 @@ const BATCH_MS_MAX = 5;
 export const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
 /** A unit with many calls fails without effects after running for this long. */
 const UNIT_MS_MAX = 250;
-/** A run stops after this many unread keys, because a script may loop until one of them exists. */
+/** A run first stops after this many unread keys, because a script may loop until one of them exists. */
 const UNREAD_KEYS_MAX = 1024;
+/** A run that has found this many unread keys does not count against the time limit of the next one. */
+const PROGRESS_KEYS_MIN = 256;
 
 export interface Source {
+  /** The keys that have been read. */
+  readonly keys: readonly string[];
+  readonly listings?: ScriptListings;
   entryOf(key: string): ReadEntry;
-  /** Returns whether a key has been read together with its value. */
-  covers(key: string): boolean;
-  /** Gives an unread key its probable value, so that a discarded run continues to the script's further keys. */
-  guess?(key: string): void;
+  /** Returns whether a key has been read, if necessary together with its value. */
+  covers(key: string, needsValue: boolean): boolean;
+  /** Gives an unread key its probable state, so that a discarded run continues to the script's further keys. */
+  guess?(key: string, needsValue: boolean): void;
 }
 
 export class Run extends Overlay {
@@ -32,7 +38,7 @@ export class Run extends Overlay {
   readonly outcomes: Outcome[] = [];
   /** The unit that is running. */
   unit: Unit | null = null;
-  readonly #source: Source;
+  readonly source: Source;
   readonly #clock: Clock;
   readonly #undos: (() => void)[] = [];
   #unread: Set<string> | null = null;
@@ -40,7 +46,7 @@ export class Run extends Overlay {
 
   constructor(source: Source, clock: Clock, limits: AtomicLimits) {
     super(source, clock.unixMs(), limits);
-    this.#source = source;
+    this.source = source;
     this.#clock = clock;
   }
 
@@ -48,15 +54,42 @@ export class Run extends Overlay {
     return this.#unread !== null;
   }
 
-  /** Records that the current unit's script uses a key outside its KEYS. The caller has checked its slot and permissions. */
-  useUndeclared(key: string): void {
+  /** True if the run continues on guesses. */
+  get hasUnreadKeys(): boolean {
+    return this.#unread !== null && this.#unread.size > 0;
+  }
+
+  /** Records that the current unit's script uses a key in `call`. The caller has checked its slot and permissions. */
+  use(key: string, call: Call, isDeclared: boolean): void {
     const unit = this.unit as Unit;
-    unit.undeclared ??= new Set();
-    unit.undeclared.add(key);
-    if (this.#source.covers(key)) return this.#recordChanges(unit, [key]);
+    const needsValue = usesValues(call) && this.changes.get(key)?.value === undefined;
+    if (needsValue) unit.valueKeys = (unit.valueKeys ?? new Set()).add(key);
+    else if (isDeclared) return;
+    else if (call.command.effect !== 'delete') unit.testedKeys = (unit.testedKeys ?? new Set()).add(key);
+    if (!isDeclared) unit.undeclared = (unit.undeclared ?? new Set()).add(key);
+    if (!this.source.covers(key, needsValue)) this.#onUnread(key, needsValue);
+    else if (!isDeclared && unit.observed !== null) this.#recordChanges(unit, [key]);
+  }
+
+  #onUnread(key: string, needsValue: boolean): void {
     this.#unread ??= new Set();
-    if (this.#unread.add(key).size >= UNREAD_KEYS_MAX) this.abandon();
-    this.#source.guess?.(key);
+    const { size } = this.#unread.add(key);
+    if (size >= UNREAD_KEYS_MAX) {
+      const readCount = this.source.keys.length;
+      const isNearLimit = readCount + size + UNREAD_KEYS_MAX >= this.limits.operations;
+      if (readCount < UNREAD_KEYS_MAX || (isNearLimit && !this.source.covers(key, false))) this.abandon();
+    }
+    if (needsValue || size < UNREAD_KEYS_MAX) this.source.guess?.(key, needsValue);
+  }
+
+  /** Makes the units run again after another read. */
+  discard(): void {
+    this.#unread ??= new Set();
+  }
+
+  /** @throws ScriptLimitError or STARVED if the current script must stop. */
+  checkScriptTime(): void {
+    if (this.unit?.scripts?.limit.isExceeded(this.#clock.monotonicMs())) throw outOfTime();
   }
 
   /** Ends a discarded run early, with an error that no script can catch. */
@@ -81,6 +114,8 @@ export class Run extends Overlay {
       if (!(this.isDiscarded && (error === STARVED || error instanceof KeyvalError))) throw error;
       this.outcomes.push(null);
     }
+    if ((this.#unread?.size ?? 0) >= PROGRESS_KEYS_MIN)
+      for (const { scripts } of units) if (scripts !== null) scripts.limit = new TimeLimit();
   }
 
   /** Undoes what the units have recorded outside the overlay. */
@@ -95,7 +130,7 @@ export class Run extends Overlay {
     this.unit = unit;
     // A run that was discarded because of another unit does not count against this one.
     if (unit.scripts !== null) unit.scripts.limit = unit.scripts.limit.forNextRun(unit.undeclared !== null);
-    unit.undeclared = null;
+    unit.forgetUsedKeys();
     this.#recordChanges(unit, unit.keys);
     if (calls.length > 1) unit.limit = unit.limit?.forNextRun(false) ?? new TimeLimit(UNIT_MS_MAX);
     const { limit } = unit;

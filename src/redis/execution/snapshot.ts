@@ -1,11 +1,15 @@
 /** Reads the keys of a transaction's units, including their large values (Y8) and their undeclared keys (Y11). */
+
+import { hasMark } from '../../base/packed.ts';
 import type { Attempt, ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ATOMIC_VALUE_BYTES_MAX, type AtomicLimits } from '../../protocol/atomic-codec.ts';
-import { rightsOf } from '../commands/command.ts';
+import { ATOMIC_VALUE_BYTES_MAX, type AtomicLimits, VALUE_PREFIX_BYTES } from '../../protocol/atomic-codec.ts';
+import { usesValues, type ValueUse } from '../commands/command.ts';
+import { latin1Of } from '../reply.ts';
 import type { LargeValues } from './large-values.ts';
 import { ABSENT } from './overlay.ts';
 import { BATCH_REPLY_BYTES_MAX, type Source } from './run.ts';
+import { ScriptListings } from './script-listings.ts';
 import type { Unit } from './unit.ts';
 
 /** The total size of the values that a transaction may read, which bounds the gateway's memory for it. */
@@ -14,6 +18,11 @@ const READ_BYTES_MAX: number = 8 * 1024 * 1024;
 const BATCH_LARGE_BYTES_MAX: number = 2 * 1024 * 1024;
 /** A unit whose reply may be large waits while its client has yet to receive this much. */
 const OUTPUT_BYTES_MAX: number = 4 * 1024 * 1024;
+/** A script with more keys than this prefetches only short values, which fit into one page of a read. */
+const PREFETCH_KEYS_MAX = 4096;
+const SHORT_VALUE_BYTES = 64;
+/** For fewer keys, prefetching a useless value costs less than looking up its type. */
+const TYPE_LOOKUP_KEYS_MIN = 8;
 
 export class Snapshot implements Source {
   /** The keys that the current attempt has read. */
@@ -28,7 +37,16 @@ export class Snapshot implements Source {
   /** The entries whose omitted values were found on this node, and the guesses of a discarded run. */
   readonly #completed: Map<string, ReadEntry> = new Map();
   /** The keys whose fetch has met a conflict. Later attempts read their values together with their revisions. */
-  #unfetched: readonly string[] = [];
+  #unfetched: ReadonlySet<string> | null = null;
+  /** False once the values that scripts might read have exceeded the limit. Only those that they do read follow (Y14). */
+  #prefetches = true;
+  /** The size above which a read omits the values of other keys than `#valueKeys`. */
+  #otherValueLimit = 0;
+  /** The size of the values that the attempt has received, and the part of it from an abandoned prefetch. */
+  #receivedBytes = 0;
+  #excusedBytes = 0;
+  #units: readonly Unit[] = [];
+  #listings: ScriptListings | null = null;
 
   constructor(large: LargeValues, limits: AtomicLimits) {
     this.#large = large;
@@ -39,21 +57,87 @@ export class Snapshot implements Source {
     return this.#completed.get(key) ?? this.#attempt?.entryOf(key) ?? ABSENT;
   }
 
-  covers(key: string): boolean {
-    return this.#valueKeys.has(key);
+  get listings(): ScriptListings {
+    this.#listings ??= new ScriptListings();
+    return this.#listings;
   }
 
-  guess(key: string): void {
-    const value = this.#completed.has(key) ? null : this.#large.find(key, 'any');
-    if (value === null || this.bytes + value.length > READ_BYTES_MAX) return;
+  covers(key: string, needsValue: boolean): boolean {
+    const entry = this.#attempt?.entryOf(key);
+    if (entry === undefined) return false;
+    if (!needsValue || this.#valueKeys.has(key)) return true;
+    return entry.value.length === entry.size && entry.size <= Math.max(VALUE_PREFIX_BYTES, this.#otherValueLimit);
+  }
+
+  guess(key: string, needsValue: boolean): void {
+    const known = this.#completed.get(key) ?? this.#attempt?.entryOf(key);
+    if (known !== undefined && (!needsValue || known.value.length === known.size)) return;
+    const found = needsValue ? this.#guessValue(key) : this.#large.findHeader(key);
+    this.#completed.set(key, found === null ? ABSENT : { ...(known ?? ABSENT), revision: 1n, ...found });
+  }
+
+  #guessValue(key: string): Pick<ReadEntry, 'value' | 'size'> | null {
+    const value = this.#large.find(key, 'any');
+    if (value === null || this.bytes + value.length > READ_BYTES_MAX) return null;
     this.bytes += value.length;
-    this.#completed.set(key, { ...ABSENT, revision: 1n, value, size: value.length });
+    return { value, size: value.length };
   }
 
-  /** Returns the size above which a read omits the key's value. */
+  /** Returns the size above which a read omits the key's value. It does not change while a request is in flight. */
   valueLimitOf(key: string): number {
-    if (!this.#valueKeys.has(key)) return 0;
-    return this.#unfetched.includes(key) ? this.#limits.valueBytes : ATOMIC_VALUE_BYTES_MAX;
+    if (!this.#valueKeys.has(key)) return this.#otherValueLimit;
+    return this.#unfetched?.has(key) ? this.#limits.valueBytes : ATOMIC_VALUE_BYTES_MAX;
+  }
+
+  /**
+   * Receives the total size of the attempt's values after each page of a read.
+   * @throws KeyvalError KV_TOO_LARGE if the units need too much.
+   */
+  onRead(bytes: number): void {
+    this.#receivedBytes = bytes;
+    const otherBytes = (this.keys.length - this.#valueKeys.size) * Math.max(VALUE_PREFIX_BYTES, this.#otherValueLimit);
+    const countedBytes = bytes - this.#excusedBytes - otherBytes;
+    if (countedBytes > READ_BYTES_MAX && !this.#stopPrefetching()) requireReadable(countedBytes);
+  }
+
+  /** Restricts the read to the values that the units are known to need. Returns false if that changes nothing. */
+  #stopPrefetching(): boolean {
+    if (!this.#prefetches || !this.#units.some(({ calls }) => calls.some(({ script }) => script !== null)))
+      return false;
+    this.#prefetches = false;
+    this.#excusedBytes = this.#receivedBytes;
+    this.#valueKeys = this.#valueKeysOf(this.#units);
+    return true;
+  }
+
+  #valueKeysOf(units: readonly Unit[]): Set<string> {
+    const keys = new Set<string>();
+    for (const { calls, valueKeys, testedKeys } of units) {
+      let widestUse: ValueUse = 'none';
+      for (const call of calls) {
+        const use = call.script && call.command.valueUseOf?.(call.script);
+        if (use) this.#addPrefetched(keys, call.keys, use);
+        else if (usesValues(call) && !call.command.valueUseOf) for (const key of call.keys) keys.add(key);
+        if (use && use !== 'none' && widestUse !== 'any') widestUse = use;
+      }
+      if (testedKeys !== null) this.#addPrefetched(keys, [...testedKeys], widestUse);
+      if (valueKeys !== null) for (const key of valueKeys) keys.add(key);
+    }
+    return keys;
+  }
+
+  /** Adds the keys whose values a script might read, which saves it another read and run. */
+  #addPrefetched(keys: Set<string>, candidates: readonly string[], use: ValueUse): void {
+    if (use === 'none') return;
+    if (!this.#prefetches || candidates.length > PREFETCH_KEYS_MAX) {
+      this.#otherValueLimit = SHORT_VALUE_BYTES;
+      return;
+    }
+    const skipsStrings = use === 'collections' && candidates.length >= TYPE_LOOKUP_KEYS_MIN;
+    for (const key of candidates) {
+      const header = skipsStrings ? this.#large.findHeader(key) : null;
+      if (header === null || hasMark(latin1Of(header.value, 0, header.value.length))) keys.add(key);
+    }
   }
 
   /**
@@ -62,17 +146,25 @@ export class Snapshot implements Source {
    * @throws KeyvalError KV_CONFLICT if an earlier read is outdated, or KV_TOO_LARGE if the units need too much.
    */
   async read(attempt: Attempt, units: readonly Unit[], declared: readonly string[]): Promise<readonly Unit[]> {
+    if (this.#listings !== null) await this.#listings.fetch();
     // The further keys must come from a state with the same TTLs.
     if (attempt === this.#attempt) for (const key of this.keys) attempt.checkTtl(key);
     else {
       this.#attempt = attempt;
       this.keys = declared;
+      this.#receivedBytes = 0;
+      this.#excusedBytes = 0;
     }
     if (this.#completed.size > 0) this.#completed.clear();
-    this.#valueKeys = valueKeysOf(units);
+    this.#units = units;
+    this.#valueKeys = this.#valueKeysOf(units);
     if (units.some(({ undeclared }) => undeclared !== null))
-      this.keys = [...new Set([...this.keys, ...this.#valueKeys])];
+      this.keys = [...new Set([...this.keys, ...units.flatMap(({ undeclared }) => [...(undeclared ?? [])])])];
     await attempt.readEntries(this.keys);
+    return this.#completeValues(attempt, units);
+  }
+
+  #completeValues(attempt: Attempt, units: readonly Unit[]): Promise<readonly Unit[]> | readonly Unit[] {
     this.bytes = 0;
     let hasLargeValue = false;
     for (const key of this.#valueKeys) {
@@ -80,7 +172,7 @@ export class Snapshot implements Source {
       if (this.#largeBytesOf(entry) > 0) hasLargeValue = true;
       else this.bytes += entry.value.length;
     }
-    return hasLargeValue ? this.#readLargeValues(attempt, units) : units;
+    return hasLargeValue || this.bytes > READ_BYTES_MAX ? this.#readLargeValues(attempt, units) : units;
   }
 
   /** Returns the size of a value that is large or was omitted, and 0 for other values and those above the limit. */
@@ -90,6 +182,8 @@ export class Snapshot implements Source {
 
   async #readLargeValues(attempt: Attempt, all: readonly Unit[]): Promise<readonly Unit[]> {
     let selected = this.#select(all);
+    if (this.bytes + selected.bytes > READ_BYTES_MAX && this.#stopPrefetching())
+      return this.#completeValues(attempt, all);
     requireReadable(this.bytes + selected.bytes);
     // Each reply can be another copy of a value.
     const replyBytes = selected.bytes * selected.units.reduce((sum, { valueCount }) => sum + valueCount, 0);
@@ -108,7 +202,7 @@ export class Snapshot implements Source {
     }
     if (lacking.length === 0) return selected.units;
     const earlier = this.#unfetched;
-    this.#unfetched = [...earlier, ...lacking];
+    this.#unfetched = new Set([...(earlier ?? []), ...lacking]);
     await attempt.readOmittedValues(lacking);
     this.#unfetched = earlier;
     for (const key of lacking) this.#large.remember(key, attempt.revisionOf(key), attempt.entryOf(key).value);
@@ -121,7 +215,7 @@ export class Snapshot implements Source {
     const sizeOf = (keys: string[]): number =>
       keys.reduce((sum, key) => sum + this.#largeBytesOf(this.entryOf(key)), 0);
     for (const unit of all) {
-      const keys = [...valueKeysOf([unit])];
+      const keys = [...this.#valueKeysOf([unit])];
       const addedBytes = sizeOf(keys.filter((key) => !selected.keys.has(key)));
       if (unit !== all[0] && addedBytes > 0 && selected.bytes + addedBytes > BATCH_LARGE_BYTES_MAX) break;
       if (mustAwaitClient(unit, sizeOf(keys))) {
@@ -137,7 +231,7 @@ export class Snapshot implements Source {
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if a transaction may not read this many bytes. */
-export function requireReadable(bytes: number): void {
+function requireReadable(bytes: number): void {
   if (bytes <= READ_BYTES_MAX) return;
   const text = `a command, script or MULTI block may read at most ${READ_BYTES_MAX} bytes of values, but its keys hold at least ${bytes}; use fewer keys`;
   throw new KeyvalError('KV_TOO_LARGE', text);
@@ -151,15 +245,4 @@ function mustAwaitClient({ calls, effect, valueCount, awaitedBytes }: Unit, byte
   if (connection.isClosed) return effect === 'read';
   const { outputBytes, gateway } = connection;
   return outputBytes >= OUTPUT_BYTES_MAX || outputBytes + bytes >= gateway.buffers.shareBytes;
-}
-
-function valueKeysOf(units: readonly Unit[]): Set<string> {
-  const keys = new Set<string>();
-  for (const { calls, undeclared } of units) {
-    for (const call of calls)
-      if (call.command.opensCollections || (!call.command.ignoresValues && rightsOf(call).includes('read')))
-        for (const key of call.keys) keys.add(key);
-    if (undeclared !== null) for (const key of undeclared) keys.add(key);
-  }
-  return keys;
 }

@@ -21,7 +21,7 @@ import { Pacer } from './pacer.ts';
 import { Predictions } from './predictions.ts';
 import { Publisher } from './publisher.ts';
 import { executeCall, Run } from './run.ts';
-import { requireReadable, Snapshot } from './snapshot.ts';
+import { Snapshot } from './snapshot.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
 const ADVICE = 'try again';
@@ -31,6 +31,8 @@ const RUNS_MAX = 16;
 const REPLICA_LAG_MS = 120;
 /** Commands on values of this total size are paced like scripts (Y6). */
 const PACED_BYTES_MIN: number = 16 * 1024;
+/** After a run with this many keys, the node does other work before it encodes the next request (X14). */
+const YIELD_KEYS_MIN = 1024;
 /** After a conflict, the transactions of its keys ask for a turn before their first read for this long (X5). */
 const CONTENDED_MS = 1000;
 const CONTENDED_KEYS_MAX = 1024;
@@ -75,7 +77,7 @@ export class Transactions {
    * @throws KeyvalError if the read or the commit fails.
    */
   async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
-    for (const unit of units) unit.undeclared = null;
+    for (const unit of units) unit.forgetUsedKeys();
     if (keys.length > 1 && units.every(onlyWrites)) return this.#readAndRun(units, []);
     const deadlineMs = this.#context.ports.clock.monotonicMs() + this.#keys.client.timeoutMs;
     for (;;) {
@@ -98,7 +100,11 @@ export class Transactions {
 
   /** Runs units on the predicted state of their key (X19). Returns null, without any effect, if they need a read. */
   async #runPredicted(units: readonly Unit[], key: string): Promise<Outcome[] | null> {
-    const source = { entryOf: (name: string) => this.#predictions.entryOf(name), covers: () => false };
+    const source = {
+      keys: [key],
+      entryOf: (name: string) => this.#predictions.entryOf(name),
+      covers: (name: string) => name === key,
+    };
     const run = new Run(source, this.#context.ports.clock, this.limits);
     for (const unit of units) unit.scripts = null;
     this.#pacer.charge(() => run.execute(units));
@@ -112,7 +118,6 @@ export class Transactions {
 
   #partsFor(fence: Unit['fence'], valueLimitOf: (key: string) => number): TransactionParts<string> {
     const parts = this.#keys.client.transactionParts(fence ? { fence } : undefined);
-    parts.onRead = requireReadable;
     if (allowsLargeValues(this.limits)) parts.valueLimitOf = valueLimitOf;
     return parts;
   }
@@ -124,6 +129,7 @@ export class Transactions {
   async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     const snapshot = new Snapshot(this.#large, this.limits);
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
+    parts.onRead = (bytes) => snapshot.onRead(bytes);
     const run = (attempt: Attempt): Promise<Outcome[]> =>
       this.#attempt(units, keys, attempt, snapshot, parts.deadlineMs);
     let readConflicts = 0;
@@ -162,9 +168,12 @@ export class Transactions {
         for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) await pause;
       const run = new Run(snapshot, this.#context.ports.clock, this.limits);
       try {
+        const finish = (): Promise<void> | void =>
+          run.isDiscarded ? run.undo() : this.#commit(units, snapshot.keys, attempt, run);
         await this.#pacer.charge(() => {
           run.execute(units);
-          return run.isDiscarded ? run.undo() : this.#commit(units, snapshot.keys, attempt, run);
+          if (run.used.size + run.changes.size < YIELD_KEYS_MIN) return finish();
+          return delay(this.#context.ports.timers, 1).then(() => this.#pacer.charge(finish));
         });
       } catch (error) {
         isStarved = error === STARVED;
@@ -177,7 +186,7 @@ export class Transactions {
       units = units.slice(0, run.outcomes.length);
       if (runs === RUNS_MAX - 3) await delay(this.#context.ports.timers, REPLICA_LAG_MS);
     }
-    const text = `the script still used new undeclared keys after ${RUNS_MAX} runs, so it had no effect; a run finds at most 1024 keys, and may end at the first one of which this node has no current copy, so pass more keys in KEYS`;
+    const text = `the script still used new undeclared keys after ${RUNS_MAX} runs, so it had no effect; a run may end at the first key of which this node has no current copy, so pass more keys in KEYS`;
     throw new KeyvalError('KV_TOO_LARGE', text);
   }
 

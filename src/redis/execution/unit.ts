@@ -49,6 +49,10 @@ export class Unit {
   releasedLock: string | null = null;
   /** The keys outside their KEYS that the unit's scripts have used in their latest run. */
   undeclared: Set<string> | null = null;
+  /** The keys whose stored values they have used in that run. */
+  valueKeys: Set<string> | null = null;
+  /** The undeclared keys that they have only tested or written, and may read once they know that these exist. */
+  testedKeys: Set<string> | null = null;
   scripts: ScriptRuns | null = null;
   /** The time limit of a unit with several calls. */
   limit: TimeLimit | null = null;
@@ -82,6 +86,12 @@ export class Unit {
     for (const { command, script } of calls)
       if (script !== null || (command.effect === 'read' ? !command.ignoresValues : command.returnsValues))
         this.valueCount += 1;
+  }
+
+  forgetUsedKeys(): void {
+    this.undeclared = null;
+    this.valueKeys = null;
+    this.testedKeys = null;
   }
 }
 
