@@ -226,6 +226,17 @@ test.serial('a waiting BLPOP pops nothing after its user has lost a permission o
   t.is(await pusher.call('LLEN', 'list'), 1);
 });
 
+test.serial('SCAN and KEYS in a script need the permission to read the prefix of their pattern', async (t) => {
+  const { logIn } = await guardedNode(t, [anna, { name: 'bert', read: ['redis/{db1}/own'] }]);
+  await inTurn(await logIn('anna'), 'SELECT 1', 'MSET own1 1 secret 2');
+  const bert = await logIn('bert');
+  await bert.call('SELECT', 1);
+  const run = (...args: string[]) => bert.call('EVAL', 'return redis.call(unpack(ARGV))', 0, ...args);
+  t.deepEqual(await run('keys', 'own*'), ['own1']);
+  t.is(firstWord(await run('keys', '*')), '-NOPERM');
+  t.is(firstWord(await run('scan', '0', 'match', 's*')), '-NOPERM');
+});
+
 test.serial('a script needs the permission of each command for its undeclared keys', async (t) => {
   const { logIn } = await guardedNode(t, [anna, { name: 'bert', read: ['{a}own', '{a}shared'], write: ['{a}own'] }]);
   await (await logIn('anna')).call('MSET', '{a}shared', 1, '{a}secret', 2);

@@ -52,16 +52,9 @@ function warnOfSize({ connection, command, prefix }: Call, bytes: number): void 
   });
 }
 
-/** Returns a member's position in a scan, which is positive and the same on every node (Y10). */
-function positionOf(member: string): number {
-  let hash = 0x811c_9dc5;
-  for (let at = 0; at < member.length; at += 1) hash = Math.imul(hash ^ member.charCodeAt(at), 0x0100_0193);
-  return (hash >>> 2) + 1;
-}
-
 /** Returns the next cursor and the elements of a page. Members with the same position share a page. */
 function pageOf(collection: Collection, cursor: number, count: number): [number, Element[]] {
-  const positions = collection.members().map(positionOf);
+  const positions = collection.positions();
   const left = Int32Array.from(positions.filter((position) => position >= cursor)).sort();
   const last = left[count - 1] ?? Number.POSITIVE_INFINITY;
   const page: Element[] = [];

@@ -9,9 +9,11 @@ import { RestrictionError, shortened, syntaxError, unknownSubcommandError } from
 import { bytesOf } from '../execution/native-keys.ts';
 import { executeCall, type Run } from '../execution/run.ts';
 import { listKeys } from '../execution/script-listings.ts';
-import type { Unit } from '../execution/unit.ts';
+import { Slices } from '../execution/slices.ts';
+import type { ScriptRuns, Unit } from '../execution/unit.ts';
+import type { ScriptRun } from '../lua/attempt.ts';
 import type { LuaEngine, Script } from '../lua/engine.ts';
-import { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError, STARVED, TimeLimit } from '../lua/limits.ts';
+import { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError, STARVED, SUSPENDED, TimeLimit } from '../lua/limits.ts';
 import { bytesOfText, OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { callOf, slotOf } from '../requests.ts';
 import { sampleUndeclared } from '../sampling.ts';
@@ -137,20 +139,35 @@ function runScript(run: Run, call: Call, table: Table): Reply {
   shared.inputs.set(call, inputs);
   const caller = { run, script: call, table, time: inputs.time, declared: new Set(keys) };
   if (node.context.audit.hasPrefixes) onScriptStart(call);
-  const restart = run.savepoint();
+  const slices = new Slices(run, node.context.ports.clock);
+  return runSlice(run, scripts.engine as LuaEngine, {
+    user: connection.user.name,
+    script,
+    keys: keys.map((key) => key.slice(call.prefix.length)),
+    args: args.slice(3 + keys.length),
+    call(called) {
+      slices.beforeCommand();
+      return slices.afterCommand(callFromScript(caller, called));
+    },
+    restart: run.savepoint(),
+    seed: inputs.seed,
+    limit: shared.limit,
+    journal: slices.journal,
+  });
+}
+
+/** Runs a script until it ends, or until it suspends the run (X22). */
+function runSlice(run: Run, engine: LuaEngine, script: Required<ScriptRun>): Reply {
+  const shared = run.unit?.scripts as ScriptRuns;
+  const isResumed = script.journal.replies.length > 0;
   try {
-    return (scripts.engine as LuaEngine).run({
-      user: connection.user.name,
-      script,
-      keys: keys.map((key) => key.slice(call.prefix.length)),
-      args: args.slice(3 + keys.length),
-      call: (called) => callFromScript(caller, called),
-      restart,
-      seed: inputs.seed,
-      limit: shared.limit,
-    });
+    return engine.run(script);
   } catch (error) {
-    restart();
+    if (error === SUSPENDED || (error === STARVED && isResumed && script.journal.canResume)) {
+      shared.limit = shared.limit.forNextRun(false);
+      run.suspend(() => runSlice(run, engine, { ...script, limit: shared.limit }));
+    }
+    script.restart();
     if (!(error instanceof ScriptLimitError && run.isDiscarded) || shared.wasLimitRenewed) throw error;
     // The script may have looped only because a key was guessed wrongly.
     shared.limit = new TimeLimit();
@@ -190,6 +207,8 @@ function callFromScript(caller: Caller, args: Args): Reply {
     if (command.name === 'keys') return listKeys(run, script, args[1] as string, '0', Number.POSITIVE_INFINITY).names;
     if (command.form === 'connection') return command.serve(script.connection, args) as Reply;
     if (command.form === 'data') return executeCall(checkedCall(caller, command, args), run);
+    if (args.length === 2 && command.part.effect === 'delete')
+      return executeCall(checkedCall(caller, command.part, args), run);
     const calls = command.split(args).map((part) => checkedCall(caller, command.part, part));
     return mergeOrFail(
       command,

@@ -28,6 +28,8 @@ export class Collection {
   #rows: Row[];
   #rowsByMember: Map<string, Row> | null = null;
   #walks = 0;
+  /** The scan positions of the base's members, or 0 where they are not known yet. */
+  #positions: Int32Array | null = null;
 
   constructor(type: CollectionType, base: Packed | null = null, rows: Row[] = indexesBelow(base?.length ?? 0)) {
     this.type = type;
@@ -75,6 +77,17 @@ export class Collection {
 
   members(start?: number, end?: number): string[] {
     return this.#rows.slice(start, end).map((row) => this.#memberOf(row));
+  }
+
+  /** Returns each member's position in a scan. A script that reads all pages computes them only once. */
+  positions(): number[] {
+    this.#positions ??= new Int32Array(this.base?.length ?? 0);
+    const known = this.#positions;
+    return this.#rows.map((row) => {
+      if (typeof row !== 'number') return positionOf(row.member);
+      known[row] ||= positionOf(this.#memberOf(row));
+      return known[row];
+    });
   }
 
   elements(start?: number, end?: number): Element[] {
@@ -136,6 +149,11 @@ export class Collection {
 
   /** Removes members from a hash, set or sorted set, and returns how many existed. */
   remove(members: readonly string[]): number {
+    if (this.type === 'set' && members.length === 1) {
+      const index = this.#indexInSet(members[0] as string);
+      if (index >= 0) this.removeAt([index]);
+      return Number(index >= 0);
+    }
     if (this.type === 'set' && 4 * members.length > this.length) {
       // One pass costs less than this many binary searches.
       const named = new Set(members);
@@ -196,10 +214,15 @@ export class Collection {
     return Buffer.concat(parts);
   }
 
+  #indexInSet(member: string): number {
+    const index = this.rankOf({ member });
+    return index < this.length && this.hasMemberAt(index, member) ? index : -1;
+  }
+
   #find(member: string): Row | undefined {
     if (this.type === 'set') {
-      const index = this.rankOf({ member });
-      return index < this.length && this.hasMemberAt(index, member) ? this.#rows[index] : undefined;
+      const index = this.#indexInSet(member);
+      return index < 0 ? undefined : this.#rows[index];
     }
     if (++this.#walks <= WALKS_MAX) return this.#rows.find((_, index) => this.hasMemberAt(index, member));
     if (this.#rowsByMember === null) {
@@ -267,6 +290,13 @@ export class Collection {
   #elementOf(row: Row): Element {
     return typeof row === 'number' ? (this.base as Packed).elementAt(row) : row;
   }
+}
+
+/** Returns a member's position in a scan, which is positive and the same on every node (Y10). */
+function positionOf(member: string): number {
+  let hash = 0x811c_9dc5;
+  for (let at = 0; at < member.length; at += 1) hash = Math.imul(hash ^ member.charCodeAt(at), 0x0100_0193);
+  return (hash >>> 2) + 1;
 }
 
 export function indexesBelow(length: number): number[] {

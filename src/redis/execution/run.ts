@@ -5,7 +5,7 @@ import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { type Call, usesValues } from '../commands/command.ts';
-import { outOfTime, STARVED, TimeLimit } from '../lua/limits.ts';
+import { outOfTime, STARVED, SUSPENDED, TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
 import { Overlay } from './overlay.ts';
@@ -19,6 +19,8 @@ export const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
 const UNIT_MS_MAX = 250;
 /** A run first stops after this many unread keys, because a script may loop until one of them exists. */
 const UNREAD_KEYS_MAX = 1024;
+/** Later runs stop this far below the limit of a transaction, for the keys that such a script uses after its loop. */
+const SPARE_KEYS = 128;
 /** A run that has found this many unread keys does not count against the time limit of the next one. */
 const PROGRESS_KEYS_MIN = 256;
 
@@ -43,6 +45,9 @@ export class Run extends Overlay {
   readonly #undos: (() => void)[] = [];
   #unread: Set<string> | null = null;
   #replyBytes = 0;
+  /** The replies to the current unit's calls so far. */
+  #replies: Reply[] = [];
+  #resume: (() => Reply) | null = null;
 
   constructor(source: Source, clock: Clock, limits: AtomicLimits) {
     super(source, clock.unixMs(), limits);
@@ -76,10 +81,20 @@ export class Run extends Overlay {
     const { size } = this.#unread.add(key);
     if (size >= UNREAD_KEYS_MAX) {
       const readCount = this.source.keys.length;
-      const isNearLimit = readCount + size + UNREAD_KEYS_MAX >= this.limits.operations;
+      const isNearLimit = readCount + size + SPARE_KEYS >= this.limits.operations;
       if (readCount < UNREAD_KEYS_MAX || (isNearLimit && !this.source.covers(key, false))) this.abandon();
     }
     if (needsValue || size < UNREAD_KEYS_MAX) this.source.guess?.(key, needsValue);
+  }
+
+  get isSuspended(): boolean {
+    return this.#resume !== null;
+  }
+
+  /** Makes `execute` return. Its next call gets the reply of the current script from `resume`, and continues. */
+  suspend(resume: () => Reply): never {
+    this.#resume = resume;
+    throw SUSPENDED;
   }
 
   /** Makes the units run again after another read. */
@@ -101,8 +116,9 @@ export class Run extends Overlay {
   execute(units: readonly Unit[]): void {
     const untilMs = this.#clock.monotonicMs() + BATCH_MS_MAX;
     try {
-      for (const unit of units) {
-        this.outcomes.push(this.#executeUnit(unit));
+      while (this.outcomes.length < units.length) {
+        const unit = units[this.outcomes.length] as Unit;
+        this.outcomes.push(this.isSuspended ? this.#executeCalls(unit) : this.#executeUnit(unit));
         const isHalfFull =
           2 * this.messages.length >= ATOMIC_OPERATIONS_MAX || 2 * this.writtenBytes >= ATOMIC_BYTES_MAX;
         if (isHalfFull || this.#replyBytes >= BATCH_REPLY_BYTES_MAX) break;
@@ -111,6 +127,7 @@ export class Run extends Overlay {
         if (isTimed && this.#clock.monotonicMs() > untilMs) break;
       }
     } catch (error) {
+      if (error === SUSPENDED) return;
       if (!(this.isDiscarded && (error === STARVED || error instanceof KeyvalError))) throw error;
       this.outcomes.push(null);
     }
@@ -124,7 +141,7 @@ export class Run extends Overlay {
   }
 
   #executeUnit(unit: Unit): Outcome {
-    const { watched, calls } = unit;
+    const { watched } = unit;
     if (watched !== null)
       for (const [key, state] of watched) if (state === null || !this.isUnchanged(key, state)) return null;
     this.unit = unit;
@@ -132,14 +149,23 @@ export class Run extends Overlay {
     if (unit.scripts !== null) unit.scripts.limit = unit.scripts.limit.forNextRun(unit.undeclared !== null);
     unit.forgetUsedKeys();
     this.#recordChanges(unit, unit.keys);
+    this.#replies = [];
+    return this.#executeCalls(unit);
+  }
+
+  #executeCalls(unit: Unit): Outcome {
+    const { calls } = unit;
+    let resume = this.#resume;
+    this.#resume = null;
     if (calls.length > 1) unit.limit = unit.limit?.forNextRun(false) ?? new TimeLimit(UNIT_MS_MAX);
     const { limit } = unit;
     limit?.start(this.#clock.monotonicMs());
-    const replies = new Array<Reply>(calls.length);
-    for (let at = 0; at < calls.length; at += 1) {
+    const replies = this.#replies;
+    for (let at = replies.length; at < calls.length; at += 1) {
       if (limit?.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
       if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
-      replies[at] = executeCall(calls[at] as Call, this);
+      replies[at] = executeCall(calls[at] as Call, this, resume);
+      resume = null;
       this.#replyBytes += sizeOfReply(replies[at] as Reply);
     }
     this.#recordChanges(unit, unit.keys);
@@ -167,9 +193,9 @@ function blockLimitError(limit: string): KeyvalError {
 }
 
 /** Runs a call. As in Redis, its error is its reply, and does not stop the other calls of a MULTI block. */
-export function executeCall(call: Call, overlay: Overlay): Reply {
+export function executeCall(call: Call, overlay: Overlay, resume: (() => Reply) | null = null): Reply {
   try {
-    return call.command.run(overlay, call.args, call);
+    return resume !== null ? resume() : call.command.run(overlay, call.args, call);
   } catch (error) {
     if (error instanceof ReplyError) return error;
     throw error;

@@ -172,8 +172,8 @@ export class Transactions {
           run.isDiscarded ? run.undo() : this.#commit(units, snapshot.keys, attempt, run);
         await this.#pacer.charge(() => {
           run.execute(units);
-          if (run.used.size + run.changes.size < YIELD_KEYS_MIN) return finish();
-          return delay(this.#context.ports.timers, 1).then(() => this.#pacer.charge(finish));
+          const isLarge = run.isSuspended || run.used.size + run.changes.size >= YIELD_KEYS_MIN;
+          return isLarge ? this.#runSlices(run, units, deadlineMs).then(() => this.#pacer.charge(finish)) : finish();
         });
       } catch (error) {
         isStarved = error === STARVED;
@@ -188,6 +188,16 @@ export class Transactions {
     }
     const text = `the script still used new undeclared keys after ${RUNS_MAX} runs, so it had no effect; a run may end at the first key of which this node has no current copy, so pass more keys in KEYS`;
     throw new KeyvalError('KV_TOO_LARGE', text);
+  }
+
+  /** Completes a run, and lets the node do other work after each of its slices (X22). */
+  async #runSlices(run: Run, units: readonly Unit[], deadlineMs: number): Promise<void> {
+    const { clock, timers } = this.#context.ports;
+    for (await delay(timers, 1); run.isSuspended; await delay(timers, 1)) {
+      for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) await pause;
+      if (clock.monotonicMs() >= deadlineMs) throw STARVED;
+      this.#pacer.charge(() => run.execute(units));
+    }
   }
 
   async #commit(units: readonly Unit[], keys: readonly string[], attempt: Attempt, overlay: Overlay): Promise<void> {

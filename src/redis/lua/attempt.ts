@@ -1,6 +1,7 @@
 /** The state of one attempt to run a script, which enforces the limits in the host's functions (X14). */
 import type { Clock } from '../../base/ports.ts';
 import type { Protocol, Reply } from '../reply.ts';
+import type { Journal } from './journal.ts';
 import {
   INTERRUPTED,
   MEMORY_BYTES_MAX,
@@ -31,6 +32,8 @@ export interface ScriptRun {
   /** Discards the effects of this run's calls so far, because the engine has to run the script again. */
   restart(): void;
   readonly limit: TimeLimit;
+  /** The engine replays its replies before it makes any call, and records the further ones. */
+  readonly journal?: Journal;
 }
 
 /** The approximate size of a value in the host, apart from its content. */
@@ -47,12 +50,14 @@ export class Attempt {
   callFailure: { readonly error: unknown } | undefined;
   readonly #clock: Clock;
   readonly #interruptAtMs: number;
-  #exportedBytes = 0;
+  #exportedBytes: number;
+  #commands = 0;
   #steps = 0;
 
   constructor(run: ScriptRun, clock: Clock, hasWatchdog: boolean) {
     this.run = run;
     this.randomState = run.seed;
+    this.#exportedBytes = run.journal?.exportedBytes ?? 0;
     this.#clock = clock;
     this.hasWatchdog = hasWatchdog;
     this.#interruptAtMs = hasWatchdog ? clock.monotonicMs() + SCRIPT_MS_MAX : Number.POSITIVE_INFINITY;
@@ -78,6 +83,15 @@ export class Attempt {
 
   requireWatchdog(): void {
     if (!this.hasWatchdog) throw NEEDS_WATCHDOG;
+  }
+
+  /** Returns the reply to the script's next command if an earlier slice has run it. */
+  replay(): Reply | undefined {
+    return this.run.journal?.replies[this.#commands++];
+  }
+
+  record(reply: Reply): void {
+    this.run.journal?.record(reply, this.#exportedBytes);
   }
 
   call(args: readonly string[]): Reply {

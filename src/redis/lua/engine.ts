@@ -75,10 +75,13 @@ export class LuaEngine {
       if (image instanceof ReplyError) return image;
       return this.#complete(run.user, run.limit, (sandbox) => {
         const isRepeated = attempt !== undefined;
-        if (isRepeated) run.restart();
-        const next = new Attempt(run, this.#clock, isRepeated);
+        if (isRepeated) {
+          run.restart();
+          run.journal?.restart();
+        }
+        const next = new Attempt(run, this.#clock, isRepeated || run.journal?.hasWatchdog === true);
         attempt = next;
-        return isRepeated ? this.#watch(() => sandbox.run(next, image)) : sandbox.run(next, image);
+        return next.hasWatchdog ? this.#watch(() => sandbox.run(next, image)) : sandbox.run(next, image);
       });
     } catch (error) {
       throw attempt?.callFailure === undefined ? this.#abandon(error) : attempt.callFailure.error;

@@ -50,8 +50,12 @@ export function redisLibrary(lua: Machine, current: CurrentAttempt): Library {
 
 /** Runs the command on the stack, pushes its reply, and returns whether it succeeded. */
 function runCommand(lua: Machine, attempt: Attempt): boolean {
-  const args = commandOf(lua, attempt);
-  const reply = args instanceof ReplyError ? args : attempt.call(args);
+  let reply = attempt.replay();
+  if (reply === undefined) {
+    const args = commandOf(lua, attempt);
+    reply = args instanceof ReplyError ? args : attempt.call(args);
+    attempt.record(reply);
+  }
   lua.c.lua_settop(lua.L, 0);
   pushReply(lua, reply, attempt.protocol);
   return !(reply instanceof ReplyError);
@@ -69,6 +73,8 @@ function commandOf(lua: Machine, attempt: Attempt): string[] | ReplyError {
     // Lua's own conversion keeps only 14 digits, but also the sign of NaN. Adding 0 removes that of -0.
     const number = type === TYPE.number ? lua.c.lua_tonumber(lua.L, index) + 0 : Number.NaN;
     const arg = Number.isNaN(number) ? lua.string(index) : formatDouble(number);
+    // A replay would not repeat the allocation that converts NaN.
+    if (type === TYPE.number && Number.isNaN(number) && attempt.run.journal) attempt.run.journal.isComplete = false;
     attempt.countExport(arg.length);
     args.push(arg);
   }

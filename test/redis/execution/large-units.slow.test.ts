@@ -29,13 +29,16 @@ scenario('RENAME and scripts handle a value of 1 MiB, and APPEND names that limi
 });
 
 scenario(
-  'keys that hold more than 8 MiB fail a script, but neither MGET nor a block that ignores their values',
+  'keys that hold more than 8 MiB fail a script that reads them, but neither MGET nor a block that ignores their values',
   {},
   async (t, c) => {
     const redis = await new SimGateway(c).connect();
     const [keys, value] = [keysOf(150), 'x'.repeat(60_000)];
     for (const key of keys) await c.client.put(key, value);
-    t.regex(`${await redis.call('EVAL', 'return 1', keys.length, ...keys)}`, /^-ERR .*at most 8388608 bytes/);
+    t.regex(
+      `${await redis.call('EVAL', "redis.call('mget', unpack(KEYS))", keys.length, ...keys)}`,
+      /^-ERR .*at most 8388608 bytes/,
+    );
     t.is(((await redis.call('MGET', ...keys)) as string[]).filter((one) => one === value).length, 150);
     const block = [
       ['EXISTS', ...keys],

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto';
 import { addAll, readAll, TYPES } from './collections.ts';
 import { type Args, type CommandSource, MARKED, MEASURES, PAST, PUBLISH, SESSION } from './commands.ts';
-import { randomScript, wrap } from './scripts.ts';
+import { listingScript, randomScript, wrap } from './scripts.ts';
 
 /** Commands that one connection sends in one packet. The next step starts after their replies. */
 export interface Step {
@@ -250,6 +250,10 @@ function episode(source: CommandSource): Step[] {
   if (source.chance(LARGE_SHARE)) return largeCollection(source);
   if (source.chance(0.05)) return source.type === 'list' ? blockedPop(source) : randomChoice(source);
   if (source.chance(0.12)) return source.pick([refill, refill, refill, wrongType, wrongType, assembledMark])(source);
+  if (source.database !== '0' && source.chance(0.05)) {
+    const commands = [source.dataCommand(true), listingScript(source)];
+    return [own(...(source.chance(0.3) ? [['multi'], ...commands, ['exec']] : commands))];
+  }
   const draw = source.below(100);
   if (draw < 50) return [own(...source.several(1, 20, () => anyCommand(source)))];
   if (draw < 65) return [own(...block(source))];

@@ -75,6 +75,45 @@ export function randomScript(source: CommandSource): Script {
   return { source: text, args: [count, ...keys, ...argv] };
 }
 
+const LISTINGS = [
+  "for _, key in ipairs(redis.call('keys', ARGV[1])) do visit(key) end",
+  `local cursor = 0
+  repeat
+    local page = redis.call('scan', cursor, 'match', ARGV[1], unpack(ARGV, 4))
+    for _, key in ipairs(page[2]) do visit(key) end
+    cursor = tonumber(page[1])
+  until cursor == 0`,
+];
+const LISTING_WRITES = [
+  '',
+  "redis.call('set', ARGV[2], 1)",
+  "redis.call('del', ARGV[3])",
+  "redis.call('del', ARGV[2])",
+];
+const VISITS = ['type', 'exists', 'del', 'get', 'persist'];
+
+/** Returns a script that lists keys between its writes. It sorts their hashes, because the order is undefined. */
+export function listingScript(source: CommandSource): Args {
+  const steps = source.several(1, 3, () => `${source.pick(LISTING_WRITES)} seen = {} ${source.pick(LISTINGS)}`);
+  const text = `local found, seen = {}
+    local function visit(key)
+      if seen[key] then return end
+      seen[key] = true
+      local reply = redis.pcall('${source.pick(VISITS)}', key)
+      found[#found + 1] = redis.sha1hex(key .. tostring(type(reply) == 'table' and (reply.ok or 'error') or reply))
+    end
+    ${steps.join('\n')}
+    table.sort(found)
+    return found`;
+  const pattern = source.pick([
+    `${source.prefix}*`,
+    `*${source.tag}/*`,
+    source.prefix + source.expand('glob').join(''),
+  ]);
+  const options = source.pick([[], ['count', '1000'], ['type', 'string'], ['type', source.type]]);
+  return ['eval', text, '0', pattern, source.key(), source.pick(source.allKeys), ...options];
+}
+
 /** Returns a script that only calls a command, so that its reply can be compared by the rules for that command. */
 export function wrap(source: CommandSource, args: Args): Args {
   const keys = source.chance(0.5) ? source.keys : source.keys.slice(0, source.database === '0' ? 1 : 0);

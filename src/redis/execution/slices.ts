@@ -1,0 +1,50 @@
+/** Decides when a script with many keys lets the node do other work (X22). */
+import type { Clock } from '../../base/ports.ts';
+import { Journal } from '../lua/journal.ts';
+import { SUSPENDED } from '../lua/limits.ts';
+import { type Reply, ReplyError } from '../reply.ts';
+import { sizeOfReply } from '../requests.ts';
+import type { Overlay } from './overlay.ts';
+
+/** Progress counts the keys that were newly used and those that were newly changed, so an endless loop makes none. */
+const SLICE = { ms: 25, progressMin: 512, progressMax: 8192 } as const;
+const JOURNAL_BYTES_MAX: number = 10 * 1024 * 1024;
+
+export class Slices {
+  readonly journal: Journal = new Journal();
+  readonly #overlay: Overlay;
+  readonly #clock: Clock;
+  #replyBytes = 0;
+  /** The progress before the slice's first command. */
+  #startProgress: number = Number.POSITIVE_INFINITY;
+  #endMs = 0;
+
+  constructor(overlay: Overlay, clock: Clock) {
+    this.#overlay = overlay;
+    this.#clock = clock;
+  }
+
+  /** @throws SUSPENDED if the command must wait for the next slice. */
+  beforeCommand(): void {
+    const total = this.#overlay.used.size + this.#overlay.changes.size;
+    const progress = total - this.#startProgress;
+    if (progress < 0) {
+      this.#startProgress = total;
+      this.#endMs = this.#clock.monotonicMs() + SLICE.ms;
+    } else if (this.journal.canResume && this.#isDue(progress)) {
+      this.#startProgress = Number.POSITIVE_INFINITY;
+      throw SUSPENDED;
+    }
+    this.journal.isInCommand = true;
+  }
+
+  #isDue(progress: number): boolean {
+    return progress >= SLICE.progressMax || (progress >= SLICE.progressMin && this.#clock.monotonicMs() >= this.#endMs);
+  }
+
+  afterCommand(reply: Reply): Reply {
+    this.#replyBytes += reply instanceof ReplyError ? 1024 + reply.message.length : sizeOfReply(reply);
+    if (this.#replyBytes > JOURNAL_BYTES_MAX) this.journal.isComplete = false;
+    return reply;
+  }
+}
