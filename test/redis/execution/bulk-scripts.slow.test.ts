@@ -144,3 +144,12 @@ scenario('a script that runs in slices repeats no command, and a limit undoes al
   t.regex(`${await redis.call('EVAL', `${loop} local function f() f() end f()`, 0)}`, /had no effect/);
   t.deepEqual(await redis.call('MGET', 'n', 'k1', 'k5000'), ['10002', '2', '2']);
 });
+
+scenario('a script writes 4 MiB, and one that writes 8 MiB has no effect', ROUND_TRIP_10_MS, async (t, c) => {
+  const [redis, keys] = [await open(c, false), keysOf(256)];
+  const script = "for _, key in ipairs(KEYS) do redis.call('set', key, ARGV[1]) end return #KEYS";
+  const write = (bytes: number) => redis.call('EVAL', script, keys.length, ...keys, 'x'.repeat(bytes));
+  t.is(await write(16_384), 256);
+  t.regex(`${await write(32_768)}`, /^-.* bytes/);
+  t.is(await redis.call('STRLEN', keys[0] as string), 16_384);
+});
