@@ -9,7 +9,8 @@ import { callOf, checkCall, checkKey, type Release, runSlices, sizeOf, slotOf, s
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
 
 const QUEUED = new Status('QUEUED');
-const BLOCK_COMMANDS_MAX = 10_000;
+/** Allows for a write, a TTL and two edits of an index for each key of the largest transaction. */
+const BLOCK_COMMANDS_MAX = 50_000;
 /** Allows for the memory of the strings, so that a block can hold any command. */
 const BLOCK_BYTES_MAX: number = COMMAND_BYTES_MAX + 4 * 1024 * 1024;
 
