@@ -164,6 +164,13 @@ groups:
         annotations:
           summary: 'A CA in the certificate chain of {{ $labels.instance }} expires in less than 30 days. keyval status names it.'
           runbook_url: docs/operations/incidents.md#a-certificate-or-ca-expires
+      - alert: KeyvalRedisRejections
+        expr: increase(keyval_redis_rejections_total[1h]) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} has rejected Redis commands with TOOLARGE or CROSSSLOT. Libraries may hide these errors.'
+          runbook_url: docs/operations/incidents.md#redis-commands-are-rejected
       - alert: KeyvalStateDirectoryMissing
         expr: keyval_state_directory_missing == 1
         for: 1m

@@ -98,6 +98,7 @@ export class Buffers {
     if (this.#bytes <= Math.min(hardBytes, othersBytesMax + largest.countedBytes)) return;
     const fields = { from: largest.remoteAddress, bytes: largest.countedBytes };
     log.write('warn', 'Redis connection closed: its commands and replies use too much memory', fields);
+    largest.gateway.stats.rejections += 1;
     largest.destroy();
   }
 }

@@ -1,5 +1,5 @@
 /** One Redis client's connection: its state, the loop that starts its commands, and the limits on what it may queue. */
-import type { Channel, ChannelHandler } from '../base/ports.ts';
+import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 import { User } from '../node/access/user.ts';
 import type { UserCounts } from '../node/connection/user-stats.ts';
@@ -7,6 +7,7 @@ import { INLINE_VALUE_BYTES_MAX, LOGIN_FRAME_LENGTH_MAX } from '../protocol/limi
 import type { ConnectionDescription } from '../protocol/node-facts.ts';
 import type { Block } from './commands/blocks.ts';
 import { dispatch } from './dispatch.ts';
+import { fitForExec, RestrictionError, TooLargeError } from './errors.ts';
 import { Backlog } from './execution/backlog.ts';
 import type { Watched } from './execution/overlay.ts';
 import { Scheduler } from './execution/scheduler.ts';
@@ -26,7 +27,7 @@ const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
 const READ_AHEAD_BYTES: number = 1024 * 1024;
 /** A blocked BLPOP could pop for a client that has gone, so its connection never pauses, but ends at this much input. */
 const BLOCKED_INPUT_BYTES_MAX: number = 16 * 1024 * 1024;
-const BLOCKED_INPUT_TEXT = `ERR at most ${BLOCKED_INPUT_BYTES_MAX} bytes may follow a waiting BLPOP; give it its own connection`;
+const BLOCKED_INPUT_TEXT = `at most ${BLOCKED_INPUT_BYTES_MAX} bytes may follow a waiting BLPOP; give it its own connection`;
 /** The estimated memory that a received chunk takes in addition to its bytes. */
 const CHUNK_OVERHEAD_BYTES = 256;
 /** After its commands have taken this long to start, a connection lets the node serve other events. */
@@ -36,6 +37,8 @@ const SHORT_CHUNK_BYTES = 8192;
 const LONG_PIPELINE_BYTES: number = 128 * 1024;
 /** The further copies of a value that exist while its command runs: one in the client library and one in a frame. */
 const COPIES = 2;
+/** A client that sends nothing for this long after a rejected EXEC may be waiting for further replies (X23). */
+const STUCK_MS = 2000;
 const ANONYMOUS = new User('(not logged in)');
 
 export class Connection implements ChannelHandler {
@@ -104,6 +107,9 @@ export class Connection implements ChannelHandler {
   /** The scheduler's count of outages when reading last resumed. */
   #outages = 0;
   #isReadingLargeValue = false;
+  /** The value of `#bytesIn` at the latest command of a block that was not pipelined. */
+  #stepwiseBytesIn = 0;
+  #stuckTimer: TimerHandle | null = null;
   #hasInputEnded = false;
   #state: 'open' | 'ending' | 'closed' = 'open';
 
@@ -202,7 +208,7 @@ export class Connection implements ChannelHandler {
     this.#backlog.onWaiting();
     // The channel reuses its buffer.
     if (this.#input.at(-1) === bytes) this.#input[this.#input.length - 1] = Buffer.from(bytes);
-    if (this.isBlocked && this.#inputBytes > BLOCKED_INPUT_BYTES_MAX) this.fail(new ReplyError(BLOCKED_INPUT_TEXT));
+    if (this.isBlocked && this.#inputBytes > BLOCKED_INPUT_BYTES_MAX) this.fail(new TooLargeError(BLOCKED_INPUT_TEXT));
   }
 
   /** Starts as many commands as the limits allow. Call it whenever one of those limits may have been lifted. */
@@ -279,8 +285,10 @@ export class Connection implements ChannelHandler {
     this.gateway.stats.commands += 1;
     this.framesIn += 1;
     if (this.#userCounts !== null) this.#userCounts.requests += 1;
+    if (this.block?.isPipelined === false && this.#input.length === 0) this.#stepwiseBytesIn = this.#bytesIn;
     try {
       const holding = dispatch(this, args);
+      if (this.block !== null && this.#input.length > 0) this.block.isPipelined = true;
       if (holding === undefined) return;
       this.#isHeld = true;
       void holding
@@ -295,8 +303,8 @@ export class Connection implements ChannelHandler {
   }
 
   #reject(error: unknown): void {
-    if (this.block !== null) this.block.hasFailed = true;
-    this.reply(this.gateway.toReply(error));
+    const reply = this.gateway.toReply(error);
+    this.reply(this.block?.fail(reply) ?? reply);
   }
 
   #setPaused(isPaused: boolean): void {
@@ -373,15 +381,21 @@ export class Connection implements ChannelHandler {
     void work.catch(this.gateway.toReply).then((reply) => this.completeReply(pending, reply, bytes));
   }
 
-  #encode(reply: Reply, { protocol, command, prefix }: Connection | PendingReply): Parts {
+  #encode(reply: Reply, source: Connection | PendingReply): Parts {
+    const { protocol, command, prefix } = source;
     if (reply instanceof ReplyError) {
-      this.gateway.onErrorReply(reply, this.remoteHost, command, prefix);
+      this.gateway.stats.countError(reply.message);
+      this.gateway.countRejection(reply, this.remoteHost, command, prefix);
       if (this.#userCounts !== null) this.#userCounts.errors += 1;
+      if (command === 'exec') {
+        if (reply instanceof RestrictionError) this.#closeIfStuck();
+        return encodeReply(fitForExec(reply), protocol);
+      }
     }
     try {
       return encodeParts(reply, protocol);
     } catch {
-      return encodeReply(new ReplyError('ERR the command has run, but its reply is too large to send'), protocol);
+      return this.#encode(new TooLargeError('the command has run, but its reply is too large to send'), source);
     }
   }
 
@@ -428,6 +442,16 @@ export class Connection implements ChannelHandler {
 
   // ---- closing
 
+  /** Ends the wait of phpredis 5, which expects a reply for each queued command even after EXEC's error (X23). */
+  #closeIfStuck(): void {
+    const bytesIn = this.#bytesIn;
+    if (bytesIn !== this.#stepwiseBytesIn || this.hasStrayFence || this.subscriptionCount > 0 || this.isClosed) return;
+    this.#stuckTimer?.cancel();
+    this.#stuckTimer = this.gateway.node.context.ports.timers.after(STUCK_MS, () => {
+      if (this.#bytesIn === bytesIn) this.endInput();
+    });
+  }
+
   /** Sends an error after the pending replies, and then closes the connection. */
   fail(error: ReplyError): void {
     this.reply(error);
@@ -473,6 +497,7 @@ export class Connection implements ChannelHandler {
 
   #close(): void {
     this.#state = 'closed';
+    this.#stuckTimer?.cancel();
     this.#output.discard();
   }
 }

@@ -1,7 +1,9 @@
 /** Converts keyval's errors to Redis error replies, and has the errors that several commands share. */
 import { isUnavailable } from '../client/requests/error-classification.ts';
 import { type Code, KeyvalError } from '../errors.ts';
-import { bytesOfText, ReplyError } from './reply.ts';
+import { bytesOfText, type Reply, ReplyError, RestrictionError, TooLargeError } from './reply.ts';
+
+export { RestrictionError, TooLargeError };
 
 /** Reports that the cluster did not serve a unit in time. The units that wait for it then fail too (X9). */
 export class OutageError extends ReplyError {
@@ -14,15 +16,24 @@ export class OutageError extends ReplyError {
   }
 }
 
-/** Rejects a command that a standalone Redis would run: its keys span hash tags, or it exceeds a limit. */
-export class RestrictionError extends ReplyError {
-  /** The cause for the log. It names no key, because keys such as session IDs are secret. */
-  readonly reason: string;
+/** Returns the reply of a script's command, but throws a restriction, which the script must not catch. */
+export function unlessRestricted(reply: Reply): Reply {
+  if (reply instanceof RestrictionError) throw reply;
+  return reply;
+}
 
-  constructor(message: string, reason: string) {
-    super(message);
-    this.reason = reason;
-  }
+/** In a pipeline, phpredis 5 reads only this much of EXEC's error, and takes the rest for the next reply. */
+const EXEC_ERROR_BYTES_MAX = 250;
+
+/** Omits the middle of an error that is too long for a reply to EXEC. */
+export function fitForExec(error: ReplyError): ReplyError {
+  const { message } = error;
+  if (message.length <= EXEC_ERROR_BYTES_MAX) return error;
+  const half = EXEC_ERROR_BYTES_MAX / 2 - 2;
+  // Cutting at spaces leaves UTF-8 characters intact.
+  return new ReplyError(
+    `${message.slice(0, half).replace(/[^ ]*$/, '')}...${message.slice(-half).replace(/^[^ ]*/, '')}`,
+  );
 }
 
 export class WrongTypeError extends ReplyError {
@@ -44,7 +55,7 @@ export function replyOfError(error: unknown): ReplyError | null {
   const { code, outcome, cause } = error;
   const problem = bytesOfText(error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
-  if (code === 'KV_TOO_LARGE') return new RestrictionError(`ERR ${problem}`, 'it exceeds a size limit');
+  if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);
   // The gateway closes its clients only when the node stops.
   // A conflict with a cause is a transaction that other writers have defeated until its timeout.
   const isOutage = isUnavailable(error) || code === 'KV_CLOSED' || (code === 'KV_CONFLICT' && cause !== undefined);

@@ -25,7 +25,7 @@ import { Listings } from './listings.ts';
 import { OtherNodes } from './other-nodes.ts';
 import { Broker } from './pubsub/broker.ts';
 import { Census } from './pubsub/census.ts';
-import { bytesOfText, ReplyError } from './reply.ts';
+import { bytesOfText, type Reply, ReplyError } from './reply.ts';
 import { Scripts } from './scripts.ts';
 
 export interface RedisSettings {
@@ -104,10 +104,10 @@ export class RedisGateway {
     return this.#connections;
   }
 
-  /** Counts an error reply. Cache libraries ignore errors, so it also logs restrictions, at most once a minute. */
-  onErrorReply(reply: ReplyError, from: string, command: string, prefix: string): void {
-    this.stats.countError(reply.message);
-    if (!(reply instanceof RestrictionError)) return;
+  /** Counts a reply if it is a new restriction. Cache libraries ignore errors, so it also logs one a minute. */
+  countRejection(reply: Reply, from: string, command: string, prefix: string): void {
+    if (!(reply instanceof RestrictionError) || reply.isCounted) return;
+    reply.isCounted = true;
     const total = ++this.stats.rejections;
     const { log, nowMs } = this.node.context;
     if (nowMs < this.#nextWarningMs) return;

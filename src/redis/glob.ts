@@ -3,7 +3,7 @@
  * for each (the shift-and algorithm), so no pattern makes it backtrack.
  */
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
-import { ReplyError } from './reply.ts';
+import { TooLargeError } from './errors.ts';
 
 /** The limit on the part of a pattern after its literal prefix. It bounds the work for each byte of a key. */
 const WILDCARD_BYTES_MAX = 256;
@@ -32,11 +32,11 @@ export class Glob {
   /** @throws ReplyError if the pattern is too long. */
   constructor(pattern: string) {
     if (pattern.length > PATTERN_BYTES_MAX)
-      throw new ReplyError(`ERR a pattern may have at most ${PATTERN_BYTES_MAX} bytes, got ${pattern.length}`);
+      throw new TooLargeError(`a pattern may have at most ${PATTERN_BYTES_MAX} bytes, got ${pattern.length}`);
     let end = 0;
     while (end < pattern.length && !'*?['.includes(pattern[end] as string)) end += pattern[end] === '\\' ? 2 : 1;
     if (pattern.length - end > WILDCARD_BYTES_MAX)
-      throw new ReplyError(`ERR a pattern may have at most ${WILDCARD_BYTES_MAX} bytes from its first wildcard on`);
+      throw new TooLargeError(`a pattern may have at most ${WILDCARD_BYTES_MAX} bytes from its first wildcard on`);
     this.prefix = pattern.slice(0, end).replace(/\\(.)/gs, '$1');
     const tokens = [...pattern.slice(end).matchAll(TOKEN)].map(tokenOf);
     this.#length = tokens.filter((token) => token !== null).length;

@@ -9,7 +9,7 @@ import type { Clients } from '../gateway/clients.ts';
 import type { NodeContext } from '../node/context.ts';
 import { popFirst, timeoutOf } from './commands/blpop.ts';
 import type { Call } from './commands/command.ts';
-import { OutageError, RestrictionError } from './errors.ts';
+import { OutageError, TooLargeError } from './errors.ts';
 import { bytesOf, codec } from './execution/native-keys.ts';
 import type { Overlay } from './execution/overlay.ts';
 import { type Outcome, taskUnit } from './execution/unit.ts';
@@ -62,8 +62,8 @@ export class ListWaits {
     const { connection, args, keys } = call;
     const timeoutMs = timeoutOf(args, connection.gateway.keys.unixMs);
     if (keys.length > KEYS_MAX)
-      throw new RestrictionError(
-        `ERR BLPOP may wait for at most ${KEYS_MAX} keys, got ${keys.length}`,
+      throw new TooLargeError(
+        `BLPOP may wait for at most ${KEYS_MAX} keys, got ${keys.length}`,
         'it has too many keys',
       );
     const bytes = sizeOf(args);
@@ -136,8 +136,8 @@ export class ListWaits {
     if (known !== undefined) return known;
     const [share, limit] = [this.#context.access.shareOf(connection.user), streamsMaxOf(this.#context)];
     if (!this.#shares.admits(share, 1, limit))
-      throw new RestrictionError(
-        `ERR the BLPOP commands of a node may wait for ${limit} keys, and one user for seven eighths of what the others leave; wait for fewer, or use another node`,
+      throw new TooLargeError(
+        `the BLPOP commands of a node may wait for ${limit} keys, and one user for seven eighths of what the others leave; wait for fewer, or use another node`,
         'too many keys are awaited',
       );
     this.#client ??= this.#clients.open(codec, `${this.#context.settings.address} (Redis)`);

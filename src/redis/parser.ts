@@ -3,11 +3,14 @@
  * arrives, never for a declared length.
  */
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import { TooLargeError } from './errors.ts';
 import { protocolError, splitInline } from './inline.ts';
 import { latin1Of, type ReplyError } from './reply.ts';
 
 /** The size limit of a command. It allows for the largest key and value. */
 export const COMMAND_BYTES_MAX: number = VALUE_BYTES_MAX + 128 * 1024;
+/** The size above which Redis itself rejects a string. */
+export const REDIS_STRING_BYTES_MAX: number = 512 * 1024 * 1024;
 export const ARGUMENTS_MAX = 100_000;
 /** The estimated memory that a string takes in addition to its characters. */
 export const STRING_OVERHEAD_BYTES = 32;
@@ -169,14 +172,20 @@ export class CommandParser {
       this.#declaredBytes += length;
       this.#expecting = Expecting.body;
     } else {
-      if (length > ARGUMENTS_MAX) throw protocolError(`a command may have at most ${ARGUMENTS_MAX} arguments`);
+      if (length > ARGUMENTS_MAX) throw this.#limitError(`${ARGUMENTS_MAX} arguments`, length < 2 ** 31);
       this.#argumentsLeft = length;
       this.#declaredBytes = length * FRAMING_BYTES;
       this.#expecting = length === 0 ? Expecting.array : Expecting.bulk;
     }
     if (this.#declaredBytes <= this.bytesMax) return;
     const when = this.bytesMax < COMMAND_BYTES_MAX ? ' before the login' : '';
-    throw protocolError(`a command may have at most ${this.bytesMax} bytes${when}`);
+    throw this.#limitError(`${this.bytesMax} bytes${when}`, length <= REDIS_STRING_BYTES_MAX);
+  }
+
+  /** Redis also rejects large commands before the login, and such a client must not be able to cause an alert. */
+  #limitError(limit: string, isValidInRedis: boolean): ReplyError {
+    const problem = `a command may have at most ${limit}`;
+    return isValidInRedis && this.bytesMax === COMMAND_BYTES_MAX ? new TooLargeError(problem) : protocolError(problem);
   }
 
   #takeBody(bytes: Buffer): void {

@@ -15,6 +15,26 @@ export class Status {
 /** An error reply. Its message starts with the Redis error code, such as `ERR`. */
 export class ReplyError extends Error {}
 
+/** Rejects a command that a standalone Redis would run: its keys span hash tags, or it exceeds a limit. */
+export class RestrictionError extends ReplyError {
+  /** The cause for the log. It names no key, because keys such as session IDs are secret. */
+  readonly reason: string;
+  /** True once the rejection has been counted, because several replies can report it. */
+  isCounted = false;
+
+  constructor(message: string, reason: string) {
+    super(message);
+    this.reason = reason;
+  }
+}
+
+/** Rejects a command for its size or time. The code is not ERR, which phpredis would return as `false` (X22). */
+export class TooLargeError extends RestrictionError {
+  constructor(problem: string, reason = 'it exceeds a size limit') {
+    super(`TOOLARGE ${problem}`, reason);
+  }
+}
+
 /** An array of pairs in RESP3, and a flat array in RESP2. */
 export class ReplyPairs {
   readonly entries: readonly (readonly [Reply, Reply])[];

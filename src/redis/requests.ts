@@ -14,7 +14,7 @@ import { turnEnd } from '../waiting.ts';
 import { auditUnit } from './audit.ts';
 import { type Args, type Call, type DataCommand, type Effect, rightsOf } from './commands/command.ts';
 import type { Connection } from './connection.ts';
-import { OutageError, RestrictionError } from './errors.ts';
+import { OutageError, RestrictionError, TooLargeError } from './errors.ts';
 import { partlyDoneError } from './execution/executor.ts';
 import { bytesOf } from './execution/native-keys.ts';
 import type { Watched } from './execution/overlay.ts';
@@ -53,12 +53,13 @@ export interface Request {
   merge(replies: readonly Reply[]): Reply;
 }
 
-/** @throws KeyvalError KV_BAD_KEY if a key or channel is invalid, or KV_FORBIDDEN if the user lacks a permission for it. */
+/** @throws TooLargeError or KeyvalError if a key or channel is too long or empty, or the user lacks a permission for it. */
 export function checkKey(user: User, rights: readonly Right[], key: string, noun?: 'channel'): void {
   if (key.length === 0 || key.length > KEY_BYTES_MAX) {
     const prefix = key.startsWith(RELAY_PREFIX) ? RELAY_PREFIX : databasePrefixOf(key);
     const size = prefix === '' ? key.length : `${key.length}, including ${prefix.length} for the prefix '${prefix}'`;
-    throw new KeyvalError('KV_BAD_KEY', `a key or channel must have 1 to ${KEY_BYTES_MAX} bytes, got ${size}`);
+    const problem = `a key or channel must have 1 to ${KEY_BYTES_MAX} bytes, got ${size}`;
+    throw key === '' ? new KeyvalError('KV_BAD_KEY', problem) : new TooLargeError(problem);
   }
   if (user === SUPERUSER) return;
   const bytes = bytesOf(key);
@@ -159,7 +160,7 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
   const complete = (): void => {
     const result = failureOf(failures, hasWritten) ?? (isAborted ? NULL_ARRAY : request.merge(replies));
     request.onReply?.(result);
-    connection.completeReply(reply, connection.isClosed ? null : result, bytes);
+    connection.completeReply(reply, connection.isClosed && !(result instanceof ReplyError) ? null : result, bytes);
   };
   if (left === 0) return complete();
   const onUnitEnded = (): void => {
@@ -178,7 +179,8 @@ export function* submitRequest(connection: Connection, request: Request): Steps<
         hasWritten ||= effect !== 'read';
         bytes += connection.hold(sizeOf(outcome));
         // The memory limit closes a connection, and then cannot limit it any further.
-        if (!connection.isClosed) for (const [at, index] of indexes.entries()) replies[index] = outcome[at] as Reply;
+        for (const [at, index] of indexes.entries())
+          if (!connection.isClosed || outcome[at] instanceof RestrictionError) replies[index] = outcome[at] as Reply;
       }
       if (--groupsLeft === 0) callsEnded?.resolve();
       onUnitEnded();
@@ -299,13 +301,17 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
     connection.gateway.node.context.transactions.crossTag.redis += 1;
     return slot;
   }
+  throw crossSlotError(first, other, couldBeSplit);
+}
+
+export function crossSlotError(first: string, other: string, couldBeSplit: boolean): RestrictionError {
   const names = bytesOfText(`${nameOf({ key: first })} and ${nameOf({ key: other })}`);
   const splitting = couldBeSplit ? ', or start the nodes with --redis-cross-slot split to give up atomicity' : '';
   const isOneDatabase = databasePrefixOf(first) === databasePrefixOf(other);
   const problem = isOneDatabase
     ? `have different hash tags; use database 1 (redis://HOST:PORT/1), where any keys work together, or give them the same {tag}${splitting}`
     : 'are in different databases; a command or MULTI block may watch and use the keys of only one database';
-  throw new RestrictionError(
+  return new RestrictionError(
     `CROSSSLOT Keys in request don't hash to the same slot: ${names} ${problem}`,
     `its keys span ${isOneDatabase ? 'hash tags' : 'databases'}`,
   );

@@ -213,10 +213,10 @@ test('GETEX with PERSIST aborts a watching block only if it removes a TTL', asyn
 test('a rejected write to a watched key that is absent does not abort the block', async (t) => {
   const client = await connected(t);
   // The values together exceed the limit of a commit.
-  const pairs = Array.from({ length: 32 }, (_, at) => `{rejected}${at} ${'x'.repeat(60_000)}`).join(' ');
+  const pairs = Array.from({ length: 128 }, (_, at) => `{rejected}${at} ${'x'.repeat(60_000)}`).join(' ');
   for (const send of [inTurn, pipelined]) {
     const replies = await send(client, 'WATCH {rejected}0', `MSET ${pairs}`, 'MULTI', 'GET {rejected}0', 'EXEC');
-    t.regex(`${replies[1]}`, /^-ERR /);
+    t.regex(`${replies[1]}`, /^-TOOLARGE /);
     t.deepEqual(replies[4], [null]);
   }
 });

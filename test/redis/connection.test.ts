@@ -91,13 +91,13 @@ test('COMMAND INFO with very many names and very long patterns are rejected', as
   const client = await connected(t);
   t.is(
     await client.call('COMMAND', 'INFO', ...Array(1025).fill('get')),
-    '-ERR COMMAND INFO may have at most 1024 names',
+    '-TOOLARGE COMMAND INFO may have at most 1024 names',
   );
   t.regex(
     `${await client.call('CONFIG', 'GET', 'a'.repeat(1025))}`,
-    /^-ERR the patterns of CONFIG GET may have at most/,
+    /^-TOOLARGE the patterns of CONFIG GET may have at most/,
   );
-  t.regex(`${await client.call('KEYS', 'a'.repeat(200_000))}`, /^-ERR a pattern may have at most/);
+  t.regex(`${await client.call('KEYS', 'a'.repeat(200_000))}`, /^-TOOLARGE a pattern may have at most/);
 });
 
 test('the metrics count Redis commands, errors and connections, and connections leave however they close', async (t) => {

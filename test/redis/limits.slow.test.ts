@@ -60,16 +60,16 @@ test.serial('commands with thousands of keys take effect in order, and not at al
     ['DEL', ...keys],
     ['GET', 'k4999'],
   );
-  t.regex(`${rejected}`, /^-ERR a key or channel must have/);
+  t.regex(`${rejected}`, /^-TOOLARGE a key or channel must have/);
   t.deepEqual([values, deleted, value], [[...Array(4999).fill(null), 'v'], 1, null]);
 });
 
 test.serial('a MULTI block that has too many commands or keys, or that runs for too long, has no effect', async (t) => {
   const client = await redisClient(t, (await readyNode(t)).address);
   for (const [commands, error] of [
-    [Array(10_000).fill(['PING']), /^-EXECABORT/],
-    [Array(2).fill(['MGET', ...Array(50_000).fill('k')]), /^-EXECABORT/],
-    [Array(9999).fill(['INCRBYFLOAT', 'k', '1e4900']), /^-ERR a MULTI block may run for at most 250 ms/],
+    [Array(50_000).fill(['PING']), /^-TOOLARGE .*50000 commands/],
+    [Array(2).fill(['MGET', ...Array(50_000).fill('k')]), /^-TOOLARGE .*100000 keys/],
+    [Array(9999).fill(['INCRBYFLOAT', 'k', '1e4900']), /^-TOOLARGE a MULTI block may run for at most 250 ms/],
   ] as const) {
     let reply: string;
     // A starved node reaches the block's deadline before its limit.

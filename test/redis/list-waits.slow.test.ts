@@ -49,7 +49,7 @@ scenario(
       ['not a float or out of range', '', ' 1', 'nan', '1s'],
     ])
       for (const timeout of timeouts) t.is(await client.call('BLPOP', 'a', timeout), `-ERR timeout is ${problem}`);
-    t.regex(`${await client.call('BLPOP', ...Array(65).fill('a'), 0)}`, /^-ERR .*at most 64 keys/);
+    t.regex(`${await client.call('BLPOP', ...Array(65).fill('a'), 0)}`, /^-TOOLARGE .*at most 64 keys/);
   },
 );
 
@@ -199,7 +199,7 @@ scenario('a node limits the awaited keys, and frees them when their waits end', 
     one.call('BLPOP', ...Array.from({ length: 64 }, (_, at) => `${id}:${at}`), 1);
   const replies = Promise.all(Array.from({ length: 16 }, async (_, id) => wait(await near.connect(), id)));
   t.true(await c.waits(replies));
-  t.regex(`${await wait(client, 16)}`, /^-ERR .* may wait for 1024 keys/);
+  t.regex(`${await wait(client, 16)}`, /^-TOOLARGE .* may wait for 1024 keys/);
   t.deepEqual([await wait(client, 0), await wait(client, 16), ...(await replies)], Array(18).fill(null));
 });
 
@@ -234,7 +234,7 @@ scenario('a long pipeline waits behind BLPOP, but more than 16 MiB end the conne
   t.true(await c.waits(replies));
   await pusher.call('RPUSH', 'a', '1');
   t.deepEqual(await replies, [['a', '1'], '+OK']);
-  t.regex(`${await send(17)}`, /^-CLUSTERDOWN .*nothing was popped.*,-ERR at most 16777216 bytes may follow/);
+  t.regex(`${await send(17)}`, /^-CLUSTERDOWN .*nothing was popped.*,-TOOLARGE at most 16777216 bytes may follow/);
   await client.closed;
   await c.sleep(1000);
   t.is(near.gateway.connections.size, 0);

@@ -274,7 +274,7 @@ test.serial('a repeated input counts towards the limit of a union only if its sc
     'GET text',
   );
   t.deepEqual([stored, shared, text], [1000, 1000, 'x']);
-  t.regex(`${rejected}`, /^-ERR the inputs .* at most 100000 elements in total, got 1000000;/);
+  t.regex(`${rejected}`, /^-TOOLARGE the inputs .* at most 100000 elements in total, got 1000000;/);
 });
 
 test.serial('a move to a full collection leaves the element in its source', async (t) => {
@@ -288,7 +288,7 @@ test.serial('a move to a full collection leaves the element in its source', asyn
     'LLEN l',
     'SCARD s',
   );
-  for (const reply of [list, set]) t.regex(`${reply}`, /^-ERR .*full.* at most 1048576/);
+  for (const reply of [list, set]) t.regex(`${reply}`, /^-TOOLARGE .*full.* at most 1048576/);
   t.deepEqual(sizes, [5, 3]);
 });
 

@@ -54,11 +54,13 @@ test('the RESP parser rejects nesting, invalid lengths and invalid lines as soon
     ['*-', 'invalid multibulk length'],
     ['*1\r\n$-', 'invalid bulk length'],
     ['*00000000000', 'invalid multibulk length'],
-    ['*100001\r\n', 'a command may have at most 100000 arguments'],
+    ['*9999999999\r\n', 'a command may have at most 100000 arguments'],
     ['*1\r\n$9999999999\r\n', 'a command may have at most 67239936 bytes'],
     ['*1\r\n$1\r\nab', 'a bulk string is longer than its declared length'],
   ] as const)
     t.deepEqual(parse(text), { commands: [], error: `ERR Protocol error: ${problem}` });
+  for (const text of ['*100001\r\n', '*1\r\n$99999999\r\n'])
+    t.regex(`${parse(text).error}`, /^TOOLARGE a command may have at most/);
 });
 
 test('the RESP parser returns arguments of several megabytes intact, however they are split', (t) => {

@@ -75,7 +75,7 @@ test('pipelined messages arrive in order, and one above 1 MiB is rejected withou
   const texts = [...Array.from({ length: 300 }, (_, at) => `${at}`), 'x'.repeat(65_536), 'x'.repeat(2 ** 20)];
   const all = [...texts, 'x'.repeat(2 ** 20 + 1), 'end'];
   const replies = await (await connected(t)).pipeline(...all.map((text) => ['PUBLISH', 'order', text]));
-  t.regex(`${replies.at(-2)}`, /^-ERR .*1048577/);
+  t.regex(`${replies.at(-2)}`, /^-TOOLARGE .*1048577/);
   t.deepEqual(await textsUntilEnd(subscriber), texts);
 });
 
@@ -114,9 +114,9 @@ test('a SUBSCRIBE with an invalid name or above a limit subscribes to nothing', 
   const client = await connected(t);
   const names = (count: number) => Array.from({ length: count }, (_, at) => `limit${at}`);
   t.regex(`${await client.call('SUBSCRIBE', 'limit0', '')}`, /^-ERR .* got 0/);
-  t.regex(`${await client.call('SUBSCRIBE', 'limit0', 'x'.repeat(1025))}`, /^-ERR .* at most 1024 bytes/);
-  t.regex(`${await client.call('SUBSCRIBE', ...names(10_001))}`, /^-ERR .* at most 10000 channels/);
-  t.regex(`${await client.call('PSUBSCRIBE', ...names(1025))}`, /^-ERR too many patterns/);
+  t.regex(`${await client.call('SUBSCRIBE', 'limit0', 'x'.repeat(1025))}`, /^-TOOLARGE .* at most 1024 bytes/);
+  t.regex(`${await client.call('SUBSCRIBE', ...names(10_001))}`, /^-TOOLARGE .* at most 10000 channels/);
+  t.regex(`${await client.call('PSUBSCRIBE', ...names(1025))}`, /^-TOOLARGE too many patterns/);
   t.is(await client.call('PUBLISH', 'limit0', 'x'), 0);
   t.deepEqual(await client.call('PSUBSCRIBE', 'limit*'), ['psubscribe', 'limit*', 1]);
 });

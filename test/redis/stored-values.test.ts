@@ -156,7 +156,7 @@ scenario('Y9: a node warns from half of the limit, and a unit that exceeds it ha
     'HRANDFIELD h -9 WITHVALUES',
     `HMGET h${' a'.repeat(9)}`,
   ))
-    t.regex(`${reply}`, /^-ERR a reply that repeats elements/);
+    t.regex(`${reply}`, /^-TOOLARGE a reply that repeats elements/);
   t.deepEqual(await inTurn(client, 'EXISTS s', 'HLEN h', 'HDEL h a'), [0, 1, 1]);
 });
 

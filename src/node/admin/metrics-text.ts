@@ -162,6 +162,11 @@ function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogi
   const { redis } = stats;
   out.gauge('keyval_redis_connections', 'Open connections of Redis clients.', redis.connections);
   out.counter('keyval_redis_commands_total', 'Commands received from Redis clients.', redis.commands);
+  out.counter(
+    'keyval_redis_rejections_total',
+    'Redis commands and blocks rejected with TOOLARGE or CROSSSLOT.',
+    redis.rejections,
+  );
   out.counter('keyval_redis_errors_total', 'Error replies to Redis clients, by their first word.', [
     'code',
     Object.fromEntries(redis.errors),

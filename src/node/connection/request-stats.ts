@@ -29,7 +29,7 @@ const SPREAD = 5063;
 const WIRE_CODES = 64;
 
 /** The first words of the Redis error replies that are counted separately. */
-const REDIS_ERRORS = ['AMBIGUOUS', 'CLUSTERDOWN', 'CROSSSLOT', 'FENCED', 'NOPERM', 'OOM', 'other'];
+const REDIS_ERRORS = ['AMBIGUOUS', 'CLUSTERDOWN', 'CROSSSLOT', 'TOOLARGE', 'FENCED', 'NOPERM', 'OOM', 'other'];
 
 /** The counters of the Redis gateway. */
 export class RedisStats {

@@ -1,11 +1,13 @@
 /** MULTI blocks and WATCH. */
 import { tooManyError } from '../../client/transactions/operations.ts';
 import type { Connection } from '../connection.ts';
+import { RestrictionError, TooLargeError } from '../errors.ts';
 import type { Watched } from '../execution/overlay.ts';
 import { taskUnit } from '../execution/unit.ts';
 import { ARGUMENTS_MAX, COMMAND_BYTES_MAX } from '../parser.ts';
 import { NULL_ARRAY, OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { callOf, checkCall, checkKey, type Release, runSlices, sizeOf, slotOf, submitRequest } from '../requests.ts';
+import { BlockFootprint } from './block-footprint.ts';
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
 
 const QUEUED = new Status('QUEUED');
@@ -28,23 +30,40 @@ export class Block {
   bytes = 0;
   /** True if a command could not be queued, so that EXEC must fail. */
   hasFailed = false;
+  /** The restriction that the block has violated. Its later commands and EXEC repeat this error (X22). */
+  rejection: RestrictionError | null = null;
+  /** True if the client has sent a command without waiting for the previous reply. */
+  isPipelined = false;
+  readonly footprint: BlockFootprint;
   /** True if a command must wait for the connection's earlier units, so that EXEC must too. */
   hasBarrier = false;
   fence: { readonly key: string; readonly token: bigint } | null = null;
   /** The database at MULTI, which stays selected unless the block runs. */
   readonly database: Pick<Connection, 'prefix' | 'hasInvalidDatabase'>;
 
-  constructor({ prefix, hasInvalidDatabase }: Connection) {
-    this.database = { prefix, hasInvalidDatabase };
+  constructor(connection: Connection) {
+    this.database = { prefix: connection.prefix, hasInvalidDatabase: connection.hasInvalidDatabase };
+    this.footprint = new BlockFootprint(connection);
+  }
+
+  /** Records that a command could not be queued, and returns its reply. */
+  fail(error: ReplyError): ReplyError {
+    this.hasFailed = true;
+    if (!(error instanceof RestrictionError)) return error;
+    this.rejection ??= error;
+    return this.rejection;
   }
 }
 
 /** Adds a command to a block. The connection's later commands wait for a returned promise. */
 export function queueInBlock(connection: Connection, block: Block, command: Command, args: Args): Promise<void> | void {
+  if (block.rejection !== null) throw block.rejection;
   const calls = callsOf(connection, command, args);
   checkCapacity(block, args);
   if (block.calls.length + calls.length > ARGUMENTS_MAX)
-    throw new ReplyError(`ERR the commands of a MULTI block may name at most ${ARGUMENTS_MAX} keys in total`);
+    throw new TooLargeError(`the commands of a MULTI block may name at most ${ARGUMENTS_MAX} keys in total`);
+  for (const call of calls) block.footprint.addCall(call);
+  if (!block.hasFailed) block.footprint.check();
   block.bytes += sizeOf(args) + 128 * calls.length;
   const replyOf = (replies: readonly Reply[]): Reply => {
     if (command.form === 'data') return replies[0] as Reply;
@@ -88,23 +107,27 @@ function exec(connection: Connection, args: Args, onReply?: (reply: Reply) => vo
   }
   if (block === null) throw new ReplyError('ERR EXEC without MULTI');
   discard(connection);
-  if (block.hasFailed) throw new ReplyError('EXECABORT Transaction discarded because of previous errors.');
+  if (block.hasFailed && block.rejection === null)
+    throw new ReplyError('EXECABORT Transaction discarded because of previous errors.');
   const { commands, calls, fence, releases } = block;
   // The user's permissions may have been reduced since the commands were queued.
   for (const call of calls) checkCall(call);
   if (fence !== null) checkKey(connection.user, ['lock'], fence.key);
   for (const release of releases) checkKey(connection.user, ['lock'], release.key);
-  const couldBeSplit = watched === null && fence === null && calls.every(({ command }) => !command.prepare);
-  const isSplittable = couldBeSplit && (calls.length === 0 || connection.gateway.settings.crossSlot === 'split');
+  const { couldBeSplit } = block.footprint;
+  const isSplittable = block.footprint.isSplittable || (couldBeSplit && calls.length === 0);
   const merge = (replies: readonly Reply[]): Reply => {
     let end = 0;
     return commands.map(({ count, replyOf }) => {
       end += count;
-      return replyOf(replies.slice(end - count, end));
+      const reply = replyOf(replies.slice(end - count, end));
+      connection.gateway.countRejection(reply, connection.remoteHost, 'exec', prefix);
+      return reply;
     });
   };
   // After an error that Redis does not have, the client cannot know which database is selected (X18).
   if (prefix !== connection.prefix) connection.hasInvalidDatabase = true;
+  if (block.rejection !== null) throw block.rejection;
   const request = { calls, isSplittable, couldBeSplit, watched, fence, releases, merge, onReply };
   return runSlices(connection, submitRequest(connection, request));
 }
@@ -214,7 +237,7 @@ export function queueWithoutCalls(block: Block, args: Args, replyOf: () => Reply
 
 function checkCapacity({ commands, bytes }: Block, args: Args): void {
   if (commands.length < BLOCK_COMMANDS_MAX && bytes + sizeOf(args) <= BLOCK_BYTES_MAX) return;
-  throw new ReplyError(
-    `ERR a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands and ${COMMAND_BYTES_MAX} bytes`,
+  throw new TooLargeError(
+    `a MULTI block may have at most ${BLOCK_COMMANDS_MAX} commands and ${COMMAND_BYTES_MAX} bytes`,
   );
 }

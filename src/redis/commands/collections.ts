@@ -2,7 +2,7 @@
 import { INT64_MIN } from '../../base/int64.ts';
 import { COLLECTION_BYTES_MAX, type CollectionType, type Element } from '../../base/packed.ts';
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
-import { RestrictionError, syntaxError } from '../errors.ts';
+import { syntaxError, TooLargeError } from '../errors.ts';
 import { type Collection, indexesBelow } from '../execution/collection.ts';
 import { Glob } from '../glob.ts';
 import { formatDouble, type Reply, ReplyDouble, ReplyError, ReplyPairs } from '../reply.ts';
@@ -91,14 +91,11 @@ export function scanCommand(name: string, type: CollectionType): DataCommand {
   });
 }
 
-/** @throws RestrictionError if a reply that repeats elements is too large. */
+/** @throws TooLargeError if a reply that repeats elements is too large. */
 export function requireReplyFits(repeats: number, bytes: number): void {
   if (repeats <= REPEATS_MAX && bytes <= REPEATED_BYTES_MAX) return;
   const limit = repeats > REPEATS_MAX ? `${REPEATS_MAX} elements` : `${REPEATED_BYTES_MAX} bytes`;
-  throw new RestrictionError(
-    `ERR a reply that repeats elements may have at most ${limit}; request fewer`,
-    'it exceeds a size limit',
-  );
+  throw new TooLargeError(`a reply that repeats elements may have at most ${limit}; request fewer`);
 }
 
 /** Returns up to `count` different random indexes, or exactly `-count` indexes that may repeat. */

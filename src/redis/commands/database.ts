@@ -2,7 +2,7 @@
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Connection } from '../connection.ts';
 import type { Position } from '../cursors.ts';
-import { syntaxError } from '../errors.ts';
+import { syntaxError, TooLargeError } from '../errors.ts';
 import { Glob } from '../glob.ts';
 import type { Walk } from '../listings.ts';
 import { Encoded, encodeReply, OK, type Reply, ReplyError } from '../reply.ts';
@@ -69,7 +69,7 @@ function keys(connection: Connection, args: Args): Promise<Reply> {
         const matches = await listings.matching(walk, glob, batch);
         const encoded = matches.map((key) => encodeReply(key, 2)).join('');
         if (items.length + encoded.length > KEYS_REPLY_BYTES_MAX)
-          throw new ReplyError(`ERR the reply of KEYS would exceed ${KEYS_REPLY_BYTES_MAX} bytes; use SCAN`);
+          throw new TooLargeError(`the reply of KEYS would exceed ${KEYS_REPLY_BYTES_MAX} bytes; use SCAN`);
         items += encoded;
         count += matches.length;
         connection.hold(encoded.length);

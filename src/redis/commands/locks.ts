@@ -121,6 +121,8 @@ function fence({ block, user, prefix }: Connection, args: Args): Reply {
   if (!/^[1-9]\d{0,19}$/.test(token) || BigInt(token) >= 2n ** 64n)
     throw new ReplyError('ERR the fencing token must be the first element of the reply to KV.LOCK');
   block.fence = { key, token: BigInt(token) };
+  block.footprint.addCondition(key);
+  block.footprint.check();
   return queueWithoutCalls(block, args);
 }
 

@@ -5,7 +5,14 @@ import { KeyvalError } from '../../errors.ts';
 import { delay } from '../../waiting.ts';
 import { onScriptCall, onScriptStart } from '../audit.ts';
 import type { Connection } from '../connection.ts';
-import { RestrictionError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
+import {
+  RestrictionError,
+  shortened,
+  syntaxError,
+  TooLargeError,
+  unknownSubcommandError,
+  unlessRestricted,
+} from '../errors.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import { executeCall, type Run } from '../execution/run.ts';
 import { listKeys } from '../execution/script-listings.ts';
@@ -75,7 +82,7 @@ function keyIndexesOf(args: Args): readonly number[] {
 /** @throws ReplyError if the script is too large. */
 function scriptOf(source: string): Script {
   if (source.length > SCRIPT_BYTES_MAX)
-    throw new ReplyError(`ERR a script may have at most ${SCRIPT_BYTES_MAX} bytes, got ${source.length}`);
+    throw new TooLargeError(`a script may have at most ${SCRIPT_BYTES_MAX} bytes, got ${source.length}`);
   return { sha: hash('sha1', bytesOf(source)), source };
 }
 
@@ -147,7 +154,7 @@ function runScript(run: Run, call: Call, table: Table): Reply {
     args: args.slice(3 + keys.length),
     call(called) {
       slices.beforeCommand();
-      return slices.afterCommand(callFromScript(caller, called));
+      return slices.afterCommand(unlessRestricted(callFromScript(caller, called)));
     },
     restart: run.savepoint(),
     seed: inputs.seed,

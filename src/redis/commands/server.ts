@@ -1,7 +1,7 @@
 /** The commands that describe the server. Every node presents itself as one standalone Redis. */
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, unknownSubcommandError } from '../errors.ts';
+import { arityError, TooLargeError, unknownSubcommandError } from '../errors.ts';
 import { Glob } from '../glob.ts';
 import { OK, type Reply, ReplyError, ReplyMap, Status } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
@@ -27,7 +27,7 @@ function checkConfig(args: Args): void {
     throw new ReplyError("ERR keyval supports only CONFIG GET; use the nodes' options or `keyval cluster settings`");
   if (args.length < 3 || args.length > 2 + PATTERNS_MAX) throw arityError('config|get');
   if (args.slice(2).reduce((sum, { length }) => sum + length, 0) > PATTERN_BYTES_MAX)
-    throw new ReplyError(`ERR the patterns of CONFIG GET may have at most ${PATTERN_BYTES_MAX} bytes in total`);
+    throw new TooLargeError(`the patterns of CONFIG GET may have at most ${PATTERN_BYTES_MAX} bytes in total`);
 }
 
 function config(connection: Connection, args: Args): Reply {
@@ -90,7 +90,7 @@ function listCommands(commands: ReadonlyMap<string, Command>, args: Args): Reply
   if (subcommand === 'count') return commands.size;
   if (subcommand === 'list') return [...commands.keys()];
   if (subcommand !== 'info') throw unknownSubcommandError('command', args[1] as string);
-  if (args.length > 2 + NAMES_MAX) throw new ReplyError(`ERR COMMAND INFO may have at most ${NAMES_MAX} names`);
+  if (args.length > 2 + NAMES_MAX) throw new TooLargeError(`COMMAND INFO may have at most ${NAMES_MAX} names`);
   const names = args.length > 2 ? args.slice(2).map(optionOf) : [...commands.keys()];
   return names.map((name) => (commands.has(name) ? describe(commands.get(name) as Command) : null));
 }

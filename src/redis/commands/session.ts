@@ -3,7 +3,7 @@ import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Credentials } from '../../node/access/access.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, shortened, syntaxError, unknownSubcommandError } from '../errors.ts';
+import { arityError, shortened, syntaxError, TooLargeError, unknownSubcommandError } from '../errors.ts';
 import { bytesOfText, OK, type Reply, ReplyError, ReplyMap, Status, textOfBytes, verbatim } from '../reply.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
 import { queueWithoutCalls } from './blocks.ts';
@@ -33,7 +33,7 @@ async function logIn(connection: Connection, name: string, password: string): Pr
 }
 
 function checkName(name: string, subject = 'Client names'): string {
-  if (name.length > NAME_BYTES_MAX) throw new ReplyError(`ERR ${subject} may have at most ${NAME_BYTES_MAX} bytes`);
+  if (name.length > NAME_BYTES_MAX) throw new TooLargeError(`${subject} may have at most ${NAME_BYTES_MAX} bytes`);
   if (/[^!-~]/.test(name))
     throw new ReplyError(`ERR ${subject} cannot contain spaces, newlines or special characters.`);
   return name;

@@ -1,7 +1,7 @@
 /** The commands that read and write string values. */
-import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { arityError, syntaxError, WrongTypeError } from '../errors.ts';
 import { KEEP_TTL, NO_TTL, type Overlay } from '../execution/overlay.ts';
+import { REDIS_STRING_BYTES_MAX } from '../parser.ts';
 import { OK, ReplyError } from '../reply.ts';
 import { EX, EXAT, integerOf, optionOf, PX, PXAT, type TimeForm, ttlOf } from './arguments.ts';
 import { type Args, type Command, type DataCommand, type Effect, READ, READ_WRITE, WRITE } from './command.ts';
@@ -148,7 +148,7 @@ function setRange(overlay: Overlay, [, key = '', start = '', part = '']: Args): 
   if (offset < 0) throw new ReplyError('ERR offset is out of range');
   const size = overlay.sizeOf(key) ?? 0;
   if (part === '') return size;
-  if (offset + part.length > VALUE_BYTES_MAX)
+  if (offset + part.length > REDIS_STRING_BYTES_MAX)
     throw new ReplyError('ERR string exceeds maximum allowed size (proto-max-bulk-len)');
   overlay.requireFit(key, offset + part.length);
   const value = overlay.get(key) ?? '';

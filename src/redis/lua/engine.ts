@@ -6,7 +6,7 @@
  */
 import type { Clock } from '../../base/ports.ts';
 import { runLater, runWithTimeout } from '../../io/lua/timers.ts';
-import { type Reply, ReplyError } from '../reply.ts';
+import { type Reply, ReplyError, TooLargeError } from '../reply.ts';
 import { UserCache } from '../user-cache.ts';
 import { Attempt, type Script, type ScriptRun } from './attempt.ts';
 import {
@@ -92,8 +92,8 @@ export class LuaEngine {
     const cached = this.#images.get(user, sha);
     if (cached !== undefined) return cached;
     if (source.length > SCRIPT_BYTES_MAX) {
-      return new ReplyError(
-        `ERR the script has ${source.length} bytes, but the limit is ${SCRIPT_BYTES_MAX}; pass data in ARGV`,
+      return new TooLargeError(
+        `the script has ${source.length} bytes, but the limit is ${SCRIPT_BYTES_MAX}; pass data in ARGV`,
       );
     }
     const image = this.#complete(user, limit, (sandbox) => this.#watch(() => sandbox.compile(source)));

@@ -1,6 +1,6 @@
 /** The limits of a script, and the errors that report them (X14). */
 import { threadCpuMs } from '../../io/lua/timers.ts';
-import { ReplyError } from '../reply.ts';
+import { TooLargeError } from '../reply.ts';
 
 export const SCRIPT_MS_MAX: number = 100;
 /** On an overloaded machine, a run's elapsed time may exceed a limit by this much, which is too short to cause a failover. */
@@ -12,10 +12,13 @@ export const SCRIPT_BYTES_MAX: number = 65536;
 export const MEMORY_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** A script was stopped. The caller must discard its writes. */
-export class ScriptLimitError extends ReplyError {}
+export class ScriptLimitError extends TooLargeError {}
 
 export function stopped(problem: string, remedy: string): ScriptLimitError {
-  return new ScriptLimitError(`ERR the script ${problem}, so it was stopped and had no effect; ${remedy}`);
+  return new ScriptLimitError(
+    `the script ${problem}, so it was stopped and had no effect; ${remedy}`,
+    'its script exceeds a limit',
+  );
 }
 
 export function outOfTime(): ScriptLimitError {

@@ -10,9 +10,10 @@ import type { NodeContext } from '../../node/context.ts';
 import { withTimeout } from '../../waiting.ts';
 import { READ } from '../commands/command.ts';
 import type { Connection } from '../connection.ts';
+import { TooLargeError } from '../errors.ts';
 import { bytesOf, codec } from '../execution/native-keys.ts';
 import { Glob } from '../glob.ts';
-import { ReplyError } from '../reply.ts';
+import type { ReplyError } from '../reply.ts';
 import { checkKey } from '../requests.ts';
 import { FanOut } from './fan-out.ts';
 import { isRelayUsed } from './relay-use.ts';
@@ -170,7 +171,7 @@ export class Broker {
 
   #add(subscriber: Subscriber, kind: Kind, name: string): Subscription {
     if (name.length > NAME_BYTES_MAX)
-      throw new ReplyError(`ERR a subscribed ${kind} may have at most ${NAME_BYTES_MAX} bytes, got ${name.length}`);
+      throw new TooLargeError(`a subscribed ${kind} may have at most ${NAME_BYTES_MAX} bytes, got ${name.length}`);
     const { user } = subscriber.connection;
     const share = this.#context.access.shareOf(user);
     const known = this.#audiences[kind].get(name);
@@ -191,8 +192,8 @@ export class Broker {
   #checkLimit(what: keyof typeof LIMITS, share: number): void {
     const limit = what === 'channel' ? streamsMaxOf(this.#context) : LIMITS[what];
     if (this.#shares[what].admits(share, 1, limit)) return;
-    throw new ReplyError(
-      `ERR too many ${what}s: the Redis subscribers of a node may have ${limit}, and one user seven eighths of what the others leave; unsubscribe from some, or use another node`,
+    throw new TooLargeError(
+      `too many ${what}s: the Redis subscribers of a node may have ${limit}, and one user seven eighths of what the others leave; unsubscribe from some, or use another node`,
     );
   }
 
@@ -276,8 +277,8 @@ export function streamsMaxOf({ memory }: NodeContext): number {
 }
 
 export function tooManySubscriptionsError(): ReplyError {
-  return new ReplyError(
-    `ERR a connection may subscribe to at most ${SUBSCRIPTIONS_PER_CONNECTION_MAX} channels and patterns; use a pattern for many channels`,
+  return new TooLargeError(
+    `a connection may subscribe to at most ${SUBSCRIPTIONS_PER_CONNECTION_MAX} channels and patterns; use a pattern for many channels`,
   );
 }
 

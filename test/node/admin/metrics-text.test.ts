@@ -186,6 +186,7 @@ const ALERT_CASES = [
     10,
   ],
   ['KeyvalStateDirectoryMissing', 'keyval_state_directory_missing', '0x120 1x120 0x180', [1], 3, 6],
+  ['KeyvalRedisRejections', 'keyval_redis_rejections_total', '0x150 1x240', [2], 3, 4],
   ['KeyvalBackupStale', BACKUP_METRIC, `0x1680 ${DAY}x180`, [25], 27, 30],
   ['KeyvalBackupMissing', BACKUP_METRIC, `_x1680 ${DAY}x180`, [25], 27, 30],
 ] as const;

@@ -10,7 +10,7 @@ scenario('MSET accepts 4,096 keys and fails without effect beyond, while DEL run
   const redis = await new SimGateway(c).connect();
   const setAll = (count: number) => redis.call('MSET', ...keysOf(count).flatMap((key) => [key, count]));
   t.is(await setAll(4096), '+OK');
-  t.regex(`${await setAll(4097)}`, /^-ERR .*4097 keys.* 4096 /);
+  t.regex(`${await setAll(4097)}`, /^-TOOLARGE .*4097 keys.* 4096 /);
   t.deepEqual(await redis.call('MGET', 'k0', 'k4095', 'k4096'), ['4096', '4096', null]);
   t.is(await redis.call('DEL', ...keysOf(5000)), 4096);
 });
@@ -25,7 +25,7 @@ scenario('RENAME and scripts handle a value of 1 MiB, and APPEND names that limi
   );
   t.deepEqual(replies, ['+OK', '+OK', MIB, [null, '1']]);
   t.true(Number(await redis.call('TTL', 'b')) > 500);
-  t.regex(`${await redis.call('APPEND', 'b', 'x')}`, /^-ERR .*at most 1048576/);
+  t.regex(`${await redis.call('APPEND', 'b', 'x')}`, /^-TOOLARGE .*at most 1048576/);
 });
 
 scenario(
@@ -37,7 +37,7 @@ scenario(
     for (const key of keys) await c.client.put(key, value);
     t.regex(
       `${await redis.call('EVAL', "redis.call('mget', unpack(KEYS))", keys.length, ...keys)}`,
-      /^-ERR .*at most 8388608 bytes/,
+      /^-TOOLARGE .*at most 8388608 bytes/,
     );
     t.is(((await redis.call('MGET', ...keys)) as string[]).filter((one) => one === value).length, 150);
     const block = [

@@ -157,9 +157,9 @@ scenario('a full hash rejects growth and oversized blocks, but can be read and s
   const redis = await new SimGateway(c).connect();
   await createHash(redis, 1_048_000);
   const block = await pipelined(redis, 'MULTI', 'HDEL hash n', ...times(100, () => 'HGETALL hash'), 'EXEC');
-  t.regex(`${block.at(-1)}`, /^-ERR a MULTI block may return at most/);
+  t.regex(`${block.at(-1)}`, /^-TOOLARGE a MULTI block may return at most/);
   const [growth, ...rest] = await pipelined(redis, `HSET hash more ${'x'.repeat(1000)}`, 'HKEYS hash', 'HDEL hash n');
-  t.regex(`${growth}`, /^-ERR .*'hash'.*at most 1048576/);
+  t.regex(`${growth}`, /^-TOOLARGE .*'hash'.*at most 1048576/);
   t.deepEqual(rest, [['padding', 'n'], 1]);
 });
 
@@ -214,7 +214,7 @@ scenario('a block fails after 250 ms of CPU time, but not because its node was p
     times(40, (at) => at + 1),
   );
   cpuMsPerCall = 100;
-  t.regex(`${await runBlock()}`, /^-ERR a MULTI block may run for at most 250 ms/);
+  t.regex(`${await runBlock()}`, /^-TOOLARGE a MULTI block may run for at most 250 ms/);
   t.is(await c.client.get('n'), '40');
 });
 

@@ -95,7 +95,7 @@ scenario(
       ['EVAL', script, 1, 'n', 15],
       ['GET', 'n'],
     );
-    t.regex(`${long}`, /^-ERR .*after 16 runs.*pass more keys in KEYS/);
+    t.regex(`${long}`, /^-TOOLARGE .*after 16 runs.*pass more keys in KEYS/);
     t.deepEqual(rest, ['15', '1']);
   },
 );
@@ -177,7 +177,7 @@ scenario('a replica that never catches up can fail a script, but cannot change i
   const script = `local key = '0' for i = 1, ARGV[1] + 0 do key = redis.call('get', key) end
     redis.call('rpush', KEYS[1], key) return key`;
   t.is(await redis.call('EVAL', script, 1, 'results', 15), '15');
-  t.regex(`${await redis.call('EVAL', script, 1, 'results', 40)}`, /^-ERR .*after 16 runs, so it had no effect/);
+  t.regex(`${await redis.call('EVAL', script, 1, 'results', 40)}`, /^-TOOLARGE .*after 16 runs, so it had no effect/);
   t.true(find.mock.callCount() >= 30);
   find.mock.restore();
   t.is(await redis.call('EVAL', script, 1, 'results', 40), '40');

@@ -7,7 +7,7 @@ import { type Attack, patience, type Tally, untilOver } from '../attack.ts';
 const MALFORMED = [
   '*1\r\n'.repeat(1000),
   '*-1\r\n',
-  '*999999999\r\n',
+  '*9999999999\r\n',
   '*1\r\n$9999999999\r\n',
   'ECHO "a\r\nPING\r\n',
   `ECHO ${' '.repeat(30_000)}"${'\\"'.repeat(15_000)}\n`,
@@ -103,7 +103,7 @@ const collections: Attack = {
         ['LLEN', full],
         ['LPOP', forged],
       );
-      tally.expect(replies === ':20001,-ERR,-WRONGTYPE,+OK,:20000,-ERR', `the edits got ${replies}`);
+      tally.expect(replies === ':20001,-TOOLARGE,-WRONGTYPE,+OK,:20000,-ERR', `the edits got ${replies}`);
       tally.answered += 1;
     });
     await send(['DEL', full, forged]);
