@@ -60,7 +60,7 @@ test.serial('commands with thousands of keys take effect in order, and not at al
     ['DEL', ...keys],
     ['GET', 'k4999'],
   );
-  t.regex(`${rejected}`, /^-TOOLARGE a key or channel must have/);
+  t.regex(`${rejected}`, /^-ERR a key or channel must have/);
   t.deepEqual([values, deleted, value], [[...Array(4999).fill(null), 'v'], 1, null]);
 });
 
