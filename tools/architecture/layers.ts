@@ -341,6 +341,8 @@ export const layers: readonly Layer[] = [
     files: 'cli/',
     may: [
       'cli/',
+      'redis/commands/command.ts',
+      'redis/commands/table.ts',
       'documents/',
       'json/',
       'server/check-options.ts',

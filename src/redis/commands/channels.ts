@@ -97,7 +97,13 @@ function pubsub(connection: Connection, [, sent = '', ...names]: Args): Reply | 
 
 export const channelCommands: readonly Command[] = [
   publish,
-  { form: 'connection', name: 'pubsub', arity: -2, subcommands: { numpat: 2, help: 2 }, serve: pubsub },
+  {
+    form: 'connection',
+    name: 'pubsub',
+    arity: -2,
+    subcommands: { channels: -2, numsub: -2, numpat: 2, help: 2 },
+    serve: pubsub,
+  },
   ...commandsFor('channel', 'subscribe', 'unsubscribe'),
   ...commandsFor('pattern', 'psubscribe', 'punsubscribe'),
 ];

@@ -22,7 +22,7 @@ interface Named {
   readonly name: string;
   /** As in Redis, the number of arguments including the name. A negative number is a minimum. */
   readonly arity: number;
-  /** The arities of its subcommands, by their names in lower case. */
+  /** The arities of all its subcommands, by their names in lower case. `keyval import` reports others as missing. */
   readonly subcommands?: Readonly<Record<string, number>>;
 }
 

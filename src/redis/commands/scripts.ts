@@ -310,6 +310,12 @@ export function scriptCommands(table: Table): Command[] {
     evaluation('eval_ro', prepareSource, true),
     evaluation('evalsha', prepareSha, false),
     evaluation('evalsha_ro', prepareSha, true),
-    { form: 'connection', name: 'script', arity: -2, subcommands: { load: 3, exists: -3 }, serve: serveScript },
+    {
+      form: 'connection',
+      name: 'script',
+      arity: -2,
+      subcommands: { load: 3, exists: -3, flush: -2, help: -2 },
+      serve: serveScript,
+    },
   ];
 }

@@ -72,7 +72,7 @@ async function hello(connection: Connection, args: Args): Promise<Reply> {
   );
 }
 
-const CLIENT_ARITIES = { id: 2, info: 2, getname: 2, setname: 3, setinfo: 4, help: 2 } as const;
+const CLIENT_ARITIES = { id: 2, info: 2, list: -2, getname: 2, setname: 3, setinfo: 4, help: 2 } as const;
 
 function checkClient(args: Args): void {
   const subcommand = optionOf(args[1]);

@@ -36,7 +36,7 @@ for (const group of [
   channelCommands,
   lockCommands,
   sessionCommands,
-  scriptCommands({ commandOf, missingFeatureOf: (name) => MISSING_FEATURES.find(([names]) => names.test(name))?.[1] }),
+  scriptCommands({ commandOf, missingFeatureOf }),
   serverCommands(commands),
 ])
   for (const command of group) commands.set(command.name, command);
@@ -62,6 +62,11 @@ const MISSING_FEATURES: readonly (readonly [names: RegExp, problem: string])[] =
   [/^sentinel$/, "has no Sentinel; use the client's standalone mode"],
 ];
 
+/** Returns why keyval lacks a command, as the rest of a sentence that starts with "keyval". */
+export function missingFeatureOf(name: string): string | undefined {
+  return MISSING_FEATURES.find(([names]) => names.test(name))?.[1];
+}
+
 export function commandOf(name: string): Command | undefined {
   return commands.get(name) ?? commands.get(optionOf(name));
 }
@@ -69,8 +74,8 @@ export function commandOf(name: string): Command | undefined {
 /** Returns Redis's error, on whose start clients fall back to older commands. */
 export function unknownCommandError([name = '', ...args]: Args): ReplyError {
   const start = `ERR unknown command '${shortened(name)}'`;
-  const missing = MISSING_FEATURES.find(([names]) => names.test(optionOf(name)));
-  if (missing !== undefined) return new ReplyError(`${start}: keyval ${missing[1]}`);
+  const missing = missingFeatureOf(optionOf(name));
+  if (missing !== undefined) return new ReplyError(`${start}: keyval ${missing}`);
   let listed = '';
   for (const argument of args)
     if (listed.length < 128) listed += `'${shortened(argument).slice(0, 128 - listed.length)}' `;
