@@ -1,12 +1,10 @@
 /** `keyval import` loads keys from a file, standard input or a Redis server into the cluster. */
 import { counted } from '../../base/counted.ts';
 import { redactCredentials } from '../../base/secret.ts';
-import { COLLECTIONS_VERSION } from '../../base/versions.ts';
 import { type Code, ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { fileInfo, namesIn, readChunks } from '../../io/fs/long-files.ts';
 import { parseReason } from '../../protocol/error-texts.ts';
-import { clusterStateOf } from '../backup/cluster-state.ts';
-import { type LoaderOptions, retryLimitsOf } from '../bulk/attempts.ts';
+import { retryLimitsOf } from '../bulk/attempts.ts';
 import { ChunkLoader } from '../bulk/chunk-loader.ts';
 import { ImportProgressFile, importProgressPathOf } from '../bulk/import-progress.ts';
 import { checkChunk, type ImportJob, ImportRun } from '../bulk/import-run.ts';
@@ -17,14 +15,16 @@ import { countText, Progress, type ProgressCounters, summaryText } from '../bulk
 import { RateLimiter } from '../bulk/rate-limiter.ts';
 import { RestartDetector } from '../bulk/restart-detector.ts';
 import { type InputFormat, inputOptionTable, readInputOptions } from '../import/options.ts';
+import { Assessment, type Conclusion, conclusionText } from '../import/redis/assessment.ts';
 import { rejectRedisFiles } from '../import/redis/files.ts';
 import { isRedisUrl, readRedisOptions, redisOptionTable } from '../import/redis/options.ts';
 import { RedisSource } from '../import/redis/source.ts';
+import { checkTarget } from '../import/redis/target.ts';
 import { CONVERTED_BYTES_MAX, ImportSource } from '../import/source.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { formatOf, printReport } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -65,7 +65,7 @@ The other formats are json (one flat object, {"host":"db1","port":5432}), listin
 Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists any input that was skipped.
 
 
-If FILE is redis://[USER:PASSWORD@]HOST[:PORT][/DB], or rediss:// for TLS, the import copies that database's strings, hashes, lists, sets and sorted sets with their TTLs. It only reads the server, and can be repeated. It takes no snapshot, so stop the writers first. Each skipped key is listed on standard error and counts as an invalid line.
+If FILE is redis://[USER:PASSWORD@]HOST[:PORT][/DB], or rediss:// for TLS, the import copies that database's strings, hashes, lists, sets and sorted sets with their TTLs. It only reads the server, and can be repeated. It takes no snapshot, so stop the writers first. Each skipped key is listed on standard error and counts as an invalid line. With --dry-run, it also gives a verdict on whether the application can move, from the server's command statistics, configuration and keys. The verdict does not affect the exit code.
 
 
 FILE.import-progress records how far an interrupted import got, and --resume continues from there. If enough nodes restart to risk losing rows, the import fails with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
@@ -171,8 +171,16 @@ async function run(path: string, values: Values): Promise<number> {
     counters.done += 1;
     if (!report(location, { code, message })) interruption.stop();
   };
+  const assessment = isRedis && dryRun ? new Assessment() : undefined;
   const text = isRedis
-    ? source.read({ counters, signal: interruption.signal, keysMax: rateLimiter.batchSize, warn, onSkipped })
+    ? source.read({
+        counters,
+        signal: interruption.signal,
+        keysMax: rateLimiter.batchSize,
+        assessment,
+        warn,
+        onSkipped,
+      })
     : source.read(before.offset);
   const chunks = lineChunks(text, {
     linesMax: rateLimiter.batchSize,
@@ -196,7 +204,7 @@ async function run(path: string, values: Values): Promise<number> {
             'import',
             isRedis ? redactCredentials(path).replace(/[?#].*/s, '') : path,
           );
-          return importInto(client, job, values, isRedis);
+          return importInto(client, job, values, source, warn);
         }));
   } catch (error) {
     cannotResume = error instanceof KeyvalError && (error.code === 'KV_RESTARTED' || error.code === 'KV_USAGE');
@@ -210,7 +218,10 @@ async function run(path: string, values: Values): Promise<number> {
   if (isComplete && !isRedis && source.isCutShort)
     report(source.locate(counters.rows + counters.failed + 1), TRUNCATED_ARRAY_ERROR);
   if (stream) process.stdin.destroy();
-  await unlessReaderGone(printSummary(values, source.format, dryRun, isComplete, counters, before, progress));
+  const conclusion = assessment?.conclude(counters.failed, isComplete);
+  await unlessReaderGone(
+    printSummary(values, source.format, dryRun, isComplete, counters, before, progress, conclusion),
+  );
   if (!isComplete && interruption.exitCode !== null) return interruption.exitCode;
   return isComplete && counters.failed === 0 ? ExitCode.ok : ExitCode.error;
 }
@@ -220,11 +231,12 @@ async function importInto(
   client: BytesClient,
   job: Omit<ImportJob, 'load'>,
   values: Values,
-  isRedis: boolean,
+  source: Input['source'],
+  warn: (text: string) => void,
 ): Promise<boolean> {
   const { progressFile, concurrency, interruption } = job;
   const options = { ...retryLimitsOf(values), signal: interruption.signal };
-  if (isRedis) await requireCollections(client, options);
+  if (source instanceof RedisSource) await checkTarget(client, source.targetDatabase, options, warn);
   const cluster = await RestartDetector.of(client, options.timeoutMs);
   progressFile?.begin(cluster);
   if (cluster.restartMessage !== null) throw new KeyvalError('KV_RESTARTED', cluster.restartMessage);
@@ -232,14 +244,6 @@ async function importInto(
   const loader = concurrency === 1 ? new OrderedLoader(client, options) : new ChunkLoader(client, options);
   const run = new ImportRun({ ...job, load: (chunk) => loader.load(chunk) });
   return cluster.during(() => run.run(), interruption, RESTART_CONSEQUENCE, options.retryForMs);
-}
-
-/** @throws KeyvalError KV_VERSION if a node could take collections for strings (Y5). */
-async function requireCollections(client: BytesClient, options: LoaderOptions): Promise<void> {
-  const { clusterVersion } = await clusterStateOf(client, options);
-  if (clusterVersion >= COLLECTIONS_VERSION) return;
-  const problem = `an import from Redis requires cluster version ${COLLECTIONS_VERSION}, but the cluster is at version ${clusterVersion}`;
-  throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes first`);
 }
 
 /** Returns a function that reports a line or key that failed, and returns false once there are more than `max` of them. */
@@ -284,6 +288,7 @@ async function printSummary(
   { rows, failed, isLowerBound }: ProgressCounters,
   before: { readonly rows: number; readonly failed: number },
   { elapsedMs }: Progress,
+  conclusion: Conclusion | undefined,
 ): Promise<void> {
   const verb = dryRun ? 'checked' : `imported${isLowerBound ? ' at least' : ''}`;
   const earlier = before.failed === 0 ? '' : ` (${countText(before.failed)} before)`;
@@ -291,5 +296,6 @@ async function printSummary(
   const text = `${verb} ${summaryText(rows - before.rows, elapsedMs)}, ${failedText}${isComplete ? '' : ', not complete'}`;
   const seconds = elapsedMs / 1000;
   const rowsPerSecond = Math.round((rows - before.rows) / seconds);
-  await printResult(formatOf(values), { rows, failed, seconds, rowsPerSecond, complete: isComplete, format }, text);
+  const document = { rows, failed, seconds, rowsPerSecond, complete: isComplete, format, ...conclusion };
+  await printReport(formatOf(values), document, conclusion ? `${text}\n${conclusionText(conclusion)}` : text);
 }

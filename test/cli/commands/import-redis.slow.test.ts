@@ -179,6 +179,29 @@ withRedis('HyperLogLogs are copied with one warning, which a dry run prints too'
   t.is(await client.deletePrefix('redis/{db5}/'), 3001);
 });
 
+withRedis('a dry run prints its verdict in every format, and exits with 0 despite a blocker', async (t) => {
+  const { redis, url } = await startRedis(t);
+  await redis.sadd('_kombu.binding.\x1b', 1);
+  t.regex(
+    (await run(t, url, '--dry-run')).stdout,
+    /^checked 1 row.*\nverdict: blocked.*\n {2}blocker: .*\\x1b.*Celery/,
+  );
+  for (const format of ['json', 'ndjson']) {
+    const { code, stdout } = await run(t, url, '--dry-run', '--output', format);
+    t.like({ code, ...JSON.parse(stdout) }, { code: 0, rows: 1, verdict: 'blocked', findings: [{ name: 'Celery' }] });
+  }
+});
+
+withRedis('an import warns only if its own target database has keys', async (t) => {
+  const { redis, url } = await startRedis(t);
+  await redis.set('z', 1);
+  await client.delete('secure');
+  for (const database of ['7', '0']) {
+    t.notRegex((await run(t, url, '--redis-database', database)).stderr, /already has keys|cannot check/);
+    t.regex((await run(t, url, '--redis-database', database)).stderr, /database \d already has keys/);
+  }
+});
+
 test.serial('the advice for an RDB file retains --redis-database, or suggests it', async (t) => {
   const folder = folderFor(t);
   const file = join(folder, 'dump.rdb');

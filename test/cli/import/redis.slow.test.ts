@@ -113,6 +113,21 @@ withRedis('keys that change their type, grow or vanish after their inspection ar
   t.regex(notes.join(), /2 keys that expired or vanished/);
 });
 
+withRedis('a value that changes between its pages is read again, and skipped if it keeps changing', async (t) => {
+  const { client, port } = await startRedis(t, '--user', 'blind', 'on', '>pw', '~*', '+@read');
+  await client.mset({ once: 'a'.repeat(40_000), always: 'a'.repeat(40_000), gone: 'a'.repeat(40_000) });
+  let changes = 0;
+  const proxy = await intercept(t, port, async (text) => {
+    const key = /GETRANGE\s+\S+\s+(\w+)\s+\$5/.exec(text)?.[1];
+    if (key === 'once') await client.set(key, 'short');
+    if (key === 'always') await client.setrange(key, 0, `${++changes}`);
+    if (key === 'gone') await client.del(key);
+    return null;
+  });
+  const { rows, skipped } = await read(proxy, {}, 'blind:pw@');
+  t.deepEqual([rows, skipped], [['once string 5'], ["'always' KV_CONFLICT"]]);
+});
+
 withRedis('a key that SCAN repeats is read once, and one that keeps changing its type is skipped', async (t) => {
   const { client, port } = await startRedis(t);
   await client.mset({ a: 1, b: 2 });

@@ -18,6 +18,11 @@ export function replyError(name: string, command: string, reply: RedisReply | un
   return new KeyvalError('KV_UNREACHABLE', `${text}; repeat the import when the server is ready`);
 }
 
+/** Returns the value of a field in the text of INFO, or undefined if the server has not revealed it. */
+export function infoField(info: string, name: string): string | undefined {
+  return new RegExp(`^${name}:(.+)`, 'm').exec(info)?.[1];
+}
+
 /** Logs in, checks the server and selects the database. Returns the initial INFO. */
 export async function openDatabase(
   redis: RedisClient,

@@ -10,15 +10,16 @@ import { DISCARDED, RedisClient } from '../../../io/net/redis-client.ts';
 import { KEY_BYTES_MAX } from '../../../protocol/limits.ts';
 import { endOfLine, type LineChunk } from '../../bulk/line-chunks.ts';
 import { countText, type ProgressCounters } from '../../bulk/progress.ts';
-import { decodeLosslessly } from '../../shared/raw-bytes.ts';
-import { quoted } from '../input-error.ts';
-import { BATCH_BYTES, KeyReader, type RedisRow } from './key-reader.ts';
+import type { Assessment } from './assessment.ts';
+import { describeKey, KeyReader, type RedisRow } from './key-reader.ts';
+import { BATCH_BYTES, SourceMemory } from './memory.ts';
 import type { RedisOptions } from './options.ts';
+import { nextCount } from './pages.ts';
 import { checkAgain, openDatabase, replyError } from './server.ts';
+import { examineServer } from './server-findings.ts';
 
 /** A page of small keys takes three round trips. */
 const PAGE_KEYS = 2000;
-const SHOWN_KEY_LENGTH = 300;
 const HYPERLOGLOG_WARNING = 'is a HyperLogLog; such keys are copied, but PFADD and PFCOUNT work only in Redis';
 
 export interface RedisJob {
@@ -26,6 +27,8 @@ export interface RedisJob {
   readonly signal: AbortSignal;
   /** The number of keys to read ahead. Their TTLs do not run until they are stored. */
   readonly keysMax: number;
+  /** Receives the findings of a dry run. */
+  readonly assessment?: Assessment | undefined;
   warn(text: string): void;
   onSkipped(location: string, code: Code, message: string): void;
 }
@@ -40,6 +43,10 @@ export class RedisSource {
     this.#prefix = DATABASE_PREFIXES[options.targetDatabase] as string;
   }
 
+  get targetDatabase(): number {
+    return this.#options.targetDatabase;
+  }
+
   /** Names the key in a line that the cluster has rejected. */
   locate(line: number, { text, firstLine }: LineChunk): string {
     let start = 0;
@@ -52,7 +59,7 @@ export class RedisSource {
    * Yields a line for every key that exists from the start to the end, unless it reports the key as skipped.
    * @throws KeyvalError if the server is unsuitable, fails or rejects the import.
    */
-  async *read({ counters, signal, keysMax, warn, onSkipped }: RedisJob): AsyncGenerator<Uint8Array> {
+  async *read({ counters, signal, keysMax, assessment, warn, onSkipped }: RedisJob): AsyncGenerator<Uint8Array> {
     const { name, targetDatabase } = this.#options;
     signal.throwIfAborted();
     using redis = new RedisClient(this.#options, signal);
@@ -60,13 +67,25 @@ export class RedisSource {
     const [size] = await redis.send([['DBSIZE']]);
     if (typeof size === 'number') counters.total = size;
     warn(`reading ${name} for keyval's database ${targetDatabase}`);
+    const memory = new SourceMemory(info);
+    if (memory.isScarce) {
+      const reason = memory.isKnown ? 'is close to its maxmemory' : 'does not reveal its free memory in INFO';
+      warn(`the server ${reason}, so it is read in small steps, which takes longer`);
+    }
+    if (assessment !== undefined) for (const finding of await examineServer(redis, info)) assessment.add(finding);
     const skip = (key: string, code: Code, message: string): void => {
       onSkipped(describeKey(key), code, message);
       signal.throwIfAborted();
     };
-    const reader = new KeyReader(redis, name, skip);
+    const reader = new KeyReader(redis, {
+      name,
+      memory,
+      isDryRun: assessment !== undefined,
+      onSkipped: skip,
+      onInspected: (key, type) => assessment?.queues.add(key, type),
+    });
     let hasWarned = false;
-    for await (const page of this.#scan(redis, Math.min(keysMax, PAGE_KEYS))) {
+    for await (const page of this.#scan(redis, memory, Math.min(keysMax, PAGE_KEYS))) {
       const keys: string[] = [];
       for (const key of page) {
         const problem = this.#keyProblem(key);
@@ -75,8 +94,13 @@ export class RedisSource {
       }
       for await (const rows of reader.read(keys)) {
         const example: RedisRow | undefined = hasWarned ? undefined : rows.find(isHyperLogLog);
-        if (example !== undefined) warn(`${describeKey(example.key)} ${HYPERLOGLOG_WARNING}`);
-        hasWarned ||= example !== undefined;
+        if (example !== undefined) {
+          const message = `${describeKey(example.key)} ${HYPERLOGLOG_WARNING}`;
+          warn(message);
+          assessment?.add({ level: 'warning', topic: 'keys', message });
+          hasWarned = true;
+        }
+        for (const row of rows) assessment?.addRow(row);
         const lines = rows.map((row) => this.#lineOf(row));
         yield* lines.length > 1 ? [Buffer.concat(lines)] : lines;
       }
@@ -90,15 +114,23 @@ export class RedisSource {
    * Yields pages of keys. When its table shrinks, Redis repeats recent keys. Those of the previous page are dropped, and
    * any others are stored twice, which is harmless.
    */
-  async *#scan(redis: RedisClient, count: number): AsyncGenerator<string[]> {
+  async *#scan(redis: RedisClient, memory: SourceMemory, countMax: number): AsyncGenerator<string[]> {
     let previous = new Set<string>();
+    let count = memory.isScarce ? 1 : countMax;
+    // A server with a limit can fill up during the import.
+    const probes = memory.isKnown && memory.stepBytes < Infinity ? [['INFO', 'memory']] : [];
     for (let cursor: string | null = null; cursor !== '0'; ) {
-      const [reply] = await redis.send([['SCAN', cursor ?? '0', 'COUNT', `${count}`]], BATCH_BYTES, KEY_BYTES_MAX + 1);
-      if (reply === DISCARDED && count > 1) count = Math.ceil(count / 4);
+      const commands: string[][] = [...probes, ['SCAN', cursor ?? '0', 'COUNT', `${count}`]];
+      const replies = await redis.send(commands, BATCH_BYTES, KEY_BYTES_MAX + 1);
+      const reply = replies.pop();
+      for (const info of replies) memory.update(String(info));
+      if (reply === DISCARDED && count > 1) count = countMax = Math.ceil(count / 4);
       else if (Array.isArray(reply) && Array.isArray(reply[1])) {
         const keys = new Set(reply[1].map(String));
         yield [...keys].filter((key) => !previous.has(key));
         previous = keys;
+        // The requests for a page take memory too, and name each key twice.
+        count = memory.isScarce ? Math.min(countMax, nextCount(count, [...keys], memory.stepBytes / 4)) : countMax;
         cursor = String(reply[0]);
       } else throw replyError(this.#options.name, 'SCAN', reply);
     }
@@ -125,8 +157,4 @@ export class RedisSource {
 /** Redis reports the type as a string, so only the header identifies it. */
 function isHyperLogLog({ value }: RedisRow): boolean {
   return value[5] === 0 && /^HYLL.\0{3}/.test(String.fromCharCode(...value.subarray(0, 8)));
-}
-
-function describeKey(key: string): string {
-  return `key ${quoted(decodeLosslessly(Buffer.from(key, 'latin1')), SHOWN_KEY_LENGTH)}`;
 }
