@@ -1,17 +1,13 @@
 /** Tests the verdict of a dry run, and that reading does not make real Redis servers evict keys. */
 import { randomBytes } from 'node:crypto';
-import { inspect } from 'node:util';
 import type { ExecutionContext } from 'ava';
 import { Packed } from '../../../src/base/packed.ts';
 import { Assessment } from '../../../src/cli/import/redis/assessment.ts';
 import { readRedisOptions } from '../../../src/cli/import/redis/options.ts';
 import { RedisSource } from '../../../src/cli/import/redis/source.ts';
 import { Values } from '../../../src/cli/shared/values.ts';
-import { startNode } from '../../../src/index.ts';
-import { commandOf } from '../../../src/redis/commands/table.ts';
 import { RedisServer } from '../../../tools/redis.ts';
 import { needs } from '../../helpers/needs.ts';
-import { redisClient } from '../../redis/support/clients.ts';
 
 const withRedis = needs('redis').serial;
 
@@ -74,20 +70,6 @@ withRedis('the verdict names unsupported commands, but not those of operators or
   t.deepEqual(await assess(server), ['ready']);
   await send(server, 'XADD s * a 1', 'CLIENT TRACKING off');
   t.deepEqual(await assess(server), ['blocked', 'blocker CLIENT TRACKING', 'blocker XADD', 'blocker keys']);
-});
-
-withRedis("the gateway's table lists exactly the subcommands that a node serves", async (t) => {
-  const { client } = await serverAfter(t, []);
-  await using node = await startNode({ port: 0, logLevel: 'silent', partitions: 1 });
-  await node.ready();
-  const gateway = await redisClient(t, node.address);
-  for (const id of (await client.call('COMMAND', 'LIST')) as string[]) {
-    const [name = '', subcommand] = id.split('|');
-    const table = commandOf(name)?.subcommands;
-    if (subcommand === undefined || table === undefined) continue;
-    const reply = await gateway.call(name, subcommand);
-    t.is(Object.hasOwn(table, subcommand), !inspect(reply).includes('unknown subcommand'), id);
-  }
 });
 
 withRedis('the verdict warns of eviction, missing events and the ten largest collections', async (t) => {

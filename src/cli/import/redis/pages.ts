@@ -59,7 +59,7 @@ export async function readCollectionPages(
       if (seen.has(element.member)) continue;
       if (type !== 'list') seen.add(element.member);
       total += elementBytesOf(type, element);
-      all.push(...items.slice(index * width, (index + 1) * width));
+      for (const item of items.slice(index * width, (index + 1) * width)) all.push(item);
     }
     if (total > COLLECTION_BYTES_MAX) return { reply: DISCARDED, pages };
     cursor = String(type === 'list' ? end : reply[0]);
