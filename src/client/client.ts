@@ -103,6 +103,7 @@ import type { Transaction } from './transactions/transaction.ts';
 import { Transactions } from './transactions/transactions.ts';
 import type { StreamParts } from './watch/feed-stream.ts';
 import { Mirror } from './watch/mirror.ts';
+import { Removals } from './watch/removals.ts';
 import { type SubscribeOptions, Subscription } from './watch/subscription.ts';
 import type { MirrorOptions, WatchOptions } from './watch/updates.ts';
 import { mirrorWatchOptions, Watch } from './watch/watch.ts';
@@ -624,6 +625,11 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /** @internal Like `subscribe`, but the nodes count it against a user's share of their limits (C32). */
   subscribeFor(owner: number, options: SubscribeOptions): Promise<Subscription<V>> {
     return Subscription.open({ ...this.#streamParts(), owner }, options);
+  }
+
+  /** @internal Follows the removals of the keys with a prefix, within a user's share of the limits (C32). */
+  removalsFor(owner: number, prefix: Uint8Array, signal: AbortSignal): Promise<Removals<V>> {
+    return Removals.open({ ...this.#streamParts(), owner }, prefix, signal);
   }
 
   /** @internal Returns what `repeat` needs to run the attempts of a transaction with these options. */

@@ -83,9 +83,9 @@ test.serial("a session of Spring's kind retains its attributes and expiry when i
   t.deepEqual(await inTurn(client, 'DEL new', 'RENAME new old'), [1, '-ERR no such key']);
 });
 
-test.serial("the indexes of Spring Session's kind work, but enabling keyspace notifications fails", async (t) => {
+test.serial("the indexes of Spring Session's kind work, and so does enabling keyspace events", async (t) => {
   const client = await connect(t);
-  t.regex(`${await client.call('CONFIG', 'SET', 'notify-keyspace-events', 'Egx')}`, /^-ERR keyval/);
+  t.is(await client.call('CONFIG', 'SET', 'notify-keyspace-events', 'Egx'), '+OK');
   t.deepEqual([await client.call('APPEND', 'marker', ''), await client.call('EXPIRE', 'marker', 600)], [0, 1]);
   const replies = await inTurn(
     client,

@@ -30,6 +30,7 @@ export function readBatch<V>(
   limit: number,
   codec: Codec<V> | null,
   events: WatchEvent<V>[],
+  wantsSizes: boolean = codec !== null,
 ): number {
   if (start + wire.BATCH_EVENTS > limit) throw malformedPoll();
   const end = start + wire.BATCH_EVENTS + readU32(body, start + wire.BATCH_LENGTH);
@@ -40,8 +41,8 @@ export function readBatch<V>(
     if (cause === undefined || at + wire.EVENT_KEY > end) throw malformedPoll();
     const keyStart = at + wire.EVENT_KEY;
     const keyEnd = keyStart + readU16(body, at + wire.EVENT_KEY_LENGTH);
-    const size = cause === 'write' && codec !== null ? readU32(body, at + wire.EVENT_VALUE_LENGTH) : null;
-    at = keyEnd + wire.includedBytes(body[at] as number, size ?? 0);
+    const size = cause === 'write' && wantsSizes ? readU32(body, at + wire.EVENT_VALUE_LENGTH) : null;
+    at = codec === null ? keyEnd : keyEnd + wire.includedBytes(body[at] as number, size ?? 0);
     if (at > end) throw malformedPoll();
     const [key, keyBytes] = [text.read(body, keyStart, keyEnd), body.slice(keyStart, keyEnd)];
     const type = cause === 'write' ? 'put' : 'delete';

@@ -251,6 +251,29 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     return this.poller;
   }
 
+  /** @internal Registers the feeds, and returns a cursor at their heads. */
+  protected async *register(): AsyncGenerator<Update, Cursor, undefined> {
+    for (; ; await this.pause()) {
+      const poller = this.newPoller(null);
+      const reason = yield* this.poll(poller);
+      poller.cancelAll();
+      if (reason === null) return poller.cursor;
+    }
+  }
+
+  /** @internal Yields the updates after `cursor` until some are missing, and returns the reason. */
+  protected async *followFrom(cursor: Cursor): AsyncGenerator<Update, Interruption, undefined> {
+    const poller = this.newPoller(cursor);
+    const reason = yield* this.poll(poller);
+    poller.cancelAll();
+    return reason as Interruption;
+  }
+
+  /** @internal Is called when all replies have been consumed. A promise postpones the next polls until it resolves. */
+  protected delayPolls(): Promise<void> | null {
+    return null;
+  }
+
   /** @internal Waits for a growing random time. */
   protected async pause(): Promise<void> {
     for (const untilMs = this.nowMs + this.#backoff.next(); this.nowMs < untilMs; await this.#waitForNews(true)) {
@@ -281,6 +304,11 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
         continue;
       }
       if (endsWhenCurrent && poller.failure === null && poller.checkUpToDate()) return null;
+      const delayed = this.delayPolls();
+      if (delayed !== null) {
+        await delayed;
+        continue;
+      }
       poller.send();
       const status = this.#newStatus(poller);
       if (status !== null) yield* this.report(status);

@@ -42,6 +42,8 @@ export interface PollerParts<V> {
   readonly range: WatchRange;
   /** The codec for values, or null if the watch does not want them. */
   readonly codec: Codec<V> | null;
+  /** True if the events have the sizes of their values even without a codec. */
+  readonly wantsSizes?: boolean;
   /** The bits of `ReadsFlag`. */
   readonly readFlags: number;
   /** The user for whom a node's internal client watches, or `NO_USER` (C32). */
@@ -312,7 +314,7 @@ export class Poller<V> {
     if (this.isStarting) this.cursor.advance(index, body, head);
     for (let batch = at + wire.SECTION_BATCHES, next = batch; batch < end; batch = next) {
       const first = events.length;
-      next = readBatch(body, batch, end, this.#parts.codec, events);
+      next = readBatch(body, batch, end, this.#parts.codec, events, this.#parts.wantsSizes);
       if (events.length - first > 1 && !this.#parts.range.isChannel) dropOverwritten(events, first);
       if (!this.cursor.isBefore(index, body, batch)) throw malformedPoll();
       this.cursor.advance(index, body, batch);

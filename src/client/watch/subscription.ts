@@ -7,7 +7,7 @@ import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
 import { cursorKind, FeedStream, type StreamParts, startKinds } from './feed-stream.ts';
-import type { Interruption, Poller } from './poller.ts';
+import type { Poller } from './poller.ts';
 import type { WatchEvent } from './updates.ts';
 
 /** The options of `subscribe`. Exactly one of `channel` and `prefix` is required. */
@@ -118,38 +118,20 @@ export class Subscription<V = string> extends FeedStream<V, SubscriptionUpdate<V
   /** @internal */
   protected override async *produce(): Updates<V, never> {
     const after = this.#delivered;
-    let heads = yield* this.#register();
+    let heads = yield* this.register();
     this.#delivered ??= heads.clone();
     this.hasStarted = true;
     // `open` consumes this update.
     yield { type: 'live', cursor: this.cursor };
-    let reason = yield* this.#follow(after?.clone() ?? heads);
+    let reason = yield* this.followFrom(after?.clone() ?? heads);
     // A cursor that is too old must not lose the messages since `subscribe` resolved, so the first heads still apply.
     for (let areHeadsUsable = after !== null && !this.#hasDelivered; ; areHeadsUsable = false) {
       // The gap is reported after the registration, so that a reader who then reloads its state misses nothing.
-      if (!areHeadsUsable) heads = yield* this.#register();
+      if (!areHeadsUsable) heads = yield* this.register();
       this.#delivered = heads.clone();
       yield { type: 'gap', reason, cursor: this.cursor };
-      reason = yield* this.#follow(heads);
+      reason = yield* this.followFrom(heads);
     }
-  }
-
-  /** Registers the feeds, and returns a cursor at their latest messages. */
-  async *#register(): Updates<V, Cursor> {
-    for (; ; await this.pause()) {
-      const poller = this.newPoller(null);
-      const reason = yield* this.poll(poller);
-      poller.cancelAll();
-      if (reason === null) return poller.cursor;
-    }
-  }
-
-  /** Yields the messages after `cursor` until some are missing, and returns the reason. */
-  async *#follow(cursor: Cursor): Updates<V, Interruption> {
-    const poller = this.newPoller(cursor);
-    const reason = yield* this.poll(poller);
-    poller.cancelAll();
-    return reason as Interruption;
   }
 
   /** @internal The events of one batch are adjacent. Those that the cursor counts as delivered are skipped. */

@@ -1,8 +1,9 @@
 /** The commands that describe the server. Every node presents itself as one standalone Redis. */
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, TooLargeError, unknownSubcommandError } from '../errors.ts';
+import { arityError, shortened, TooLargeError, unknownSubcommandError } from '../errors.ts';
 import { Glob } from '../glob.ts';
+import { EVENT_CLASSES } from '../pubsub/keyspace-events.ts';
 import { OK, type Reply, ReplyError, ReplyMap, Status } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
 import type { Args, Command } from './command.ts';
@@ -12,17 +13,25 @@ const PATTERNS_MAX = 64;
 const PATTERN_BYTES_MAX = 1024;
 const NAMES_MAX = 1024;
 const SAMPLE_ARGUMENTS = 7;
+const UNKNOWN_EVENT_CLASS: RegExp = new RegExp(`[^${EVENT_CLASSES}]`);
 
 /** Returns the reply to a HELP subcommand, to which the error for an unknown subcommand refers. */
 export function helpOf(command: string, subcommands: readonly string[]): Reply {
   return [`keyval supports these subcommands of ${command}:`, ...subcommands].map((line) => new Status(line));
 }
 
+/** Accepts the classes of keyspace events that are always enabled (N2). */
+function checkEventClasses(args: Args): void {
+  if (args.length !== 4) throw arityError('config|set');
+  const unknown = UNKNOWN_EVENT_CLASS.exec(args[3] as string);
+  if (unknown === null) return;
+  throw new ReplyError(
+    `ERR keyval has only the keyspace events expired, evicted and del; use letters from '${EVENT_CLASSES}', got '${shortened(unknown[0])}'`,
+  );
+}
+
 function checkConfig(args: Args): void {
-  if (optionOf(args[1]) === 'set' && optionOf(args[2]) === 'notify-keyspace-events')
-    throw new ReplyError(
-      'ERR keyval has no keyspace notifications; with Spring Session, use the non-indexed repository or ConfigureRedisAction.NO_OP',
-    );
+  if (optionOf(args[1]) === 'set' && optionOf(args[2]) === 'notify-keyspace-events') return checkEventClasses(args);
   if (optionOf(args[1]) !== 'get')
     throw new ReplyError("ERR keyval supports only CONFIG GET; use the nodes' options or `keyval cluster settings`");
   if (args.length < 3 || args.length > 2 + PATTERNS_MAX) throw arityError('config|get');
@@ -32,6 +41,7 @@ function checkConfig(args: Args): void {
 
 function config(connection: Connection, args: Args): Reply {
   checkConfig(args);
+  if (optionOf(args[1]) === 'set') return OK;
   const { context, connections } = connection.gateway.node;
   const values = {
     appendonly: 'no',
@@ -41,7 +51,7 @@ function config(connection: Connection, args: Args): Reply {
     maxclients: `${connections.redisConnectionsMax}`,
     maxmemory: `${context.settings.memoryBytesMax}`,
     'maxmemory-policy': evictionPolicyOf(context),
-    'notify-keyspace-events': '',
+    'notify-keyspace-events': EVENT_CLASSES,
     save: '',
     'slowlog-log-slower-than': '-1',
     timeout: '0',

@@ -1,11 +1,11 @@
 /** Registers the subscriptions of a node's Redis connections, and bounds their number and memory. */
-import { RELAY_PREFIX } from '../../base/redis-databases.ts';
+import { DATABASE_PREFIXES, RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { Shares } from '../../base/shares.ts';
 import type { Client } from '../../client/client.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Clients } from '../../gateway/clients.ts';
 import { SUPERUSER } from '../../node/access/access.ts';
-import { forbiddenText } from '../../node/access/user.ts';
+import { forbiddenText, type User } from '../../node/access/user.ts';
 import type { NodeContext } from '../../node/context.ts';
 import { withTimeout } from '../../waiting.ts';
 import { READ } from '../commands/command.ts';
@@ -16,6 +16,7 @@ import { Glob } from '../glob.ts';
 import type { ReplyError } from '../reply.ts';
 import { checkKey } from '../requests.ts';
 import { FanOut } from './fan-out.ts';
+import { eventDatabaseOf, KeyspaceEvents, mayReadIn } from './keyspace-events.ts';
 import { isRelayUsed } from './relay-use.ts';
 import { type Kind, Subscriber } from './subscriber.ts';
 import { type Audience, flatCopyOf, type Open, Relay, type Subscription, Topic } from './topic.ts';
@@ -40,6 +41,8 @@ export class Broker {
   readonly #subscribers: Map<Connection, Subscriber> = new Map();
   readonly #audiences: Record<Kind, Map<string, Audience>> = { channel: new Map(), pattern: new Map() };
   readonly #prefixTopics: Map<string, Topic> = new Map();
+  /** The streams of the databases whose keyspace events have subscriptions (N5). */
+  readonly #events: Map<number, KeyspaceEvents> = new Map();
   readonly #unused: Topic[] = [];
   readonly #shares: Record<keyof typeof LIMITS, Shares> = {
     channel: new Shares(),
@@ -172,17 +175,22 @@ export class Broker {
   #add(subscriber: Subscriber, kind: Kind, name: string): Subscription {
     if (name.length > NAME_BYTES_MAX)
       throw new TooLargeError(`a subscribed ${kind} may have at most ${NAME_BYTES_MAX} bytes, got ${name.length}`);
-    const { user } = subscriber.connection;
+    const { user, prefix } = subscriber.connection;
     const share = this.#context.access.shareOf(user);
     const known = this.#audiences[kind].get(name);
     const glob = kind === 'channel' ? null : (known?.glob ?? new Glob(flatCopyOf(name)));
-    if (glob?.prefix !== '') checkKey(user, READ, glob?.prefix ?? name, 'channel');
-    else if (!user.may('read', bytesOf('')))
-      throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, 'read', bytesOf(''), 'channel'));
+    const database = eventDatabaseOf(name, glob, prefix);
+    const hasEvents = database !== null && mayReadIn(user, database);
+    const mayReadChannel = user.may('read', bytesOf(glob?.prefix ?? name));
+    if (database === null) checkChannel(user, name, glob);
+    else if (!hasEvents && !mayReadChannel) throw forbiddenEventsError(user, database);
     if (subscriber.size >= SUBSCRIPTIONS_PER_CONNECTION_MAX) throw tooManySubscriptionsError();
     this.#checkLimit('subscription', share);
     const audience = known ?? this.#addAudience(flatCopyOf(name), glob, share);
-    const subscription = { subscriber, audience, share, after: Number.POSITIVE_INFINITY };
+    const events = hasEvents ? (this.#events.get(database) ?? this.#addEvents(database, share)) : null;
+    const after = Number.POSITIVE_INFINITY;
+    const subscription = { subscriber, audience, share, after, database, events, mayReadChannel };
+    events?.subscriptions.add(subscription);
     this.#shares.subscription.add(share, 1);
     audience.subscriptions.add(subscription);
     subscriber.subscriptions[kind].set(audience.name, subscription);
@@ -214,6 +222,14 @@ export class Broker {
     return new Topic(name, this.#fanOut, this.#openerOf(kind, name, share));
   }
 
+  #addEvents(database: number, share: number): KeyspaceEvents {
+    const prefix = bytesOf(DATABASE_PREFIXES[database] as string);
+    const open: Open = async (signal) => this.#openClient().removalsFor(share, prefix, signal);
+    const events = new KeyspaceEvents(database, this.#fanOut, open, (channel) => this.#topicsOf(channel));
+    this.#events.set(database, events);
+    return events;
+  }
+
   #createRelay(): Relay {
     const open = this.#openerOf('pattern', RELAY_PREFIX, this.#context.access.shareOf(SUPERUSER));
     const onBroken = (reason: string): void => {
@@ -223,28 +239,36 @@ export class Broker {
         if (subscriber.size > 0) this.#uncovered.set(subscriber, reason);
       this.checkRelay();
     };
-    const relay = new Relay(this.#fanOut, open, (channel) => this.#topicsOf(channel), onBroken);
+    const relay = new Relay(this.#fanOut, open, (channel) => this.#relayedTopicsOf(channel), onBroken);
     return relay;
   }
 
-  *#topicsOf(channel: string): Iterable<Topic> {
+  #relayedTopicsOf(channel: string): Iterable<Topic> {
     // A message can arrive before the cluster map that announces it.
     this.checkRelay(true);
+    return this.#topicsOf(channel);
+  }
+
+  *#topicsOf(channel: string): Iterable<Topic> {
     const audience = this.#audiences.channel.get(channel);
     if (audience !== undefined) yield audience.topic;
     for (const topic of this.#prefixTopics.values()) if (channel.startsWith(topic.name)) yield topic;
   }
 
+  #openClient(): Client<string> {
+    this.#client ??= this.#clients.open(codec, `${this.#context.settings.address} (Redis)`);
+    return this.#client;
+  }
+
   #openerOf(kind: Kind, name: string, share: number): Open {
     return async (signal) => {
-      this.#client ??= this.#clients.open(codec, `${this.#context.settings.address} (Redis)`);
       const range = kind === 'channel' ? { channel: bytesOf(name) } : { prefix: bytesOf(name) };
-      return this.#client.subscribeFor(share, { ...range, signal });
+      return this.#openClient().subscribeFor(share, { ...range, signal });
     };
   }
 
   #remove(subscription: Subscription): void {
-    const { subscriber, audience, share, after } = subscription;
+    const { subscriber, audience, share, after, events } = subscription;
     const { name, glob, topic, subscriptions } = audience;
     const kind = glob === null ? 'channel' : 'pattern';
     if (!subscriptions.delete(subscription)) return;
@@ -252,6 +276,11 @@ export class Broker {
     if (subscriber.size === 0) this.#uncovered.delete(subscriber);
     if (after !== Number.POSITIVE_INFINITY) countConfirmed(subscription, -1);
     this.#shares.subscription.add(share, -1);
+    events?.subscriptions.delete(subscription);
+    if (events?.subscriptions.size === 0) {
+      this.#events.delete(events.database);
+      events.close();
+    }
     if (subscriptions.size > 0) return;
     this.#audiences[kind].delete(name);
     this.#shares[kind].add(audience.share, -1);
@@ -282,6 +311,17 @@ export function tooManySubscriptionsError(): ReplyError {
   );
 }
 
+function checkChannel(user: User, name: string, glob: Glob | null): void {
+  if (glob?.prefix !== '') checkKey(user, READ, glob?.prefix ?? name, 'channel');
+  else if (!user.may('read', bytesOf('')))
+    throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, 'read', bytesOf(''), 'channel'));
+}
+
+function forbiddenEventsError(user: User, database: number): KeyvalError {
+  const missing = forbiddenText(user, 'read', bytesOf(DATABASE_PREFIXES[database] as string));
+  return new KeyvalError('KV_FORBIDDEN', `keyspace events reveal the keys of database ${database}, and ${missing}`);
+}
+
 function countConfirmed({ subscriber, audience }: Subscription, change: 1 | -1): void {
   subscriber.connection.subscriptionCount += change;
   audience.confirmedCount += change;
@@ -290,7 +330,8 @@ function countConfirmed({ subscriber, audience }: Subscription, change: 1 | -1):
 /** Starts the topics of new subscriptions, a few at a time, and stops at the first failure. */
 async function startAll(subscriptions: readonly Subscription[], signal: AbortSignal): Promise<void> {
   for (let at = 0; at < subscriptions.length; at += GROUP_SIZE) {
-    await Promise.all(subscriptions.slice(at, at + GROUP_SIZE).map(({ audience }) => audience.topic.start()));
+    const group = subscriptions.slice(at, at + GROUP_SIZE);
+    await Promise.all(group.flatMap(({ audience, events }) => [audience.topic.start(), events?.start()]));
     signal.throwIfAborted();
   }
 }

@@ -5,7 +5,7 @@ import type { Clock, Timers } from '../../base/ports.ts';
 const SLICE = { ms: 5, bytes: 4 * 1024 * 1024 } as const;
 
 /** The delivery of one message. Each step yields the number of bytes that it has sent. */
-export type Delivery = Iterator<number, void, undefined>;
+export type Delivery = IterableIterator<number, void, undefined>;
 
 export class FanOut {
   readonly #ports: { readonly clock: Clock; readonly timers: Timers };

@@ -2,6 +2,7 @@
 import type { Permissions } from '../../node/access/permissions.ts';
 import type { Connection } from '../connection.ts';
 import { bytesOf } from '../execution/native-keys.ts';
+import { mayReadIn } from './keyspace-events.ts';
 import type { Subscription } from './topic.ts';
 
 export type Kind = 'channel' | 'pattern';
@@ -43,10 +44,26 @@ export class Subscriber {
   checkPermissions(): boolean {
     const { user } = this.connection;
     if (user.permissions === this.#checked) return true;
-    const isAllowed = this.all().every(({ audience }) => user.may('read', bytesOf(audience.topic.name)));
-    if (isAllowed) this.#checked = user.permissions;
-    else this.disconnect(`user '${user.name}' may no longer read one of its channels`);
-    return isAllowed;
+    for (const subscription of this.all()) {
+      const problem = this.#recheck(subscription);
+      if (problem === null) continue;
+      this.disconnect(`user '${user.name}' ${problem}`);
+      return false;
+    }
+    this.#checked = user.permissions;
+    return true;
+  }
+
+  /** Applies new permissions to a subscription. Returns the reason why it cannot continue, or null if it can. */
+  #recheck(subscription: Subscription): string | null {
+    const { user } = this.connection;
+    const { audience, database, events } = subscription;
+    if (user.may('read', bytesOf(audience.topic.name))) subscription.mayReadChannel = true;
+    else if (subscription.mayReadChannel) return 'may no longer read one of its channels';
+    if (database === null) return null;
+    if (mayReadIn(user, database))
+      return events === null ? `must subscribe again to receive the events of database ${database}` : null;
+    return subscription.mayReadChannel ? null : `may no longer read any key in database ${database}`;
   }
 
   /** Ends all subscriptions, and closes the connection. It sends no error, which clients would take for a reply. */

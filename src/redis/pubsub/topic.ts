@@ -1,10 +1,12 @@
 /** One native subscription, to a channel or a prefix, which all Redis subscribers of a node share. */
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
-import type { Subscription as NativeSubscription } from '../../client/watch/subscription.ts';
+import type { RemovalUpdate } from '../../client/watch/removals.ts';
+import type { SubscriptionUpdate } from '../../client/watch/subscription.ts';
 import { bytesOf } from '../execution/native-keys.ts';
 import type { Glob } from '../glob.ts';
 import { encodePush, latin1Of, type Protocol } from '../reply.ts';
 import type { Delivery, FanOut } from './fan-out.ts';
+import type { KeyspaceEvents } from './keyspace-events.ts';
 import type { Subscriber } from './subscriber.ts';
 
 /** The subscriptions to one channel or pattern. */
@@ -28,9 +30,21 @@ export interface Subscription {
   readonly share: number;
   /** The number of the topic's last message before the confirmation, or infinity until then. */
   after: number;
+  /** The database whose keyspace events the name matches, or null if it matches none. */
+  readonly database: number | null;
+  /** The stream of those events. It is also null if the user may read no key in that database. */
+  readonly events: KeyspaceEvents | null;
+  /** False if the user may receive only keyspace events, and no published messages (N7). */
+  mayReadChannel: boolean;
 }
 
-export type Open = (signal: AbortSignal) => Promise<NativeSubscription<string>>;
+type NativeStream = AsyncIterable<SubscriptionUpdate<string> | RemovalUpdate>;
+/** Selects the subscriptions that receive a message. */
+type Filter = (subscription: Subscription) => boolean;
+
+const readsChannel: Filter = ({ mayReadChannel }) => mayReadChannel;
+
+export type Open = (signal: AbortSignal) => Promise<NativeStream>;
 
 export class Topic {
   /** The channel or the prefix. */
@@ -70,7 +84,7 @@ export class Topic {
     this.#aborter?.abort();
   }
 
-  async #follow(native: NativeSubscription<string>): Promise<void> {
+  async #follow(native: NativeStream): Promise<void> {
     this.hasStarted = true;
     let reason = 'its subscription has ended';
     try {
@@ -98,18 +112,23 @@ export class Topic {
   }
 
   /** Returns the delivery of a message to the subscriptions that have been confirmed by now. */
-  deliver(channel: string, text: string): Delivery {
-    return this.#deliver(++this.messageCount, channel, text);
+  deliver(channel: string, text: string, receives: Filter = readsChannel): Delivery {
+    return this.#deliver(++this.messageCount, channel, text, receives);
   }
 
-  *#deliver(number: number, channel: string, text: string): Delivery {
+  *#deliver(number: number, channel: string, text: string, receives: Filter): Delivery {
     for (const { name, glob, subscriptions } of this.audiences) {
       if (glob !== null) yield 0;
       if (glob?.matches(channel) === false) continue;
       const items = glob === null ? ['message', channel, text] : ['pmessage', name, channel, text];
       const encoded: Partial<Record<Protocol, string>> = {};
-      for (const { subscriber, after } of subscriptions) {
+      for (const subscription of subscriptions) {
+        const { subscriber, after } = subscription;
         if (after >= number) continue;
+        if (!receives(subscription)) {
+          yield 0;
+          continue;
+        }
         const { protocol } = subscriber.connection;
         encoded[protocol] ??= flatCopyOf(encodePush(items, protocol));
         subscriber.send(encoded[protocol]);
