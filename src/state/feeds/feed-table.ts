@@ -13,7 +13,7 @@ import { RangeKind } from '../../protocol/poll-codec.ts';
 import { FEED_HAS_OWNER, FEED_KIND, FEED_RANGE, FeedAction, feedOwnerBytes } from '../../replication/entry-layout.ts';
 import { KeyChange, type KeyListener } from '../operations/key-listeners.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { BATCH_BYTES_MAX, type Chunk, Feed, MESSAGE_BATCH_BYTES_MAX } from './feed.ts';
+import { type Chunk, Feed } from './feed.ts';
 import type { FeedBudget } from './feed-budget.ts';
 import { PrefixIndex } from './prefix-index.ts';
 import { kindOfId, RangeMap } from './range-map.ts';
@@ -194,14 +194,13 @@ export class FeedTable {
     const valueBytes = codec.includedBytes(cause, valueLength);
     const eventBytes = codec.EVENT_KEY + end - start + valueBytes;
     const copiesMax = Math.max(COPIES_MAX.feeds, Math.floor(COPIES_MAX.bytes / eventBytes));
-    const batchBytesMax = kind === RangeKind.key ? BATCH_BYTES_MAX : MESSAGE_BATCH_BYTES_MAX;
     let prefixesLeft = 0;
     for (let feed = longest; feed !== null; feed = feed.parent) prefixesLeft += 1;
     for (let feed = single ?? longest; feed !== null; feed = feed === single ? longest : feed.parent) {
       const { bytes: previousBytes } = feed;
       let chunk: Chunk | null = null;
       if (feed !== single && prefixesLeft-- > copiesMax) feed.skip(entry.epoch, entry.operation);
-      else chunk = feed.append(entry.epoch, entry.operation, this.#position, eventBytes, batchBytesMax);
+      else chunk = feed.append(entry.epoch, entry.operation, this.#position, eventBytes);
       if (chunk !== null) {
         const at = chunk.length - eventBytes;
         chunk.writtenAt = this.#budget.ticks;

@@ -6,13 +6,12 @@
  */
 import { copyBytes, readI32, readU32, readU48, writeU32, writeU48 } from '../../base/bytes.ts';
 import { NO_USER } from '../../base/shares.ts';
-import { TRANSACTION_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { BATCH_EVENTS, BATCH_LENGTH } from '../../protocol/poll-codec.ts';
 
 /** A larger batch is not buffered, so its watchers have to list the keys again. */
-export const BATCH_BYTES_MAX: number = 2 * 1024 * 1024;
-/** Messages cannot be listed again, so the batch of a channel holds all that one transaction can publish. */
-export const MESSAGE_BATCH_BYTES_MAX: number = TRANSACTION_FRAME_LENGTH_MAX;
+export const BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
+/** The chunk of a growing batch doubles up to this step, so that its unused part does not exhaust a small budget. */
+const GROWTH_BYTES_MAX: number = 1024 * 1024;
 const CHUNK_BYTES_MIN = 128;
 export const CHUNK_BYTES_MAX: number = 16 * 1024;
 /** A new chunk has this share of its buffer's size, so that evicting a chunk to make room for it retains the rest. */
@@ -73,13 +72,7 @@ export class Feed {
    * Returns null if the batch has been evicted. `position` is the log position that the store must reach before the
    * event may be delivered in `through` mode.
    */
-  append(
-    epoch: number,
-    operation: number,
-    position: number,
-    eventBytes: number,
-    batchBytesMax: number = BATCH_BYTES_MAX,
-  ): Chunk | null {
+  append(epoch: number, operation: number, position: number, eventBytes: number): Chunk | null {
     if (epoch === this.floorEpoch && operation === this.floorOperation) return null;
     const isOpen = epoch === this.headEpoch && operation === this.headOperation;
     this.headEpoch = epoch;
@@ -87,7 +80,7 @@ export class Feed {
     let chunk = this.chunks?.at(-1) ?? null;
     const openBytes = chunk !== null && isOpen ? chunk.length - chunk.lastAt : 0;
     const needed = isOpen ? eventBytes : HEAD_BYTES + eventBytes;
-    if (openBytes + needed > batchBytesMax) {
+    if (openBytes + needed > BATCH_BYTES_MAX) {
       this.evictAll();
       return null;
     }
@@ -111,7 +104,7 @@ export class Feed {
   #addChunk(openBytes: number, needed: number): Chunk {
     const defaultBytes = Math.min(CHUNK_BYTES_MAX, Math.max(CHUNK_BYTES_MIN, Math.floor(this.bytes * CHUNK_SHARE)));
     const chunk = {
-      bytes: new Uint8Array(Math.max(defaultBytes, 2 * openBytes + needed)),
+      bytes: new Uint8Array(Math.max(defaultBytes, openBytes + Math.min(openBytes, GROWTH_BYTES_MAX) + needed)),
       length: openBytes,
       lastAt: NONE,
       writtenAt: 0,

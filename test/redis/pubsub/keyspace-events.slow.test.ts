@@ -176,3 +176,14 @@ scenario(
     t.deepEqual([await received(c, again), await received(c, other)], [[`${DEL} a`], ['news text']]);
   },
 );
+
+scenario('one commit that changes 4 MiB of values causes no gap', { memoryBytesMax: 256 * MIB }, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const redis = await open(gateway, 'SELECT 1', 'SET a 1');
+  const keys = namesOf(69);
+  for (const key of keys) await redis.call('HSET', key, 'large', 'v'.repeat(60_000));
+  const events = await open(gateway, `SUBSCRIBE ${DEL}`);
+  await inTurn(redis, 'MULTI', ...keys.map((key) => `HSET ${key} small v`), 'DEL a');
+  t.deepEqual(await redis.call('EXEC'), Array(70).fill(1));
+  t.deepEqual(await received(c, events), [`${DEL} a`]);
+});

@@ -82,7 +82,7 @@ const SIZES = {
       4,
       [CHUNK_BYTES_MAX, POLL_REPLY_BYTES].flatMap((bytes) => [bytes / 2, 2 * bytes]),
     ),
-    2 * BATCH_BYTES_MAX,
+    BATCH_BYTES_MAX / 2,
   ],
 } as const;
 
