@@ -17,3 +17,6 @@ export function databasePrefixOf(key: string): string {
 export function nativeChannelOf(databasePrefix: string, channel: string): string {
   return databasePrefix !== '' || channel.startsWith(RELAY_PREFIX) ? RELAY_PREFIX + channel : channel;
 }
+
+/** The value of `notify-keyspace-events`. */
+export const EVENT_CLASSES = 'gxeKE';

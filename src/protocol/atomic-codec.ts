@@ -115,7 +115,7 @@ export const ATOMIC_LIMITS: AtomicLimits = { ...LARGE_LIMITS, operations: 10_240
 
 /** Returns true for the limits of cluster version 7 or later, which also has patches and gets with a value limit. */
 export function allowsLargeValues(limits: AtomicLimits): boolean {
-  return limits.valueBytes > ATOMIC_VALUE_BYTES_MAX;
+  return limits.operations > ATOMIC_OPERATIONS_MAX;
 }
 
 export function atomicLimitsAt(clusterVersion: number): AtomicLimits {

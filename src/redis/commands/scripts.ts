@@ -163,7 +163,7 @@ function runScript(run: Run, call: Call, table: Table): Reply {
   });
 }
 
-/** Runs a script until it ends, or until it suspends the run (X22). */
+/** Runs a script until it ends, or until it suspends the run (X24). */
 function runSlice(run: Run, engine: LuaEngine, script: Required<ScriptRun>): Reply {
   const shared = run.unit?.scripts as ScriptRuns;
   const isResumed = script.journal.replies.length > 0;

@@ -1,9 +1,8 @@
 /** The commands that describe the server. Every node presents itself as one standalone Redis. */
-import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
+import { DATABASE_PREFIXES, EVENT_CLASSES } from '../../base/redis-databases.ts';
 import type { Connection } from '../connection.ts';
 import { arityError, shortened, TooLargeError, unknownSubcommandError } from '../errors.ts';
 import { Glob } from '../glob.ts';
-import { EVENT_CLASSES } from '../pubsub/keyspace-events.ts';
 import { OK, type Reply, ReplyError, ReplyMap, Status } from '../reply.ts';
 import { integerOf, optionOf } from './arguments.ts';
 import type { Args, Command } from './command.ts';

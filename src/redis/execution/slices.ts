@@ -1,4 +1,4 @@
-/** Decides when a script with many keys lets the node do other work (X22). */
+/** Decides when a script with many keys lets the node do other work (X24). */
 import type { Clock } from '../../base/ports.ts';
 import { Journal } from '../lua/journal.ts';
 import { SUSPENDED } from '../lua/limits.ts';

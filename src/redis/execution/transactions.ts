@@ -190,7 +190,7 @@ export class Transactions {
     throw new KeyvalError('KV_TOO_LARGE', text);
   }
 
-  /** Completes a run, and lets the node do other work after each of its slices (X22). */
+  /** Completes a run, and lets the node do other work after each of its slices (X24). */
   async #runSlices(run: Run, units: readonly Unit[], deadlineMs: number): Promise<void> {
     const { clock, timers } = this.#context.ports;
     for (await delay(timers, 1); run.isSuspended; await delay(timers, 1)) {

@@ -1,6 +1,6 @@
 /**
  * The replies that a script has received. The interpreter is deterministic, so a suspended script returns to its
- * position by running again on them, without repeating its commands (X22).
+ * position by running again on them, without repeating its commands (X24).
  */
 import type { Reply } from '../reply.ts';
 

@@ -113,7 +113,7 @@ export function outOfMemory(): ScriptLimitError {
 
 /** Is thrown to end a run that must be repeated after the node has done other work. */
 export const STARVED: Error = new Error('this node got too little CPU time to finish the script or MULTI block');
-/** Is thrown to end a slice of a script, which continues after the node has done other work (X22). */
+/** Is thrown to end a slice of a script, which continues after the node has done other work (X24). */
 export const SUSPENDED: Error = new Error('the script was suspended');
 /** Is thrown to abandon an attempt that has no watchdog, before it starts work that the hook could not interrupt. */
 export const NEEDS_WATCHDOG: Error = new Error('the script must run under a watchdog');

@@ -7,8 +7,6 @@ import type { Glob } from '../glob.ts';
 import type { Delivery, FanOut } from './fan-out.ts';
 import { type Open, type Subscription, Topic } from './topic.ts';
 
-/** The value of `notify-keyspace-events`. */
-export const EVENT_CLASSES = 'gxeKE';
 const NAME_START = '__key';
 /** The event for each cause of a removal. */
 const EVENTS: Readonly<Record<string, string>> = { delete: 'del', release: 'del', expire: 'expired', evict: 'evicted' };

@@ -6,13 +6,13 @@ import { SimGateway } from '../support/simulated.ts';
 const MIB = 1024 * 1024;
 const keysOf = (count: number): string[] => Array.from({ length: count }, (_, at) => `k${at}`);
 
-scenario('MSET accepts 4,096 keys and fails without effect beyond, while DEL runs in parts', {}, async (t, c) => {
+scenario('MSET accepts 10,240 keys and fails without effect beyond, while DEL runs in parts', {}, async (t, c) => {
   const redis = await new SimGateway(c).connect();
   const setAll = (count: number) => redis.call('MSET', ...keysOf(count).flatMap((key) => [key, count]));
-  t.is(await setAll(4096), '+OK');
-  t.regex(`${await setAll(4097)}`, /^-TOOLARGE .*4097 keys.* 4096 /);
-  t.deepEqual(await redis.call('MGET', 'k0', 'k4095', 'k4096'), ['4096', '4096', null]);
-  t.is(await redis.call('DEL', ...keysOf(5000)), 4096);
+  t.is(await setAll(10240), '+OK');
+  t.regex(`${await setAll(10241)}`, /^-TOOLARGE .*10241 keys.* 10240 /);
+  t.deepEqual(await redis.call('MGET', 'k0', 'k10239', 'k10240'), ['10240', '10240', null]);
+  t.is(await redis.call('DEL', ...keysOf(12000)), 10240);
 });
 
 scenario('RENAME and scripts handle a value of 1 MiB, and APPEND names that limit', {}, async (t, c) => {

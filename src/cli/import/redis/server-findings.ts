@@ -1,4 +1,5 @@
 /** Compares the command statistics and the configuration of a Redis server with what keyval supports. */
+import { EVENT_CLASSES } from '../../../base/redis-databases.ts';
 import type { RedisClient } from '../../../io/net/redis-client.ts';
 import { countText } from '../../bulk/progress.ts';
 import { infoField } from './server.ts';
@@ -21,7 +22,7 @@ const ADMINISTRATION: readonly RegExp[] = [
   /^(?:script|function)\|(?:kill|debug|stats|list|dump|help)$|^pubsub\|shard/,
 ];
 /** The letters of `notify-keyspace-events` that keyval supports. */
-const EVENT_LETTERS = /[gxeKE]/g;
+const EVENT_LETTERS: RegExp = new RegExp(`[${EVENT_CLASSES}]`, 'g');
 
 /** `info` is the server's default INFO. A denied or renamed command results in an `unchecked` finding. */
 export async function examineServer(redis: RedisClient, info: string): Promise<Finding[]> {
