@@ -1,5 +1,5 @@
 /** One Redis client's connection: its state, the loop that starts its commands, and the limits on what it may queue. */
-import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
+import type { Channel, ChannelHandler } from '../base/ports.ts';
 import { KeyvalError } from '../errors.ts';
 import { User } from '../node/access/user.ts';
 import type { UserCounts } from '../node/connection/user-stats.ts';
@@ -7,7 +7,7 @@ import { INLINE_VALUE_BYTES_MAX, LOGIN_FRAME_LENGTH_MAX } from '../protocol/limi
 import type { ConnectionDescription } from '../protocol/node-facts.ts';
 import type { Block } from './commands/blocks.ts';
 import { dispatch } from './dispatch.ts';
-import { fitForExec, RestrictionError, TooLargeError } from './errors.ts';
+import { fitForExec, TooLargeError } from './errors.ts';
 import { Backlog } from './execution/backlog.ts';
 import type { Watched } from './execution/overlay.ts';
 import { Scheduler } from './execution/scheduler.ts';
@@ -37,8 +37,6 @@ const SHORT_CHUNK_BYTES = 8192;
 const LONG_PIPELINE_BYTES: number = 128 * 1024;
 /** The further copies of a value that exist while its command runs: one in the client library and one in a frame. */
 const COPIES = 2;
-/** A client that sends nothing for this long after a rejected EXEC may be waiting for further replies (X23). */
-const STUCK_MS = 2000;
 const ANONYMOUS = new User('(not logged in)');
 
 export class Connection implements ChannelHandler {
@@ -107,9 +105,6 @@ export class Connection implements ChannelHandler {
   /** The scheduler's count of outages when reading last resumed. */
   #outages = 0;
   #isReadingLargeValue = false;
-  /** The value of `#bytesIn` at the latest command of a block that was not pipelined. */
-  #stepwiseBytesIn = 0;
-  #stuckTimer: TimerHandle | null = null;
   #hasInputEnded = false;
   #state: 'open' | 'ending' | 'closed' = 'open';
 
@@ -285,10 +280,8 @@ export class Connection implements ChannelHandler {
     this.gateway.stats.commands += 1;
     this.framesIn += 1;
     if (this.#userCounts !== null) this.#userCounts.requests += 1;
-    if (this.block?.isPipelined === false && this.#input.length === 0) this.#stepwiseBytesIn = this.#bytesIn;
     try {
       const holding = dispatch(this, args);
-      if (this.block !== null && this.#input.length > 0) this.block.isPipelined = true;
       if (holding === undefined) return;
       this.#isHeld = true;
       void holding
@@ -387,10 +380,7 @@ export class Connection implements ChannelHandler {
       this.gateway.stats.countError(reply.message);
       this.gateway.countRejection(reply, this.remoteHost, command, prefix);
       if (this.#userCounts !== null) this.#userCounts.errors += 1;
-      if (command === 'exec') {
-        if (reply instanceof RestrictionError) this.#closeIfStuck();
-        return encodeReply(fitForExec(reply), protocol);
-      }
+      if (command === 'exec') return encodeReply(fitForExec(reply), protocol);
     }
     try {
       return encodeParts(reply, protocol);
@@ -442,16 +432,6 @@ export class Connection implements ChannelHandler {
 
   // ---- closing
 
-  /** Ends the wait of phpredis 5, which expects a reply for each queued command even after EXEC's error (X23). */
-  #closeIfStuck(): void {
-    const bytesIn = this.#bytesIn;
-    if (bytesIn !== this.#stepwiseBytesIn || this.hasStrayFence || this.subscriptionCount > 0 || this.isClosed) return;
-    this.#stuckTimer?.cancel();
-    this.#stuckTimer = this.gateway.node.context.ports.timers.after(STUCK_MS, () => {
-      if (this.#bytesIn === bytesIn) this.endInput();
-    });
-  }
-
   /** Sends an error after the pending replies, and then closes the connection. */
   fail(error: ReplyError): void {
     this.reply(error);
@@ -497,7 +477,6 @@ export class Connection implements ChannelHandler {
 
   #close(): void {
     this.#state = 'closed';
-    this.#stuckTimer?.cancel();
     this.#output.discard();
   }
 }

@@ -109,10 +109,12 @@ for name in ['SET', 'RPUSH']:
   t.is(await outputOf(pythonWith('redis') as string, '-c', program), 'True 0\nTrue 0\n');
 });
 
-needs('php', 'phpredis')('phpredis neither hangs nor misreads later replies after a rejected block', async (t) => {
-  const { address, count } = await start(t);
-  const program = `$r = new Redis(); $r->connect('127.0.0.1', ${address.split(':')[1]}); $r->select(1);
-    foreach ([['set', 0], ['set', 1], ['rpush', 1], ['rpush', 0]] as [$name, $isPipelined]) {
+needs('php', 'phpredis')(
+  'phpredis neither hangs nor misreads later replies if a block is rejected early or pipelined',
+  async (t) => {
+    const { address, count } = await start(t);
+    const program = `$r = new Redis(); $r->connect('127.0.0.1', ${address.split(':')[1]}); $r->select(1);
+    foreach ([['set', 0], ['set', 1], ['rpush', 1]] as [$name, $isPipelined]) {
       try {
         if ($isPipelined) $r->pipeline();
         $r->multi();
@@ -122,13 +124,12 @@ needs('php', 'phpredis')('phpredis neither hangs nor misreads later replies afte
         echo json_encode($r->exec());
       } catch (RedisException $error) {
         echo 'threw ', $error->getMessage();
-        if ($name == 'rpush') exit;
         if (!$isPipelined) $r->discard();
       }
       echo ' ', $r->echo('usable'), "\\n";
     }`;
-  // Without a timeout, only the node can end the last wait.
-  const output = await outputOf('php', '-d', 'default_socket_timeout=-1', '-r', program);
-  t.regex(output, /^(threw TOOLARGE .* usable\n){2}(\[\[\]\]|false) usable\n(threw|false)/);
-  t.is(await count(), 4);
-});
+    const output = await outputOf('php', '-d', 'default_socket_timeout=-1', '-r', program);
+    t.regex(output, /^(threw TOOLARGE .* usable\n){2}(\[\[\]\]|false) usable\n$/);
+    t.is(await count(), 3);
+  },
+);

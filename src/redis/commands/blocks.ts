@@ -32,8 +32,6 @@ export class Block {
   hasFailed = false;
   /** The restriction that the block has violated. Its later commands and EXEC repeat this error (X22). */
   rejection: RestrictionError | null = null;
-  /** True if the client has sent a command without waiting for the previous reply. */
-  isPipelined = false;
   readonly footprint: BlockFootprint;
   /** True if a command must wait for the connection's earlier units, so that EXEC must too. */
   hasBarrier = false;
