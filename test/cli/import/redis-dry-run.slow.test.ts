@@ -68,18 +68,20 @@ withRedis('the verdict names unsupported commands, but not those of operators or
   t.deepEqual(await assess(server), ['unknown', 'unchecked commands']);
   await send(server, 'SET a 1', 'SCRIPT FLUSH', 'PUBSUB NUMSUB', 'CLIENT SETNAME app');
   t.deepEqual(await assess(server), ['ready']);
-  await send(server, 'XADD s * a 1', 'CLIENT TRACKING off');
+  await send(server, 'EVAL return 0');
+  t.deepEqual(await assess(server), ['review', 'warning EVAL']);
+  await send(server, 'CONFIG RESETSTAT', 'XADD s * a 1', 'CLIENT TRACKING off');
   t.deepEqual(await assess(server), ['blocked', 'blocker CLIENT TRACKING', 'blocker XADD', 'blocker keys']);
 });
 
 withRedis('the verdict warns of eviction, missing events and the ten largest collections', async (t) => {
   const server = await serverAfter(t, ['SETRANGE text 900000 x', `RPUSH small ${'x'.repeat(500_000)}`]);
-  await send(server, 'CONFIG SET maxmemory-policy allkeys-lfu notify-keyspace-events Egxe');
+  await send(server, 'CONFIG SET maxmemory-policy allkeys-lfu notify-keyspace-events Exe');
   t.deepEqual(await assess(server), ['ready']);
-  await send(server, 'CONFIG SET maxmemory 1gb notify-keyspace-events Exh');
+  await send(server, 'CONFIG SET maxmemory 1gb notify-keyspace-events Egxh');
   for (let index = 0; index < 13; index += 1) await server.client.rpush(`list${index}`, 'x'.repeat(530_000));
   const collections = Array(11).fill('warning collections');
-  t.deepEqual(await assess(server), ['review', 'warning allkeys-lfu', ...collections, 'warning h']);
+  t.deepEqual(await assess(server), ['review', 'warning allkeys-lfu', ...collections, 'warning gh']);
 });
 
 withRedis('the verdict is unknown if the server denies or has renamed INFO or CONFIG', async (t) => {

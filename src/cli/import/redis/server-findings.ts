@@ -21,8 +21,8 @@ const ADMINISTRATION: readonly RegExp[] = [
   /^client\|(?!tracking$|caching$|reply$|unblock$)/,
   /^(?:script|function)\|(?:kill|debug|stats|list|dump|help)$|^pubsub\|shard/,
 ];
-/** The letters of `notify-keyspace-events` that keyval supports. */
-const EVENT_LETTERS: RegExp = new RegExp(`[${EVENT_CLASSES}]`, 'g');
+/** The letters of `notify-keyspace-events` that keyval supports completely. Of the class `g`, it has only `del`. */
+const EVENT_LETTERS: RegExp = new RegExp(`[${EVENT_CLASSES.replace('g', '')}]`, 'g');
 
 /** `info` is the server's default INFO. A denied or renamed command results in an `unchecked` finding. */
 export async function examineServer(redis: RedisClient, info: string): Promise<Finding[]> {
@@ -66,6 +66,11 @@ async function checkCommands(statistics: string, info: string): Promise<Finding[
     findings.push(unchecked('a replica does not count the commands that its primary receives; check the primary too'));
   else if (!hasWrites && findings.length === 0)
     findings.push(unchecked("the server's statistics show no writes; check it after the application has used it"));
+  if (/^cmdstat_eval\w*:calls=[1-9]/m.test(statistics)) {
+    const message =
+      'the application runs Lua scripts, which Redis does not reveal; test them on keyval, which limits their size and time, and lacks cmsgpack and the #!lua line';
+    findings.push({ level: 'warning', topic: 'commands', name: 'EVAL', message });
+  }
   if (/mode:cluster/.test(info))
     findings.push(unchecked('a Redis Cluster node knows only its own commands and keys; check every primary'));
   return findings;
