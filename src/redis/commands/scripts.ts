@@ -147,7 +147,7 @@ function runScript(run: Run, call: Call, table: Table): Reply {
   const caller = { run, script: call, table, time: inputs.time, declared: new Set(keys) };
   if (node.context.audit.hasPrefixes) onScriptStart(call);
   const slices = new Slices(run, node.context.ports.clock);
-  return runSlice(run, scripts.engine as LuaEngine, {
+  return runSlice(run, scripts.engine as LuaEngine, slices, {
     user: connection.user.name,
     script,
     keys: keys.map((key) => key.slice(call.prefix.length)),
@@ -164,15 +164,16 @@ function runScript(run: Run, call: Call, table: Table): Reply {
 }
 
 /** Runs a script until it ends, or until it suspends the run (X24). */
-function runSlice(run: Run, engine: LuaEngine, script: Required<ScriptRun>): Reply {
+function runSlice(run: Run, engine: LuaEngine, slices: Slices, script: Required<ScriptRun>): Reply {
   const shared = run.unit?.scripts as ScriptRuns;
   const isResumed = script.journal.replies.length > 0;
   try {
     return engine.run(script);
   } catch (error) {
     if (error === SUSPENDED || (error === STARVED && isResumed && script.journal.canResume)) {
-      shared.limit = shared.limit.forNextRun(false);
-      run.suspend(() => runSlice(run, engine, { ...script, limit: shared.limit }));
+      const renewsLimit = error === SUSPENDED || slices.excuseStarvation();
+      shared.limit = renewsLimit ? new TimeLimit() : shared.limit.forNextRun(true);
+      run.suspend(() => runSlice(run, engine, slices, { ...script, limit: shared.limit }));
     }
     script.restart();
     if (!(error instanceof ScriptLimitError && run.isDiscarded) || shared.wasLimitRenewed) throw error;

@@ -26,7 +26,7 @@ export class Slices {
 
   /** @throws SUSPENDED if the command must wait for the next slice. */
   beforeCommand(): void {
-    const total = this.#overlay.used.size + this.#overlay.changes.size;
+    const total = this.#totalProgress;
     const progress = total - this.#startProgress;
     if (progress < 0) {
       this.#startProgress = total;
@@ -36,6 +36,17 @@ export class Slices {
       throw SUSPENDED;
     }
     this.journal.isInCommand = true;
+  }
+
+  /** Ends a slice that got too little CPU time. Returns false if its time must count against the next slice. */
+  excuseStarvation(): boolean {
+    if (this.#totalProgress - this.#startProgress < SLICE.progressMin) return this.journal.isReplaying;
+    this.#startProgress = Number.POSITIVE_INFINITY;
+    return true;
+  }
+
+  get #totalProgress(): number {
+    return this.#overlay.used.size + this.#overlay.changes.size;
   }
 
   #isDue(progress: number): boolean {

@@ -51,13 +51,13 @@ export class Attempt {
   readonly #clock: Clock;
   readonly #interruptAtMs: number;
   #exportedBytes: number;
-  #commands = 0;
   #steps = 0;
 
   constructor(run: ScriptRun, clock: Clock, hasWatchdog: boolean) {
     this.run = run;
     this.randomState = run.seed;
     this.#exportedBytes = run.journal?.exportedBytes ?? 0;
+    if (run.journal) run.journal.position = 0;
     this.#clock = clock;
     this.hasWatchdog = hasWatchdog;
     this.#interruptAtMs = hasWatchdog ? clock.monotonicMs() + SCRIPT_MS_MAX : Number.POSITIVE_INFINITY;
@@ -87,7 +87,8 @@ export class Attempt {
 
   /** Returns the reply to the script's next command if an earlier slice has run it. */
   replay(): Reply | undefined {
-    return this.run.journal?.replies[this.#commands++];
+    const { journal } = this.run;
+    return journal?.replies[journal.position++];
   }
 
   record(reply: Reply): void {

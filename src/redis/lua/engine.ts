@@ -75,7 +75,8 @@ export class LuaEngine {
       if (image instanceof ReplyError) return image;
       return this.#complete(run.user, run.limit, (sandbox) => {
         const isRepeated = attempt !== undefined;
-        if (isRepeated) {
+        // An attempt that a pause of the node has interrupted keeps the work of its earlier slices.
+        if (isRepeated && !(run.journal?.hasWatchdog && run.journal.canResume)) {
           run.restart();
           run.journal?.restart();
         }

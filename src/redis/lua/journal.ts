@@ -14,6 +14,12 @@ export class Journal {
   isComplete = true;
   /** True while a command may have effects whose reply is not recorded. */
   isInCommand = false;
+  /** The number of commands that the current attempt has reached. */
+  position = 0;
+
+  get isReplaying(): boolean {
+    return this.position < this.replies.length;
+  }
 
   get canResume(): boolean {
     return this.isComplete && !this.isInCommand;

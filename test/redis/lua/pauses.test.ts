@@ -2,6 +2,7 @@
 import { mock } from 'node:test';
 import test from 'ava';
 import { LuaEngine } from '../../../src/redis/lua/engine.ts';
+import { Journal } from '../../../src/redis/lua/journal.ts';
 import { STARVED, TimeLimit } from '../../../src/redis/lua/limits.ts';
 import type { Reply } from '../../../src/redis/reply.ts';
 import { loadEngine, runOf, untilFinished } from './support/scripts.ts';
@@ -84,4 +85,14 @@ test('compiling and running are repeated if the watchdog fires because of a paus
   });
   t.is(paused.run(runOf(`${WATCHED} return 1`)), 1);
   t.deepEqual(fires, []);
+});
+
+test('a script with a journal repeats no command after a pause has interrupted it', (t) => {
+  let count = 0;
+  const call = (): number => {
+    if (++count === 5) advance(PAUSE);
+    return count;
+  };
+  const source = `${WATCHED} local sum = 0 for i = 1, 10 do sum = sum + redis.call("x") end return sum`;
+  t.is(engine.run(runOf(source, { call, journal: new Journal() })), 55);
 });
