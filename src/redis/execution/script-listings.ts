@@ -11,6 +11,8 @@ import type { Run } from './run.ts';
 
 /** The limits of all listings of a transaction together. */
 const LIMITS = { patterns: 64, matches: 32_768, bytes: 4 * 1024 * 1024, visits: 500_000 } as const;
+/** A longer search is not repeated after a conflict, because its new keys would prolong every further attempt. */
+const REPEATED_VISITS_MAX = 1024;
 /** A hash assigns each key to a bucket. A cursor is the number of the next bucket, so it is valid in later scripts too. */
 const BUCKETS = 1024;
 /** A page is large enough to save calls, and small enough for Lua's `unpack`. */
@@ -30,7 +32,7 @@ interface Listing {
 
 export class ScriptListings {
   readonly #listings: Map<string, Listing> = new Map();
-  readonly #totals = { matches: 0, bytes: 0, visits: 0 };
+  #totals = { matches: 0, bytes: 0, visits: 0 };
 
   /**
    * Returns the listing of a pattern. The next `fetch` fills a new one, unless the pattern may come from a guess.
@@ -45,6 +47,13 @@ export class ScriptListings {
     const listing = known ?? { walk, glob, stored: null, written: null };
     if (!isGuessed && this.#listings.size <= LIMITS.patterns) this.#listings.set(prefix + pattern, listing);
     return listing;
+  }
+
+  /** Makes the next `fetch` repeat short searches, so that the scripts see the writes with which they have conflicted. */
+  onConflict(): void {
+    if (this.#totals.visits > REPEATED_VISITS_MAX) return;
+    this.#totals = { matches: 0, bytes: 0, visits: 0 };
+    for (const listing of this.#listings.values()) listing.stored = null;
   }
 
   /** @throws KeyvalError KV_TOO_LARGE if the listings exceed a limit. */

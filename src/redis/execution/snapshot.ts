@@ -146,6 +146,7 @@ export class Snapshot implements Source {
    * @throws KeyvalError KV_CONFLICT if an earlier read is outdated, or KV_TOO_LARGE if the units need too much.
    */
   async read(attempt: Attempt, units: readonly Unit[], declared: readonly string[]): Promise<readonly Unit[]> {
+    if (attempt !== this.#attempt) this.#listings?.onConflict();
     if (this.#listings !== null) await this.#listings.fetch();
     // The further keys must come from a state with the same TTLs.
     if (attempt === this.#attempt) for (const key of this.keys) attempt.checkTtl(key);

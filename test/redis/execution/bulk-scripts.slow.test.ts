@@ -3,10 +3,12 @@ import { mock } from 'node:test';
 import type { ExecutionContext } from 'ava';
 import { Run } from '../../../src/redis/execution/run.ts';
 import { Snapshot } from '../../../src/redis/execution/snapshot.ts';
+import { Attempt } from '../../../src/redis/lua/attempt.ts';
 import type { RespClient } from '../../../tools/resp-client.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
 import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+import { loadEngine } from '../lua/support/scripts.ts';
 import { SimGateway } from '../support/simulated.ts';
 
 const keysOf = (count: number): string[] => Array.from({ length: count }, (_, at) => `p:group:${at}:`.padEnd(100, 'k'));
@@ -19,6 +21,10 @@ const SCAN_AND_DELETE = `local cursor, sum = 0, 0
     if #page[2] > 0 then sum = sum + redis.call('del', unpack(page[2])) end
   until cursor == 0
   return sum`;
+
+/** The elapsed time and the CPU time of `starvedEngine`. */
+const time = { nowMs: 0, cpuMs: 0 };
+const starvedEngine = await loadEngine(() => time.nowMs);
 
 async function open(c: StoredCluster, hasReplica = true): Promise<RespClient> {
   const redis = await new SimGateway(c).connect();
@@ -153,3 +159,52 @@ scenario('a script writes 4 MiB, and one that writes 8 MiB has no effect', ROUND
   t.regex(`${await write(32_768)}`, /^-.* bytes/);
   t.is(await redis.call('STRLEN', keys[0] as string), 16_384);
 });
+
+scenario(
+  'a listing shows the earlier writes of its pipeline, but not the later ones',
+  ROUND_TRIP_10_MS,
+  async (t, c) => {
+    const redis = await open(c, false);
+    const count = ['EVAL', "return #redis.call('keys', '*')", 0];
+    const replies = await redis.pipeline(count, ['SET', 'a', 1], count, ['SET', 'b', 1], count, ['DEL', 'a'], count);
+    t.deepEqual(replies, [0, '+OK', 1, '+OK', 2, 1, 1]);
+  },
+);
+
+scenario('after a conflict, a listing shows the keys that the other writer has left', {}, async (t, c) => {
+  const [gateway, keys] = [new SimGateway(c), keysOf(3)];
+  const [redis, other] = [await gateway.connect(), await new SimGateway(c, c.primary).connect()];
+  for (const client of [redis, other]) await client.call('SELECT', 1);
+  await fill(redis, keys, 1);
+  const replaced = gateway.duringCommit(() => other.pipeline(['SET', 'new', 1], ['DEL', ...keys]));
+  const reply = await redis.call('EVAL', "local key = redis.call('keys', '*')[1] redis.call('del', key) return key", 0);
+  t.deepEqual([await replaced, reply], [['+OK', 3], 'new']);
+});
+
+scenario(
+  'starved replays do not count against the time limit, but an endless loop after them does',
+  {},
+  async (t, c) => {
+    const [gateway, keys] = [new SimGateway(c), keysOf(5000)];
+    gateway.gateway.scripts.engine = starvedEngine;
+    const redis = await gateway.connect();
+    const { replay } = Attempt.prototype;
+    let isSlow = (isReplayed: boolean): boolean => isReplayed && time.cpuMs < 300;
+    t.teardown(() => mock.reset());
+    mock.method(process, 'threadCpuUsage', () => ({ user: time.cpuMs * 1000, system: 0 }));
+    t.teardown(() => Object.assign(Attempt.prototype, { replay }));
+    Attempt.prototype.replay = function (this: Attempt) {
+      const reply = replay.call(this);
+      if (isSlow(reply !== undefined)) Object.assign(time, { nowMs: time.nowMs + 2, cpuMs: time.cpuMs + 0.5 });
+      return reply;
+    };
+    const loop = "for _, key in ipairs(KEYS) do redis.call('incr', key) end";
+    t.is(await redis.call('EVAL', `${loop} return 1`, keys.length, ...keys), 1);
+    t.is(time.cpuMs, 300);
+    let commands = 0;
+    isSlow = (isReplayed) => !isReplayed && ++commands > keys.length;
+    const endless = `${loop} while true do redis.call('get', KEYS[1]) end`;
+    t.regex(`${await redis.call('EVAL', endless, keys.length, ...keys)}`, /time limit/);
+    t.is(await redis.call('GET', keys[0] as string), '1');
+  },
+);

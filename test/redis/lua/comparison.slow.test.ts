@@ -159,6 +159,10 @@ return cjson.decode({})`
 
 const SCRIPTS: readonly string[] = [
   ...STATEMENTS,
+  // The order of the fields depends on the hash of their names.
+  ...[8, 36, 100, 1000].map(
+    (bytes) => `local t = {} for n = 1, 20 do t[("k"):rep(${bytes}) .. n] = n end return cjson.encode(t)`,
+  ),
   ...NUMBERS.flatMap((number) => EXPRESSIONS.map((expression) => `local n = ${number} return {${expression}}`)),
   ...NUMBERS.flatMap((number) => FORMATS.map((format) => `return ("${format}"):format(${number})`)),
   ...LAYOUTS.flatMap((layout) => [
