@@ -35,7 +35,6 @@ interface Site {
   readonly gateway: string;
 }
 
-const keysOf = (prefix: string, length: number): string[] => Array.from({ length }, (_, index) => prefix + index);
 const everySecond = (keys: string[]): string[] => keys.filter((_, index) => index % 2 === 0);
 
 async function partitionOfDatabase(kv: Client): Promise<PartitionFacts> {
@@ -68,7 +67,7 @@ async function checkBulkCalls(t: ExecutionContext, cache: caches.Cache, site: Si
   };
   const cases = Object.entries(calls).map(([name, [effect, call]], index) => {
     const prefix = `call${index}:`;
-    return { name, effect, call, prefix, keys: keysOf(prefix, KEYS_PER_CALL) };
+    return { name, effect, call, prefix, keys: caches.keysOf(prefix, KEYS_PER_CALL) };
   });
   const expectedAfter = (effect: caches.Effect): unknown[] =>
     Array.from({ length: KEYS_PER_CALL }, (_, index) => VALUES_AFTER[effect][index % 2]);
@@ -88,7 +87,7 @@ async function checkBulkCalls(t: ExecutionContext, cache: caches.Cache, site: Si
 
 async function checkClear(t: ExecutionContext, cache: caches.Cache, site: Site): Promise<void> {
   const redis = await redisClient(t, site.gateway);
-  await cache.write(keysOf('page:', 1500), 'old');
+  await cache.write(caches.keysOf('page:', 1500), 'old');
   const [, names] = (await inTurn(redis, 'SELECT 1', 'KEYS *')) as [string, string[]];
   t.is(names.length, 1500);
   // The other databases get a key whose name has the library's own prefix.

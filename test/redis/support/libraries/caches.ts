@@ -1,4 +1,4 @@
-/** Gives the cache libraries of three languages one interface, in which each bulk call is listed under its effect. */
+/** Gives the cache libraries of four languages one interface, in which each bulk call is listed under its effect. */
 import { spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { join } from 'node:path';
@@ -27,6 +27,13 @@ export interface Cache {
   readonly calls: Readonly<Record<string, readonly [Effect, BulkCall]>>;
 }
 
+interface Program {
+  call(method: string, ...args: unknown[]): Promise<unknown>;
+  close(): Promise<unknown>;
+}
+
+export const keysOf = (prefix: string, length: number): string[] =>
+  Array.from({ length }, (_, index) => prefix + index);
 const entriesOf = (keys: string[], value: string, options = {}) => keys.map((key) => ({ key, value, ...options }));
 const objectOf = (keys: string[], value: string): object => Object.fromEntries(keys.map((key) => [key, value]));
 const valuesOf = (keys: string[], found: unknown): unknown[] => keys.map((key) => Reflect.get(found as object, key));
@@ -98,11 +105,25 @@ export function openRails(url: string): Cache {
   };
 }
 
+/** Opens Laravel's cache in database 2. As in the manual, the URL names no database. */
+export function openLaravel(url: string): Program & Pick<Cache, 'write' | 'read'> {
+  const program = startProgram('php', 'laravel-calls.php', url);
+  return {
+    ...program,
+    write: (keys, value) => program.call('putMany', objectOf(keys, value)),
+    read: async (keys) => valuesOf(keys, await program.call('many', keys)).map((value) => value ?? undefined),
+  };
+}
+
+export function openLimits(url: string): Program {
+  return startProgram(pythonWith('limits, redis') as string, 'limits-calls.py', url);
+}
+
 /**
- * Starts a program of this folder. It reads lines with the JSON `[id, method, args]`, runs each call in its own thread,
- * and prints `{ id, result }` or `{ id, error }`.
+ * Starts a program of this folder. It reads lines with the JSON `[id, method, args]`, and prints `{ id, result }` or
+ * `{ id, error }`. The programs for Django and Rails run each call in its own thread.
  */
-function startProgram(interpreter: string, file: string, url: string) {
+function startProgram(interpreter: string, file: string, url: string): Program {
   const child = spawn(interpreter, [join(import.meta.dirname, file), url], { stdio: ['pipe', 'pipe', 'inherit'] });
   const ended = once(child, 'close').then(([code]) => [{ error: `the program exited with ${code}` }]);
   const replies = new EventEmitter();
