@@ -157,7 +157,7 @@ export const USAGE_VERSION = 8;
 export const AUDIT_VERSION = 8;
 /** Adds the CLUS command `top`, which samples a node's requests. */
 export const TOP_VERSION = 8;
-/** Raises the limits on a transaction's operations and bytes again, for bulk writes and invalidations. */
+/** Raises the limits on a transaction's operations and bytes again, for Redis scripts and blocks. */
 export const BULK_TRANSACTIONS_VERSION = 8;
 
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.

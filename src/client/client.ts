@@ -518,10 +518,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   // Transactions and channels
 
   /**
-   * Evaluates up to 10,240 checks and gets, and applies up to 10,240 writes and messages, all or none. All keys and channels
+   * Evaluates up to 4,096 checks and gets, and applies up to 4,096 writes and messages, all or none. All keys and channels
    * must share a `{tag}`. Checks and gets see the keys as they are before the writes, and each key may be written once.
    * @throws KeyvalError KV_CONFLICT if a check fails or an `incr` leaves its range, with the operation's position in
-   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 7 MiB or 1 MiB per value;
+   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1.75 MiB or 1 MiB per value;
    *   KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were applied or
    *   none. A call with both gets and writes is retried while the keys that it gets change, and fails at the timeout
    *   with a KV_CONFLICT that has no index.

@@ -11,7 +11,7 @@ import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';
 import { bytesField } from './key-json.ts';
 import type { DocumentOf } from './schema.ts';
 
-/** The maximum size of a document. It is parsed in one step, so it is below the limit of a native transaction. */
+/** The maximum size of a document. It exceeds that of a transaction to allow for base64 and escape sequences. */
 export const ATOMIC_JSON_BYTES_MAX: number = 4 * 1024 * 1024;
 /** Bounds the time to parse a document. A valid operation has at most 22 tokens. */
 const TOKENS_MAX: number = 2 * ATOMIC_LIMITS.operations * 24;

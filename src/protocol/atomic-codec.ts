@@ -108,10 +108,13 @@ const BASE_LIMITS: AtomicLimits = {
   bytes: ATOMIC_BYTES_MAX,
   valueBytes: ATOMIC_VALUE_BYTES_MAX,
 };
-/** The limits of cluster version 7. The operations fit a client's frame together with the longest key and fence. */
-export const LARGE_LIMITS: AtomicLimits = { operations: 4096, bytes: 1792 * 1024, valueBytes: 1024 * 1024 };
-/** The limits from cluster version 8. They allow for 4 MiB of values in 10,000 checked keys with names of 128 bytes. */
-export const ATOMIC_LIMITS: AtomicLimits = { ...LARGE_LIMITS, operations: 10_240, bytes: 7 * 1024 * 1024 };
+/** The limits from cluster version 7. The operations fit a client's frame together with the longest key and fence. */
+export const ATOMIC_LIMITS: AtomicLimits = { operations: 4096, bytes: 1792 * 1024, valueBytes: 1024 * 1024 };
+/**
+ * The limits for the Redis gateway from cluster version 8. They allow for 4 MiB of values in 10,000 checked keys with
+ * names of 128 bytes. Other clients cannot use them, because only the gateway paces such transactions (X14).
+ */
+export const BULK_LIMITS: AtomicLimits = { ...ATOMIC_LIMITS, operations: 10_240, bytes: 7 * 1024 * 1024 };
 
 /** Returns true for the limits of cluster version 7 or later, which also has patches and gets with a value limit. */
 export function allowsLargeValues(limits: AtomicLimits): boolean {
@@ -119,8 +122,8 @@ export function allowsLargeValues(limits: AtomicLimits): boolean {
 }
 
 export function atomicLimitsAt(clusterVersion: number): AtomicLimits {
-  if (clusterVersion >= BULK_TRANSACTIONS_VERSION) return ATOMIC_LIMITS;
-  return clusterVersion >= LARGE_TRANSACTIONS_VERSION ? LARGE_LIMITS : BASE_LIMITS;
+  if (clusterVersion >= BULK_TRANSACTIONS_VERSION) return BULK_LIMITS;
+  return clusterVersion >= LARGE_TRANSACTIONS_VERSION ? ATOMIC_LIMITS : BASE_LIMITS;
 }
 
 export const ATOMIC_COUNT_BYTES = 2;
@@ -246,10 +249,16 @@ export function patchedBytesIn(bytes: Uint8Array, start: number, limit: number):
   return total;
 }
 
+/** Returns whether the valid operations at `bytes[start]` exceed ATOMIC_LIMITS. */
+export function isBulk(bytes: Uint8Array, start: number, limit: number): boolean {
+  if (limit - start <= ATOMIC_LIMITS.bytes && readU16(bytes, start) <= ATOMIC_LIMITS.operations) return false;
+  return describeExcess(LARGE_TRANSACTIONS_VERSION, bytes, start, limit) !== null;
+}
+
 /** Returns the error message if the valid operations at `bytes[start]` exceed a limit of `version`, or else null. */
 export function describeExcess(version: number, bytes: Uint8Array, start: number, limit: number): string | null {
   const limits = atomicLimitsAt(version);
-  if (limits === ATOMIC_LIMITS) return null;
+  if (limits === BULK_LIMITS) return null;
   const operation = operationsIn(bytes, start, limit);
   let writes = 0;
   let valueBytes = 0;
@@ -297,12 +306,12 @@ export const multiGetKeys: KeyList = {
 };
 
 /** The hash and offset of each key that the request being validated writes. */
-const writtenKeys: Int32Array = new Int32Array(2 * ATOMIC_LIMITS.operations);
+const writtenKeys: Int32Array = new Int32Array(2 * BULK_LIMITS.operations);
 const mergedKeys: Int32Array = new Int32Array(writtenKeys.length);
 
 /** Returns whether `bytes[start, end)` are valid operations for ATOM or, with `isRead`, for MGET. */
 export function areValidOperations(bytes: Uint8Array, start: number, end: number, isRead: boolean): boolean {
-  if (end - start > ATOMIC_LIMITS.bytes) return false;
+  if (end - start > BULK_LIMITS.bytes) return false;
   const operation = operationsIn(bytes, start, end);
   let writes = 0;
   let changedKeys = 0;
@@ -310,9 +319,9 @@ export function areValidOperations(bytes: Uint8Array, start: number, end: number
   while (operation.next()) {
     if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
     if (isRead ? operation.isWrite : isGetKind(operation.kind)) return false;
-    if (operation.isWrite && writes++ === ATOMIC_LIMITS.operations) return false;
+    if (operation.isWrite && writes++ === BULK_LIMITS.operations) return false;
     if (changesKey(operation)) recordWrite(operation, changedKeys++);
-    if (operation.index + 1 - writes > ATOMIC_LIMITS.operations) return false;
+    if (operation.index + 1 - writes > BULK_LIMITS.operations) return false;
     if (operation.kind === AtomicKind.patch) patchedBytes += operation.valueBytes;
   }
   return operation.isAtEnd && patchedBytes <= PATCHED_BYTES_MAX && areDistinct(bytes, changedKeys);

@@ -56,11 +56,6 @@ export class FrameDecoder {
     return this.#carried;
   }
 
-  /** True if the incomplete frame exceeds `lengthMax`. */
-  get holdsLongFrame(): boolean {
-    return this.#carried >= LENGTH_BYTES && lengthAt(this.#carry, 0) > this.lengthMax;
-  }
-
   /** The number of bytes in the current chunk that `next` has not consumed yet. */
   get restBytes(): number {
     return this.#chunk.length - this.#at;

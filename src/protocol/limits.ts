@@ -21,7 +21,7 @@ export const FRAME_LENGTH_MIN = 8;
 export const FRAME_LENGTH_MAX: number = (1 << 24) - 1;
 /** The maximum frame length that a node accepts from a client. It allows for batches and import chunks. */
 export const CLIENT_FRAME_LENGTH_MAX: number = (1 << 21) - 1;
-/** The maximum length of a client's frame with a transaction. It allows for the longest key and fence. */
+/** The maximum length of a gateway's frame with a transaction. It allows for the longest key and fence. */
 export const TRANSACTION_FRAME_LENGTH_MAX: number = (7 * 1024 + 256) * 1024 - 1;
 /** The maximum frame length that is accepted before the login has completed. */
 export const LOGIN_FRAME_LENGTH_MAX = 4096;

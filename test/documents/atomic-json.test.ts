@@ -70,7 +70,7 @@ test('parseAtomicJson rejects an invalid or oversized document', (t) => {
     ['[{"get":"a","get":"b"}]', 'KV_USAGE', /duplicate property "get"/],
     ['['.repeat(100_000), 'KV_USAGE', /nested/],
     [bytes('[{"get":"\xe9"}]'), 'KV_USAGE', /not valid UTF-8/],
-    [`[${'0,'.repeat(250_000)}0]`, 'KV_TOO_LARGE', /10240 writes/],
+    [`[${'0,'.repeat(100_000)}0]`, 'KV_TOO_LARGE', /4096 writes/],
     [Buffer.alloc(ATOMIC_JSON_BYTES_MAX + 1), 'KV_TOO_LARGE', /exceeds/],
   ];
   for (const [input, code, message] of cases) t.throws(() => parseAtomicJson(input), { code, message });

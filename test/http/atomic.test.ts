@@ -61,7 +61,7 @@ test('invalid, oversized and cross-site transactions are rejected', async (t) =>
   t.like(await atomic(put, { origin: 'https://other.example', 'content-type': 'text/plain' }), { status: 403 });
   t.like(await atomic(put, { host: 'other.example' }), { status: 403 });
   t.like(await ask('GET /atomic'), { status: 405 });
-  t.like(await atomic(Array.from({ length: 10_241 }, (_, n) => ({ delete: `{a}${n}` }))), { status: 413 });
+  t.like(await atomic(Array.from({ length: 4097 }, (_, n) => ({ delete: `{a}${n}` }))), { status: 413 });
   const head = `POST /atomic HTTP/1.1\r\nHost: localhost\r\nContent-Length: ${ATOMIC_JSON_BYTES_MAX + 1}\r\n\r\n`;
   t.regex(await new RawHttp(address, head).closed, /^HTTP\/1.1 413/);
   t.deepEqual((await ask('GET /kv/')).json, []);

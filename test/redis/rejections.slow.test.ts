@@ -4,7 +4,7 @@ import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { Redis } from 'ioredis';
 import { createClient } from 'redis';
-import { ATOMIC_LIMITS } from '../../src/protocol/atomic-codec.ts';
+import { BULK_LIMITS } from '../../src/protocol/atomic-codec.ts';
 import { pythonWith } from '../../tools/test/requirements.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
@@ -13,7 +13,7 @@ import { metric } from './support/metrics.ts';
 
 const VALUE = 'x'.repeat(1_000_000);
 /** With the last of these keys, their values exceed the limit of a transaction. */
-const KEYS = Array.from({ length: Math.ceil(ATOMIC_LIMITS.bytes / VALUE.length) }, (_, at) => `k${at}`);
+const KEYS = Array.from({ length: Math.ceil(BULK_LIMITS.bytes / VALUE.length) }, (_, at) => `k${at}`);
 
 async function start(t: ExecutionContext) {
   const { address } = await readyNode(t);
@@ -53,7 +53,7 @@ test.serial('a limit is reported as TOOLARGE and counted once, alone, in a scrip
 
 test.serial('a block is rejected from the command that exceeds a limit or leaves its slot', async (t) => {
   const { client, count } = await start(t);
-  const many = Array.from({ length: ATOMIC_LIMITS.operations }, (_, at) => at).join(' ');
+  const many = Array.from({ length: BULK_LIMITS.operations }, (_, at) => at).join(' ');
   for (const [code, ...lines] of [
     ['-TOOLARGE', ...KEYS.map((key) => `SETEX ${key} 60 ${VALUE}`)],
     ['-TOOLARGE', `DEL ${many}`, 'SET k0 v'],

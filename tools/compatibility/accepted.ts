@@ -92,18 +92,6 @@ export const ACCEPTED: readonly Accepted[] = [
     },
   },
   {
-    suite: '7f7ba0b/build',
-    reason: 'From cluster version 8, transactions have higher limits.',
-    files: {
-      'test/client/transactions/atomic.test.ts': [
-        'invalid and oversized transactions are rejected before anything is sent',
-      ],
-      'test/client/transactions/transaction.test.ts': [
-        'a transaction fails entirely if it has too many writes or mixes hash tags',
-      ],
-    },
-  },
-  {
     suite: '7f7ba0b/source',
     reason: "The tests count a schedule's internal keys, which now include its history.",
     files: {

@@ -9,6 +9,7 @@ import {
   ATOMIC_OPERATIONS_MAX,
   ATOMIC_VALUE_BYTES_MAX,
   AtomicKind,
+  type AtomicLimits,
   FAILED_REASON,
   isGetKind,
   TTL_BYTES,
@@ -60,6 +61,8 @@ export interface TransactionLink {
   onRead?(bytes: number): void;
   /** Returns the size above which `readEntries` omits a key's value, instead of 64 KiB. Requires cluster version 7. */
   valueLimitOf?(key: string): number;
+  /** Replaces ATOMIC_LIMITS. A node accepts more only from an internal client. */
+  limits?: AtomicLimits;
 }
 
 export interface Committed {
@@ -332,7 +335,7 @@ export class Attempt {
     const all = reads === 0 ? steps : [...checks, ...steps];
     requireSharedTag(all, this.#link.partitions());
     const reply = await (this.#contention === null
-      ? this.#link.send(opcode, all[0] as Step, encodeSteps(all))
+      ? this.#link.send(opcode, all[0] as Step, encodeSteps(all, this.#link.limits))
       : this.#sendInTurn(opcode, all, this.#contention, readsAhead));
     if (reply[DONE_OUTCOME] === DoneOutcome.applied) return reply;
     if (reply[DONE_OUTCOME] !== DoneOutcome.refused)
@@ -358,7 +361,7 @@ export class Attempt {
   ): Promise<Uint8Array> {
     const { turn: localTurn, contendedKeys, needsGuard } = contention;
     const first = steps[0] as Step;
-    const operations = encodeSteps(steps);
+    const operations = encodeSteps(steps, this.#link.limits);
     // The guard delays the client's own writes too, so waiting for them would outlast it (C42).
     const overtakes = needsGuard && this.#turn !== null ? contention.orderedKeys : null;
     localTurn?.onRequestSent();

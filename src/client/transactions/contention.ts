@@ -7,7 +7,7 @@ import { onAbort } from '../../base/abort-listeners.ts';
 import { largestOf } from '../../base/arrays.ts';
 import type { KeyQueues } from '../../base/key-queues.ts';
 import type { Clock, Random, TimerHandle, Timers } from '../../base/ports.ts';
-import { ATOMIC_LIMITS } from '../../protocol/atomic-codec.ts';
+import { BULK_LIMITS } from '../../protocol/atomic-codec.ts';
 import { TURN_MS } from '../../protocol/turn-codec.ts';
 import { hashOfKey } from '../order/key-lists.ts';
 import { keyBytesOf } from './operations.ts';
@@ -188,7 +188,7 @@ export class Contention {
   record({ changedKey, readKeys, writtenKeys }: Conflict): void {
     const { contendedKeys } = this;
     const known = contendedKeys.size;
-    this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, ATOMIC_LIMITS.operations);
+    this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, BULK_LIMITS.operations);
     const [readNow, readEver] = [new Set(readKeys), new Set(this.readKeys)];
     this.addOrderedKeys([...readKeys, ...(writtenKeys ?? [])]);
     contendedKeys.add(changedKey);

@@ -350,17 +350,17 @@ function hasTtl({ kind }: Step): boolean {
  * Encodes the payload of ATOM or MGET.
  * @throws KeyvalError KV_TOO_LARGE if the steps exceed a limit of transactions.
  */
-export function encodeSteps(steps: readonly Step[]): Uint8Array {
+export function encodeSteps(steps: readonly Step[], limits: wire.AtomicLimits = ATOMIC_LIMITS): Uint8Array {
   let length = wire.ATOMIC_COUNT_BYTES;
   let writes = 0;
   for (const step of steps) {
     length += wire.OPERATION_HEAD_BYTES + step.key.length + (hasTtl(step) ? wire.TTL_BYTES : 0) + step.argument.length;
     if (isWrite(step)) writes += 1;
   }
-  if (writes > ATOMIC_LIMITS.operations) throw tooManyError(`${writes} writes`, ATOMIC_LIMITS);
-  if (steps.length - writes > ATOMIC_LIMITS.operations)
-    throw tooManyError(`${steps.length - writes} reads and checks`, ATOMIC_LIMITS);
-  if (length > ATOMIC_LIMITS.bytes) throw tooManyError(`${length} bytes`, ATOMIC_LIMITS);
+  if (writes > limits.operations) throw tooManyError(`${writes} writes`, limits);
+  if (steps.length - writes > limits.operations)
+    throw tooManyError(`${steps.length - writes} reads and checks`, limits);
+  if (length > limits.bytes) throw tooManyError(`${length} bytes`, limits);
   const bytes = Buffer.allocUnsafe(length);
   writeU16(bytes, 0, steps.length);
   let at = wire.ATOMIC_COUNT_BYTES;

@@ -233,7 +233,7 @@ export class Transaction<V = string, Input = V> {
 
   /**
    * Sets the value of a key when the transaction commits. It removes the key's TTL, unless `ttlMs` or `keepTtl` is set.
-   * @throws KeyvalError KV_TOO_LARGE if the value exceeds 1 MiB or the transaction writes more than 10,240 keys; KV_USAGE
+   * @throws KeyvalError KV_TOO_LARGE if the value exceeds 1 MiB or the transaction writes more than 4,096 keys; KV_USAGE
    *   if the callback has already returned.
    * @example
    * ```ts
@@ -253,7 +253,7 @@ export class Transaction<V = string, Input = V> {
   /**
    * Sets a key's TTL when the transaction commits, or removes it if `ttlMs` is Infinity. The key retains its value and
    * its revision. It has no effect if the key does not exist.
-   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 10,240 keys; KV_USAGE if `ttlMs` is invalid or the
+   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if `ttlMs` is invalid or the
    *   callback has already returned.
    * @example
    * ```ts
@@ -272,7 +272,7 @@ export class Transaction<V = string, Input = V> {
 
   /**
    * Deletes a key when the transaction commits.
-   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 10,240 keys; KV_USAGE if the callback has already
+   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if the callback has already
    *   returned.
    * @example
    * ```ts
@@ -291,7 +291,7 @@ export class Transaction<V = string, Input = V> {
   /**
    * Publishes a message when the transaction commits. The channel must have the same `{tag}` as the keys. Subscribers
    * receive the messages in the order of these calls, and none from a run of the callback that did not commit.
-   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 1 MiB or the transaction has more than 10,240 writes and
+   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 1 MiB or the transaction has more than 4,096 writes and
    *   messages; KV_USAGE if the callback has already returned.
    * @example
    * ```ts

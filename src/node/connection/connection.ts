@@ -22,7 +22,6 @@ import type { Actor } from '../audit/audit-trail.ts';
 import { type FairShare, type Sharer, unitsOf, unitsOfTime } from './fair-share.ts';
 import type { ForbiddenWrites } from './forbidden-writes.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
-import { CONTENDED_FRAME_MS, type LongFrames, UNQUEUED_BYTES_MAX } from './long-frames.ts';
 import { beginGot, replyFail } from './reply.ts';
 import type { UserCounts } from './user-stats.ts';
 
@@ -129,9 +128,6 @@ export class Connection implements ChannelHandler, Sharer {
    * that are not from clients.
    */
   lentValues: LentValues | null = null;
-  /** The queue for long frames. Null for a gateway's client, whose other callers must not wait, and for a node. */
-  longFrames: LongFrames | null = null;
-  #longFrame: 'waiting' | 'admitted' | null = null;
   /** The timer that closes the connection if the login takes too long. */
   loginTimer: TimerHandle | null = null;
   /** True if the connection arrived on the port that also serves Redis clients. */
@@ -275,7 +271,6 @@ export class Connection implements ChannelHandler, Sharer {
       const { length } = queue.frames;
       const bytes = decoder.bodyEnd - decoder.bodyStart;
       this.framesIn += 1;
-      if (this.#longFrame !== null) this.#endLongFrame();
       if (this.framesIn > TIMED_FRAMES || decoder.restBytes < TIMED_BACKLOG_BYTES) this.handler.frame(this);
       else this.#handleTimed();
       spent += unitsOf(bytes + Math.max(0, queue.frames.length - length)) + this.units;
@@ -290,29 +285,9 @@ export class Connection implements ChannelHandler, Sharer {
         return spent;
       }
     }
-    const { heldBytes } = decoder;
-    if (heldBytes === 0) this.#frameSinceMs = 0;
+    if (decoder.heldBytes === 0) this.#frameSinceMs = 0;
     else if (this.#frameSinceMs === 0 || this.framesIn !== this.#framesBefore) this.#startFrameTimeout();
-    if (heldBytes > UNQUEUED_BYTES_MAX) this.#queueIfLongFrame();
     return spent;
-  }
-
-  #queueIfLongFrame(): void {
-    if (this.longFrames === null || this.#longFrame !== null || this.closed || !this.decoder.holdsLongFrame) return;
-    this.#longFrame = this.longFrames.join(this) ? 'admitted' : 'waiting';
-    if (this.#longFrame === 'waiting') this.#pause();
-  }
-
-  onLongFrameAdmitted(): void {
-    if (this.#longFrame !== 'waiting') return;
-    this.#longFrame = 'admitted';
-    this.#startFrameTimeout();
-    this.#resumeIfUnblocked();
-  }
-
-  #endLongFrame(): void {
-    this.#longFrame = null;
-    this.longFrames?.leave(this);
   }
 
   #handleTimed(): void {
@@ -366,13 +341,12 @@ export class Connection implements ChannelHandler, Sharer {
   /** Handles the buffered frames of a paused connection and resumes reading, unless the connection is still blocked. */
   #resumeIfUnblocked(): void {
     if (!this.#paused || this.#waiting || this.full || this.closed) return;
-    if (this.#longFrame === 'waiting') return;
     this.#handleNow();
     if (!this.#waiting && !this.full) this.#resume();
   }
 
   #resume(): void {
-    if (this.closed || this.#ending || this.#longFrame === 'waiting') return;
+    if (this.closed || this.#ending) return;
     this.#paused = false;
     if (this.#finished) return this.endSoon();
     // The client could not send during the pause, so the frame timeout restarts.
@@ -409,8 +383,6 @@ export class Connection implements ChannelHandler, Sharer {
     if (waitedMs > STUCK_MS && now - this.#chunksReadAtMs > STUCK_MS) return 'the client is not reading its replies';
     if (this.#ending && queuedBytes === 0 && waitedMs > GOODBYE_MS)
       return 'the client did not close the connection in time';
-    if (this.#longFrame === 'admitted' && this.longFrames?.isContended && now - this.#frameSinceMs > CONTENDED_FRAME_MS)
-      return 'the client is sending a large transaction too slowly, while other clients wait to send theirs';
     const slow = this.#frameSinceMs > 0 && !this.#paused && this.peer < 0;
     return slow && now - this.#frameSinceMs > FRAME_MS ? 'the client did not finish sending a frame in time' : null;
   }
@@ -475,7 +447,6 @@ export class Connection implements ChannelHandler, Sharer {
   ended(error: Error | null): void {
     if (this.closed) return;
     this.closed = true;
-    if (this.#longFrame !== null) this.#endLongFrame();
     this.loggedIn();
     this.queue.close();
     this.handler.closed(this, error);

@@ -14,7 +14,6 @@ import { Connection, type FrameHandler, QUEUE_PAUSE_BYTES } from './connection.t
 import { ConnectionList } from './connection-list.ts';
 import { FairShare } from './fair-share.ts';
 import { LentValues } from './lent-values.ts';
-import { LongFrames } from './long-frames.ts';
 
 /**
  * The maximum number of unauthenticated connections. A new connection evicts the oldest one, so idle connections cannot
@@ -49,7 +48,6 @@ export class Connections {
   /** The connections that have left `#unauthenticated` because they may stay silent, oldest first. */
   readonly #silent: Set<Connection> = new Set();
   readonly #share: FairShare;
-  readonly #longFrames: LongFrames = new LongFrames((run) => this.#context.ports.timers.atTurnEnd(run));
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
   #clientConnections = 0;
@@ -219,7 +217,6 @@ export class Connections {
     this.#clients.add(connection.client);
     this.#countClient(connection, 1);
     connection.lentValues = this.lentValues;
-    if (connection.actor !== null) connection.longFrames = this.#longFrames;
   }
 
   /** Counts `change` connections for a user, and the clients that `#clients` has gained or lost with them. */
@@ -238,7 +235,6 @@ export class Connections {
   /** Registers one of the two connections of a relay. */
   addRelayed(connection: Connection): void {
     this.markAsPeerLink(connection);
-    connection.longFrames = this.#longFrames;
     this.#fileShares.add(connection.userId, 1);
   }
 

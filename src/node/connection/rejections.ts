@@ -7,8 +7,9 @@ import { readU32, readU48 } from '../../base/bytes.ts';
 import { PATCH_VERSION, TRANSACTION_TTL_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
-import { describeExcess, versionOfOperations } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS, describeExcess, isBulk, versionOfOperations } from '../../protocol/atomic-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
+import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { opcodeName } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
@@ -81,17 +82,22 @@ export function rejectIfUnsupported(
 }
 
 /**
- * Rejects a transaction and returns true if its operations in `bytes[start, end)` are too large for the cluster's
- * version, or use TTLs in a way that it does not support (C44).
+ * Rejects a transaction and returns true if its operations in `bytes[start, end)` are too large for its sender or the
+ * cluster's version, or use TTLs in a way that this version does not support (C44).
  */
 export function rejectIfStepsUnsupported(
   clusterMap: ClusterMap | null,
-  to: ReplyTarget,
+  to: ReplyTarget & { readonly decoder: FrameDecoder },
   messageId: number,
   bytes: Uint8Array,
   start: number,
   end: number,
 ): boolean {
+  if (!to.decoder.acceptsLongFrames && isBulk(bytes, start, end)) {
+    const limits = `${ATOMIC_LIMITS.operations} reads and checks, as many writes and ${ATOMIC_LIMITS.bytes} bytes`;
+    replyFail(to, messageId, 'KV_BAD_REQUEST', `a transaction may have at most ${limits}; split it`);
+    return true;
+  }
   const excess = clusterMap && describeExcess(clusterMap.settings.clusterVersion, bytes, start, end);
   if (excess !== null) {
     replyFail(to, messageId, 'KV_TOO_LARGE', excess);

@@ -179,7 +179,7 @@ export class LoginHandler implements FrameHandler {
     const { nodeId, clusterId, address } = identity;
     const version = Math.min(hello.version, settings.own.protocolVersion);
     connection.version = version;
-    connection.decoder.acceptsLongFrames = hello.peer === null && version >= BULK_TRANSACTIONS_VERSION;
+    connection.decoder.acceptsLongFrames = connection.actor === null && version >= BULK_TRANSACTIONS_VERSION;
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
     const tickets = connection.routes && version >= TICKETS_VERSION ? { tickets: issueTickets(this.#context) } : {};

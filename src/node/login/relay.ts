@@ -109,7 +109,7 @@ export class Relay implements FrameHandler {
   }
 
   #logIn(upstream: Connection): void {
-    const { client, target } = this.#request;
+    const { client, target, hello } = this.#request;
     try {
       const welcome = this.#caller.received(upstream.decoder, upstream.frames);
       if (welcome === null || client.closed || this.#hasFailed) return;
@@ -118,7 +118,8 @@ export class Relay implements FrameHandler {
         throw new KeyvalError('KV_VERSION', 'this node is too old to accept a relayed user; upgrade it');
       client.loggedIn();
       client.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
-      client.decoder.acceptsLongFrames = welcome.version >= BULK_TRANSACTIONS_VERSION;
+      const isInternal = client.user === null && (hello.flags & HelloFlag.internal) !== 0;
+      client.decoder.acceptsLongFrames = isInternal && welcome.version >= BULK_TRANSACTIONS_VERSION;
       client.partner = upstream;
       upstream.partner = client;
       this.#request.sendWelcome({ ...welcome, relayedBy: this.#context.settings.address });

@@ -3,7 +3,7 @@ import { Attempt } from '../../client/transactions/attempt.ts';
 import { tagOf } from '../../client/transactions/operations.ts';
 import type { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
-import { ATOMIC_BYTES_MAX } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_BYTES_MAX, ATOMIC_LIMITS } from '../../protocol/atomic-codec.ts';
 import type { NativeKeys } from './native-keys.ts';
 import { type Message, stepOfMessage } from './overlay.ts';
 
@@ -50,7 +50,7 @@ function countThatFit(messages: readonly Message[]): number {
   let bytes = 0;
   for (const [at, { channel, text }] of messages.entries()) {
     bytes += channel.length + text.length;
-    if (at > 0 && bytes > REQUEST_BYTES_MAX) return at;
+    if (at === ATOMIC_LIMITS.operations || (at > 0 && bytes > REQUEST_BYTES_MAX)) return at;
   }
   return messages.length;
 }

@@ -6,8 +6,9 @@ import { repeat, type TransactionParts } from '../../client/transactions/run.ts'
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { Node } from '../../node/node.ts';
-import { type AtomicLimits, allowsLargeValues } from '../../protocol/atomic-codec.ts';
+import { type AtomicLimits, allowsLargeValues, BULK_LIMITS, isBulk } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { ATOM } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
 import type { Call } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
@@ -118,8 +119,25 @@ export class Transactions {
 
   #partsFor(fence: Unit['fence'], valueLimitOf: (key: string) => number): TransactionParts<string> {
     const parts = this.#keys.client.transactionParts(fence ? { fence } : undefined);
+    parts.limits = BULK_LIMITS;
     if (allowsLargeValues(this.limits)) parts.valueLimitOf = valueLimitOf;
     return parts;
+  }
+
+  /** Delays a commit that exceeds the native limits (X14). A repeated one does not wait, or it would outlast its turn. */
+  #paceBulkCommits(parts: TransactionParts<string>): void {
+    const { send } = parts;
+    let hasWaited = false;
+    parts.send = (opcode, first, payload, turn) => {
+      if (opcode === ATOM && isBulk(payload, 0, payload.length)) {
+        if (!hasWaited) {
+          hasWaited = true;
+          return this.#pacer.admitBulk(payload, parts.deadlineMs).then(() => send(opcode, first, payload, turn));
+        }
+        this.#pacer.chargeBulk(payload);
+      }
+      return send(opcode, first, payload, turn);
+    };
   }
 
   /**
@@ -129,6 +147,7 @@ export class Transactions {
   async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     const snapshot = new Snapshot(this.#large, this.limits);
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
+    if (units.some(({ isAtomic }) => isAtomic)) this.#paceBulkCommits(parts);
     parts.onRead = (bytes) => snapshot.onRead(bytes);
     const run = (attempt: Attempt): Promise<Outcome[]> =>
       this.#attempt(units, keys, attempt, snapshot, parts.deadlineMs);

@@ -8,7 +8,6 @@ import {
   AtomicKind,
   AtomicReader,
   isGetKind,
-  LARGE_LIMITS,
   VALUE_PREFIX_BYTES,
 } from '../../protocol/atomic-codec.ts';
 import { DoneOutcome } from '../../protocol/client-codec.ts';
@@ -18,7 +17,7 @@ import type { PartitionState } from '../partition-state.ts';
 import { passesCheck } from './atomic.ts';
 
 /** The size of a page of gets that have value limits. It fits 2 MiB. */
-const LARGE_PAGE_BYTES: number = LARGE_LIMITS.bytes + 128 * 1024;
+const LARGE_PAGE_BYTES: number = ATOMIC_LIMITS.bytes + 128 * 1024;
 
 const cursor = new AtomicReader();
 

@@ -96,6 +96,9 @@ export interface SimClient {
   readonly client: Client;
 }
 
+/** With `isInternal`, the client logs in like that of a gateway. */
+export type SimClientOptions = ConnectOptions<string> & { readonly isInternal?: boolean };
+
 export interface ClusterEvents {
   /** Called after a node has started or restarted. */
   started(seat: Seat, node: Node): void;
@@ -383,7 +386,7 @@ export class SimCluster {
    * position `index` of `clients`.
    */
   addClient(
-    options: ConnectOptions<string> = {},
+    { isInternal = false, ...options }: SimClientOptions = {},
     index: number = this.clients.length,
     endpoints: readonly string[] = this.settings.viaBalancer ? [BALANCER] : this.addresses,
   ): SimClient {
@@ -398,7 +401,10 @@ export class SimCluster {
     );
     const { timers, clock, random, transport } = process;
     const turn = new Turn((run) => timers.atTurnEnd(run), { soon: (run) => timers.soon(run), busyAt: busyTurn });
-    const client = new Client<string>(settings, { timers, clock, random, transport, crypto: simCrypto, turn });
+    const client = new Client<string>(
+      { ...settings, isInternal },
+      { timers, clock, random, transport, crypto: simCrypto, turn },
+    );
     client.on('status', ({ endpoint, state, error }) => {
       this.world.trace.line(name, `${endpoint} ${state}${error === undefined ? '' : ` (${error.message})`}`);
     });

@@ -107,11 +107,11 @@ test.serial('invalid and oversized transactions are rejected before anything is 
     [[{ incr: '{bad}', min: 2, max: 1 }], 'KV_USAGE', /min must not/],
     [[{ incr: '{bad}', by: 0.5 }], 'KV_USAGE', /by must be/],
     [[{ delete: '' }], 'KV_BAD_KEY', /empty/],
-    [puts(10241), 'KV_TOO_LARGE', /10241 writes/],
-    [puts(10241).map(({ put }) => ({ get: put })), 'KV_TOO_LARGE', /10241 reads and checks/],
+    [puts(4097), 'KV_TOO_LARGE', /4097 writes/],
+    [puts(4097).map(({ put }) => ({ get: put })), 'KV_TOO_LARGE', /4097 reads and checks/],
     [puts(100_000), 'KV_TOO_LARGE', /100000 operations/],
     [puts(1, 'x'.repeat(2 ** 20 + 1)), 'KV_TOO_LARGE', /1048577 bytes/],
-    [puts(112, 'x'.repeat(65_536)), 'KV_TOO_LARGE', /\d{7} bytes, but/],
+    [puts(28, 'x'.repeat(65_536)), 'KV_TOO_LARGE', /\d{7} bytes, but/],
   ] as const;
   for (const [operations, code, message] of cases)
     await t.throwsAsync(kv.atomic(operations as never), { code, message });

@@ -108,7 +108,7 @@ test.serial("a transaction object cannot be used after the transaction's callbac
 
 test.serial('a transaction fails entirely if it has too many writes or mixes hash tags', async (t) => {
   const tooMany = kv.transaction((tx) => {
-    for (let index = 0; index < 10_240; index += 1) tx.put(`{many}/${index}`, '');
+    for (let index = 0; index < 4096; index += 1) tx.put(`{many}/${index}`, '');
     t.throws(() => tx.put('{many}/last', ''), { code: 'KV_TOO_LARGE' });
   });
   await t.throwsAsync(tooMany, { code: 'KV_TOO_LARGE' });

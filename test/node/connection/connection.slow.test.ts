@@ -13,12 +13,6 @@ import {
 } from '../../../src/node/connection/connection.ts';
 import { FairShare, IMMEDIATE_UNITS, TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
 import {
-  CONTENDED_FRAME_MS,
-  LONG_FRAMES_MAX,
-  LongFrames,
-  UNQUEUED_BYTES_MAX,
-} from '../../../src/node/connection/long-frames.ts';
-import {
   LOGIN_FRAME_LENGTH_MAX,
   TRANSACTION_FRAME_LENGTH_MAX,
   TRANSFER_BYTES_PER_MS_MIN,
@@ -441,7 +435,7 @@ test('an aborted connection closes immediately if it is sending a large value', 
   t.true(channel.destroyed);
 });
 
-const LONG_BODY = Buffer.alloc(2 * UNQUEUED_BYTES_MAX);
+const LONG_BODY = Buffer.alloc(1024 * 1024);
 
 test('only a transaction may exceed the frame limit, wherever its header is split', (t) => {
   for (let split = 0; split <= 12; split += 1)
@@ -456,27 +450,4 @@ test('only a transaction may exceed the frame limit, wherever its header is spli
       connection.received(bytes.subarray(split));
       t.deepEqual(recorder.events, [event]);
     }
-});
-
-test('senders of long frames take turns, and a slow one is overdue only while others wait', (t) => {
-  const longFrames = new LongFrames((run) => run());
-  const bytes = frame('ATOM', 1, LONG_BODY);
-  const start = (): Bench => {
-    const sender = bench();
-    sender.connection.longFrames = longFrames;
-    sender.connection.decoder.acceptsLongFrames = true;
-    sender.connection.received(bytes.subarray(0, -1));
-    return sender;
-  };
-  const [slow, fast] = Array.from({ length: LONG_FRAMES_MAX }, start) as [Bench, Bench];
-  slow.clock.nowMs += CONTENDED_FRAME_MS + 1;
-  t.is(slow.connection.overdue, null);
-  const waiting = [start(), start()];
-  const paused = (): boolean[] => waiting.map(({ connection }) => connection.paused);
-  t.deepEqual(paused(), [true, true]);
-  t.regex(`${slow.connection.overdue}`, /too slowly/);
-  fast.connection.received(bytes.subarray(-1));
-  t.deepEqual(paused(), [false, true]);
-  slow.connection.ended(null);
-  t.deepEqual(paused(), [false, false]);
 });

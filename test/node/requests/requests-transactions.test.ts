@@ -91,18 +91,18 @@ test('a truncated or corrupted transaction has no effect when it is rejected', (
 const malformed: Readonly<Record<string, readonly OperationParts[]>> = {
   'no operations': [],
   'a key that is written twice': [put('{k}x'), put('{k}y'), [7, '{k}x']],
-  '10241 writes': several(10241, put),
-  '10241 checks': [...several(10241, absent), put('{k}x')],
+  '4097 writes': several(4097, put),
+  '4097 checks': [...several(4097, absent), put('{k}x')],
   'a get': [put('{k}x'), get('{k}y')],
   'an empty key': [put('{k}x'), put('')],
   'an unknown operation': [put('{k}x'), [15, '{k}y']],
-  '10240 messages and a write': [...several(10240, () => [9, '{k}c']), put('{k}x')],
+  '4096 messages and a write': [...several(4096, () => [9, '{k}c']), put('{k}x')],
   'a message above 1 MiB': [[9, '{k}c', Buffer.alloc(2 ** 20 + 1)]],
   'a delete with an argument': [put('{k}x'), [7, '{k}y', u8(0)]],
   'a value above 1 MiB': [put('{k}x', Buffer.alloc(2 ** 20 + 1))],
   'an ephemeral value above 64 KiB': [[6, '{k}x', Buffer.alloc(65_537)]],
-  'one repeated key among 10240': [...several(10239, put), put('{k}many2000')],
-  'more than 7 MiB': several(112, (key) => put(key, Buffer.alloc(65_536))),
+  'one repeated key among 4096': [...several(4095, put), put('{k}many2000')],
+  'more than 1.75 MiB': several(28, (key) => put(key, Buffer.alloc(65_536))),
   'a TTL above 2^47 ms': [[5, '{k}x', u48(2 ** 47 + 1)]],
 };
 
@@ -128,10 +128,10 @@ test('a transaction or multi-get across partitions fails with KV_CROSS_PARTITION
   t.deepEqual(digests(), before);
 });
 
-test('a transaction with 10240 checks and 10240 writes commits under one revision', (t) => {
-  const revision = atomic([...several(10240, absent), ...several(10240, put)]).body.subarray(1, 9);
+test('a transaction with 4096 checks and 4096 writes commits under one revision', (t) => {
+  const revision = atomic([...several(4096, absent), ...several(4096, put)]).body.subarray(1, 9);
   const entry = Buffer.concat([revision, u32(1), Buffer.from('v')]);
-  t.deepEqual(multiGet(several(10240, get)).body, Buffer.concat([u8(1), revision, ...Array(10240).fill(entry)]));
+  t.deepEqual(multiGet(several(4096, get)).body, Buffer.concat([u8(1), revision, ...Array(4096).fill(entry)]));
 });
 
 test('the reply to a transaction has the result of its first increment on success, and says which operation failed and why on failure', (t) => {
@@ -145,17 +145,17 @@ test('the reply to a transaction has the result of its first increment on succes
   t.deepEqual(multiGet([get('{k}x'), absent('{k}n')]).body, failure(1));
 });
 
-test('a multi-get is rejected if it contains a write, has 10241 keys or is truncated', (t) => {
+test('a multi-get is rejected if it contains a write, has 4097 keys or is truncated', (t) => {
   const valid = bodies.multiGet([absent('{k}x'), get('{k}y')]);
   for (const length of valid.keys()) t.is(client.request('MGET', valid.subarray(0, length)).kind, 'KV_BAD_REQUEST');
   t.is(multiGet([put('{k}x')]).kind, 'KV_BAD_REQUEST');
-  t.is(multiGet(several(10241, get)).kind, 'KV_BAD_REQUEST');
+  t.is(multiGet(several(4097, get)).kind, 'KV_BAD_REQUEST');
 });
 
 test('a multi-get returns only as many values as fit the size limit of a reply', (t) => {
   const own = new ScriptedClient(new ScriptedNode());
   own.write('PUTK', { key: 'large', payload: Buffer.alloc(65_536) });
-  t.is(own.request('MGET', bodies.multiGet(Array(10240).fill(get('large')))).body.length, 9 + 4 * (12 + 65_536));
+  t.is(own.request('MGET', bodies.multiGet(Array(4096).fill(get('large')))).body.length, 9 + 4 * (12 + 65_536));
 });
 
 function readInTurn(id: number, key: string): Uint8Array {

@@ -55,7 +55,7 @@ export class SimGateway {
       connect: (address, handlerOf, timeoutMs) =>
         this.#process.transport.connect(address, (end) => handlerOf(this.#intercepted(end as SimEnd)), timeoutMs),
     };
-    const settings = clientSettings([this.#seat.address], options, 'gateway');
+    const settings = { ...clientSettings([this.#seat.address], options, 'gateway'), isInternal: true };
     return new Client(settings, { timers, clock, random, transport, crypto: simCrypto, turn }, { flows });
   };
 

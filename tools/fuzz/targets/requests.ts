@@ -5,11 +5,7 @@
  */
 
 import { LockMode } from '../../../src/base/lock-mode.ts';
-import {
-  BATCH_FRAMES_MAX,
-  CLIENT_FRAME_LENGTH_MAX,
-  TRANSACTION_FRAME_LENGTH_MAX,
-} from '../../../src/protocol/limits.ts';
+import { BATCH_FRAMES_MAX, CLIENT_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import { LOCKS_LISTED_MAX, type LockRequest } from '../../../src/protocol/lock-facts.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { clusterHashOf } from '../../../src/protocol/poll-codec.ts';
@@ -190,20 +186,9 @@ async function settle(node: FuzzedNode, client: RecordingChannel, input: Uint8Ar
   }
   const wrong = violatedRule(requested.frames, replies, client.ending);
   mustHold(wrong === null || (client.ending && wrong === UNANSWERED), wrong ?? '');
-  mustHold(
-    requested.badLength === -1 || startsLongFrame(input, requested) || client.ending,
-    'after a bad length the connection is closed',
-  );
+  mustHold(requested.badLength === -1 || client.ending, 'after a bad length the connection is closed');
   if (turn % 2 === 0) client.close();
   if (turn % 4 === 0) node.advance(turn % 32 === 0 ? 12_000 : 100);
-}
-
-/** Returns whether the frame that exceeds the usual limit may be a transaction, for whose remainder the node waits. */
-function startsLongFrame(input: Uint8Array, { frames, badLength }: ReturnType<typeof readStream>): boolean {
-  if (badLength <= CLIENT_FRAME_LENGTH_MAX || badLength > TRANSACTION_FRAME_LENGTH_MAX) return false;
-  const at = frames.reduce((sum, { body }) => sum + 12 + body.length, 4);
-  const opcode = String.fromCharCode(...input.subarray(at, at + 4));
-  return opcode.length < 4 || ['ATOM', 'MGET', 'MGTL'].includes(opcode);
 }
 
 /** How many replies with one message ID the node must send at least, may send at most, and has actually sent. */

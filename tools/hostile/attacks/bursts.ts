@@ -139,7 +139,7 @@ function writes(
 }
 
 /**
- * Each test transaction has 20,480 operations, so an attack sends one transaction where it would send this many small
+ * Each test transaction has 8,192 operations, so an attack sends one transaction where it would send this many small
  * requests.
  */
 const REQUESTS_PER_TRANSACTION = 2000;
@@ -260,7 +260,7 @@ const attacks: readonly Burst[] = [
   // attacks that send scans and range reads.
   {
     name: 'burst-transactions',
-    does: 'transactions with 10,240 checks, 10,240 writes and 7 MiB',
+    does: 'transactions with 4,096 checks, 4,096 writes and 1.75 MiB',
     rejections: ['KV_NO_SESSION'],
     areWrites: true,
     async frames(context, table, wire) {
@@ -271,7 +271,7 @@ const attacks: readonly Burst[] = [
   },
   {
     name: 'burst-multi-gets',
-    does: 'multi-gets of 10,240 keys whose values fill the reply',
+    does: 'multi-gets of 4,096 keys whose values fill the reply',
     async frames(context, table, wire) {
       const [tag] = keysOf(table, 1, 'multi-get ') as [string];
       const body = await largestTransaction(context, table, wire, tag, context.seconds * 1000 + 5000);

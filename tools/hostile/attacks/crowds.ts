@@ -3,7 +3,7 @@
  * sessions or packets.
  */
 
-import { TRANSACTION_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
+import { CLIENT_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import { attach, frame, getk, keep, u32, upload } from '../../../test/helpers/bodies.ts';
 import { forEachItem, runLoops } from '../../load.ts';
 import { type Attack, newSession, partitionsOf, patience, pause, sourceAddress, untilOver } from '../attack.ts';
@@ -115,7 +115,7 @@ const unfinishedTransactions: Attack = {
   does: 'sends all but the last byte of the longest transaction frame on 100 connections',
   async run({ nodes, seconds, tally }) {
     const logins = await Promise.all(Array.from({ length: 100 }, () => Wire.login(nodes[0] as string)));
-    const bytes = frame('ATOM', 1, Buffer.alloc(TRANSACTION_FRAME_LENGTH_MAX - 8)).subarray(0, -1);
+    const bytes = frame('ATOM', 1, Buffer.alloc(CLIENT_FRAME_LENGTH_MAX - 8)).subarray(0, -1);
     tally.attempts += logins.length;
     for (const { wire } of logins) wire.send(bytes);
     await pause(seconds * 1000);

@@ -8,7 +8,6 @@ import {
   FRAME_LENGTH_MAX,
   LOGIN_FRAME_LENGTH_MAX,
   LOGIN_TIMEOUT_MS,
-  TRANSACTION_FRAME_LENGTH_MAX,
 } from '../../../src/protocol/limits.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
 import { frame, u32 } from '../../../test/helpers/bodies.ts';
@@ -149,7 +148,7 @@ const lengths: readonly [as: 'stranger' | 'client', opcode: string, answer: stri
   ['client', 'PING', 'KV_BAD_FRAME', [0, 1, 7, CLIENT_FRAME_LENGTH_MAX + 1, ...overAnything]],
   ['client', 'PING', 'PONG', [8, 9, 4095, 4096, 4097, 65_535, 65_536, 65_537]],
   ['client', 'PING', 'PONG', [CLIENT_FRAME_LENGTH_MAX - 1, CLIENT_FRAME_LENGTH_MAX]],
-  ['client', 'ATOM', 'KV_BAD_FRAME', [TRANSACTION_FRAME_LENGTH_MAX + 1]],
+  ['client', 'ATOM', 'KV_BAD_FRAME', [CLIENT_FRAME_LENGTH_MAX + 1]],
   ['client', 'PUTK', ODD_BODY, [8, 9, 4095, 4096, 4097, 65_536]],
 ];
 

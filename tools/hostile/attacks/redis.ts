@@ -110,4 +110,22 @@ const collections: Attack = {
   },
 };
 
-export const redisAttacks: readonly Attack[] = [malformed, expensive, inline, collections];
+const BLOCK_KEYS = 10_000;
+
+const largestBlocks: Attack = {
+  name: 'redis-largest-blocks',
+  does: 'sends blocks that write 10,000 keys and almost 7 MiB back to back on 4 connections; each must commit or be rejected',
+  async run({ nodes: [node = ''], seconds, tally }) {
+    const keys = Array.from({ length: BLOCK_KEYS }, (_, index) => `{hostile-block}${index}`.padEnd(100, 'k'));
+    const sets = keys.map((key) => ['SET', key, 'v'.repeat(480), 'PX', '5000']);
+    // A watched block is never split.
+    const block = [['WATCH', '{hostile-block}'], ['MULTI'], ...sets, ['EXEC']].map(encodeCommand).join('');
+    await untilOver(seconds, { atATime: 4, perSecond: 100 }, async () => {
+      const reply = (await exchange(node, block, tally)).at(-1) ?? '';
+      tally.expect(reply === `*${BLOCK_KEYS}\r\n${'+OK\r\n'.repeat(BLOCK_KEYS)}`, `EXEC got ${reply.slice(0, 150)}`);
+      tally.answered += 1;
+    });
+  },
+};
+
+export const redisAttacks: readonly Attack[] = [malformed, expensive, inline, collections, largestBlocks];

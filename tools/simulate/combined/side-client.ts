@@ -4,9 +4,8 @@
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
-import type { ConnectOptions } from '../../../src/client/input/options.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { SimClient, SimClientOptions } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { SimProcess } from '../../../src/testing/world/sim-process.ts';
 import type { Workload } from '../scenario/workload.ts';
 
@@ -24,7 +23,7 @@ export class SideClient {
   /** For each partition, a hash tag (as in Redis Cluster) that places a key in that partition. */
   readonly #tags: readonly string[];
 
-  constructor(load: Workload, options: ConnectOptions<string> = {}) {
+  constructor(load: Workload, options: SimClientOptions = {}) {
     const { cluster, names } = load;
     this.load = load;
     const leastMs = Math.ceil(ROUND_TRIPS_PER_TIMEOUT * cluster.roundTripMs);

@@ -82,8 +82,8 @@ export abstract class LoadPhase extends RunPart {
     return this.map.members.findIndex((member) => member?.address === address);
   }
 
-  protected addClient(): SideClient {
-    const side = new SideClient(this.load, { timeoutMs: TIMEOUT_MS, failFast: false });
+  protected addClient(isInternal = false): SideClient {
+    const side = new SideClient(this.load, { timeoutMs: TIMEOUT_MS, failFast: false, isInternal });
     this.#sides.push(side);
     return side;
   }

@@ -29,6 +29,7 @@ import { CHANGED_KEYS_PART_MAX, LIST_PART_MAX } from '../../../src/state/snapsho
 import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import type { Workload } from '../scenario/workload.ts';
+import { commitBulk, readBulk } from './bulk-transactions.ts';
 import { type Draws, times } from './draws.ts';
 import { around, LoadPhase, TIMEOUT_MS, textOf } from './load-phase.ts';
 
@@ -63,11 +64,11 @@ const SIZES = {
   ),
   'transaction-writes': [
     ...times(6, [1, 2, ...around(atomic.ATOMIC_OPERATIONS_MAX)]),
-    ...around(CHANGED_KEYS_PART_MAX, atomic.LARGE_LIMITS.operations, atomic.ATOMIC_LIMITS.operations),
+    ...around(CHANGED_KEYS_PART_MAX, atomic.ATOMIC_LIMITS.operations, atomic.BULK_LIMITS.operations),
   ],
   'transaction-bytes': [
     ...times(2, [0, ...around(limits.LOGGED_REPLY_BYTES_MAX, atomic.ATOMIC_VALUE_BYTES_MAX)]),
-    ...around(atomic.ATOMIC_BYTES_MAX, atomic.LARGE_LIMITS.bytes, atomic.ATOMIC_LIMITS.bytes),
+    ...around(atomic.ATOMIC_BYTES_MAX, atomic.ATOMIC_LIMITS.bytes, atomic.BULK_LIMITS.bytes),
     limits.CLIENT_FRAME_LENGTH_MAX,
   ],
   'batch-operations': [
@@ -140,7 +141,7 @@ function isRejectedForSize(error: unknown): boolean {
 
 class SizesPhase extends LoadPhase {
   protected async check(): Promise<void> {
-    const [side, other] = [this.addClient(), this.addClient()];
+    const [side, other] = [this.addClient(true), this.addClient()];
     const { client } = side;
     const prefix = side.keyIn(this.partition, 'sized');
     const checks: Record<string, (key: string) => Promise<void>> = {
@@ -247,14 +248,20 @@ class SizesPhase extends LoadPhase {
     };
     const mustFit = fits(); // A restart may raise the version during the call.
     try {
-      await client.atomic(values.map((value, index) => ({ put: `${prefix}${index}`, value })));
+      await commitBulk(
+        client,
+        values.map((value, index) => ({ put: `${prefix}${index}`, value })),
+      );
     } catch (error) {
       if (mustFit || !isRejectedForSize(error)) throw error;
       return assertSame('the keys of a rejected transaction', await scanKeys(client, prefix), []);
     }
     assert.ok(fits(), `a transaction of ${keys.length} writes and ${bytes} bytes was accepted`);
-    assertSame('the values', await client.transaction((tx) => tx.getMany(keys)), values);
-    await client.atomic(keys.flatMap((key) => [{ check: key, exists: true }, { delete: key }]));
+    assertSame('the values', await readBulk(client, keys), values);
+    await commitBulk(
+      client,
+      keys.flatMap((key) => [{ check: key, exists: true }, { delete: key }]),
+    );
     assertSame('the keys after their deletion', await scanKeys(client, prefix), []);
   }
 
