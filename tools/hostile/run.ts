@@ -163,6 +163,7 @@ class AttackRunner implements AsyncDisposable {
     await pause(LEAD_MS);
     await load.figures();
     for (const pid of this.#pids) resetPeak(pid);
+    const demotions = this.#demotions;
     const before = this.#cpu();
     const startMs = performance.now();
     const { seconds, connections, requests, seed } = this.#options;
@@ -189,6 +190,7 @@ class AttackRunner implements AsyncDisposable {
       ...honest.errors.map(({ code, count, message }) => `honest clients: ${count} × ${code}: ${message}`),
       ...(attack.timed !== false && honest.p99Ms > HONEST_P99_MS ? [`honest p99 ${honest.p99Ms.toFixed(1)} ms`] : []),
       ...(growthBytes > GROWTH_BYTES ? [`memory grew by ${Math.round(growthBytes / 2 ** 20)} MiB`] : []),
+      ...(this.#demotions > demotions ? ['a node was marked down or set aside'] : []),
       ...(crashes > 0 ? ['a node has ended'] : []),
       ...this.#watches.flatMap((watch) => watch.complaints()),
       ...cluster.complaints,
@@ -213,6 +215,11 @@ class AttackRunner implements AsyncDisposable {
       (bytes) => bytes <= GROWTH_BYTES,
       limits,
     );
+  }
+
+  /** How often a node has been marked down or set aside. */
+  get #demotions(): number {
+    return ['member down', 'member set aside'].flatMap((event) => this.#targets.cluster.logged(event)).length;
   }
 
   get #nodes(): readonly ClusterNode[] {

@@ -47,7 +47,8 @@ export class Pacer {
       throw new KeyvalError('KV_OVERLOADED', 'this node is busy with large scripts or blocks; try again');
     const waitMs = this.#nextBulkAtMs - this.#ports.clock.monotonicMs();
     this.chargeBulk(payload);
-    if (waitMs > 0) await delay(this.#ports.timers, waitMs);
+    // Encoding the commit was a long step, so the node does other work before it sends it.
+    await delay(this.#ports.timers, Math.max(1, waitMs));
   }
 
   /** Delays later bulk commits in proportion to the bytes and operations of this one. */

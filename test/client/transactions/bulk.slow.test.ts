@@ -81,22 +81,17 @@ scenario(
 );
 
 scenario(
-  'a watcher of version 7 is reset by a bulk write, and receives a bulk deletion as one update',
+  'a watcher of version 7 receives a bulk write and a bulk deletion as one update each',
   ROUND_TRIP_10_MS,
   async (t, c) => {
     const updates = c.sim.addClient().client.watch({ prefix: 'k' })[Symbol.asyncIterator]();
-    const countUntilSynced = async (): Promise<number> => {
-      const { value } = await updates.next();
-      return value?.type === 'changes' ? value.events.length + (await countUntilSynced()) : 0;
-    };
     while ((await updates.next()).value?.type !== 'synced');
     for (const connection of nodeOf(c.primary).connections) if (connection.peer < 0) connection.version = VERSION_7;
-    await commitBulk(internalClient(c.sim), WRITE);
-    t.like((await updates.next()).value, { type: 'reset' });
-    t.is(await countUntilSynced(), KEYS.length);
-    await commitBulk(internalClient(c.sim), DELETE);
-    const { value } = await updates.next();
-    t.is(value?.type === 'changes' && value.events.length, KEYS.length);
+    for (const operations of [WRITE, DELETE]) {
+      await commitBulk(internalClient(c.sim), operations);
+      const { value } = await updates.next();
+      t.is(value?.type === 'changes' && value.events.length, KEYS.length);
+    }
   },
 );
 

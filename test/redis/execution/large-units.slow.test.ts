@@ -15,6 +15,21 @@ scenario('MSET accepts 10,240 keys and fails without effect beyond, while DEL ru
   t.is(await redis.call('DEL', ...keysOf(12000)), 10240);
 });
 
+scenario('a commit above the native limits delays the next such commit, but no smaller one', {}, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const ended: string[] = [];
+  const write = async (name: string, count: number): Promise<void> => {
+    const redis = await gateway.connect();
+    t.is(await redis.call('MSET', ...keysOf(count).flatMap((key) => [name + key, 'x'.repeat(MIB / 2)])), '+OK');
+    ended.push(name);
+  };
+  await write('first', 12);
+  const second = write('second', 4);
+  for (const name of ['a', 'b']) await write(name, 3);
+  await second;
+  t.deepEqual(ended, ['first', 'a', 'b', 'second']);
+});
+
 scenario('RENAME and scripts handle a value of 1 MiB, and APPEND names that limit', {}, async (t, c) => {
   const redis = await new SimGateway(c).connect();
   const replies = await redis.pipeline(

@@ -114,7 +114,7 @@ const BLOCK_KEYS = 10_000;
 
 const largestBlocks: Attack = {
   name: 'redis-largest-blocks',
-  does: 'sends blocks that write 10,000 keys and almost 7 MiB back to back on 4 connections; each must commit or be rejected',
+  does: 'sends blocks that write 10,000 keys and almost 7 MiB back to back on 4 connections; each must commit',
   async run({ nodes: [node = ''], seconds, tally }) {
     const keys = Array.from({ length: BLOCK_KEYS }, (_, index) => `{hostile-block}${index}`.padEnd(100, 'k'));
     const sets = keys.map((key) => ['SET', key, 'v'.repeat(480), 'PX', '5000']);
