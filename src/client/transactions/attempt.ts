@@ -264,12 +264,13 @@ export class Attempt {
       // The values that an earlier reply has read ahead were not checked in this state.
       this.#readAhead = this.#contention?.usesReadAhead ? new Map() : null;
     }
+    let taken = 0;
     let extras = 0;
     let at = FAILED_REASON;
     do {
       const start = at + ENTRY_HEAD_BYTES + (hasTtls ? ENTRY_TTL_BYTES : 0);
       const size = start > reply.length ? 0 : readU32(reply, at + 8);
-      const key = wanted.shift() ?? extra[extras++];
+      const key = wanted[taken++] ?? extra[extras++];
       const limit = this.#link.valueLimitOf?.(key ?? '');
       const isCut = hasTtls && size > (limit ?? ATOMIC_VALUE_BYTES_MAX);
       const end = start + (isCut ? Math.min(size, limit === undefined ? 0 : VALUE_PREFIX_BYTES) : size);
@@ -286,6 +287,7 @@ export class Attempt {
       else this.#readAhead?.set(key, entry);
       at = end;
     } while (at < reply.length);
+    wanted.splice(0, taken);
     this.#link.onRead?.(this.#readBytes);
   }
 

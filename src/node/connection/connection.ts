@@ -55,6 +55,8 @@ export const FRAME_MS = 30_000;
 const TIMED_FRAMES = 64;
 /** A few small requests that were sent together are still handled together. */
 const TIMED_BACKLOG_BYTES = 4096;
+/** A shorter chunk has emptied its socket, so pausing after it would save no work. */
+const CHARGED_CHUNK_BYTES = 8192;
 
 export interface FrameHandler {
   /** Handles one frame, which can be read from `connection.decoder` only until this method returns. */
@@ -220,6 +222,15 @@ export class Connection implements ChannelHandler, Sharer {
     this.decoder.push(chunk);
     if (this.#paused) return this.decoder.retainRest(); // The chunk arrived before the pause took effect.
     this.#handleNow();
+    if (chunk.length >= CHARGED_CHUNK_BYTES) this.#chargeBuffered(chunk.length);
+  }
+
+  /** Reassembling the large frames of many connections in one turn would stall the node before it handles any. */
+  #chargeBuffered(bytes: number): void {
+    if (this.#paused || this.#beingServed || this.peer >= 0 || this.decoder.heldBytes < bytes) return;
+    if (this.#share === null || this.#share.chargeBuffered(this, bytes)) return;
+    this.#waiting = true;
+    this.#pause();
   }
 
   /**

@@ -38,6 +38,9 @@ const UNIT_SHIFT = 8;
 const SLOT_SHIFT = 4;
 const REQUEST_SHIFT = 8;
 const BULK_SHIFT = 10;
+/** The bytes of incomplete frames that a node buffers in one turn, and the senders that continue in each later turn. */
+export const TURN_BUFFERED_BYTES: number = 1024 * 1024;
+export const TURN_SENDERS = 2;
 
 export interface Sharer {
   /** Handles buffered input for about `units` of work. Returns true if input remains. */
@@ -82,6 +85,9 @@ export class FairShare {
   readonly #atTurnEnd: (run: () => void) => void;
   readonly #run: () => void;
   readonly #waiting: FixedQueue<Sharer> = new FixedQueue();
+  /** The connections that wait to send more of a frame. They add no request yet, so congestion does not stop them. */
+  readonly #senders: FixedQueue<Sharer> = new FixedQueue();
+  #bufferedBytes = 0;
   readonly #isCongested: () => boolean;
   readonly #pace: Pace;
   #roundUnits: number = TURN_UNITS;
@@ -123,6 +129,26 @@ export class FairShare {
     if (!this.#isStalled) this.#schedule();
   }
 
+  /** Counts bytes of an incomplete frame. Returns false if the connection must stop reading until it is served. */
+  chargeBuffered(sharer: Sharer, bytes: number): boolean {
+    this.#bufferedBytes += bytes;
+    if (this.#bufferedBytes >= TURN_BUFFERED_BYTES / 2) this.#schedule();
+    if (this.#bufferedBytes <= TURN_BUFFERED_BYTES) return true;
+    this.#senders.push(sharer);
+    return false;
+  }
+
+  #resumeSenders(): void {
+    this.#bufferedBytes = 0;
+    for (let left = Math.min(TURN_SENDERS, this.#senders.size); left > 0; left -= 1) {
+      const sharer = this.#senders.shift() as Sharer;
+      if (sharer.serve(IMMEDIATE_UNITS)) this.#waiting.push(sharer);
+    }
+    if (this.#senders.size === 0) return;
+    this.#schedule();
+    this.#pace.hurry();
+  }
+
   #schedule(): void {
     if (this.#scheduled) return;
     this.#scheduled = true;
@@ -150,6 +176,7 @@ export class FairShare {
   #endOfTurn(): void {
     this.#scheduled = false;
     this.#spent = 0;
+    if (this.#bufferedBytes > 0 || this.#senders.size > 0) this.#resumeSenders();
     if (this.#waiting.size === 0) return;
     this.#isStalled = this.#isCongested();
     if (this.#isStalled) return;

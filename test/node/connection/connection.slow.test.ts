@@ -11,7 +11,13 @@ import {
   READING_MS_MAX,
   STUCK_MS,
 } from '../../../src/node/connection/connection.ts';
-import { FairShare, IMMEDIATE_UNITS, TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
+import {
+  FairShare,
+  IMMEDIATE_UNITS,
+  TURN_BUFFERED_BYTES,
+  TURN_SENDERS,
+  TURN_UNITS,
+} from '../../../src/node/connection/fair-share.ts';
 import {
   LOGIN_FRAME_LENGTH_MAX,
   TRANSACTION_FRAME_LENGTH_MAX,
@@ -450,4 +456,23 @@ test('only a transaction may exceed the frame limit, wherever its header is spli
       connection.received(bytes.subarray(split));
       t.deepEqual(recorder.events, [event]);
     }
+});
+
+test('connections with incomplete large frames continue a few per turn, while a small request is served', (t) => {
+  const { share, endTurn } = manualShare();
+  const bytes = frame('ATOM', 1, Buffer.alloc(TURN_BUFFERED_BYTES));
+  const senders = Array.from({ length: 2 * TURN_SENDERS }, () => bench(share));
+  for (const { connection } of senders) {
+    connection.decoder.lengthMax = bytes.length;
+    connection.received(bytes.subarray(0, -1));
+    connection.received(bytes.subarray(-1));
+  }
+  const small = bench(share);
+  small.connection.received(pings(1));
+  t.deepEqual(small.recorder.events, ['PING 1']);
+  for (const count of [0, TURN_SENDERS, 2 * TURN_SENDERS]) {
+    t.is(senders.flatMap(({ recorder }) => recorder.events).length, count);
+    endTurn();
+  }
+  t.false(senders.some(({ connection }) => connection.paused));
 });
