@@ -21,6 +21,7 @@ export function protocolError(problem: string): ReplyError {
 export function splitInline(line: string): string[] {
   if (HTTP_LINE.test(line)) throw protocolError('expected a Redis command, got a line of an HTTP request');
   if (line.includes('\0')) throw protocolError('an inline command contains a zero byte; write it as "\\x00"');
+  if (!/["'\n\v\f]/.test(line)) return line.match(/[^\t\r ]+/g) ?? [];
   const args: string[] = [];
   ARGUMENT.lastIndex = 0;
   for (let match = ARGUMENT.exec(line); match !== null; match = ARGUMENT.exec(line)) {
