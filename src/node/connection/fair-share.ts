@@ -87,6 +87,7 @@ export class FairShare {
   readonly #waiting: FixedQueue<Sharer> = new FixedQueue();
   /** The connections that wait to send more of a frame. They add no request yet, so congestion does not stop them. */
   readonly #senders: FixedQueue<Sharer> = new FixedQueue();
+  #hasSenders = false;
   #bufferedBytes = 0;
   readonly #isCongested: () => boolean;
   readonly #pace: Pace;
@@ -135,16 +136,17 @@ export class FairShare {
     if (this.#bufferedBytes >= TURN_BUFFERED_BYTES / 2) this.#schedule();
     if (this.#bufferedBytes <= TURN_BUFFERED_BYTES) return true;
     this.#senders.push(sharer);
+    this.#hasSenders = true;
     return false;
   }
 
   #resumeSenders(): void {
-    this.#bufferedBytes = 0;
     for (let left = Math.min(TURN_SENDERS, this.#senders.size); left > 0; left -= 1) {
       const sharer = this.#senders.shift() as Sharer;
       if (sharer.serve(IMMEDIATE_UNITS)) this.#waiting.push(sharer);
     }
-    if (this.#senders.size === 0) return;
+    this.#hasSenders = this.#senders.size > 0;
+    if (!this.#hasSenders) return;
     this.#schedule();
     this.#pace.hurry();
   }
@@ -176,7 +178,8 @@ export class FairShare {
   #endOfTurn(): void {
     this.#scheduled = false;
     this.#spent = 0;
-    if (this.#bufferedBytes > 0 || this.#senders.size > 0) this.#resumeSenders();
+    this.#bufferedBytes = 0;
+    if (this.#hasSenders) this.#resumeSenders();
     if (this.#waiting.size === 0) return;
     this.#isStalled = this.#isCongested();
     if (this.#isStalled) return;
