@@ -41,6 +41,7 @@ export const del: Command = {
     ['keyval del code --print', 'read and delete a one-time code atomically'],
   ],
   async run({ operands, values, format }) {
+    values.rejectRepeated('prefix', 'run the command once for each prefix');
     const prefix = prefixInsteadOf('del', 'KEY', operands[0], values);
     if (prefix !== null) return deletePrefix(prefix, format, values);
     const isSingle = operands.length === 1;
@@ -69,7 +70,6 @@ export const del: Command = {
 
 async function deletePrefix(prefix: string, format: Format, values: Values): Promise<void> {
   if (prefix === '') throw usage('--prefix must not be empty, because that would delete every key');
-  values.rejectRepeated('prefix', 'run the command once for each prefix');
   const option = OPTIONS_FOR_NAMED_KEYS.find((name) => values.isGiven(name));
   if (option !== undefined) throw usage(`--${option} cannot be combined with --prefix; name the keys instead`);
   const deleted = await withClient(values, (client) =>
