@@ -19,6 +19,7 @@ const REVISITED_HOLDERS_MAX = 16;
 
 interface Watch {
   readonly to: Connection;
+  readonly epoch: number;
   readonly operation: number;
   /** A bitmask of the lock modes of which this holder has been notified. */
   sent: number;
@@ -47,12 +48,23 @@ export class LockNotices {
   watch(held: number, to: ReplyTarget): void {
     if (!(to instanceof Connection) || !to.routes) return;
     const locks = this.#locks;
-    this.#watches.set(held, { to, operation: locks.requests.tokenOperation(held), sent: 0 });
+    this.#watches.set(held, {
+      to,
+      epoch: locks.requests.tokenEpoch(held),
+      operation: locks.requests.tokenOperation(held),
+      sent: 0,
+    });
     const slot = locks.requests.lock(held);
     const modes = locks.wanted.ofAll(slot);
     for (let mode = 0; mode < LOCK_MODES; mode += 1) if ((modes & (1 << mode)) !== 0) this.#notify(held, mode);
     const announced = this.#announced.get(slot);
     if (announced !== undefined) this.#announced.set(slot, announced & modes);
+  }
+
+  /** Takes over the subscriptions of this node's previous epoch. Clients see no new primary, so they do not renew them. */
+  inherit(previous: LockNotices | undefined): void {
+    if (previous === undefined || previous.#locks !== this.#locks) return;
+    for (const [held, watch] of previous.#watches) if (this.#isActive(held, watch)) this.#watches.set(held, watch);
   }
 
   /** Notifies the subscribed holders that block a newly queued lock request. */
@@ -94,9 +106,9 @@ export class LockNotices {
     for (const [held, watch] of this.#watches) if (!this.#isActive(held, watch)) this.#watches.delete(held);
   }
 
-  #isActive(held: number, { to, operation }: Watch): boolean {
+  #isActive(held: number, { to, epoch, operation }: Watch): boolean {
     const { requests } = this.#locks;
-    return !to.closed && requests.isGranted(held) && requests.tokenOperation(held) === operation;
+    return !to.closed && requests.isGranted(held) && requests.hasToken(held, epoch, operation);
   }
 
   #notify(held: number, mode: number): void {

@@ -42,10 +42,10 @@ export class PrimaryLocks {
   readonly waits: LockWaits;
   readonly breaks: LockBreaks;
   readonly permits: PermitGrants;
+  readonly notices: LockNotices;
   readonly #partition: PartitionPrimary;
   readonly #losses: Pick<LockLosses, 'add'>;
   readonly #delays: LockDelays;
-  readonly #notices: LockNotices;
   /** The applied log position at the last tick that found no lock, or -1 if that tick found one. */
   #emptyAt: number = NONE;
 
@@ -58,7 +58,7 @@ export class PrimaryLocks {
     this.breaks = new LockBreaks(partition);
     this.permits = new PermitGrants(state.locks, primary);
     this.#delays = new LockDelays(state.locks, primary);
-    this.#notices = new LockNotices(id, state.locks);
+    this.notices = new LockNotices(id, state.locks);
   }
 
   // ---- applied entries
@@ -68,7 +68,7 @@ export class PrimaryLocks {
     const { log } = this.#partition;
     const span = readU48(log.data(position), layout.requestStart(log, position) + WRITE_SPAN);
     this.waits.queued(request, to, messageId, fetchesAt(log, position), log.timeMs(position), span);
-    this.#notices.queued(request);
+    this.notices.queued(request);
   }
 
   /**
@@ -195,7 +195,7 @@ export class PrimaryLocks {
     if (held === NONE || !locks.requests.hasToken(held, epoch, operation))
       return replyFail(to, messageId, 'KV_NOT_HELD', NOT_HELD_TEXT);
     replyDone(to, messageId, codec.DoneOutcome.applied, epoch, operation);
-    if (readU48(bytes, start + WRITE_SPAN) === WantSpan.watch) this.#notices.watch(held, to);
+    if (readU48(bytes, start + WRITE_SPAN) === WantSpan.watch) this.notices.watch(held, to);
   }
 
   // ---- timeouts
@@ -205,7 +205,7 @@ export class PrimaryLocks {
     const partition = this.#partition;
     if (partition.applied === this.#emptyAt) return;
     this.#emptyAt = partition.state.locks.size === 0 ? partition.applied : NONE;
-    this.#notices.removeObsolete();
+    this.notices.removeObsolete();
     if (!partition.writable) return;
     const now = partition.logTimeMs();
     const waitsEnd = this.#endWaits(now);

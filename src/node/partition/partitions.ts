@@ -10,6 +10,7 @@ import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/clu
 import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
 import { PartitionState } from '../../state/partition-state.ts';
 import type { NodeContext } from '../context.ts';
+import type { LockNotices } from '../locks/lock-notices.ts';
 import { RestartWaits } from '../locks/restart-waits.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { PartitionBackup } from './partition-backup.ts';
@@ -41,6 +42,8 @@ export class Partitions {
   readonly #host: PartitionsHost & PrimaryHost;
   readonly #previousLeases: PreviousLeases;
   readonly #restartWaits: RestartWaits;
+  /** The subscriptions of lock holders in the partitions for which this node is about to start another epoch. */
+  readonly #previousNotices: Map<number, LockNotices> = new Map();
   /** The timer for the earliest epoch that is waiting to start, and the time at which it fires. */
   #timer: TimerHandle | null = null;
   #timerDueMs: number = Number.POSITIVE_INFINITY;
@@ -96,6 +99,7 @@ export class Partitions {
     const isHosted = self !== NO_MEMBER && hostsPartition(entry, self);
     const primary = this.#context.primaries[partition] ?? null;
     if (primary !== null && (entry.primary !== self || entry.epoch !== primary.epoch)) this.#endEpoch(primary);
+    if (entry.primary !== self) this.#previousNotices.delete(partition);
     this.#endBackup(partition, entry);
     this.#context.elected.delete(partition);
     if (isHosted) this.#discardIfOutdated(partition, entry);
@@ -107,6 +111,7 @@ export class Partitions {
 
   #endEpoch(primary: PartitionPrimary): void {
     this.#context.primaries[primary.id] = null;
+    this.#previousNotices.set(primary.id, primary.locks.notices);
     primary.end();
     this.#host.epochEnded(primary);
   }
@@ -205,6 +210,8 @@ export class Partitions {
       this.#host,
     );
     primary.locksFromMs = this.#restartWaits.locksFromMs(primary, entry);
+    primary.locks.notices.inherit(this.#previousNotices.get(partition));
+    this.#previousNotices.delete(partition);
     this.#context.primaries[partition] = primary;
     this.#reconfigure(primary, entry);
     primary.changed();
