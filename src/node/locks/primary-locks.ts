@@ -92,7 +92,7 @@ export class PrimaryLocks {
    * is the kind of that entry.
    */
   onApplied(kind: number): void {
-    const { locks, entry } = this.#partition.state;
+    const { locks, entry, attachments } = this.#partition.state;
     for (let index = 0; index < locks.grantedCount; index += 1) {
       const request = locks.granted[index] as number;
       this.waits.recordDuration(request, entry);
@@ -105,7 +105,9 @@ export class PrimaryLocks {
     for (let index = 0; index < locks.endedCount; index += 1) {
       const request = locks.ended[index] as number;
       this.waits.recordDuration(request, entry);
-      this.waits.ended(request, kind === EntryKind.detach);
+      const endsSession =
+        kind === EntryKind.detach || attachments.renewals.isEnding(locks.requests.attachment(request));
+      this.waits.ended(request, endsSession);
     }
     this.breaks.onApplied();
   }

@@ -1,10 +1,10 @@
 /**
  * Ends sessions on a partition's primary (L3, R22). One log entry ends a session and releases all its locks, which
- * would stall every replica if there were many. The locks of such a session are therefore released gradually first,
- * with one entry per lock. These are ordinary `cancel` entries, which every cluster version understands.
+ * would stall every replica if there were many. The waits and locks of such a session are therefore removed gradually
+ * first, with one entry each. These are ordinary `cancel` entries, which every cluster version understands.
  *
  * To other clients the session appears to end immediately, because a request for one of its locks releases that lock
- * first.
+ * first. Only an expired session with many waits holds its locks until the batches reach them.
  *
  * If the primary changes before the session has ended, the session gets a new lease at the next primary.
  */
@@ -32,6 +32,8 @@ import type { PartitionPrimary } from './partition-primary.ts';
  * hundreds of partitions in one event-loop turn.
  */
 export const SINGLE_ENTRY_LOCKS_MAX = 32;
+/** The same limit for waits, which cost much less to remove than held locks. */
+export const SINGLE_ENTRY_WAITS_MAX = 1024;
 /**
  * The number of a large session's locks that are left for the entry that ends it. Only that entry records them as lost,
  * and this number exceeds the size of the history of lost locks, so the history is unaffected (L14).
@@ -44,6 +46,8 @@ const NONE = -1;
 interface Ending {
   readonly slot: number;
   readonly isLoss: boolean;
+  /** True if the session's waits are cancelled in batches before its locks are released. */
+  readonly hadManyWaits: boolean;
   /** The end of the log when the session started ending. All of the session's own requests precede this position. */
   readonly askedUntil: number;
   /** The log position up to which entries must be applied before the session's next batch of locks is released. */
@@ -74,9 +78,11 @@ export class SessionEnds {
 
   /** Starts ending the session in `slot`. `isLoss` is true if its lease expired. */
   begin(slot: number, isLoss: boolean): void {
-    if (this.#locks.heldCount(slot) <= SINGLE_ENTRY_LOCKS_MAX) return this.#detach(slot, isLoss);
+    // A client that has closed its session relies on its waits being gone, but the moment of an expiry is not exact.
+    const hadManyWaits = isLoss && this.#locks.waitCount(slot) > SINGLE_ENTRY_WAITS_MAX;
+    if (this.#locks.heldCount(slot) <= SINGLE_ENTRY_LOCKS_MAX && !hadManyWaits) return this.#detach(slot, isLoss);
     const { next } = this.#partition.log;
-    this.#endings.push({ slot, isLoss, askedUntil: next, from: next, waited: null });
+    this.#endings.push({ slot, isLoss, hadManyWaits, askedUntil: next, from: next, waited: null });
     this.#partition.clearSoon();
   }
 
@@ -96,8 +102,21 @@ export class SessionEnds {
     return spent;
   }
 
+  /** Cancels a session's oldest waits, which the replicas find without an index. */
+  #cancelWaits(ending: Ending, count: number): number {
+    let wait = this.#locks.firstWait(ending.slot);
+    for (let left = count; left > 0 && !this.#partition.primary.exhausted; left -= 1) {
+      this.#appendCancel(ending.slot, this.#locks.waitSequence(wait), ReleaseGrant.no);
+      wait = this.#locks.waitAfter(wait);
+    }
+    ending.from = this.#partition.log.next;
+    return count;
+  }
+
   #releaseBatch(ending: Ending, limit: number): number {
     const { slot } = ending;
+    const waits = this.#locks.waitCount(slot);
+    if (ending.hadManyWaits && waits > 0) return this.#cancelWaits(ending, Math.min(limit, waits));
     const held = this.#locks.heldCount(slot);
     const count = Math.min(limit, held - LAST_LOCKS);
     let appended = 0;
@@ -143,14 +162,18 @@ export class SessionEnds {
   }
 
   #appendRelease(slot: number, request: number): void {
-    const body = this.#bodyFor(slot, CANCEL_BYTES);
     const sequence = this.#locks.requests.sequence(request);
-    writeU32(body, CANCEL_SEQUENCE, sequence);
     // The session may continue, and recording the outcome of a very old request would move its window.
     const isOld =
       this.#partition.clusterVersion >= UNRECORDED_CANCEL_VERSION &&
       isVeryOld(sequence, this.#attachments.outcomes.lowestUnanswered(slot));
-    body[CANCEL_RELEASE] = isOld ? ReleaseGrant.unrecorded : ReleaseGrant.yes;
+    this.#appendCancel(slot, sequence, isOld ? ReleaseGrant.unrecorded : ReleaseGrant.yes);
+  }
+
+  #appendCancel(slot: number, sequence: number, release: number): void {
+    const body = this.#bodyFor(slot, CANCEL_BYTES);
+    writeU32(body, CANCEL_SEQUENCE, sequence);
+    body[CANCEL_RELEASE] = release;
     this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
@@ -180,16 +203,17 @@ export class SessionEnds {
 
   /** Releases any grants that ending sessions have on the lock that the request at `bytes[start]` asks for. */
   onLockRequested(bytes: Uint8Array, start: number): void {
-    if (this.#endings.length === 0) return;
+    if (this.#endings.length === 0 || this.#endings.every((ending) => ending.hadManyWaits)) return;
     // An unapplied request of an ending session may be for the same lock, so such a session is ended immediately.
-    for (const ending of this.#endings) if (this.#partition.applied < ending.askedUntil) this.#finish(ending);
+    for (const ending of this.#endings)
+      if (!ending.hadManyWaits && this.#partition.applied < ending.askedUntil) this.#finish(ending);
     const locks = this.#locks;
     const lock = locks.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));
     let request = lock < 0 ? NONE : locks.firstGranted(lock);
     for (; request !== NONE; request = locks.grantedAfter(request)) {
       const slot = locks.requests.attachment(request);
       const ending = this.#endings.find((one) => one.slot === slot);
-      if (ending === undefined) continue;
+      if (ending === undefined || ending.hadManyWaits) continue;
       if (this.#canReleaseAlone(ending, request)) this.#appendRelease(slot, request);
       else this.#finish(ending);
     }

@@ -285,7 +285,8 @@ export class LockEntries {
     const locks = this.#locks;
     const touched: number[] = [];
     for (let request = locks.firstWait(owner); request !== NONE; request = locks.firstWait(owner)) {
-      touched.push(locks.requests.lock(request));
+      const slot = locks.requests.lock(request);
+      if (slot !== touched.at(-1)) touched.push(slot);
       locks.endWait(request);
     }
     for (let held = locks.firstHeld(owner); held !== NONE; held = locks.firstHeld(owner)) {

@@ -169,3 +169,24 @@ test('R16: after a failover, the new primary finishes releasing the locks of an 
   for (const member of [0, 1]) t.is(world.keptBy(member).state.locks.size, 0);
   t.is(world.primary.log.kind(world.primary.log.next - 1), EntryKind.detach);
 });
+
+test('L3: an expired session with many waits loses them in batches, and each fails with KV_NO_SESSION', (t) => {
+  const world = new PartitionWorld({ backups: 1 });
+  const session = new TestSession(world);
+  for (let request = 0; request <= MANY; request += 1) {
+    session.lock('hot', 600_000);
+    if (request % 500 === 0) world.settle();
+  }
+  session.read();
+  const { state } = world.primary;
+  t.is(state.locks.waiting, MANY);
+  let mostEnded = 0;
+  state.onApplied = (): void => {
+    mostEnded = Math.max(mostEnded, state.locks.endedCount);
+  };
+  world.pass(20_000);
+  world.settle();
+  t.is(mostEnded, 1);
+  t.is(session.read().filter((line) => line.includes('KV_NO_SESSION')).length, MANY);
+  t.deepEqual([state.attachments.size, state.locks.size, world.backups[0]?.replica.state.locks.waiting], [0, 0, 0]);
+});
