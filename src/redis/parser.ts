@@ -25,6 +25,8 @@ const Expecting = {
   bodyLineFeed: 6,
   line: 7,
 } as const;
+const TAB = 0x09;
+const SPACE = 0x20;
 const CR = 0x0d;
 const LF = 0x0a;
 const ASTERISK = 0x2a;
@@ -36,6 +38,10 @@ const LINE_BYTES_MAX: number = 64 * 1024;
 const FRAMING_BYTES = 6;
 /** The rest of a longer argument goes into a buffer, because V8 is slow to return the memory of many small strings. */
 const JOINED_BYTES_MAX: number = 1024 * 1024;
+
+function isBlank(byte: number): boolean {
+  return byte === SPACE || (byte >= TAB && byte <= CR && byte !== LF);
+}
 
 export class CommandParser {
   /** The size limit of the commands that are parsed from now on. */
@@ -132,6 +138,7 @@ export class CommandParser {
 
   /** Returns true if the bytes complete an inline command. */
   #takeLine(bytes: Buffer): boolean {
+    if (this.#body === '' && this.#skipBlankLine(bytes)) return false;
     const lineFeed = bytes.indexOf(LF, this.offset);
     const end = lineFeed < 0 ? bytes.length : lineFeed;
     if (this.#body.length + end - this.offset > Math.min(LINE_BYTES_MAX, this.bytesMax))
@@ -146,6 +153,17 @@ export class CommandParser {
     this.heldBytes = 0;
     this.#expecting = Expecting.array;
     return this.#args.length > 0;
+  }
+
+  /** Skips a line of white space if it has arrived entirely. One chunk can contain thousands, so this must be cheap. */
+  #skipBlankLine(bytes: Buffer): boolean {
+    const limit = Math.min(bytes.length - 1, this.offset + Math.min(LINE_BYTES_MAX, this.bytesMax));
+    let at = this.offset;
+    while (at < limit && isBlank(bytes[at] as number)) at += 1;
+    if (bytes[at] !== LF) return false;
+    this.offset = at + 1;
+    this.#expecting = Expecting.array;
+    return true;
   }
 
   #startHeader(byte: number, marker: number): void {
