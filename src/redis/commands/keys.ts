@@ -89,7 +89,7 @@ function expiry(name: string, form: TimeForm): DataCommand {
       const [key, conditions] = [args[1] as string, conditionsOf(args)];
       const ttlMs = ttlOf(name, args[2] as string, form, overlay.unixMs, false);
       if (!overlay.has(key) || [...conditions].some((one) => !isMet(one, overlay.ttlOf(key), ttlMs))) return 0;
-      if (ttlMs > 0) overlay.expire(key, ttlMs);
+      if (ttlMs > 0) overlay.expire(key, ttlMs, form.isAbsolute);
       else overlay.delete(key);
       return 1;
     },

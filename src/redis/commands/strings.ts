@@ -87,7 +87,7 @@ const set: DataCommand = {
     if (options.condition !== null && overlay.has(key) === (options.condition === 'nx'))
       return options.returnsValue ? reply : null;
     if (ttlMs === null) overlay.delete(key);
-    else overlay.set(key, value, ttlMs);
+    else overlay.set(key, value, ttlMs, TIME_FORMS.get(options.ttlOption)?.isAbsolute);
     return reply;
   },
   send(keys, args) {
@@ -206,7 +206,7 @@ export const stringCommands: readonly Command[] = [
       if (value === null || options.ttlOption === '') return value;
       const ttlMs = ttlIn(options, 'getex', overlay.unixMs);
       if (ttlMs === null) overlay.delete(args[1] as string);
-      else overlay.expire(args[1] as string, ttlMs);
+      else overlay.expire(args[1] as string, ttlMs, TIME_FORMS.get(options.ttlOption)?.isAbsolute);
       return value;
     },
   },

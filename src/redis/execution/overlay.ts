@@ -25,6 +25,8 @@ export interface Change {
   readonly value: string | Collection | null | undefined;
   /** The new TTL, `NO_TTL`, or `KEEP_TTL` if the key retains the deadline that it has at the commit. */
   readonly ttlMs: number;
+  /** True if the TTL stands for a fixed time, so that it counts from the overlay's creation instead of the commit. */
+  readonly isAbsolute?: boolean | undefined;
   /** The snapshot's value, if a collection replaces it with a patch (Y7). */
   readonly patched?: ReadEntry | undefined;
 }
@@ -208,13 +210,16 @@ export class Overlay {
   }
 
   /** Writes a string over a value of any type. */
-  set(key: string, value: string, ttlMs: number): void {
+  set(key: string, value: string, ttlMs: number, isAbsolute = false): void {
     this.#setStored(key, storedOf(key, value, this), ttlMs);
+    if (isAbsolute) this.expire(key, ttlMs, true);
   }
 
   /** Copies the value and the TTL of a key that exists, whatever its type. */
   copy(source: string, target: string): void {
     this.#setStored(target, this.#storedText(source), this.ttlOf(source));
+    const { ttlMs = KEEP_TTL, isAbsolute } = this.changes.get(source) ?? {};
+    if (isAbsolute || ttlMs === KEEP_TTL) this.expire(target, this.ttlOf(source), true);
   }
 
   #setStored(key: string, value: string, ttlMs: number): void {
@@ -226,13 +231,19 @@ export class Overlay {
   #write(key: string, value: string | Collection, ttlMs: number, patched?: ReadEntry): void {
     const earlier = this.changes.get(key);
     if (!earlier?.value) this.writtenKeys.push(key);
-    this.#change(key, { value, patched, ttlMs: ttlMs === KEEP_TTL ? (earlier?.ttlMs ?? ttlMs) : ttlMs });
+    const retained = ttlMs === KEEP_TTL ? earlier : undefined;
+    this.#change(key, { value, patched, ttlMs: retained?.ttlMs ?? ttlMs, isAbsolute: retained?.isAbsolute });
   }
 
   /** Sets or removes the TTL of a key that exists. */
-  expire(key: string, ttlMs: number): void {
+  expire(key: string, ttlMs: number, isAbsolute = false): void {
     const change = this.changes.get(key);
-    this.#change(key, { value: change?.value, patched: change?.patched, ttlMs });
+    this.#change(key, {
+      value: change?.value,
+      patched: change?.patched,
+      ttlMs,
+      isAbsolute: isAbsolute && ttlMs !== NO_TTL,
+    });
   }
 
   /** Deletes a key, and returns whether it existed. */

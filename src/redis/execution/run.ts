@@ -1,14 +1,20 @@
 /** One run of a batch's units on an overlay. It is discarded if a script has used a key that was not read (Y11). */
+import { writeU48 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import type { ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import {
+  ATOMIC_BYTES_MAX,
+  ATOMIC_OPERATIONS_MAX,
+  type AtomicLimits,
+  operationsIn,
+} from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { type Call, usesValues } from '../commands/command.ts';
 import { outOfTime, STARVED, SUSPENDED, TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
-import { Overlay } from './overlay.ts';
+import { type Change, Overlay } from './overlay.ts';
 import type { ScriptListings } from './script-listings.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
@@ -42,6 +48,7 @@ export class Run extends Overlay {
   unit: Unit | null = null;
   readonly source: Source;
   readonly #clock: Clock;
+  readonly #startMs: number;
   readonly #undos: (() => void)[] = [];
   #unread: Set<string> | null = null;
   #replyBytes = 0;
@@ -53,6 +60,7 @@ export class Run extends Overlay {
     super(source, clock.unixMs(), limits);
     this.source = source;
     this.#clock = clock;
+    this.#startMs = clock.monotonicMs();
   }
 
   get isDiscarded(): boolean {
@@ -133,6 +141,22 @@ export class Run extends Overlay {
     }
     if ((this.#unread?.size ?? 0) >= PROGRESS_KEYS_MIN)
       for (const { scripts } of units) if (scripts !== null) scripts.limit = new TimeLimit();
+  }
+
+  /** Returns a change with the TTL that it needs if it is sent now. A time that has passed leaves the shortest TTL. */
+  withCurrentTtl(change: Change): Change {
+    if (!change.isAbsolute) return change;
+    return { ...change, ttlMs: Math.max(1, change.ttlMs - Math.floor(this.#clock.monotonicMs() - this.#startMs)) };
+  }
+
+  /** Updates the TTLs of absolute times in this run's encoded commit, whose first writes are `changes`, in order. */
+  updateTtlsIn(payload: Uint8Array): void {
+    if (!this.changes.values().some(({ isAbsolute }) => isAbsolute)) return;
+    const changes = this.changes.values();
+    for (const operation = operationsIn(payload, 0, payload.length); operation.next(); ) {
+      const change = operation.isWrite ? changes.next().value : undefined;
+      if (change?.isAbsolute) writeU48(payload, operation.keyEnd, this.withCurrentTtl(change).ttlMs);
+    }
   }
 
   /** Undoes what the units have recorded outside the overlay. */

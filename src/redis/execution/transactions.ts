@@ -111,7 +111,7 @@ export class Transactions {
     this.#pacer.charge(() => run.execute(units));
     const change = run.isDiscarded ? null : run.plainChangeOf(key);
     if (change === null) return null;
-    const revision = await this.#keys.commit(key, change, this.#predictions.entryOf(key).revision);
+    const revision = await this.#keys.commit(key, run.withCurrentTtl(change), this.#predictions.entryOf(key).revision);
     if (revision === null) this.#markContended([key]);
     else this.#predictions.onCommitted(key, change, revision);
     return revision === null ? null : run.outcomes;
@@ -147,10 +147,21 @@ export class Transactions {
   async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     const snapshot = new Snapshot(this.#large, this.limits);
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
+    let latest: Run | undefined;
+    const startRun = (): Run => {
+      latest = new Run(snapshot, this.#context.ports.clock, this.limits);
+      return latest;
+    };
+    const { send } = parts;
+    // A bulk commit waits after it has been encoded, so its TTLs are updated only when it is sent (X24).
+    parts.send = (opcode, first, payload, turn) => {
+      if (opcode === ATOM) latest?.updateTtlsIn(payload);
+      return send(opcode, first, payload, turn);
+    };
     if (units.some(({ isAtomic }) => isAtomic)) this.#paceBulkCommits(parts);
     parts.onRead = (bytes) => snapshot.onRead(bytes);
     const run = (attempt: Attempt): Promise<Outcome[]> =>
-      this.#attempt(units, keys, attempt, snapshot, parts.deadlineMs);
+      this.#attempt(units, keys, attempt, snapshot, startRun, parts.deadlineMs);
     let readConflicts = 0;
     const onConflict = ({ failure }: Attempt): undefined => {
       this.#markContended(keys);
@@ -174,6 +185,7 @@ export class Transactions {
     keys: readonly string[],
     attempt: Attempt,
     snapshot: Snapshot,
+    startRun: () => Run,
     deadlineMs: number,
   ): Promise<Outcome[]> {
     let units = all;
@@ -185,7 +197,7 @@ export class Transactions {
       if (units.length === 0) return [];
       if (snapshot.bytes >= PACED_BYTES_MIN || units.some(maybeSlow))
         for (let pause = this.#pause(deadlineMs); pause !== null; pause = this.#pause(deadlineMs)) await pause;
-      const run = new Run(snapshot, this.#context.ports.clock, this.limits);
+      const run = startRun();
       try {
         const finish = (): Promise<void> | void =>
           run.isDiscarded ? run.undo() : this.#commit(units, snapshot.keys, attempt, run);

@@ -141,3 +141,33 @@ for (const [count, size, result] of [
     },
   );
 }
+
+scenario('the slices of a script and the wait for its commit delay only relative expiry times', {}, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const redis = await gateway.connect();
+  const atMs = 1000 * Math.ceil(gateway.gateway.keys.unixMs / 1000 + 60);
+  const script = `
+    for _, key in ipairs({'a', 'b', 'c', 'relative', 'passed'}) do redis.call('set', key, 1) end
+    redis.call('expireat', 'a', ARGV[1] / 1000)
+    redis.call('pexpireat', 'b', ARGV[1])
+    redis.call('getex', 'c', 'pxat', ARGV[1])
+    redis.call('set', 'd', 1, 'exat', ARGV[1] / 1000)
+    redis.call('incr', 'd')
+    redis.call('copy', 'd', 'e')
+    redis.call('rename', 'stored', 'f')
+    redis.call('rpush', 'list', 2)
+    redis.call('pexpireat', 'list', ARGV[1])
+    redis.call('pexpireat', 'passed', ARGV[1] - redis.call('pttl', 'b') + 5)
+    redis.call('pexpireat', 'relative', ARGV[1])
+    redis.call('pexpire', 'relative', 5000)
+    for _, key in ipairs(KEYS) do redis.call('set', key, 1) end`;
+  await redis.pipeline(['SET', 'stored', 1, 'PXAT', atMs], ['RPUSH', 'list', 1]);
+  await redis.call('MSET', ...keysOf(12).flatMap((key) => [`large${key}`, 'x'.repeat(MIB / 2)]));
+  t.is(await redis.call('EVAL', script, 9000, ...keysOf(9000), atMs), null);
+  t.true(Number(await redis.call('PTTL', 'relative')) > 4950);
+  for (const key of [...'abcdef', 'list']) {
+    const lateMs = Number(await redis.call('PEXPIRETIME', key)) - atMs;
+    t.true(lateMs >= -1 && lateMs < 30, `${key} expires ${lateMs} ms late`);
+  }
+  t.is(await redis.call('EXISTS', 'passed'), 0);
+});
