@@ -22,6 +22,22 @@ export function unlessRestricted(reply: Reply): Reply {
   return reply;
 }
 
+/** The limits that one command can exceed in different ways, with the wording of their errors. */
+const LIMITS: readonly (readonly [string, RegExp])[] = [
+  ['key size', /^TOOLARGE a key or channel /],
+  ['value size', /^TOOLARGE the value of /],
+  ['message size', /^TOOLARGE the message for /],
+  ['collection size', /^TOOLARGE .* but a collection may have /],
+  ['transaction size', /^TOOLARGE (?:the transaction |a MULTI block may write )/],
+  ['time', /^TOOLARGE (?:the script exceeded the time |a MULTI block may run )/],
+];
+
+/** Returns the log fields that distinguish rejections. They omit the message, which can name a secret key. */
+export function causeOf({ reason, message }: RestrictionError): Record<string, string> {
+  const limit = LIMITS.find(([, wording]) => wording.test(message))?.[0];
+  return limit === undefined ? { reason } : { reason, limit };
+}
+
 /** In a pipeline, phpredis 5 reads only this much of EXEC's error, and takes the rest for the next reply. */
 const EXEC_ERROR_BYTES_MAX = 250;
 

@@ -16,7 +16,7 @@ import { delay } from '../waiting.ts';
 import { Buffers } from './buffers.ts';
 import { Connection } from './connection.ts';
 import { Cursors } from './cursors.ts';
-import { OutageError, RestrictionError, replyOfError } from './errors.ts';
+import { causeOf, OutageError, RestrictionError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
@@ -27,6 +27,7 @@ import { Broker } from './pubsub/broker.ts';
 import { Census } from './pubsub/census.ts';
 import { bytesOfText, type Reply, ReplyError } from './reply.ts';
 import { Scripts } from './scripts.ts';
+import { LimitedWarning } from './warnings.ts';
 
 export interface RedisSettings {
   readonly crossSlot: 'reject' | 'split';
@@ -37,7 +38,6 @@ export interface RedisSettings {
 const UNAUTHENTICATED_MAX = 1024;
 /** The interval between checks. Timeouts are counted in checks, so that a stall of the node is not blamed on clients. */
 const CHECK_MS = 250;
-const WARN_AGAIN_MS = 60_000;
 /** How long a connection whose input has ended may take to receive its replies and close. */
 const CLOSING_MS = 30_000;
 const CLOSE_POLL_MS = 5;
@@ -70,7 +70,7 @@ export class RedisGateway {
   readonly #shares: Shares = new Shares();
   #timer: TimerHandle | null = null;
   #isClosing = false;
-  #nextWarningMs: number = Number.NEGATIVE_INFINITY;
+  readonly #rejections: LimitedWarning;
 
   constructor(node: Node, settings: RedisSettings, clients: Clients) {
     this.node = node;
@@ -78,6 +78,7 @@ export class RedisGateway {
     this.clients = clients;
     this.stats = node.requestStats.redis;
     this.sampler = node.requestStats.sampler;
+    this.#rejections = new LimitedWarning(node.context, 'Redis command rejected');
     this.buffers = new Buffers(node.context, this.#connections);
     this.keys = new NativeKeys(node, clients);
     this.transactions = new Transactions(node, this.keys);
@@ -104,16 +105,13 @@ export class RedisGateway {
     return this.#connections;
   }
 
-  /** Counts a reply if it is a new restriction. Cache libraries ignore errors, so it also logs one a minute. */
+  /** Counts a reply if it is a new restriction. Cache libraries ignore errors, so it also logs the cause. */
   countRejection(reply: Reply, from: string, command: string, prefix: string): void {
     if (!(reply instanceof RestrictionError) || reply.isCounted) return;
     reply.isCounted = true;
     const total = ++this.stats.rejections;
-    const { log, nowMs } = this.node.context;
-    if (nowMs < this.#nextWarningMs) return;
-    this.#nextWarningMs = nowMs + WARN_AGAIN_MS;
     const database = DATABASE_PREFIXES.indexOf(prefix);
-    log.write('warn', 'Redis command rejected', { from, command, database, reason: reply.reason, total });
+    this.#rejections.write({ command, database, ...causeOf(reply) }, { from, total });
   }
 
   /** Returns the reply for an error, and logs an error that is a bug. */

@@ -83,7 +83,7 @@ scenario('an MGET of many keys and a large value shows one state during transfer
 });
 
 scenario(
-  'the status counts commands that span tags or are too large, and the log has one warning',
+  'the status counts commands that span tags or are too large, and the log names both',
   { partitions: 4 },
   async (t, c) => {
     const redis = await new SimGateway(c).connect();
@@ -93,7 +93,7 @@ scenario(
       nodes.flatMap((node) => (node.state === 'up' && node.redisRejections) || []),
       [2],
     );
-    t.is(c.logged('Redis command rejected').length, 1);
+    t.is(c.logged('Redis command rejected').length, 2);
   },
 );
 
@@ -170,4 +170,29 @@ scenario('the slices of a script and the wait for its commit delay only relative
     t.true(lateMs >= -1 && lateMs < 30, `${key} expires ${lateMs} ms late`);
   }
   t.is(await redis.call('EXISTS', 'passed'), 0);
+});
+
+scenario('the log names each cause of a rejection once a minute, and at most 16 causes', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const [key, value] = ['k'.repeat(70_000), 'x'.repeat(MIB + 1)];
+  const logged = () => c.logged('Redis command rejected');
+  const causes = Object.entries({
+    'transaction size': ['DEL', ...keysOf(10241)],
+    'key size': ['GET', key],
+    'value size': ['SETRANGE', 'secret', 100 * MIB, 'x'],
+    'message size': ['PUBLISH', 'secret', value],
+    'collection size': ['RPUSH', 'secret', value],
+  });
+  for (const [, command] of [...causes, ...causes]) await redis.pipeline(['MULTI'], ['SET', 'a', 1], command, ['EXEC']);
+  t.is(logged().length, causes.length);
+  t.like(
+    logged(),
+    causes.map(([limit]) => ({ command: 'exec', limit })),
+  );
+  t.notRegex(JSON.stringify(logged()), /secret/);
+  for (let database = 0; database < 16; database += 1) await redis.pipeline(['SELECT', database], ['GET', key]);
+  t.is(logged().length, 16);
+  await c.sleep(61_000);
+  await redis.call('GET', key);
+  t.like(logged()[16], { command: 'get', database: 15, total: 27 });
 });
