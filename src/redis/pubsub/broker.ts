@@ -15,8 +15,9 @@ import { bytesOf, codec } from '../execution/native-keys.ts';
 import { Glob } from '../glob.ts';
 import type { ReplyError } from '../reply.ts';
 import { checkKey } from '../requests.ts';
+import { LimitedWarning } from '../warnings.ts';
 import { FanOut } from './fan-out.ts';
-import { eventDatabaseOf, KeyspaceEvents, mayReadIn } from './keyspace-events.ts';
+import { eventDatabaseOf, KeyspaceEvents, loggedEventNameOf, mayReadIn } from './keyspace-events.ts';
 import { isRelayUsed } from './relay-use.ts';
 import { type Kind, Subscriber } from './subscriber.ts';
 import { type Audience, flatCopyOf, type Open, Relay, type Subscription, Topic } from './topic.ts';
@@ -57,12 +58,14 @@ export class Broker {
   #relayWait: Promise<void> | null = null;
   /** The subscribers that have been without the relay at some time, each with the reason (X21). */
   readonly #uncovered: Map<Subscriber, string> = new Map();
+  readonly #missingEvents: LimitedWarning;
   #lastNumber = 0;
 
   constructor(context: NodeContext, clients: Clients) {
     this.#context = context;
     this.#clients = clients;
     this.#fanOut = new FanOut(context.ports);
+    this.#missingEvents = new LimitedWarning(context, 'Redis subscription matches no keyspace event');
   }
 
   /**
@@ -99,9 +102,16 @@ export class Broker {
       if (subscription.after === Number.POSITIVE_INFINITY) {
         subscription.after = subscription.audience.topic.messageCount;
         countConfirmed(subscription, 1);
+        if (subscription.database === null) this.#warnOfMissingEvents(connection, name);
       }
       confirm(name);
     }
+  }
+
+  #warnOfMissingEvents({ remoteHost }: Connection, name: string): void {
+    const channel = loggedEventNameOf(name);
+    const reason = 'keyval sends only expired, evicted and del, for databases 0 to 15; use kv.watch to follow writes';
+    if (channel !== null) this.#missingEvents.write({ channel }, { from: remoteHost, reason });
   }
 
   #startRelay({ prefix, signal }: Connection): Promise<void> {

@@ -30,6 +30,11 @@ export function eventDatabaseOf(name: string, glob: Glob | null, selected: strin
   return channels.some((channel) => glob?.matches(channel) ?? channel === name) ? database : null;
 }
 
+/** Returns a name that is meant for keyspace events without its key, which can be secret, or null for another name. */
+export function loggedEventNameOf(name: string): string | null {
+  return /^__key(?:event[@*].{0,64}|space@[^:]{0,16})/.exec(name)?.[0] ?? null;
+}
+
 function channelOf(kind: 'space' | 'event', database: number, subject: string): string {
   return `${NAME_START}${kind}@${database}__:${subject}`;
 }

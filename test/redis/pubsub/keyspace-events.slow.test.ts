@@ -187,3 +187,13 @@ scenario('one commit that changes 4 MiB of values causes no gap', { memoryBytesM
   t.deepEqual(await redis.call('EXEC'), Array(70).fill(1));
   t.deepEqual(await received(c, events), [`${DEL} a`]);
 });
+
+scenario('a subscription to an event that is never sent succeeds, and is logged once', {}, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const [set, hset] = ['__keyevent@1__:set', '__keyevent@*__:hset'];
+  await open(gateway, `SUBSCRIBE ${DEL}`, 'SUBSCRIBE __keys', 'SUBSCRIBE __keyspace@1__:a', 'PSUBSCRIBE __keyevent@*');
+  t.deepEqual(await (await open(gateway)).call('SUBSCRIBE', set), ['subscribe', set, 1]);
+  await open(gateway, `SUBSCRIBE ${set}`, `PSUBSCRIBE ${hset}`, 'SUBSCRIBE __keyspace@16__:secret');
+  const channels = c.logged('Redis subscription matches no keyspace event').map(({ channel }) => channel);
+  t.deepEqual(channels, [set, hset, '__keyspace@16__']);
+});
