@@ -133,3 +133,10 @@ needs('php', 'phpredis')(
     t.is(await count(), 3);
   },
 );
+
+test.serial('the error for a script with a #!lua line says to remove that line', async (t) => {
+  const { client } = await start(t);
+  const source = '#!lua flags=no-writes\nreturn 1';
+  for (const reply of await client.pipeline(['EVAL', source, 0], ['SCRIPT', 'LOAD', source]))
+    t.regex(`${reply}`, /^-ERR .*'#!lua' line.*remove the first line.*EVAL_RO/);
+});

@@ -97,6 +97,10 @@ export class LuaEngine {
         `the script has ${source.length} bytes, but the limit is ${SCRIPT_BYTES_MAX}; pass data in ARGV`,
       );
     }
+    if (source.startsWith('#!'))
+      return new ReplyError(
+        "ERR Error compiling script (new function): keyval does not support a '#!lua' line or its flags; remove the first line, and use EVAL_RO instead of the flag no-writes",
+      );
     const image = this.#complete(user, limit, (sandbox) => this.#watch(() => sandbox.compile(source)));
     if (image instanceof ReplyError) return image;
     this.#images.set(user, sha, image, image?.reduce((sum, { bytes }) => sum + bytes.length, 0) ?? 0);
