@@ -75,13 +75,24 @@ withRedis('the verdict names unsupported commands, but not those of operators or
 });
 
 withRedis('the verdict warns of eviction, missing events and the ten largest collections', async (t) => {
-  const server = await serverAfter(t, ['SETRANGE text 900000 x', `RPUSH small ${'x'.repeat(500_000)}`]);
+  const server = await serverAfter(t, [`SET text ${'x'.repeat(900_000)}`, `RPUSH small ${'x'.repeat(500_000)}`]);
   await send(server, 'CONFIG SET maxmemory-policy allkeys-lfu notify-keyspace-events Exe');
   t.deepEqual(await assess(server), ['ready']);
   await send(server, 'CONFIG SET maxmemory 1gb notify-keyspace-events Egxh');
   for (let index = 0; index < 13; index += 1) await server.client.rpush(`list${index}`, 'x'.repeat(530_000));
   const collections = Array(11).fill('warning collections');
   t.deepEqual(await assess(server), ['review', 'warning allkeys-lfu', ...collections, 'warning gh']);
+});
+
+withRedis('the verdict warns of large strings if the application uses APPEND or SETRANGE', async (t) => {
+  const server = await serverAfter(t, ['SETRANGE small 500000 x']);
+  t.deepEqual(await assess(server), ['ready']);
+  await send(server, 'SETRANGE near 900000 x', 'SETRANGE beyond 1100000 x');
+  t.deepEqual(await assess(server), ['review', 'warning keys', 'warning keys']);
+  await send(server, 'CONFIG RESETSTAT', 'DEL beyond');
+  t.deepEqual(await assess(server), ['ready']);
+  await send(server, 'APPEND near x');
+  t.deepEqual(await assess(server), ['review', 'warning keys']);
 });
 
 withRedis('the verdict is unknown if the server denies or has renamed INFO or CONFIG', async (t) => {

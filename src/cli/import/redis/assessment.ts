@@ -1,12 +1,13 @@
 /** Collects what a dry run learns about a Redis server, and concludes whether its application can move to keyval. */
 import { COLLECTION_BYTES_MAX } from '../../../base/packed.ts';
 import { printable } from '../../../base/printable.ts';
+import { ATOMIC_LIMITS } from '../../../protocol/atomic-codec.ts';
 import { countText } from '../../bulk/progress.ts';
 import { JobQueues } from './job-queues.ts';
 import { describeKey, type RedisRow } from './key-reader.ts';
-import type { Finding } from './server-findings.ts';
+import type { Finding, ServerReport } from './server-findings.ts';
 
-const NAMED_COLLECTIONS_MAX = 10;
+const NAMED_KEYS_MAX = 10;
 /** The levels of findings, the most serious first, and the verdict that each causes. */
 const VERDICTS = { blocker: 'blocked', unchecked: 'unknown', warning: 'review' } as const;
 const VERDICT_TEXTS = {
@@ -21,22 +22,55 @@ export interface Conclusion {
   readonly findings: readonly Finding[];
 }
 
+/** The largest of the keys above half of a size limit, and the number of the others. */
+class LargeKeys {
+  readonly #named: { key: string; type: string; bytes: number }[] = [];
+  #unnamedCount = 0;
+  readonly #limit: number;
+
+  constructor(limit: number) {
+    this.#limit = limit;
+  }
+
+  add({ key, type, value }: RedisRow): void {
+    if (2 * value.length <= this.#limit) return;
+    this.#named.push({ key, type, bytes: value.length });
+    this.#named.sort((one, other) => other.bytes - one.bytes);
+    this.#unnamedCount += this.#named.splice(NAMED_KEYS_MAX).length;
+  }
+
+  /** `scope` follows the word "limit" and its size in the messages. */
+  *findings(topic: Finding['topic'], noun: string, scope: string, advice: string): Generator<Finding> {
+    for (const { key, type, bytes } of this.#named) {
+      const percent = Math.floor((100 * bytes) / this.#limit);
+      const message = `${describeKey(key)} is a ${type} at ${percent} % of the limit of ${this.#limit / 2 ** 20} MiB${scope}; ${advice}`;
+      yield { level: 'warning', topic, message };
+    }
+    if (this.#unnamedCount === 0) return;
+    const message = `the database has ${countText(this.#unnamedCount, `more ${noun}`)} above half of the limit${scope}`;
+    yield { level: 'warning', topic, message };
+  }
+}
+
 export class Assessment {
   readonly queues: JobQueues = new JobQueues();
   readonly #findings: Finding[] = [];
-  readonly #largest: { key: string; type: string; bytes: number }[] = [];
-  #unnamedCollections = 0;
+  readonly #collections: LargeKeys = new LargeKeys(COLLECTION_BYTES_MAX);
+  readonly #strings: LargeKeys = new LargeKeys(ATOMIC_LIMITS.valueBytes);
+  #editsStrings = false;
+
+  addServer({ findings, editsStrings }: ServerReport): void {
+    for (const finding of findings) this.add(finding);
+    this.#editsStrings = editsStrings;
+  }
 
   add(finding: Finding): void {
     this.#findings.push(finding);
   }
 
-  /** Records a collection above half of the limit, where a node starts to warn too. */
-  addRow({ key, type, value }: RedisRow): void {
-    if (type === 'string' || 2 * value.length <= COLLECTION_BYTES_MAX) return;
-    this.#largest.push({ key, type, bytes: value.length });
-    this.#largest.sort((one, other) => other.bytes - one.bytes);
-    this.#unnamedCollections += this.#largest.splice(NAMED_COLLECTIONS_MAX).length;
+  addRow(row: RedisRow): void {
+    if (row.type !== 'string') this.#collections.add(row);
+    else if (this.#editsStrings) this.#strings.add(row);
   }
 
   conclude(skippedKeys: number, isComplete: boolean): Conclusion {
@@ -55,15 +89,9 @@ export class Assessment {
       yield { level: 'blocker', topic: 'keys', message };
     }
     if (!isComplete) yield { level: 'unchecked', topic: 'keys', message: 'the dry run stopped before the last key' };
-    for (const { key, type, bytes } of this.#largest) {
-      const percent = Math.floor((100 * bytes) / COLLECTION_BYTES_MAX);
-      const message = `${describeKey(key)} is a ${type} at ${percent} % of the limit of ${COLLECTION_BYTES_MAX / 2 ** 20} MiB; split it if it can grow`;
-      yield { level: 'warning', topic: 'collections', message };
-    }
-    if (this.#unnamedCollections > 0) {
-      const message = `the database has ${countText(this.#unnamedCollections, 'more collection')} above half of the limit`;
-      yield { level: 'warning', topic: 'collections', message };
-    }
+    yield* this.#collections.findings('collections', 'collection', '', 'split it if it can grow');
+    const advice = 'the application uses such a command, so split the string if it is edited that way';
+    yield* this.#strings.findings('keys', 'string', ' for APPEND and SETRANGE', advice);
   }
 }
 

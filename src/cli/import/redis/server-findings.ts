@@ -13,6 +13,12 @@ export interface Finding {
   readonly message: string;
 }
 
+export interface ServerReport {
+  readonly findings: readonly Finding[];
+  /** True if the server has run APPEND or SETRANGE, which keyval supports only up to a size. */
+  readonly editsStrings: boolean;
+}
+
 /** The commands of replicas, Sentinels, monitoring tools and operators, which say nothing about the application. */
 const ADMINISTRATION: readonly RegExp[] = [
   /^(?:p?sync|replconf|replicaof|slaveof|failover|migrate|restore-asking|asking|readonly|readwrite)$/,
@@ -25,7 +31,7 @@ const ADMINISTRATION: readonly RegExp[] = [
 const EVENT_LETTERS: RegExp = new RegExp(`[${EVENT_CLASSES.replace('g', '')}]`, 'g');
 
 /** `info` is the server's default INFO. A denied or renamed command results in an `unchecked` finding. */
-export async function examineServer(redis: RedisClient, info: string): Promise<Finding[]> {
+export async function examineServer(redis: RedisClient, info: string): Promise<ServerReport> {
   const setting = async (name: string): Promise<string | undefined> => {
     const [reply] = await redis.send([['CONFIG', 'GET', name]]);
     return Array.isArray(reply) && typeof reply[1] === 'string' ? reply[1] : undefined;
@@ -33,11 +39,12 @@ export async function examineServer(redis: RedisClient, info: string): Promise<F
   const [statistics] = await redis.send([['INFO', 'commandstats']]);
   const policy = infoField(info, 'maxmemory_policy') ?? (await setting('maxmemory-policy'));
   const limit = infoField(info, 'maxmemory') ?? (await setting('maxmemory'));
-  return [
+  const findings = [
     ...(await checkCommands(String(statistics), info)),
     ...(limit === '0' ? [] : checkEviction(policy)),
     ...checkEvents(await setting('notify-keyspace-events')),
   ];
+  return { findings, editsStrings: /^cmdstat_(?:append|setrange):calls=[1-9]/im.test(String(statistics)) };
 }
 
 async function checkCommands(statistics: string, info: string): Promise<Finding[]> {
