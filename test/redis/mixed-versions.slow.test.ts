@@ -1,9 +1,9 @@
-/** Redis clients during a rolling upgrade from the release with protocol version 5. */
+/** Redis clients during a rolling upgrade from the releases with protocol versions 5 and 7. */
 import { join } from 'node:path';
 import { startNode } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { until } from '../../tools/until.ts';
-import { library, RELEASED_VERSION_5, released } from '../../tools/upgrade/versions.ts';
+import { library, RELEASED_VERSION_5, RELEASED_VERSION_7, released } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { inTurn, redisClient } from './support/clients.ts';
@@ -43,3 +43,43 @@ needs('git-history')(
     for (const key of keys) await until(async () => (await client.call('EVAL', SCRIPT, 1, key)) === 3);
   },
 );
+
+needs('git-history')('a subscriber receives each removal once beside version 7 and after its upgrade', async (t) => {
+  t.timeout(180_000);
+  await using version = await released(RELEASED_VERSION_7);
+  const [old, port, folder] = [await library(version), await reservePort(), folderFor(t)];
+  const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
+  const optionsOf = (at: number) =>
+    ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' }) as const;
+  await using first = await startNode(optionsOf(0));
+  await using second = await old.startNode(optionsOf(1));
+  await using third = await old.startNode(optionsOf(2));
+  await Promise.all([first, second, third].map((node) => node.ready()));
+  const [events, client] = [await redisClient(t, first.address), await redisClient(t, first.address)];
+  await inTurn(events, 'PSUBSCRIBE __keyevent@0__:*', 'PSUBSCRIBE __keyevent@1__:*');
+  const checkEvents = async (phase: string): Promise<void> => {
+    const writer = await redisClient(t, third.address);
+    const [expected, received]: [string[], string[]] = [[], []];
+    for (let at = 0; at < 40; at += 1) {
+      const [key, database] = [`${phase}${at}`, at < 36 ? 0 : 1];
+      await inTurn(writer, `SELECT ${database}`, `SET ${key} 1`, `DEL ${key}`, `SET ${key} 1 PX 1`);
+      expected.push(...['del', 'expired'].map((event) => `__keyevent@${database}__:${event} ${key}`));
+    }
+    while (received.length < expected.length) received.push(((await events.next()) as string[]).slice(-2).join(' '));
+    t.deepEqual(received.sort(), expected.sort());
+  };
+  const pairs = Array.from({ length: 3000 }, (_, at) => [`{bulk}${at}`, 1]).flat();
+
+  await checkEvents('before');
+  await second.close();
+  await using newSecond = await startNode(optionsOf(1));
+  await newSecond.ready();
+  await checkEvents('during');
+  // Only version 8 accepts a transaction of this size.
+  t.regex(`${await client.call('MSET', ...pairs)}`, /^-TOOLARGE /);
+  await third.close();
+  await using newThird = await startNode(optionsOf(2));
+  await newThird.ready();
+  await until(async () => (await client.call('MSET', ...pairs)) === '+OK');
+  await checkEvents('after');
+});
