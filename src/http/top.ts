@@ -40,6 +40,7 @@ async function getTop({ exchange, caller, query, node, clients }: Call): Promise
     durationMs: query.durationMs('duration', TOP_DURATION_MS.min, TOP_DURATION_MS.max) ?? TOP_DURATION_MS.default,
     limit: query.integer('limit', TOP_LIMIT.max) ?? TOP_LIMIT.default,
     replyMs: REPLY_MS + queryAllowanceMs(node.context.peers),
+    signal: exchange.connection.signal,
     ...(caller !== SUPERUSER && { user: caller.name }),
   };
   const found = await clients.runScan(caller, () => sampleCluster(clients.keys.dispatcher, options));

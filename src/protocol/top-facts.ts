@@ -15,6 +15,8 @@ export interface TopRequest {
   readonly by: TopOrder;
   /** The user whose permissions apply, if a gateway sends the request. It is ignored on a user's connection. */
   readonly user?: string;
+  /** Identifies the sample for the command `top-stop` on the same connection. */
+  readonly id?: number;
 }
 
 export interface TopClient {

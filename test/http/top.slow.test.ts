@@ -4,8 +4,9 @@ import test, { type ExecutionContext } from 'ava';
 import { sampleCluster } from '../../src/client/admin/top.ts';
 import type { TopJson } from '../../src/documents/top-json.ts';
 import { bytesOfText } from '../../src/redis/reply.ts';
+import { until } from '../../tools/until.ts';
 import { connect } from '../helpers/connect.ts';
-import { type Ask, httpOf, jsonWhen } from '../helpers/http.ts';
+import { type Ask, httpOf, jsonWhen, RawHttp } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';
 import { keyval } from '../helpers/processes.ts';
 import { secretFile } from '../helpers/secret-file.ts';
@@ -43,6 +44,19 @@ test.serial('metrics count each request and error of the three protocols once, u
       .flatMap((line) => line.split(`{user="${user}"} `)[1] ?? [])
       .join();
   t.deepEqual(['shop', 'guest', '(secret)'].map(countsOf), ['5,2', '2,1', '0,0']);
+});
+
+test.serial('a sample ends when its HTTP client disconnects', async (t) => {
+  const { address, as } = await start(t);
+  const login = Buffer.from(`guest:${PASSWORD}`).toString('base64');
+  const request = `GET /top?duration=30s HTTP/1.1\r\nHost: ${address}\r\nAuthorization: Basic ${login}\r\n\r\n`;
+  // A user has four windows, so the rejection of one request shows that the others are sampling.
+  const viewers = Array.from({ length: 5 }, () => new RawHttp(address, request));
+  await until(() => viewers.some(({ heard }) => heard.includes('KV_OVERLOADED')));
+  for (const { socket } of viewers) socket.destroy();
+  const isAdmitted = async (): Promise<boolean> =>
+    (await as('guest')('GET /top?duration=100ms')).json.missing?.length === 0;
+  await t.notThrowsAsync(until(isAdmitted, { goal: 'an abandoned sample ends early', timeoutMs: 20_000 }));
 });
 
 test.serial('HTTP clients and their keys are listed, as far as the viewer may see them', async (t) => {

@@ -1,4 +1,5 @@
 /** Samples the requests of all nodes concurrently, and adds up their counts. */
+import { onAbort } from '../../base/abort-listeners.ts';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { TOP_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -11,14 +12,16 @@ import {
   type TopRequest,
 } from '../../protocol/top-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
+import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
-interface TopOptions extends TopRequest {
+interface TopOptions extends Omit<TopRequest, 'id'> {
   /** The maximum number of rows in each list. */
   readonly limit: number;
   /** How long a node may take to reply after the end of the sample. */
   readonly replyMs: number;
+  /** Ends the sample early on all nodes. The call then rejects with the signal's reason. */
+  readonly signal?: AbortSignal;
 }
 
 type MissingNode = { readonly node: string; readonly code: string; readonly message: string };
@@ -32,13 +35,15 @@ export interface ClusterTop extends Omit<TopAnswer, 'clients'> {
 /** Returns the busiest users, clients and keys of the nodes that reply, and names the other nodes. */
 export async function sampleCluster(
   dispatcher: Dispatcher,
-  { limit, replyMs, ...request }: TopOptions,
+  { limit, replyMs, signal, ...request }: TopOptions,
 ): Promise<ClusterTop> {
+  signal?.throwIfAborted();
   // Each node measures the duration on its own clock, which may be slower.
   const deadlineMs = dispatcher.ports.clock.monotonicMs() + grantorWaitMs(request.durationMs) + replyMs;
   const results = await Promise.all(
-    nodesOf(dispatcher).map((link) => sampleNode(dispatcher, link, request, deadlineMs)),
+    nodesOf(dispatcher).map((link) => sampleNode(dispatcher, link, request, { deadlineMs, signal })),
   );
+  signal?.throwIfAborted();
   const answers = results.filter((result) => 'keys' in result);
   const merge = <Row extends TopCounts>(rows: Row[], identityOf: (row: Row) => unknown): Row[] =>
     busiest([...Map.groupBy(rows, identityOf).values()].map(sumOf), request.by, limit);
@@ -65,13 +70,18 @@ async function sampleNode(
   dispatcher: Dispatcher,
   link: NodeLink,
   request: TopRequest,
-  deadlineMs: number,
+  { deadlineMs, signal }: Bounds,
 ): Promise<TopAnswer | MissingNode> {
   const node = link.endpoint;
+  const target = { partition: NO_PARTITION, link, deadlineMs };
+  const id = dispatcher.ports.random.u32();
+  // If this request fails, the sample still ends with its connection or its duration.
+  const stop = (): void => void requestJson(dispatcher, { command: 'top-stop', id }, target).catch(() => undefined);
+  const unlisten = signal && onAbort(signal, stop);
   try {
     if (!link.up && link.lastError !== null) throw link.lastError;
-    const target = { partition: NO_PARTITION, link, deadlineMs };
-    const reply = await requestJson<TopAnswer | { isBusy: true }>(dispatcher, { command: 'top', ...request }, target);
+    const json = { command: 'top', id, ...request };
+    const reply = await requestJson<TopAnswer | { isBusy: true }>(dispatcher, json, { ...target, signal });
     if (!('isBusy' in reply)) return reply;
     return { node, code: 'KV_OVERLOADED', message: 'too many viewers are sampling its requests; try again' };
   } catch (error) {
@@ -79,6 +89,8 @@ async function sampleNode(
     if (!link.up || link.version >= TOP_VERSION) return { node, code: error.code, message: error.message };
     const message = `the node is too old: it has protocol version ${link.version}, but needs ${TOP_VERSION}; upgrade it`;
     return { node, code: 'KV_VERSION', message };
+  } finally {
+    unlisten?.();
   }
 }
 

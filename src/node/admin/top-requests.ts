@@ -20,7 +20,7 @@ import type { NodeContext } from '../context.ts';
 const WINDOWS_MAX = { all: 16, withoutAdmin: 8, ofOneUser: 4 } as const;
 /** A node reports more rows than are shown, because a row can be among the busiest only in the sum of all nodes. */
 const ROWS_MAX: number = 3 * TOP_LIMIT.max;
-/** The interval for checking whether the viewer has disconnected. */
+/** The interval for checking whether the viewer has disconnected or stopped the sample. */
 const CHECK_MS = 250;
 
 const requestSchema = v.object({
@@ -28,21 +28,31 @@ const requestSchema = v.object({
   durationMs: v.pipe(v.number(), v.minValue(TOP_DURATION_MS.min), v.maxValue(TOP_DURATION_MS.max)),
   by: v.picklist(TOP_ORDERS),
   user: v.exactOptional(v.string()),
+  id: v.exactOptional(v.number()),
 });
+const stopSchema = v.object({ command: v.literal('top-stop'), id: v.number() });
 
 export class TopRequests {
   readonly #context: NodeContext;
   readonly #sampler: TrafficSampler;
+  readonly #windows: Set<{ readonly to: ReplyTarget; readonly id: number | undefined; endMs: number }> = new Set();
 
   constructor(context: NodeContext, sampler: TrafficSampler) {
     this.#context = context;
     this.#sampler = sampler;
   }
 
-  /** Opens a window and replies at its end. Returns false if `request` is not a valid `top` command. */
+  /** Opens a window and replies at its end. Returns false if `request` is not a valid `top` or `top-stop`. */
   serve(request: unknown, to: ReplyTarget, messageId: number): boolean {
     const { access, settings, ports } = this.#context;
-    if (settings.own.protocolVersion < TOP_VERSION || !v.is(requestSchema, request)) return false;
+    if (settings.own.protocolVersion < TOP_VERSION) return false;
+    if (v.is(stopSchema, request)) {
+      for (const window of this.#windows)
+        if (window.to === to && window.id === request.id) window.endMs = ports.clock.monotonicMs();
+      replyDocument(to, messageId, {});
+      return true;
+    }
+    if (!v.is(requestSchema, request)) return false;
     const viewer = { user: to.user ?? (request.user === undefined ? SUPERUSER : access.byName(request.user)) };
     if (!this.#admits(viewer.user)) {
       // A client would retry after KV_OVERLOADED, until too little of its deadline is left for the sample.
@@ -50,11 +60,15 @@ export class TopRequests {
       return true;
     }
     this.#sampler.open(viewer);
-    const endMs = ports.clock.monotonicMs() + request.durationMs;
+    const window = { to, id: request.id, endMs: ports.clock.monotonicMs() + request.durationMs };
+    this.#windows.add(window);
     const check = (): void => {
-      const leftMs = Math.ceil(endMs - ports.clock.monotonicMs());
+      const leftMs = Math.ceil(window.endMs - ports.clock.monotonicMs());
       if (leftMs > 0 && !to.closed) ports.timers.after(Math.min(leftMs, CHECK_MS), check);
-      else replyDocument(to, messageId, answerOf(this.#sampler.close(viewer), viewer.user, request.by));
+      else {
+        this.#windows.delete(window);
+        replyDocument(to, messageId, answerOf(this.#sampler.close(viewer), viewer.user, request.by));
+      }
     };
     check();
     return true;

@@ -129,6 +129,26 @@ scenario('overlapping viewers get their own windows, which are limited and end b
 });
 
 scenario(
+  'an aborted sample ends on all nodes, and another on the same connections continues',
+  ROUND_TRIP_10_MS,
+  async (t, c) => {
+    await c.client.put('a', '');
+    const viewers = (): number[] => c.seats.map((seat) => nodeOf(seat).requestStats.sampler.viewers.length);
+    const aborter = new AbortController();
+    const options = { durationMs: 30_000, by: 'all', limit: 1, replyMs: 1000, signal: aborter.signal } as const;
+    const aborted = sampleCluster(c.client.dispatcher, options).catch((error: unknown) => error);
+    const other = top(c, 5000);
+    await c.until(() => viewers().every((count) => count === 2));
+    aborter.abort();
+    t.is(await aborted, aborter.signal.reason);
+    await c.sleep(1000);
+    t.deepEqual(viewers(), [1, 1, 1]);
+    await c.client.get('a');
+    t.deepEqual(keysOf(await other), { a: [1, 0, 0] });
+  },
+);
+
+scenario(
   'a sample names the nodes that are too old or unreachable',
   { isUpgraded: true, upgradedFrom: 7 },
   async (t, c) => {
