@@ -7,7 +7,7 @@ import { onAbort } from '../../base/abort-listeners.ts';
 import { largestOf } from '../../base/arrays.ts';
 import type { KeyQueues } from '../../base/key-queues.ts';
 import type { Clock, Random, TimerHandle, Timers } from '../../base/ports.ts';
-import { BULK_LIMITS } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { TURN_MS } from '../../protocol/turn-codec.ts';
 import { hashOfKey } from '../order/key-lists.ts';
 import { keyBytesOf } from './operations.ts';
@@ -22,6 +22,8 @@ export interface ContentionParts {
   /** A queued transaction waits for at least this long after each commit in its queue. It is 0 if a timeout was given. */
   readonly patienceMs: number;
   readonly signal: AbortSignal | undefined;
+  /** Replaces ATOMIC_LIMITS. */
+  limits?: AtomicLimits;
 }
 
 /** Describes the conflict that made an attempt of a transaction fail. */
@@ -188,7 +190,8 @@ export class Contention {
   record({ changedKey, readKeys, writtenKeys }: Conflict): void {
     const { contendedKeys } = this;
     const known = contendedKeys.size;
-    this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, BULK_LIMITS.operations);
+    const { operations } = this.#parts.limits ?? ATOMIC_LIMITS;
+    this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, operations);
     const [readNow, readEver] = [new Set(readKeys), new Set(this.readKeys)];
     this.addOrderedKeys([...readKeys, ...(writtenKeys ?? [])]);
     contendedKeys.add(changedKey);
