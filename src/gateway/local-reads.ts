@@ -4,6 +4,7 @@ import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
 import type { Outline } from '../client/connection/reply-decoders.ts';
 import type { Node } from '../node/node.ts';
 import { NOT_NOW } from '../node/partition/partition-reads.ts';
+import { VALUE_PREFIX_BYTES } from '../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 
 /** The result of a key lookup, or null if the key does not exist. */
@@ -49,6 +50,17 @@ export function storedValue(node: Node, key: Uint8Array, revision: bigint | 'any
   const value = Buffer.allocUnsafe(keys.valueLength(slot));
   keys.copyValue(slot, value, 0);
   return value;
+}
+
+/** Returns the size and a copy of the first bytes of a value in this node's replica, which may be outdated. */
+export function storedHeader(node: Node, key: Uint8Array): { value: Uint8Array; size: number } | null {
+  const keys = node.dataPlane.staleReads.readable(partitionOf(node, key))?.state.keys;
+  const slot = keys?.find(key, 0, key.length) ?? -1;
+  if (keys === undefined || slot < 0) return null;
+  const [size, start] = [keys.valueLength(slot), keys.valueOffset(slot)];
+  if (size === 0) return { value: new Uint8Array(0), size };
+  const end = start + Math.min(size, VALUE_PREFIX_BYTES);
+  return { value: new Uint8Array(keys.valueChunk(slot).subarray(start, end)), size };
 }
 
 function revisionOf(epoch: number, operation: number): bigint {

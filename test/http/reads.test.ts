@@ -1,9 +1,10 @@
 /** Reads of large values through a node that is not the primary. The test sends the primary's replies itself. */
 import test from 'ava';
-import { storedValue } from '../../src/gateway/local-reads.ts';
+import { storedHeader, storedValue } from '../../src/gateway/local-reads.ts';
 import type { Call } from '../../src/http/call.ts';
 import { Parameters } from '../../src/http/parameters.ts';
 import { getKey } from '../../src/http/reads.ts';
+import { VALUE_PREFIX_BYTES } from '../../src/protocol/atomic-codec.ts';
 import { GotFlag, OmitFlag, READ_FLAGS } from '../../src/protocol/client-codec.ts';
 import { GOTK } from '../../src/protocol/opcode.ts';
 import { number } from '../../tools/fuzz/world/frames.ts';
@@ -39,4 +40,12 @@ test("storedValue returns the local replica's copy of a large value only if it h
   node.context.replicas[0]?.state.keys.putLarge(key, 0, key.length, value, 1, 2, 0);
   t.true(storedValue(node, key, 2n ** 32n + 2n) === value);
   t.true(storedValue(node, key, 2n ** 32n + 3n) === null);
+});
+
+test('storedHeader returns the size and the first bytes of a value, or null for a missing key', (t) => {
+  const { node } = new ScriptedNode({ partitions: 1 });
+  t.is(storedHeader(node, key), null);
+  const value = Uint8Array.from({ length: 2 ** 17 }, (_, at) => at);
+  node.context.replicas[0]?.state.keys.putLarge(key, 0, key.length, value, 1, 2, 0);
+  t.deepEqual(storedHeader(node, key), { value: value.slice(0, VALUE_PREFIX_BYTES), size: value.length });
 });
