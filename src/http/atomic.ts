@@ -9,7 +9,6 @@ import { runAtomic } from '../client/transactions/run.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../documents/atomic-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { forbiddenRelayText, forbiddenText, type Right, type User } from '../node/access/user.ts';
-import type { Sample } from '../node/connection/traffic-sampler.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { auditWrite } from './audit.ts';
 import type { Call } from './call.ts';
@@ -40,7 +39,8 @@ export async function postAtomic(call: Call): Promise<void> {
   // The client can check the hash tags only if it knows the number of partitions (C5).
   await clients.awaitRouting(clients.keys);
   const sample = call.node.requestStats.sampler.current;
-  if (sample !== null) sampleKeys(sample, operations);
+  if (sample !== null)
+    for (const { key, isWrite } of keysOf(operations)) sample.countKey(isWrite ? 'writes' : 'reads', key);
   requirePermissions(caller, operations);
   const fence = fenceOf(call, null);
   const gets = operations.filter((operation) => 'get' in operation).length;
@@ -52,20 +52,17 @@ export async function postAtomic(call: Call): Promise<void> {
     exchange.reserve(Math.max(expectedBytes, bytes));
   };
   onRead(0);
-  if (call.node.context.audit.hasPrefixes) auditWrites(call, operations);
+  if (call.node.context.audit.hasPrefixes)
+    for (const { key, isWrite } of keysOf(operations)) if (isWrite) auditWrite(call, 'transaction', key);
   const result = atomicResultToJson(await runAtomic({ ...clients.keys.transactionParts(fence), onRead }, operations));
   sendBytes(exchange, 200, 'application/json', Buffer.from(`${JSON.stringify(result)}\n`));
 }
 
-function auditWrites(call: Call, operations: readonly object[]): void {
-  for (const [field, key] of operations.flatMap(Object.entries))
-    if (field !== 'publish' && RIGHTS[field]?.includes('write')) auditWrite(call, 'transaction', key);
-}
-
-function sampleKeys(sample: Sample, operations: readonly object[]): void {
+/** Yields the key of each operation, and whether the operation writes it. The channel of a `publish` is not a key. */
+function* keysOf(operations: readonly object[]): Generator<{ key: Buffer; isWrite: boolean }> {
   for (const [field, key] of operations.flatMap(Object.entries)) {
     const rights = RIGHTS[field];
-    if (rights && field !== 'publish') sample.countKey(rights.includes('write') ? 'writes' : 'reads', key);
+    if (rights && field !== 'publish') yield { key, isWrite: rights.includes('write') };
   }
 }
 
