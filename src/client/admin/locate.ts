@@ -5,7 +5,7 @@
 import { KeyvalError, withCaller } from '../../errors.ts';
 import type { ClusterRequest, PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { type Key, scratchKey } from '../input/key-buffer.ts';
 import { combineSignals } from '../requests/aborts.ts';
 import { type Bounds, nodesOf } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -33,12 +33,12 @@ export interface KeyLocation {
  *   KV_DEADLINE or KV_ABORTED.
  */
 export async function locateKey(dispatcher: Dispatcher, key: Key, bounds: Bounds): Promise<KeyLocation> {
-  const buffer = new KeyBuffer();
-  buffer.set(key);
+  scratchKey.set(key);
+  const encoded = { bytes: scratchKey.bytes.slice(0, scratchKey.length), length: scratchKey.length };
   const { router } = dispatcher;
   // The number of partitions is unknown until a node that has the cluster map has replied.
   if (router.version === 0) await requestNewest(dispatcher, 0, bounds);
-  const partition = router.partitionOf(buffer);
+  const partition = router.partitionOf(encoded);
   const reply = await requestNewest(dispatcher, partition, bounds);
   const [found] = reply.partitions;
   if (found?.partition !== partition)

@@ -6,7 +6,7 @@ import { HASH } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Content } from '../connection/reply-decoders.ts';
-import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { type Key, scratchKey } from '../input/key-buffer.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
@@ -34,18 +34,14 @@ export function digestOfContent({ bytes, revision }: Content): ValueDigest | nul
   return bytes && { sha256: createHash('sha256').update(bytes).digest('hex'), length: bytes.length, revision };
 }
 
-/** Shared by all calls, because a buffer has room for the longest key. */
-let scratch: KeyBuffer | undefined;
-
 /** Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. */
 export async function digestOfValue(dispatcher: Dispatcher, key: Key, bounds: Bounds): Promise<ValueDigest | null> {
-  scratch ??= new KeyBuffer();
-  scratch.set(key);
-  const body = new Uint8Array(codec.HASH_KEY + scratch.length);
+  scratchKey.set(key);
+  const body = new Uint8Array(codec.HASH_KEY + scratchKey.length);
   writeU32(body, 0, NO_LIMIT_MS);
   body[codec.HASH_KIND] = codec.HashKind.value;
-  writeU16(body, codec.HASH_KEY_LENGTH, scratch.length);
-  body.set(scratch.bytes.subarray(0, scratch.length), codec.HASH_KEY);
+  writeU16(body, codec.HASH_KEY_LENGTH, scratchKey.length);
+  body.set(scratchKey.bytes.subarray(0, scratchKey.length), codec.HASH_KEY);
   const reply = await requestBody(dispatcher, { opcode: HASH, key, body, partition: NO_PARTITION, ...bounds });
   if (reply[codec.HASHED_STATE] === codec.HashedState.absent) return null;
   return {

@@ -72,7 +72,7 @@ export class Router {
     return acceptOlder || this.#hinted || (version > 0 && !haveSameRoutes(table, known));
   }
 
-  partitionOf(key: KeyBuffer): number {
+  partitionOf(key: Pick<KeyBuffer, 'bytes' | 'length'>): number {
     return hashSlot(key.bytes, 0, key.length) >>> this.#shift;
   }
 

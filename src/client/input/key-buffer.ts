@@ -57,6 +57,9 @@ export class KeyBuffer {
   }
 }
 
+/** A shared buffer. Read its key before any `await`, and before any call that may encode another key. */
+export const scratchKey: KeyBuffer = new KeyBuffer();
+
 /**
  * Rejects a key that contains a lone surrogate. UTF-8 encoding would turn it into U+FFFD, so the key could collide with
  * another.

@@ -8,7 +8,7 @@ import { flag, OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
 import { usage } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
-import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { type Key, scratchKey } from '../input/key-buffer.ts';
 import type { LockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
@@ -212,13 +212,12 @@ export async function lockAll<V>(
  */
 function sortForLocking(keys: readonly Key[]): Key[] {
   if (keys.length === 0) throw usage('lock: the list of keys is empty');
-  const buffer = new KeyBuffer();
   const placed = keys.map((key) => {
-    buffer.set(key);
+    scratchKey.set(key);
     return {
       key,
-      slot: hashSlot(buffer.bytes, 0, buffer.length),
-      bytes: Buffer.from(buffer.bytes.slice(0, buffer.length)),
+      slot: hashSlot(scratchKey.bytes, 0, scratchKey.length),
+      bytes: Buffer.from(scratchKey.bytes.slice(0, scratchKey.length)),
     };
   });
   placed.sort((a, b) => a.slot - b.slot || Buffer.compare(a.bytes, b.bytes));

@@ -3,7 +3,7 @@
  * by a 30-bit hash, because a collision only causes a needless wait.
  */
 import { hashBytes } from '../../base/bytes.ts';
-import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { type Key, scratchKey } from '../input/key-buffer.ts';
 import type { Operation } from '../requests/operation.ts';
 
 export const Access = {
@@ -174,14 +174,12 @@ export function hashOfBytes(bytes: Uint8Array, start: number, end: number): numb
   return hashBytes(bytes, start, end) >>> 2;
 }
 
-const encoded: KeyBuffer = new KeyBuffer();
-
 /** Returns the hash of a key that is not encoded yet. It returns 0 for an invalid key, whose request is rejected later. */
 export function hashOfKey(key: Key): number {
   try {
-    encoded.set(key);
+    scratchKey.set(key);
   } catch {
     return 0;
   }
-  return hashOfBytes(encoded.bytes, 0, encoded.length);
+  return hashOfBytes(scratchKey.bytes, 0, scratchKey.length);
 }

@@ -1,14 +1,12 @@
 /** Validation and error handling for methods that take an array of keys, such as `getMany` and `deleteMany`. */
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { type Key, scratchKey } from '../input/key-buffer.ts';
 
 /**
  * The maximum number of keys per call. It is limited because all requests and replies of a call are in memory at once.
  */
 const KEYS_PER_CALL_MAX = 10_000;
-
-let scratch: KeyBuffer | null = null;
 
 /**
  * Validates the array and every key in it, so that a call with an invalid key sends nothing.
@@ -20,8 +18,7 @@ export function validateKeys(method: string, keys: readonly Key[]): void {
     const text = `${method} accepts at most ${KEYS_PER_CALL_MAX} keys, got ${keys.length}; split them over several calls`;
     throw usage(text);
   }
-  scratch ??= new KeyBuffer();
-  for (const key of keys) scratch.set(key);
+  for (const key of keys) scratchKey.set(key);
 }
 
 /**

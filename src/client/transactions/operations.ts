@@ -9,7 +9,7 @@ import { ATOMIC_LIMITS, AtomicFailure, AtomicKind } from '../../protocol/atomic-
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
 import { PATCHED_BYTES_MAX } from '../../protocol/patch-codec.ts';
 import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
-import { type Key, KeyBuffer, requireChannel } from '../input/key-buffer.ts';
+import { type Key, requireChannel, scratchKey } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 
@@ -141,8 +141,7 @@ const LIMITED_VALUES: Readonly<Record<number, string>> = {
   [AtomicKind.putEphemeral]: 'an ephemeral value',
   [AtomicKind.publish]: 'a message',
 };
-const scratch = new KeyBuffer();
-const scratchView = Buffer.from(scratch.bytes.buffer);
+const scratchView = Buffer.from(scratchKey.bytes.buffer);
 
 const tables = {
   check: new OptionTable<Fields<Check<unknown>, 'check'>>('atomic, check', {
@@ -179,10 +178,10 @@ const tables = {
  * @throws KeyvalError KV_BAD_KEY or KV_USAGE if the key is invalid.
  */
 export function stepKey(key: Key): string {
-  scratch.set(key);
-  return typeof key === 'string' && key.length === scratch.length
+  scratchKey.set(key);
+  return typeof key === 'string' && key.length === scratchKey.length
     ? key
-    : scratchView.toString('latin1', 0, scratch.length);
+    : scratchView.toString('latin1', 0, scratchKey.length);
 }
 
 export function keyBytesOf({ key }: Pick<Step, 'key'>): Uint8Array {
