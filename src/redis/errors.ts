@@ -25,7 +25,7 @@ export function unlessRestricted(reply: Reply): Reply {
 /** The limits that one command can exceed in different ways, with the wording of their errors. */
 const LIMITS: readonly (readonly [string, RegExp])[] = [
   ['key size', /^TOOLARGE a key or channel /],
-  ['value size', /^TOOLARGE the value of /],
+  ['value size', /^TOOLARGE (?:the value of |a MULTI block .* in one value )/],
   ['message size', /^TOOLARGE the message for /],
   ['collection size', /^TOOLARGE .* but a collection may have /],
   ['transaction size', /^TOOLARGE (?:the transaction |a MULTI block may write )/],

@@ -68,7 +68,7 @@ needs('git-history')('a subscriber receives each removal once beside version 7 a
     while (received.length < expected.length) received.push(((await events.next()) as string[]).slice(-2).join(' '));
     t.deepEqual(received.sort(), expected.sort());
   };
-  const pairs = Array.from({ length: 3000 }, (_, at) => [`{bulk}${at}`, 1]).flat();
+  const pairs = Array.from({ length: 5000 }, (_, at) => [`{bulk}${at}`, 1]).flat();
 
   await checkEvents('before');
   await second.close();

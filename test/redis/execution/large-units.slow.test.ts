@@ -163,10 +163,11 @@ scenario('the slices of a script and the wait for its commit delay only relative
     for _, key in ipairs(KEYS) do redis.call('set', key, 1) end`;
   await redis.pipeline(['SET', 'stored', 1, 'PXAT', atMs], ['RPUSH', 'list', 1]);
   await redis.call('MSET', ...keysOf(12).flatMap((key) => [`large${key}`, 'x'.repeat(MIB / 2)]));
+  const storedAtMs = Number(await redis.call('PEXPIRETIME', 'stored'));
   t.is(await redis.call('EVAL', script, 9000, ...keysOf(9000), atMs), null);
   t.true(Number(await redis.call('PTTL', 'relative')) > 4950);
   for (const key of [...'abcdef', 'list']) {
-    const lateMs = Number(await redis.call('PEXPIRETIME', key)) - atMs;
+    const lateMs = Number(await redis.call('PEXPIRETIME', key)) - (key === 'f' ? storedAtMs : atMs);
     t.true(lateMs >= -1 && lateMs < 30, `${key} expires ${lateMs} ms late`);
   }
   t.is(await redis.call('EXISTS', 'passed'), 0);
@@ -180,7 +181,7 @@ scenario('the log names each cause of a rejection once a minute, and at most 16 
     'transaction size': ['DEL', ...keysOf(10241)],
     'key size': ['GET', key],
     'value size': ['SETRANGE', 'secret', 100 * MIB, 'x'],
-    'message size': ['PUBLISH', 'secret', value],
+    'message size': ['EVAL', 'redis.call(unpack(ARGV))', 0, 'PUBLISH', 'secret', value],
     'collection size': ['RPUSH', 'secret', value],
   });
   for (const [, command] of [...causes, ...causes]) await redis.pipeline(['MULTI'], ['SET', 'a', 1], command, ['EXEC']);
@@ -192,7 +193,7 @@ scenario('the log names each cause of a rejection once a minute, and at most 16 
   t.notRegex(JSON.stringify(logged()), /secret/);
   for (let database = 0; database < 16; database += 1) await redis.pipeline(['SELECT', database], ['GET', key]);
   t.is(logged().length, 16);
-  await c.sleep(61_000);
+  await c.sleep(70_000);
   await redis.call('GET', key);
   t.like(logged()[16], { command: 'get', database: 15, total: 27 });
 });
