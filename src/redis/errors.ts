@@ -16,26 +16,20 @@ export class OutageError extends ReplyError {
   }
 }
 
+/** A KV_TOO_LARGE error that names its limit for the log, which omits the message because keys can be secret. */
+export class LimitError extends KeyvalError {
+  readonly logReason: string;
+
+  constructor(subject: 'value' | 'message' | 'collection' | 'reply' | 'duration', message: string) {
+    super('KV_TOO_LARGE', message);
+    this.logReason = `its ${subject} exceeds a limit`;
+  }
+}
+
 /** Returns the reply of a script's command, but throws a restriction, which the script must not catch. */
 export function unlessRestricted(reply: Reply): Reply {
   if (reply instanceof RestrictionError) throw reply;
   return reply;
-}
-
-/** The limits that one command can exceed in different ways, with the wording of their errors. */
-const LIMITS: readonly (readonly [string, RegExp])[] = [
-  ['key size', /^TOOLARGE a key or channel /],
-  ['value size', /^TOOLARGE (?:the value of |a MULTI block .* in one value )/],
-  ['message size', /^TOOLARGE the message for /],
-  ['collection size', /^TOOLARGE .* but a collection may have /],
-  ['transaction size', /^TOOLARGE (?:the transaction |a MULTI block may write )/],
-  ['time', /^TOOLARGE (?:the script exceeded the time |a MULTI block may run )/],
-];
-
-/** Returns the log fields that distinguish rejections. They omit the message, which can name a secret key. */
-export function causeOf({ reason, message }: RestrictionError): Record<string, string> {
-  const limit = LIMITS.find(([, wording]) => wording.test(message))?.[0];
-  return limit === undefined ? { reason } : { reason, limit };
 }
 
 /** In a pipeline, phpredis 5 reads only this much of EXEC's error, and takes the rest for the next reply. */
@@ -71,6 +65,7 @@ export function replyOfError(error: unknown): ReplyError | null {
   const { code, outcome, cause } = error;
   const problem = bytesOfText(error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
+  if (error instanceof LimitError) return new TooLargeError(problem, error.logReason);
   if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);
   // The gateway closes its clients only when the node stops.
   // A conflict with a cause is a transaction that other writers have defeated until its timeout.

@@ -16,7 +16,7 @@ import { delay } from '../waiting.ts';
 import { Buffers } from './buffers.ts';
 import { Connection } from './connection.ts';
 import { Cursors } from './cursors.ts';
-import { causeOf, OutageError, RestrictionError, replyOfError } from './errors.ts';
+import { OutageError, RestrictionError, replyOfError } from './errors.ts';
 import { Executor } from './execution/executor.ts';
 import { NativeKeys } from './execution/native-keys.ts';
 import { Transactions } from './execution/transactions.ts';
@@ -111,7 +111,7 @@ export class RedisGateway {
     reply.isCounted = true;
     const total = ++this.stats.rejections;
     const database = DATABASE_PREFIXES.indexOf(prefix);
-    this.#rejections.write({ command, database, ...causeOf(reply) }, { from, total });
+    this.#rejections.write({ command, database, reason: reply.reason }, { from, total });
   }
 
   /** Returns the reply for an error, and logs an error that is a bug. */

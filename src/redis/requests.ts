@@ -59,7 +59,7 @@ export function checkKey(user: User, rights: readonly Right[], key: string, noun
     const prefix = key.startsWith(RELAY_PREFIX) ? RELAY_PREFIX : databasePrefixOf(key);
     const size = prefix === '' ? key.length : `${key.length}, including ${prefix.length} for the prefix '${prefix}'`;
     const problem = `a key or channel must have 1 to ${KEY_BYTES_MAX} bytes, got ${size}`;
-    throw key === '' ? new KeyvalError('KV_BAD_KEY', problem) : new TooLargeError(problem);
+    throw key === '' ? new KeyvalError('KV_BAD_KEY', problem) : new TooLargeError(problem, 'its key exceeds a limit');
   }
   if (user === SUPERUSER) return;
   const bytes = bytesOf(key);

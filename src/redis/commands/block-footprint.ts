@@ -83,7 +83,10 @@ export class BlockFootprint {
 
 function checkLimit(count: number, limit: number, unit: string, remedy: string): void {
   if (count > limit)
-    throw new TooLargeError(`a MULTI block may write at most ${limit} ${unit}, got ${count}; ${remedy}`);
+    throw new TooLargeError(
+      `a MULTI block may write at most ${limit} ${unit}, got ${count}; ${remedy}`,
+      `it writes too many ${unit}`,
+    );
 }
 
 /** Returns the value or message that a call writes regardless of any key's state. */

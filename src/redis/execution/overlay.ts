@@ -9,7 +9,7 @@ import { nameOf, plainStep, type Step } from '../../client/transactions/operatio
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind, type AtomicLimits } from '../../protocol/atomic-codec.ts';
 import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
-import { WrongTypeError } from '../errors.ts';
+import { LimitError, WrongTypeError } from '../errors.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
 import { malformedError, markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
@@ -175,8 +175,8 @@ export class Overlay {
     if (collection.length === 0) return void this.delete(key);
     const { byteLength, type } = collection;
     if (byteLength > COLLECTION_BYTES_MAX)
-      throw new KeyvalError(
-        'KV_TOO_LARGE',
+      throw new LimitError(
+        'collection',
         `the ${type} ${nameOf({ key })} would have ${byteLength} bytes, but a collection may have at most ${COLLECTION_BYTES_MAX}; remove elements, or divide them among several keys`,
       );
     this.writtenBytes += collection.addedBytes;
@@ -206,7 +206,7 @@ export class Overlay {
   requireFit(key: string, bytes: number): void {
     if (bytes <= this.limits.valueBytes) return;
     const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.limits.valueBytes}; use a plain GET or SET`;
-    throw new KeyvalError('KV_TOO_LARGE', text);
+    throw new LimitError('value', text);
   }
 
   /** Writes a string over a value of any type. */
@@ -256,8 +256,8 @@ export class Overlay {
   /** @throws KeyvalError KV_TOO_LARGE if the message exceeds the limits of a transaction. */
   publish(channel: string, text: string): void {
     if (text.length > this.limits.valueBytes)
-      throw new KeyvalError(
-        'KV_TOO_LARGE',
+      throw new LimitError(
+        'message',
         `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${this.limits.valueBytes}; store it in a key and publish the key's name`,
       );
     this.writtenBytes += text.length;

@@ -11,6 +11,7 @@ import {
 } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { type Call, usesValues } from '../commands/command.ts';
+import { LimitError } from '../errors.ts';
 import { outOfTime, STARVED, SUSPENDED, TimeLimit } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
@@ -186,8 +187,9 @@ export class Run extends Overlay {
     limit?.start(this.#clock.monotonicMs());
     const replies = this.#replies;
     for (let at = replies.length; at < calls.length; at += 1) {
-      if (limit?.isExceeded(this.#clock.monotonicMs())) throw blockLimitError(`run for at most ${UNIT_MS_MAX} ms`);
-      if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError(`return at most ${VALUE_BYTES_MAX} bytes`);
+      if (limit?.isExceeded(this.#clock.monotonicMs()))
+        throw blockLimitError('duration', `run for at most ${UNIT_MS_MAX} ms`);
+      if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError('reply', `return at most ${VALUE_BYTES_MAX} bytes`);
       replies[at] = executeCall(calls[at] as Call, this, resume);
       resume = null;
       this.#replyBytes += sizeOfReply(replies[at] as Reply);
@@ -212,8 +214,8 @@ export class Run extends Overlay {
   }
 }
 
-function blockLimitError(limit: string): KeyvalError {
-  return new KeyvalError('KV_TOO_LARGE', `a MULTI block may ${limit}; use smaller blocks`);
+function blockLimitError(subject: 'duration' | 'reply', limit: string): KeyvalError {
+  return new LimitError(subject, `a MULTI block may ${limit}; use smaller blocks`);
 }
 
 /** Runs a call. As in Redis, its error is its reply, and does not stop the other calls of a MULTI block. */

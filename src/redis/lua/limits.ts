@@ -14,15 +14,16 @@ export const MEMORY_BYTES_MAX: number = 16 * 1024 * 1024;
 /** A script was stopped. The caller must discard its writes. */
 export class ScriptLimitError extends TooLargeError {}
 
-export function stopped(problem: string, remedy: string): ScriptLimitError {
-  return new ScriptLimitError(
-    `the script ${problem}, so it was stopped and had no effect; ${remedy}`,
-    'its script exceeds a limit',
-  );
+export function stopped(problem: string, remedy: string, reason = 'its script exceeds a limit'): ScriptLimitError {
+  return new ScriptLimitError(`the script ${problem}, so it was stopped and had no effect; ${remedy}`, reason);
 }
 
 export function outOfTime(): ScriptLimitError {
-  return stopped(`exceeded the time limit of ${SCRIPT_MS_MAX} ms`, 'do less work in one script');
+  return stopped(
+    `exceeded the time limit of ${SCRIPT_MS_MAX} ms`,
+    'do less work in one script',
+    'its script exceeds the time limit',
+  );
 }
 
 /**

@@ -178,17 +178,17 @@ scenario('the log names each cause of a rejection once a minute, and at most 16 
   const [key, value] = ['k'.repeat(70_000), 'x'.repeat(MIB + 1)];
   const logged = () => c.logged('Redis command rejected');
   const causes = Object.entries({
-    'transaction size': ['DEL', ...keysOf(10241)],
-    'key size': ['GET', key],
-    'value size': ['SETRANGE', 'secret', 100 * MIB, 'x'],
-    'message size': ['EVAL', 'redis.call(unpack(ARGV))', 0, 'PUBLISH', 'secret', value],
-    'collection size': ['RPUSH', 'secret', value],
+    'it exceeds a size limit': ['DEL', ...keysOf(10241)],
+    'its key exceeds a limit': ['GET', key],
+    'its value exceeds a limit': ['SETRANGE', 'secret', 100 * MIB, 'x'],
+    'its message exceeds a limit': ['EVAL', 'redis.call(unpack(ARGV))', 0, 'PUBLISH', 'secret', value],
+    'its collection exceeds a limit': ['RPUSH', 'secret', value],
   });
   for (const [, command] of [...causes, ...causes]) await redis.pipeline(['MULTI'], ['SET', 'a', 1], command, ['EXEC']);
   t.is(logged().length, causes.length);
   t.like(
     logged(),
-    causes.map(([limit]) => ({ command: 'exec', limit })),
+    causes.map(([reason]) => ({ command: 'exec', reason })),
   );
   t.notRegex(JSON.stringify(logged()), /secret/);
   for (let database = 0; database < 16; database += 1) await redis.pipeline(['SELECT', database], ['GET', key]);
