@@ -1,9 +1,9 @@
 /** Finds the large values that a read has omitted on this node, and bounds the memory of their transactions (Y8). */
 
 import { KeyvalError } from '../../errors.ts';
-import { partitionOf, storedValue } from '../../gateway/local-reads.ts';
+import { storedHeader, storedValue } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
-import { ATOMIC_VALUE_BYTES_MAX, VALUE_PREFIX_BYTES } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_VALUE_BYTES_MAX } from '../../protocol/atomic-codec.ts';
 import { bytesOf, type NativeKeys } from './native-keys.ts';
 import { bytesOfValue, type Change, sizeOfValue } from './overlay.ts';
 
@@ -34,16 +34,7 @@ export class LargeValues {
 
   /** Returns the size and the first bytes of a value in this node's replica, which may be outdated. */
   findHeader(key: string): { value: Uint8Array; size: number } | null {
-    const bytes = bytesOf(key);
-    const keys = this.#node.dataPlane.staleReads.readable(partitionOf(this.#node, bytes))?.state.keys;
-    const slot = keys?.find(bytes, 0, bytes.length) ?? -1;
-    if (keys === undefined || slot < 0) return null;
-    const [size, start] = [keys.valueLength(slot), keys.valueOffset(slot)];
-    if (size === 0) return { value: new Uint8Array(0), size };
-    return {
-      value: new Uint8Array(keys.valueChunk(slot).subarray(start, start + Math.min(size, VALUE_PREFIX_BYTES))),
-      size,
-    };
+    return storedHeader(this.#node, bytesOf(key));
   }
 
   onCommitted(key: string, { value }: Change, revision: bigint): void {
