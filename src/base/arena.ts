@@ -42,6 +42,11 @@ const SPARE_CHUNKS_MAX = 16;
 const FINE_CLASS_BYTES_MAX = 64;
 const FINE_CLASSES = FINE_CLASS_BYTES_MAX / UNIT_BYTES;
 const SIZE_CLASSES = classOf(BLOCK_BYTES_MAX) + 1;
+/** The number of blocks in a chunk of each size class. */
+const CLASS_BLOCKS = Int32Array.from(
+  { length: SIZE_CLASSES },
+  (_, sizeClass) => BLOCKS_BYTES / bytesOfClass(sizeClass),
+);
 
 /** The number of discarded blocks that are freed in one slice, and before an allocation takes another chunk. */
 const SWEEP_BLOCKS = 16_384;
@@ -313,7 +318,7 @@ function bytesOfClass(sizeClass: number): number {
 }
 
 function blocksOfChunk(sizeClass: number): number {
-  return Math.floor(BLOCKS_BYTES / bytesOfClass(sizeClass));
+  return CLASS_BLOCKS[sizeClass] as number;
 }
 
 function flipBit(chunk: Uint8Array, unit: number): void {

@@ -175,6 +175,11 @@ export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
+/** Like `readU48`, but for a view. */
+export function viewU48(view: DataView, at: number): number {
+  return view.getUint16(at) * TWO_TO_32 + view.getUint32(at + 2);
+}
+
 /** MurmurHash3 reads its words little-endian. */
 function readI32LittleEndian(bytes: Uint8Array, at: number): number {
   return (
@@ -193,6 +198,12 @@ export function copyWords(source: DataView, start: number, end: number, target: 
   const shift = at - start;
   let index = start;
   // With `setInt32`, V8 13.6 reports a false bounds failure in this loop, and then never inlines the call again.
+  for (; index + 16 <= end; index += 16) {
+    target.setUint32(index + shift, source.getInt32(index, true), true);
+    target.setUint32(index + shift + 4, source.getInt32(index + 4, true), true);
+    target.setUint32(index + shift + 8, source.getInt32(index + 8, true), true);
+    target.setUint32(index + shift + 12, source.getInt32(index + 12, true), true);
+  }
   for (; index + 4 <= end; index += 4) target.setUint32(index + shift, source.getInt32(index, true), true);
   for (; index < end; index += 1) target.setUint8(index + shift, source.getUint8(index));
 }

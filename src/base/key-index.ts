@@ -71,6 +71,8 @@ export class KeyIndex {
   #size: number;
   #blockBytes: number; // The total size of all blocks and long keys.
   #longKeyBytes = 0;
+  #foundSlot: number = NONE; // The slot that a lookup examined last, or NONE.
+  #foundHash = 0; // The hash of `#foundSlot`, which its removal needs again.
   #lastSlot: number; // The most recently accessed slot, or NONE.
   #lastRef: number; // The cached block ref of `#lastSlot`.
   readonly #longKeys: Map<number, Uint8Array>;
@@ -327,6 +329,7 @@ export class KeyIndex {
   }
 
   #clearSlotCache(): void {
+    this.#foundSlot = NONE;
     this.#lastSlot = NONE;
     this.#lastRef = NONE;
   }
@@ -346,6 +349,8 @@ export class KeyIndex {
       if (buckets[BUCKET * bucket + 1] !== hash) continue;
       this.#lastSlot = slot;
       this.#lastRef = buckets[BUCKET * bucket + 2] as number;
+      this.#foundSlot = slot;
+      this.#foundHash = hash;
       if (this.#hasKey(slot, key, start, end)) return slot;
     }
   }
@@ -360,6 +365,7 @@ export class KeyIndex {
   }
 
   #hashOfSlot(slot: number): number {
+    if (slot === this.#foundSlot) return this.#foundHash;
     const chunk = this.locateKey(slot);
     return keyedHash(chunk, this.keyStart, this.keyEnd, this.#hashKey);
   }

@@ -485,8 +485,9 @@ export class LockTable {
     const { requests } = this;
     const slot = requests.lock(request);
     requests.grant(request, epoch, operation, nowMs);
-    this.count(slot, requests.mode(request), 1);
-    this.holdersIn(requests.mode(request)).append(slot, request);
+    const mode = requests.mode(request);
+    this.count(slot, mode, 1);
+    this.holdersIn(mode).append(slot, request);
     this.held.append(requests.attachment(request), request);
     if (requests.permits(request) > 0) this.permits.take(request);
   }
@@ -636,18 +637,20 @@ export class LockTable {
     if (this.snapshots.size > 0) this.#save(this.requests.lock(request));
     const slot = this.requests.lock(request);
     this.#removeHolder(request);
-    this.#grantToWaiters(slot, epoch, operation, nowMs);
+    if (this.waits.size > 0) this.#grantToWaiters(slot, epoch, operation, nowMs);
+    else if (this.firstGranted(slot) === NONE) this.index.remove(slot);
   }
 
   #removeHolder(request: number): void {
     const { requests } = this;
     const slot = requests.lock(request);
-    if (requests.mode(request) === LockMode.exclusive) this.onExclusiveEnd(slot);
+    const mode = requests.mode(request);
+    if (mode === LockMode.exclusive) this.onExclusiveEnd(slot);
     if (this.conversions.pending(request) !== undefined) this.#endConversion(request);
     const attachment = requests.attachment(request);
     if (attachment !== NONE) this.held.remove(attachment, request);
-    this.holdersIn(requests.mode(request)).remove(slot, request);
-    this.count(slot, requests.mode(request), -1);
+    this.holdersIn(mode).remove(slot, request);
+    this.count(slot, mode, -1);
     this.conversions.forget(request);
     this.#free(request);
   }

@@ -12,7 +12,7 @@
 import { Arena, BLOCK_BYTES_MAX, blockBytes } from '../base/arena.ts';
 import { assert } from '../base/assert.ts';
 import type { ByteWriter } from '../base/byte-writer.ts';
-import { copyBytes, readI32, readU32, unwrap, writeU32 } from '../base/bytes.ts';
+import { copyBytes, unwrap } from '../base/bytes.ts';
 
 export const RecordStatus = {
   /** No request with this sequence number has been seen. */
@@ -60,14 +60,15 @@ const RECORDS_FREE = 64;
 const SHRUNK_MIN = 16;
 
 /**
- * The size of a record: status u8 | 3 bytes of padding | epoch u32 | operation u32 | payload 2 × u32. A pending record
+ * The size of a record: one word each for the status, epoch and operation, and two for the payload. A pending record
  * holds its log position instead of the operation. The payload of a read is the length and the arena block of its reply.
  */
-const RECORD_BYTES = 20;
-const EPOCH = 4;
-const OPERATION = 8;
-const PAYLOAD_HIGH = 12;
-const PAYLOAD_LOW = 16;
+const RECORD_WORDS = 5;
+const RECORD_BYTES: number = 4 * RECORD_WORDS;
+const EPOCH = 1;
+const OPERATION = 2;
+const PAYLOAD_HIGH = 3;
+const PAYLOAD_LOW = 4;
 
 /** The offsets of the fields in each session's row of `#columns`. */
 const LOWEST_UNANSWERED = 0;
@@ -82,7 +83,7 @@ const COLUMNS = 5;
 const NONE = -1;
 /** Marks a ring that is too large for an arena block and is stored in `#large` instead. */
 const OUTSIDE = -2;
-const NO_BYTES: Uint8Array = new Uint8Array(0);
+const NO_WORDS: Int32Array = new Int32Array(0);
 
 /** Returns true if `sequence` is too far ahead of `lowestUnanswered` to fit into the window of retained outcomes. */
 export function isBeyondWindow(sequence: number, lowestUnanswered: number): boolean {
@@ -101,11 +102,11 @@ export class Outcomes {
   readonly #arena: Arena;
   #columns: Int32Array = new Int32Array(0);
   /** The rings that are too large for an arena block, by attachment slot. */
-  readonly #large: Map<number, Uint8Array> = new Map();
+  readonly #large: Map<number, Int32Array> = new Map();
   #ringBytes = 0;
   #replyBytes = 0;
   // The location of the record that was accessed last.
-  #bytes: Uint8Array = NO_BYTES;
+  #words: Int32Array = NO_WORDS;
   #at = 0;
 
   constructor(arena: Arena = new Arena()) {
@@ -145,8 +146,8 @@ export class Outcomes {
   #freeReplies(slot: number, first: number, count: number): void {
     for (let index = 0; index < count && this.replyBytesOf(slot) > 0; index += 1) {
       if (this.status(slot, (first + index) | 0) !== RecordStatus.read) continue;
-      this.#addReplyBytes(slot, -blockBytes(readI32(this.#bytes, this.#at + PAYLOAD_HIGH)));
-      this.#arena.free(readI32(this.#bytes, this.#at + PAYLOAD_LOW));
+      this.#addReplyBytes(slot, -blockBytes(this.#words[this.#at + PAYLOAD_HIGH] as number));
+      this.#arena.free(this.#words[this.#at + PAYLOAD_LOW] as number);
     }
   }
 
@@ -195,44 +196,44 @@ export class Outcomes {
   status(slot: number, sequence: number): number {
     if (((sequence - (this.#columns[slot * COLUMNS + END] as number)) | 0) >= 0) return RecordStatus.none;
     this.#seek(slot, sequence);
-    return this.#bytes[this.#at] as number;
+    return this.#words[this.#at] as number;
   }
 
   #seek(slot: number, sequence: number): void {
     const row = slot * COLUMNS;
     const ring = this.#columns[row + RING] as number;
-    const offset = (sequence & (this.#columns[row + MASK] as number)) * RECORD_BYTES;
-    this.#bytes = ring === OUTSIDE ? (this.#large.get(slot) as Uint8Array) : this.#arena.chunk(ring);
-    this.#at = ring === OUTSIDE ? offset : this.#arena.offset(ring) + offset;
+    const offset = (sequence & (this.#columns[row + MASK] as number)) * RECORD_WORDS;
+    this.#words = ring === OUTSIDE ? (this.#large.get(slot) as Int32Array) : this.#arena.words(ring);
+    this.#at = ring === OUTSIDE ? offset : (this.#arena.offset(ring) >> 2) + offset;
   }
 
   // ---- fields of an existing record
 
   epoch(slot: number, sequence: number): number {
     this.#seek(slot, sequence);
-    return readU32(this.#bytes, this.#at + EPOCH);
+    return (this.#words[this.#at + EPOCH] as number) >>> 0;
   }
 
   operation(slot: number, sequence: number): number {
     this.#seek(slot, sequence);
-    return readI32(this.#bytes, this.#at + OPERATION);
+    return this.#words[this.#at + OPERATION] as number;
   }
 
   payloadHigh(slot: number, sequence: number): number {
     this.#seek(slot, sequence);
-    return readI32(this.#bytes, this.#at + PAYLOAD_HIGH);
+    return this.#words[this.#at + PAYLOAD_HIGH] as number;
   }
 
   payloadLow(slot: number, sequence: number): number {
     this.#seek(slot, sequence);
     // The block of a reply differs between replicas, so it must not become part of their state.
-    return this.#bytes[this.#at] === RecordStatus.read ? 0 : readI32(this.#bytes, this.#at + PAYLOAD_LOW);
+    return this.#words[this.#at] === RecordStatus.read ? 0 : (this.#words[this.#at + PAYLOAD_LOW] as number);
   }
 
   /** Appends the retained reply to a read, whose length is its `payloadHigh`, to `writer`. */
   writeReply(slot: number, sequence: number, writer: Pick<ByteWriter, 'bytes'>): void {
     const length = this.payloadHigh(slot, sequence);
-    const block = readI32(this.#bytes, this.#at + PAYLOAD_LOW);
+    const block = this.#words[this.#at + PAYLOAD_LOW] as number;
     writer.bytes(this.#arena.chunk(block), this.#arena.offset(block), this.#arena.offset(block) + length);
   }
 
@@ -270,7 +271,7 @@ export class Outcomes {
     const lowestUnanswered = this.lowestUnanswered(slot);
     for (let ahead = this.span(slot) - 1; ahead >= 0; ahead -= 1)
       if (this.status(slot, lowestUnanswered + ahead) === RecordStatus.pending)
-        this.#bytes[this.#at] = RecordStatus.none;
+        this.#words[this.#at] = RecordStatus.none;
   }
 
   /**
@@ -279,8 +280,8 @@ export class Outcomes {
   markPending(slot: number, sequence: number, position: number): void {
     if (this.isOutside(slot, sequence)) return;
     this.#extendWindow(slot, sequence);
-    this.#bytes[this.#at] = RecordStatus.pending;
-    writeU32(this.#bytes, this.#at + OPERATION, position);
+    this.#words[this.#at] = RecordStatus.pending;
+    this.#words[this.#at + OPERATION] = position;
   }
 
   /**
@@ -301,13 +302,13 @@ export class Outcomes {
     if (this.isOutside(slot, sequence)) return;
     if (this.#replyBytes > 0) this.#freeReplies(slot, sequence, 1);
     this.#extendWindow(slot, sequence);
-    const bytes = this.#bytes;
+    const words = this.#words;
     const at = this.#at;
-    bytes[at] = status;
-    writeU32(bytes, at + EPOCH, epoch);
-    writeU32(bytes, at + OPERATION, operation);
-    writeU32(bytes, at + PAYLOAD_HIGH, payloadHigh);
-    writeU32(bytes, at + PAYLOAD_LOW, payloadLow);
+    words[at] = status;
+    words[at + EPOCH] = epoch;
+    words[at + OPERATION] = operation;
+    words[at + PAYLOAD_HIGH] = payloadHigh;
+    words[at + PAYLOAD_LOW] = payloadLow;
   }
 
   /** Like `record`, for a read whose reply is `reply[start, end)`. Returns false if the read is outside the window. */
@@ -346,7 +347,7 @@ export class Outcomes {
   }
 
   /**
-   * Extends the window to include `sequence`, growing the ring if necessary, and points `#bytes` and `#at` at its
+   * Extends the window to include `sequence`, growing the ring if necessary, and points `#words` and `#at` at its
    * record.
    */
   #extendWindow(slot: number, sequence: number): void {
@@ -369,7 +370,7 @@ export class Outcomes {
   #clear(slot: number, first: number, end: number): void {
     for (let sequence = first; sequence !== end; sequence = (sequence + 1) | 0) {
       this.#seek(slot, sequence);
-      this.#bytes[this.#at] = RecordStatus.none;
+      this.#words[this.#at] = RecordStatus.none;
     }
   }
 
@@ -378,13 +379,13 @@ export class Outcomes {
     const row = slot * COLUMNS;
     const bytes = capacity * RECORD_BYTES;
     const ring = bytes > BLOCK_BYTES_MAX ? OUTSIDE : this.#arena.allocate(bytes);
-    const larger = ring === OUTSIDE ? new Uint8Array(bytes) : this.#arena.chunk(ring);
-    const start = ring === OUTSIDE ? 0 : this.#arena.offset(ring);
+    const larger = ring === OUTSIDE ? new Int32Array(capacity * RECORD_WORDS) : this.#arena.words(ring);
+    const start = ring === OUTSIDE ? 0 : this.#arena.offset(ring) >> 2;
     const lowestUnanswered = this.lowestUnanswered(slot);
     for (let ahead = this.span(slot) - 1; ahead >= 0; ahead -= 1) {
       this.#seek(slot, lowestUnanswered + ahead);
-      const to = start + ((lowestUnanswered + ahead) & (capacity - 1)) * RECORD_BYTES;
-      copyBytes(this.#bytes, this.#at, this.#at + RECORD_BYTES, larger, to);
+      const to = start + ((lowestUnanswered + ahead) & (capacity - 1)) * RECORD_WORDS;
+      for (let word = 0; word < RECORD_WORDS; word += 1) larger[to + word] = this.#words[this.#at + word] as number;
     }
     this.#freeRing(slot);
     if (ring === OUTSIDE) this.#large.set(slot, larger);

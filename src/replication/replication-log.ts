@@ -21,6 +21,7 @@ import { assert } from '../base/assert.ts';
 import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, readU48, viewOf, writeU48 } from '../base/bytes.ts';
 import { powerOfTwoAbove } from '../base/column.ts';
 import { origins } from '../base/origins.ts';
+import { sharedViewOf } from '../base/shared-view.ts';
 
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
@@ -47,12 +48,9 @@ const KIB = 1024;
 /** The memory of an entry's row and its owner. */
 const METADATA_BYTES = 32;
 
-/** A source of this size is usually a chunk from a socket with several entries, which pay for creating its view. */
+/** A source of this size is usually a chunk from a socket with several entries, which pay for finding its view. */
 const CHUNK_BYTES_MIN = 256;
 const CHUNK_BYTES_MAX: number = 64 * 1024;
-/** The latest such chunk and its view. All logs share them, because a chunk has entries of many partitions. */
-let chunk: Uint8Array = new Uint8Array(0);
-let chunkView: DataView = viewOf(chunk);
 
 class Segment {
   /** The position of the first entry that was appended to this segment. */
@@ -77,7 +75,7 @@ class Segment {
 }
 
 /** A log entry's revision and its bytes, `data[start, end)`. */
-interface EntryLocation {
+export interface EntryLocation {
   data: Uint8Array;
   view: DataView;
   start: number;
@@ -187,11 +185,7 @@ export class ReplicationLog {
   #copy(source: Uint8Array, start: number, end: number, offset: number): void {
     if (end - start > COPY_WORDS_BYTES_MAX || source.length < CHUNK_BYTES_MIN || source.length > CHUNK_BYTES_MAX)
       return copyBytes(source, start, end, this.#last.data, offset);
-    if (source !== chunk) {
-      chunk = source;
-      chunkView = viewOf(source);
-    }
-    copyWords(chunkView, start, end, this.#last.view, offset);
+    copyWords(sharedViewOf(source), start, end, this.#last.view, offset);
   }
 
   #register(epoch: number, operation: number, offset: number, length: number): number {

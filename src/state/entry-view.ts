@@ -1,7 +1,7 @@
 /**
  * A reusable view of the log entry that a partition is applying, with accessors for the fields that entry kinds share.
  */
-import { readU48, viewOf } from '../base/bytes.ts';
+import { viewOf, viewU48 } from '../base/bytes.ts';
 import * as write from '../protocol/write.ts';
 import { ENTRY_REQUEST } from '../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../replication/replication-log.ts';
@@ -17,6 +17,7 @@ export class EntryView {
   request = 0;
   /** The offset in `data` at which the entry ends. It moves back as trailing fields, such as a fence, are consumed. */
   end = 0;
+  kind = 0;
   epoch = 0;
   operation = 0;
   timeMs = 0;
@@ -25,13 +26,14 @@ export class EntryView {
     log.locate(position, this);
     this.request = this.start + ENTRY_REQUEST;
     this.body = this.start + ENTRY_HEAD_BYTES;
-    this.timeMs = readU48(this.data, this.start + 1);
+    this.timeMs = viewU48(this.view, this.start + 1);
+    this.kind = this.data[this.start] as number;
   }
 
   // ---- fields of a client write
 
   hasFlag(flag: number): boolean {
-    return write.hasFlag(this.data, this.request, flag);
+    return ((this.data[this.request + write.WRITE_FLAGS] as number) & flag) !== 0;
   }
 
   get attachEpoch(): number {
@@ -51,7 +53,7 @@ export class EntryView {
   }
 
   get span(): number {
-    return readU48(this.data, this.request + write.WRITE_SPAN);
+    return viewU48(this.view, this.request + write.WRITE_SPAN);
   }
 
   /** The epoch part of the request's expected revision or fencing token. */
@@ -68,6 +70,6 @@ export class EntryView {
   }
 
   get keyEnd(): number {
-    return write.keyEndOf(this.data, this.request);
+    return this.request + write.WRITE_KEY + this.view.getUint16(this.request + write.WRITE_KEY_LENGTH);
   }
 }

@@ -151,7 +151,7 @@ export class PartitionState {
     this.locks.clearChanges();
     if (this.losses.sinceMs === 0) this.losses.sinceMs = this.entry.timeMs;
     this.status = ApplyStatus.internal;
-    this.#dispatch(log.kind(position));
+    this.#dispatch(this.entry.kind);
     if (this.onApplied !== null) this.onApplied();
   }
 

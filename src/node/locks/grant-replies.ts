@@ -11,7 +11,7 @@
 import { GotFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { LKDK } from '../../protocol/opcode.ts';
-import { hasFlag, keyEndOf, LOCK_TAKES_PERMITS, lockFlagsOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
+import { hasFlag, LOCK_TAKES_PERMITS, lockFlagsOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { type ReplyTarget, replyLocked, replyLockedApart, replyLockedWith } from '../connection/reply.ts';
@@ -37,17 +37,12 @@ export class GrantReplies {
     this.#partition = partition;
   }
 
-  /**
-   * Replies to a lock request that was granted immediately. `position` is its log entry, which must be the last one
-   * applied.
-   */
-  grantedAt(position: number, to: ReplyTarget, messageId: number): void {
-    const { log, state } = this.#partition;
-    const data = log.data(position);
-    const request = requestStart(log, position);
-    const keyEnd = keyEndOf(data, request);
+  /** Replies to the last applied entry, a lock request that was granted immediately. */
+  replyToEntry(to: ReplyTarget, messageId: number): void {
+    const { state } = this.#partition;
+    const { data, request, keyEnd } = state.entry;
     if (lockFlagsOf(data, keyEnd, state.entry.end) === LOCK_TAKES_PERMITS) return this.#permitsAt(to, messageId);
-    if (!fetchesAt(log, position)) return replyLocked(to, messageId, state.epoch, state.operation);
+    if (!state.entry.hasFlag(WriteFlag.wantsValue)) return replyLocked(to, messageId, state.epoch, state.operation);
     this.#granted(to, messageId, state.epoch, state.operation, data, request + WRITE_KEY, keyEnd);
   }
 

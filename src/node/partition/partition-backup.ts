@@ -2,7 +2,8 @@
  * The backup role for one partition, whether the replica is in sync or still catching up. It appends the primary's log
  * entries, applies those that are committed, and tracks what to acknowledge.
  */
-import { readI32, readU32, readU48 } from '../../base/bytes.ts';
+import { readU48 } from '../../base/bytes.ts';
+import { sharedViewOf } from '../../base/shared-view.ts';
 import { patchedBytesIn } from '../../protocol/atomic-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -63,8 +64,9 @@ export class PartitionBackup {
    * cannot be discarded before the entry is applied.
    */
   canTake(bytes: Uint8Array, at: number, uploads: Uploads): boolean {
-    const epoch = readU32(bytes, at + codec.RECORD_EPOCH);
-    const operation = readI32(bytes, at + codec.RECORD_OPERATION);
+    const view = sharedViewOf(bytes);
+    const epoch = view.getUint32(at + codec.RECORD_EPOCH);
+    const operation = view.getInt32(at + codec.RECORD_OPERATION);
     const upload = uploadOfEntry(bytes, at + codec.RECORD_KIND);
     if (upload < 0 && this.backup.isNext(epoch, operation)) return true; // This is the common case.
     this.replica.applyDeferred(); // The checks below depend on how far the log has been trimmed.
@@ -87,21 +89,21 @@ export class PartitionBackup {
   record(bytes: Uint8Array, at: number, end: number, nowMs: number): boolean {
     const { backup } = this;
     this.heard = true;
-    const epoch = readU32(bytes, at + codec.RECORD_EPOCH);
+    const view = sharedViewOf(bytes);
+    const epoch = view.getUint32(at + codec.RECORD_EPOCH);
     const isEntry = bytes[at + codec.RECORD_KIND] !== EntryKind.commitOnly;
     const { core } = this.replica;
-    if (isEntry) this.#accept(epoch, bytes, at, end, nowMs);
+    if (isEntry) this.#accept(epoch, view.getInt32(at + codec.RECORD_OPERATION), bytes, at, end, nowMs);
     else if (epoch === core.epochs.lastEpoch) core.observeTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
-    if (backup.committed(epoch, readI32(bytes, at + codec.RECORD_COMMIT))) this.replica.onCommitted();
+    if (backup.committed(epoch, view.getInt32(at + codec.RECORD_COMMIT))) this.replica.onCommitted();
     return isEntry;
   }
 
-  #accept(epoch: number, bytes: Uint8Array, at: number, end: number, nowMs: number): void {
+  #accept(epoch: number, operation: number, bytes: Uint8Array, at: number, end: number, nowMs: number): void {
     const { backup } = this;
     const { truncated } = backup;
     const { log } = this.replica.core;
     const { next } = log;
-    const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     this.ackStatus = backup.accept(this.epoch, epoch, operation, bytes, at + codec.RECORD_KIND, end, nowMs);
     if (log.next > next && bytes[at + codec.RECORD_KIND] === WriteKind.atomic)
       log.addBuiltBytes(patchedBytesIn(bytes, keyEndOf(bytes, at + codec.RECORD_KIND + ENTRY_REQUEST), end));

@@ -31,7 +31,6 @@ import {
 } from '../../protocol/write.ts';
 import { ATTACHMENT_BYTES, ATTACHMENTS_MAX } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
-import { requestStart } from '../../replication/entry-layout.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import { isBeyondWindow, isVeryOld } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
@@ -527,8 +526,8 @@ export class PartitionPrimary {
     while (replica.applied < primary.commit) {
       const position = replica.applied;
       replica.applied += 1;
-      const kind = log.kind(position);
       state.apply(log, position);
+      const { kind } = state.entry;
       if (kind === WriteKind.read || kind === WriteKind.multiRead) this.#loggedReads.onApplied(kind, position);
       else this.#reply(kind, position);
       if (kind === EntryKind.evictKey) this.#host.evictor.onApplied(this, state.status === ApplyStatus.evicted);
@@ -572,10 +571,9 @@ export class PartitionPrimary {
       const { status, epoch, operation, payloadHigh, payloadLow } = state;
       if (kind === WriteKind.acquire && state.locks.permits.bytes > 0) this.locks.reportOtherLimit(to, messageId);
       const at = to.frames.length;
-      if (status === ApplyStatus.granted) this.locks.grants.grantedAt(position, to, messageId);
+      if (status === ApplyStatus.granted) this.locks.grants.replyToEntry(to, messageId);
       else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
-      const request = requestStart(log, position);
-      const { data, end } = state.entry;
+      const { data, request, end } = state.entry;
       this.#gateFor(kind, data, request, end)?.holdWrite(to, at, kind, data, request, end);
     }
     this.locks.onApplied(kind);

@@ -3,7 +3,7 @@
  * (APND), and acknowledgements from backups to their primaries (ACKN). Both are batched per peer and encoded directly
  * into the link's frame writer.
  */
-import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, writeU48 } from '../../base/bytes.ts';
+import { COPY_WORDS_BYTES_MAX, copyBytes, copyWords, viewOf, writeU48 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { ACKN, APND } from '../../protocol/opcode.ts';
@@ -11,6 +11,7 @@ import * as codec from '../../protocol/peer-codec.ts';
 import { AcceptStatus } from '../../replication/backup.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
+import type { EntryLocation } from '../../replication/replication-log.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
@@ -26,6 +27,9 @@ export const IN_FLIGHT_BYTES_MAX: number = 8 * 1024 * 1024;
 /** The longest time for which a deferred entry waits for others to share its batch. */
 export const DEFERRAL_MS_MAX = 5;
 
+/** Up to this size, records are copied from one follower's batch to another's without a temporary view. */
+const SHARED_WORDS_BYTES_MAX = 1024;
+
 export class Replicator {
   readonly #context: NodeContext;
   readonly #incarnation: Uint8Array;
@@ -33,6 +37,11 @@ export class Replicator {
   readonly #changed: FixedQueue<PartitionPrimary> = new FixedQueue();
   readonly #toAcknowledge: FixedQueue<PartitionBackup> = new FixedQueue();
   #hasDeferralTimer = false;
+  #deferredAtMs = 0;
+  /** While a partition is sent, the writer that ends with its records, their first log position and their offset. */
+  #encodedIn: FrameWriter | null = null;
+  #encodedFrom = 0;
+  #encodedStart = 0;
 
   constructor(context: NodeContext, largeWrites: LargeWrites) {
     this.#context = context;
@@ -51,6 +60,7 @@ export class Replicator {
 
   /** Lets the partition's new log entries wait until this node sends something else, for at most `DEFERRAL_MS_MAX`. */
   defer(partition: PartitionPrimary): void {
+    if (!this.pending) this.#deferredAtMs = this.#context.nowMs;
     this.#markChanged(partition);
     if (this.#hasDeferralTimer) return;
     this.#hasDeferralTimer = true;
@@ -58,8 +68,11 @@ export class Replicator {
   }
 
   readonly #onDeferralEnd = (): void => {
-    this.#hasDeferralTimer = false;
-    if (this.pending) this.#context.ports.turn.wake();
+    // The entries for which the timer was started have usually been sent, and newer ones may still wait.
+    const leftMs = Math.floor(this.#deferredAtMs + DEFERRAL_MS_MAX - this.#context.touch());
+    this.#hasDeferralTimer = this.pending && leftMs > 0;
+    if (this.#hasDeferralTimer) this.#context.ports.timers.after(leftMs, this.#onDeferralEnd);
+    else if (this.pending) this.#context.ports.turn.wake();
   };
 
   #markChanged(partition: PartitionPrimary): void {
@@ -91,6 +104,9 @@ export class Replicator {
     // A partition that is queued again during this loop waits for the next call.
     for (let left = changed.size; left > 0; left -= 1) this.#sendPartition(changed.shift() as PartitionPrimary);
     this.closeBatches();
+    // The log may soon release a large buffer, which must not stay reachable from here.
+    entry.data = commitOnly.data;
+    entry.view = commitOnly.view;
   }
 
   #sendPartition(partition: PartitionPrimary): void {
@@ -108,6 +124,7 @@ export class Replicator {
       // The follower's remaining entries are delayed, and so is the commit point.
       if (follower.sent < log.next) allHaveCommit = false;
     }
+    this.#encodedIn = null;
     if (allHaveCommit) partition.commitSent = primary.commit;
   }
 
@@ -115,39 +132,49 @@ export class Replicator {
     const { primary, log, holders } = partition;
     if (follower.state === FollowerState.needsSnapshot) return;
     if (follower.sent < log.first) return primary.onMismatch(follower, 0, 0);
+    if (this.#copyEncoded(follower, peer, frames, log.next)) return;
     let position = follower.sent;
+    const isShared = peer.appending && holders.size === 0;
+    const { length: start, frameBytes } = frames;
     for (; position < log.next; position += 1) {
       if (frames.queuedBytes > IN_FLIGHT_BYTES_MAX) {
         follower.sent = position;
         return this.#markChanged(partition);
       }
       if (holders.size > 0 && !this.#largeWrites.ensureValueSent(partition, follower, position)) break;
-      const offset = log.offset(position);
-      this.#record(
-        partition,
-        peer,
-        frames,
-        log.epoch(position),
-        log.operation(position),
-        log.data(position),
-        log.view(position),
-        offset,
-        offset + log.length(position),
-      );
+      log.locate(position, entry);
+      this.#record(partition, peer, frames, entry);
+    }
+    // The records can be copied unless a new batch has started among them.
+    if (isShared && frames.frameBytes - frameBytes === frames.length - start) {
+      this.#encodedIn = frames;
+      this.#encodedFrom = follower.sent;
+      this.#encodedStart = start;
     }
     follower.sent = position;
+  }
+
+  /** Sends a follower the records that were just encoded for another one. Returns false if it needs different ones. */
+  #copyEncoded(follower: Follower, peer: Peer, frames: FrameWriter, next: number): boolean {
+    const source = this.#encodedIn;
+    if (source === null || follower.sent !== this.#encodedFrom || frames.queuedBytes > IN_FLIGHT_BYTES_MAX)
+      return false;
+    const bytes = source.length - this.#encodedStart;
+    if (!peer.appending || frames.frameBytes + bytes > BATCH_BYTES_MAX) return false;
+    frames.reserve(bytes);
+    if (bytes > SHARED_WORDS_BYTES_MAX)
+      copyBytes(source.buffer, this.#encodedStart, source.length, frames.buffer, frames.length);
+    else copyWords(source.view, this.#encodedStart, source.length, frames.view, frames.length);
+    frames.length += bytes;
+    follower.sent = next;
+    return true;
   }
 
   #record(
     partition: PartitionPrimary,
     peer: Peer,
     frames: FrameWriter,
-    epoch: number,
-    operation: number,
-    data: Uint8Array,
-    dataView: DataView | null,
-    start: number,
-    end: number,
+    { epoch, operation, data, view: dataView, start, end }: EntryLocation,
   ): void {
     this.#openBatch(peer, frames);
     const bytes = codec.RECORD_KIND + end - start;
@@ -160,8 +187,7 @@ export class Replicator {
     view.setUint32(at + codec.RECORD_EPOCH, epoch);
     view.setUint32(at + codec.RECORD_OPERATION, operation);
     view.setUint32(at + codec.RECORD_COMMIT, epoch === primary.epoch ? primary.commitOperation : 0);
-    if (dataView !== null && end - start <= COPY_WORDS_BYTES_MAX)
-      copyWords(dataView, start, end, view, at + codec.RECORD_KIND);
+    if (end - start <= COPY_WORDS_BYTES_MAX) copyWords(dataView, start, end, view, at + codec.RECORD_KIND);
     else copyBytes(data, start, end, buffer, at + codec.RECORD_KIND);
     frames.length = at + bytes;
     if (frames.frameBytes > BATCH_BYTES_MAX) this.#closeBatch(peer);
@@ -184,21 +210,13 @@ export class Replicator {
     const { primary } = partition;
     if (partition.commitSent === primary.commit || primary.commitOperation === 0) return;
     partition.commitSent = primary.commit;
-    writeU48(COMMIT_ONLY, 1, partition.logTimeMs());
+    writeU48(commitOnly.data, 1, partition.logTimeMs());
+    commitOnly.epoch = primary.epoch;
+    commitOnly.operation = primary.commitOperation;
     for (const follower of primary.followers) {
       const peer = this.#context.members.peerOf(follower.member);
       if (peer === null || peer.control === null || follower.state !== FollowerState.following) continue;
-      this.#record(
-        partition,
-        peer,
-        peer.control.frames,
-        primary.epoch,
-        primary.commitOperation,
-        COMMIT_ONLY,
-        null,
-        0,
-        COMMIT_ONLY.length,
-      );
+      this.#record(partition, peer, peer.control.frames, commitOnly);
     }
   }
 
@@ -265,3 +283,10 @@ export class Replicator {
 
 /** The header of a record that carries only the commit point: the entry kind, followed by 6 bytes for the log time. */
 const COMMIT_ONLY: Uint8Array = new Uint8Array([EntryKind.commitOnly, 0, 0, 0, 0, 0, 0]);
+const commitOnly: EntryLocation = locationOf(COMMIT_ONLY);
+/** The entry that is being sent. */
+const entry: EntryLocation = locationOf(COMMIT_ONLY);
+
+function locationOf(data: Uint8Array): EntryLocation {
+  return { data, view: viewOf(data), start: 0, end: data.length, epoch: 0, operation: 0 };
+}

@@ -6,7 +6,8 @@
  * Only the incarnation listed in the cluster map is accepted (R3).
  */
 
-import { hexOf, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
+import { hexOf, readU16, readU32, readU48 } from '../../base/bytes.ts';
+import { sharedViewOf } from '../../base/shared-view.ts';
 import { KeyvalError } from '../../errors.ts';
 import { raftTypes } from '../../protocol/control-codec.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
@@ -193,15 +194,16 @@ export class PeerHandler implements FrameHandler {
     if (!this.#hasKnownIncarnation(peer, connection) || !peer.isNamed) return;
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     const { backups, nowMs } = this.#context;
+    const view = sharedViewOf(buffer);
     for (let at = bodyStart + codec.PEER_RECORDS; at < bodyEnd; ) {
-      const length = readU32(buffer, at + codec.RECORD_LENGTH);
+      const length = at + 4 > bodyEnd ? 0 : view.getUint32(at + codec.RECORD_LENGTH);
       const end = at + 4 + length;
       if (length < codec.RECORD_BODY - 4 || end > bodyEnd) return this.#malformed(connection, 'APND');
-      const partition = backups[readU16(buffer, at + codec.RECORD_PARTITION)] ?? null;
+      const partition = backups[view.getUint16(at + codec.RECORD_PARTITION)] ?? null;
       const isFollowed =
         partition !== null &&
         partition.primaryMember === peer.slot &&
-        partition.epoch === readU32(buffer, at + codec.RECORD_CONFIGURATION);
+        partition.epoch === view.getUint32(at + codec.RECORD_CONFIGURATION);
       if (isFollowed) {
         if (!isEntry(buffer, at + codec.RECORD_KIND, end)) return this.#malformed(connection, 'APND');
         const isNew = buffer[at + codec.RECORD_KIND] !== EntryKind.commitOnly;
@@ -217,10 +219,11 @@ export class PeerHandler implements FrameHandler {
   #acknowledged(peer: Peer, connection: Connection): void {
     if (!this.#hasKnownIncarnation(peer, connection) || !peer.isNamed) return;
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
+    const view = sharedViewOf(buffer);
     for (let at = bodyStart + codec.PEER_RECORDS; at + codec.ACK_BYTES <= bodyEnd; at += codec.ACK_BYTES) {
-      const partition = this.#context.primaries[readU16(buffer, at + codec.ACK_PARTITION)] ?? null;
-      if (partition === null || partition.epoch !== readU32(buffer, at + codec.ACK_CONFIGURATION)) continue;
-      if (!this.#applyAcknowledgement(peer, partition, buffer, at)) return this.#malformed(connection, 'ACKN');
+      const partition = this.#context.primaries[view.getUint16(at + codec.ACK_PARTITION)] ?? null;
+      if (partition === null || partition.epoch !== view.getUint32(at + codec.ACK_CONFIGURATION)) continue;
+      if (!this.#applyAcknowledgement(peer, partition, view, at)) return this.#malformed(connection, 'ACKN');
     }
   }
 
@@ -228,17 +231,18 @@ export class PeerHandler implements FrameHandler {
    * Processes one acknowledgement for a partition that this node leads. Returns false if it refers to an entry that was
    * never appended.
    */
-  #applyAcknowledgement(peer: Peer, partition: PartitionPrimary, buffer: Uint8Array, at: number): boolean {
+  #applyAcknowledgement(peer: Peer, partition: PartitionPrimary, view: DataView, at: number): boolean {
     const follower = partition.primary.follower(peer.slot);
     if (follower === null) return true;
-    const epoch = readU32(buffer, at + codec.ACK_EPOCH);
-    const operation = readI32(buffer, at + codec.ACK_OPERATION);
+    const epoch = view.getUint32(at + codec.ACK_EPOCH);
+    const operation = view.getInt32(at + codec.ACK_OPERATION);
     if (!partition.primary.hasAppended(epoch, operation)) return false;
     // The follower was skipped when the commit point was sent. Send it again, because no further entry may come to
     // carry it (R13).
     if (follower.state !== FollowerState.following) partition.commitSent = 0;
-    if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.held) partition.acknowledged(follower, epoch, operation);
-    else if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.mismatch) {
+    if (view.getUint8(at + codec.ACK_STATUS) === codec.AckStatus.held)
+      partition.acknowledged(follower, epoch, operation);
+    else if (view.getUint8(at + codec.ACK_STATUS) === codec.AckStatus.mismatch) {
       // An entry of the current epoch came from this primary, so the follower's log matches up to that entry.
       if (epoch === partition.epoch) partition.acknowledged(follower, epoch, operation);
       partition.primary.onMismatch(follower, epoch, operation);

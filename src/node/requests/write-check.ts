@@ -66,7 +66,8 @@ export function checkWrite(
     replyFail(from, messageId, 'KV_TOO_LARGE', text);
     return REJECTED;
   }
-  if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REJECTED;
+  if (payload === Payload.lock && keyEnd < end && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end))
+    return REJECTED;
   const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
   if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), LOCK_FLAGS_VERSION))
     return REJECTED;
