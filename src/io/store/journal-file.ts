@@ -212,8 +212,8 @@ export class JournalFile {
     await this.#commit(this.#decode(contents, copies, merged, 2));
     const path = this.#file.journalPath;
     // Records that these tables know nothing of may belong to a database that was moved away.
-    const hasRecords = contents?.subarray(0, RECORDS_BYTES).some((byte) => byte !== 0);
-    if (merged === null && hasRecords) renameSync(path, `${path}.orphaned-${Date.now()}`);
+    const isOrphaned = merged === null && contents?.subarray(0, RECORDS_BYTES).some((byte) => byte !== 0);
+    if (isOrphaned) renameSync(path, `${path}.orphaned-${Date.now()}`);
     else rmSync(path, { force: true });
   }
 

@@ -28,6 +28,8 @@ export class NetChanges {
   #offsets: Int32Array;
   #index = 0;
   #later: LaterChanges | null;
+  /** The number of rows that `overlay` has added, minus those that it has left out. */
+  #growth = 0;
 
   /**
    * @param chunks Encoded rows of one partition, oldest first.
@@ -90,38 +92,51 @@ export class NetChanges {
   async overlay(scan: (take: TakePage) => Promise<void>, take: TakePage): Promise<number> {
     if (this.isDone && this.#later === null) return scan(take).then(() => 0);
     const page = new RowWriter();
-    let growth = 0;
-    const addNextChange = (): void => {
-      const change = this.#nextRow();
-      if (change.isRemoval) return;
-      page.copy(change);
-      growth += 1;
+    const unblock = async (): Promise<void> => {
+      if (page.isFull) await take(page.take());
+      else await this.#continueWith(this.#later as LaterChanges);
     };
     try {
       await scan(async (rows) => {
         const row = new RowReader(rows);
-        for (let hasRow = row.next(); hasRow; ) {
-          if (!this.isDone && this.#compare(this.#index, row) <= 0) addNextChange();
-          else if (this.isDone && this.#later !== null && !isBefore(row, this.#later.from))
-            await this.#continueWith(this.#later);
-          else {
-            if (this.#hasPassed(row)) growth -= 1;
-            else page.copy(row);
-            hasRow = row.next();
-          }
-          if (page.isFull) await take(page.take());
-        }
+        if (row.next()) while (!this.#addRows(row, page)) await unblock();
       });
     } finally {
-      while (!this.isDone || this.#later !== null) {
-        if (this.isDone) await this.#continueWith(this.#later as LaterChanges);
-        else addNextChange();
-        if (page.isFull) await take(page.take());
-      }
+      while (!this.#addRemainingChanges(page)) await unblock();
       const rest = page.take();
       if (rest.length > 0) await take(rest);
     }
-    return growth;
+    return this.#growth;
+  }
+
+  /**
+   * Adds the stored rows from the current one on to `page`, with the changes up to the last of them. Returns false if it
+   * stops early, because the page is full or the next key range is needed. The loop is slower in an async function.
+   */
+  #addRows(row: RowReader, page: RowWriter): boolean {
+    while (!page.isFull) {
+      if (this.isDone && this.#later !== null && !isBefore(row, this.#later.from)) return false;
+      const order = this.isDone ? 1 : this.#compare(this.#index, row);
+      if (order <= 0) this.#addNextChange(page);
+      if (order < 0) continue;
+      if (order === 0 || this.#hasPassed(row)) this.#growth -= 1;
+      else page.copy(row);
+      if (!row.next()) return true;
+    }
+    return false;
+  }
+
+  /** Adds the changes that follow the last stored row to `page`. Returns false if it stops early, like `#addRows`. */
+  #addRemainingChanges(page: RowWriter): boolean {
+    while (!this.isDone && !page.isFull) this.#addNextChange(page);
+    return this.isDone && this.#later === null;
+  }
+
+  #addNextChange(page: RowWriter): void {
+    const change = this.#nextRow();
+    if (change.isRemoval) return;
+    page.copy(change);
+    this.#growth += 1;
   }
 
   /** Returns true if a consumed change has the key of `row`. It is the last one, unless the tables order the key by its hash. */
