@@ -221,6 +221,8 @@ export interface StorePort {
   claim(claims: readonly Claim[], verifiesLog?: boolean): Promise<readonly StoredCopy[]>;
   /** Passes `Batch.deferMs` to a store with a change log, which also needs it while there are no batches (S38). */
   setMergeDelay?(deferMs: number): void;
+  /** Makes a store with a change log postpone its merges while `isLoading`, which it polls, returns true (S38). */
+  pauseMergesWhile?(isLoading: () => boolean): void;
   /**
    * Writes a batch in one transaction. If the call fails, the batch may or may not have been committed; call `claim`
    * and check the watermarks to find out.

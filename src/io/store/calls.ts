@@ -34,7 +34,7 @@ export function perform(store: SqlStore, { database, journal }: StoreParts, call
     case 'mergeJournal':
       return store.transact((copies) => (journal as JournalFile).merge(call.records, copies), call.deferMs);
     case 'mergeLog':
-      return store.mergeLog(call.deferMs);
+      return store.mergeLog(call.deferMs, call.isPaused);
     case 'endJournal':
       return store.transact((copies) => (journal as JournalFile).end(copies), call.deferMs);
     case 'hasFiles':

@@ -279,13 +279,16 @@ export class ChangeLog {
     return pages;
   }
 
-  /** Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. */
-  async mergeSlice(): Promise<MergeProgress> {
+  /**
+   * Merges the logs that are due for about `limits.sliceMs`, and commits the open write transaction. If `isPaused`, it
+   * merges only near the size limit, which every restart in a crash loop would otherwise raise (see `onBegin`).
+   */
+  async mergeSlice(isPaused: boolean): Promise<MergeProgress> {
     const untilMs = performance.now() + this.#limits.sliceMs;
     await this.#policy.onSlice?.(untilMs, (partition, choose) =>
       this.#pack(partition, choose).catch((error) => this.#fail(partition, error)),
     );
-    const due = this.#duePartitions();
+    const due = this.#duePartitions(isPaused);
     for (let hasTime = true; due.length > 0 && hasTime; hasTime = performance.now() < untilMs)
       await this.#merge(due.pop() as number, untilMs);
     if (this.#sizes?.size === 0 && !this.#policy.isDeferring) {
@@ -294,10 +297,13 @@ export class ChangeLog {
     }
     await this.#database.query('COMMIT');
     if (this.#sizes === null) return 'done';
-    return due.length > 0 || this.#duePartitions().length > 0 ? 'more' : this.#policy.progressWithoutMerges;
+    if (due.length > 0 || this.#duePartitions(isPaused).length > 0) return 'more';
+    const progress = this.#policy.progressWithoutMerges;
+    return isPaused && progress === 'idle' ? 'later' : progress;
   }
 
-  #duePartitions(): number[] {
+  #duePartitions(isPaused: boolean): number[] {
+    if (isPaused && !this.#view.intactPartitions().some(this.#view.isUrgent)) return [];
     return this.#policy.duePartitions(this.#pass?.partition ?? null);
   }
 

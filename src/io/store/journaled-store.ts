@@ -72,7 +72,7 @@ export class JournaledStore extends StoreProxy {
   #areClientsWaiting = false;
   #closing: Promise<void> | null = null;
   readonly #logMerger: LogMerger = new LogMerger(
-    (deferMs) => this.call({ kind: 'mergeLog', deferMs }),
+    (deferMs, isPaused) => this.call({ kind: 'mergeLog', deferMs, isPaused }),
     (error) => {
       this.#mergeError = error;
     },
@@ -114,6 +114,10 @@ export class JournaledStore extends StoreProxy {
 
   setMergeDelay(deferMs: number): void {
     this.#logMerger.setDelay(deferMs);
+  }
+
+  pauseMergesWhile(isLoading: () => boolean): void {
+    this.#logMerger.isLoading = isLoading;
   }
 
   override async write(batch: Batch): Promise<BatchResult> {

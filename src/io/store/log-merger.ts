@@ -14,24 +14,35 @@ const RETRY_MS = 5000;
 /** A closing store gives up after this time, which leaves room in a stop timeout of 120 s, or after this many failures. */
 const END_MS = 60_000;
 const END_FAILURES_MAX = 3;
+/** Loads pause the merges only for this share of `store-merge` after the start, so that new rows are merged in time. */
+const PAUSE_SHARE = 1 / 2;
+
+type MergeSlice = (deferMs: number, isPaused: boolean) => Promise<MergeProgress>;
 
 export class LogMerger {
   /** False if the store had no log when it was opened, and no batch has allowed one since. */
   isNeeded = false;
-  readonly #mergeSlice: (deferMs: number) => Promise<MergeProgress>;
+  /** Returns true while the node loads partitions, which the worker thread reads between the slices. */
+  isLoading: () => boolean = () => false;
+  readonly #startedMs: number = performance.now();
+  readonly #mergeSlice: MergeSlice;
   readonly #onError: (error: unknown) => void;
   #deferMs = 0;
   #timer: NodeJS.Timeout | undefined;
   #state: 'idle' | 'running' | 'ended' = 'idle';
   #pauseMs: number = POLL_MS;
 
-  constructor(mergeSlice: (deferMs: number) => Promise<MergeProgress>, onError: (error: unknown) => void) {
+  constructor(mergeSlice: MergeSlice, onError: (error: unknown) => void) {
     this.#mergeSlice = mergeSlice;
     this.#onError = onError;
   }
 
   get deferMs(): number {
     return this.#deferMs;
+  }
+
+  get #isPaused(): boolean {
+    return performance.now() - this.#startedMs < this.#deferMs * PAUSE_SHARE && this.isLoading();
   }
 
   /** Applies the setting `store-merge`. A log that was merged by size is then drained, even if no write follows. */
@@ -57,7 +68,7 @@ export class LogMerger {
     try {
       let slices = 0;
       for (; progress === 'more' && this.#state === 'running'; slices += 1)
-        progress = await this.#mergeSlice(this.#deferMs);
+        progress = await this.#mergeSlice(this.#deferMs, this.#isPaused);
       this.#pauseMs = this.#deferMs === MERGE_BY_SIZE && slices === 1 ? IDLE_MS : POLL_MS;
     } catch (error) {
       this.#pauseMs = RETRY_MS;
@@ -77,7 +88,7 @@ export class LogMerger {
     if (!this.isNeeded || this.#deferMs === MERGE_BY_SIZE) return null;
     for (let failures = 0, untilMs = performance.now() + END_MS; performance.now() < untilMs; ) {
       try {
-        const progress = await withTimeout(this.#mergeSlice(0), { timers: systemTimers, ms: sliceMs });
+        const progress = await withTimeout(this.#mergeSlice(0, false), { timers: systemTimers, ms: sliceMs });
         if (progress === undefined) break;
         if (progress !== 'more') return progress === 'done' ? null : 'a part of it is damaged';
       } catch (error) {

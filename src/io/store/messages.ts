@@ -103,7 +103,8 @@ export type Call =
   | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
   | { readonly kind: 'beat'; readonly serves: boolean }
   | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly deferMs: number }
-  | { readonly kind: 'mergeLog' | 'endJournal'; readonly deferMs: number }
+  | { readonly kind: 'mergeLog'; readonly deferMs: number; readonly isPaused: boolean }
+  | { readonly kind: 'endJournal'; readonly deferMs: number }
   | { readonly kind: 'startJournal' | 'hasFiles' }
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 

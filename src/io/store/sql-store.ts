@@ -154,11 +154,11 @@ export class SqlStore {
   }
 
   /** Merges a slice of the change log. If `deferMs` is 0, the entire log is due. */
-  async mergeLog(deferMs: number): Promise<MergeProgress> {
+  async mergeLog(deferMs: number, isPaused = false): Promise<MergeProgress> {
     if (!this.#log?.mayExist) return 'done';
     return this.#call(async () => {
       await this.#lock([], deferMs);
-      return (this.#log as ChangeLog).mergeSlice();
+      return (this.#log as ChangeLog).mergeSlice(isPaused);
     });
   }
 

@@ -94,6 +94,13 @@ export class OwnStore {
     this.rosters = store.kind === 'local' ? new Rosters(store) : null;
     this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
     context.agreement.heartbeats = this.#watch;
+    store.pauseMergesWhile?.(() => this.#isLoading);
+  }
+
+  /** True while the node works through its loads. A load that fails, or waits for the cluster, does not count. */
+  get #isLoading(): boolean {
+    const { isBusy, failure } = this.session;
+    return isBusy && failure === null && (this.loader.pending.length > 0 || this.#unread.size > 0);
   }
 
   /** True if the cluster is configured with the same kind of store (local or shared) as this node. */
