@@ -121,7 +121,9 @@ function parserOf(args: readonly string[], commands: readonly Command[], onChoic
       (own: Argv, isHelp?: boolean) => {
         own.options(command.options);
         if (isHelp) return own.usage(usageOf(command)).epilogue(examplesText(command.examples));
-        // yargs formats the help on every run, which would take a tenth of a command's time.
+        // yargs formats the help on every run, and loads its layout libraries unless the help is empty. Its types omit
+        // the null that removes the usage line.
+        own.usage(null as unknown as string);
         return optionNames(args, [command]).reduce((rest, name) => rest.hide(name), own.wrap(null));
       },
       (values) => onChoice({ command, raw: unmaskNegativeNumbers(values as RawValues) }),

@@ -5,6 +5,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
+import { embedYargs } from './yargs.ts';
 
 interface Bundler {
   buildSync(options: Readonly<Record<string, unknown>>): { readonly outputFiles: readonly { readonly text: string }[] };
@@ -14,7 +15,7 @@ const require = createRequire(import.meta.url);
 
 /**
  * Rewrites the compiled modules in `dist` to inline what they would load at run time: the package version, `ws`,
- * croner, jsonc-parser, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
+ * croner, jsonc-parser, yargs, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
  */
 export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
@@ -22,6 +23,7 @@ export async function embedFiles(root: string, dist: string): Promise<void> {
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
   embedCroner(join(dist, 'client/recipes/schedule-croner.js'));
   embedJsonc(join(dist, 'json/jsonc.js'));
+  await embedYargs(join(dist, 'cli/shared/yargs.js'));
   embedLua(join(dist, 'io/lua/wasm-file.js'));
   const { bundleUi } = await import('./ui.ts');
   rewrite(dist, 'io/http/ui-files', () => ({ uiFiles: bundleUi(root) }));
