@@ -15,6 +15,7 @@ import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/li
 import { LABEL_BYTES_MAX, PERMITS_MAX } from '../../protocol/write.ts';
 import { delay } from '../../waiting.ts';
 import { Job } from '../lock/job.ts';
+import { flushNotes, noteInBackground } from '../lock/notes.ts';
 import { type Catcher, catchSignals, FORWARDED, TERMINATING } from '../lock/signals.ts';
 import { waitAcrossOutages } from '../lock/wait.ts';
 import type { Command, Invocation } from '../shared/command.ts';
@@ -22,12 +23,17 @@ import { valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { Failure, signalExitCode } from '../shared/failure.ts';
 import { keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { note } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
 const EXIT_CODE_MAX = 255;
 /** The time that `Job.end` needs to kill a job. */
 const JOB_END_MS = 1000;
+/**
+ * The shortest lease that is renewed without the renewal thread, which is expensive to start. The main thread only
+ * waits for the job, so it renews in time. However, it needs about 2 s to replace a silent connection, and a shorter
+ * lease survives that only through the thread's own connections.
+ */
+const MAIN_RENEWAL_LEASE_MS_MIN = 5000;
 /** The pairs of options that cannot be combined, each with the reason. */
 const CONFLICTS = [
   ['limit', 'mode', 'the permits of a semaphore have no mode'],
@@ -110,6 +116,8 @@ export const lock: Command = {
       const wasAborted = error instanceof KeyvalError && error.code === 'KV_ABORTED';
       if (interrupted !== null && wasAborted) return signals.exitWith(signalExitCode(interrupted));
       throw isConflict(error) ? new Failure(error, conflictExitCode) : error;
+    } finally {
+      await flushNotes();
     }
   },
 };
@@ -142,8 +150,9 @@ async function holdAndRun(
     ...(leaseMs === undefined ? {} : { leaseMs }),
     // If keyval crashes, the job is still running, so the lock must stay held until its lease expires.
     releaseOnExit: false,
+    renewal: leaseMs !== undefined && leaseMs < MAIN_RENEWAL_LEASE_MS_MIN ? 'thread' : 'main',
   });
-  client.on('warning', ({ message }) => note(message));
+  client.on('warning', ({ message }) => noteInBackground(message));
   const request = { signal: signals.stopWaiting };
   const options = { ...request, label, maxHoldMs, ...(delayMs === undefined ? {} : { delayMs }) };
   const marker = periodMs === undefined ? null : new PeriodMarker(client.text, operand, { periodMs }, startedUnixMs);
@@ -222,7 +231,7 @@ async function supervise(
 }
 
 function skip(operand: string): number {
-  note(`the command was skipped, because ${quoted(operand)} has already run successfully in this period`);
+  noteInBackground(`the command was skipped, because ${quoted(operand)} has already run successfully in this period`);
   return ExitCode.ok;
 }
 

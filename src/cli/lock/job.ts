@@ -15,10 +15,10 @@ import { descriptorsOf, findProcess, type ProcessInfo } from '../../io/process/p
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
 import { delay } from '../../waiting.ts';
 import { signalExitCode } from '../shared/failure.ts';
-import { note } from '../shared/streams.ts';
 import { Guard } from './guard.ts';
 import { describeProcesses, JOB_VARIABLE, type JobIdentity, JobProcesses, signalEach } from './job-processes.ts';
 import { cannotRun, type Launched, launch, SIGNAL_MAX } from './launch.ts';
+import { noteInBackground } from './notes.ts';
 import { TERMINATING } from './signals.ts';
 
 /** The bounds of the interval between checks for remaining processes. The interval doubles after each check. */
@@ -127,7 +127,7 @@ export class Job {
     if (wasKilled || this.#wasSignalled) await this.#waitForRemainingProcesses();
     const survivors = (await this.#terminated) ?? [];
     if (survivors.length > 0)
-      note(`the lock is lost, and ${describeProcesses(survivors)} of the job could not be ended`);
+      noteInBackground(`the lock is lost, and ${describeProcesses(survivors)} of the job could not be ended`);
     this.#killTimer?.cancel();
     await this.#guard.dismiss();
     return this.#wasOverdue && exitCode === 0 ? signalExitCode('SIGKILL') : exitCode;
@@ -144,7 +144,9 @@ export class Job {
       const remaining = this.#processes.list();
       const what = remaining.length > 0 ? describeProcesses(remaining) : 'a process that this user cannot see';
       const advice = this.#killAfterMs === undefined ? '; --kill-after limits this wait' : '';
-      note(`the command has exited, but the lock is held until the rest of the job has ended: ${what}${advice}`);
+      noteInBackground(
+        `the command has exited, but the lock is held until the rest of the job has ended: ${what}${advice}`,
+      );
     });
     let pollMs = POLL_MS_MIN;
     while (this.#terminated === null && (this.#isMarkerOpen || !this.#processes.isGone())) {
@@ -204,7 +206,7 @@ export class Job {
       const remaining = this.#processes.list();
       if (remaining.length === 0) return;
       this.#wasOverdue = true;
-      note(`the job did not end within --kill-after; sending SIGKILL to ${describeProcesses(remaining)}`);
+      noteInBackground(`the job did not end within --kill-after; sending SIGKILL to ${describeProcesses(remaining)}`);
       void this.#processes.kill();
     });
   }

@@ -4,7 +4,7 @@ import { codes, ExitCode, hasReason, type KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { systemRandom } from '../../io/process/random.ts';
 import { Backoff } from '../../waiting.ts';
-import { note } from '../shared/streams.ts';
+import { noteInBackground } from './notes.ts';
 
 /**
  * Calls `acquire` until it succeeds or `waitMs` has elapsed. The first attempt does not wait, so that a cluster which
@@ -31,7 +31,8 @@ export async function waitAcrossOutages<T>(
     } catch (error) {
       const { code, message } = error as KeyvalError;
       if (!isOutage(error) || codes[code].exitCode === ExitCode.lock || leftMs() === 0) throw error;
-      if (attempts === 1) note(`the cluster is unavailable, and the wait for the lock continues: ${message}`);
+      if (attempts === 1)
+        noteInBackground(`the cluster is unavailable, and the wait for the lock continues: ${message}`);
       await backoff.wait(systemTimers, signal);
     }
   }

@@ -143,6 +143,35 @@ linux('`keyval lock --kill-after` kills a descendant process that ignores SIGTER
   );
 });
 
+/** For each kind of standard error, the shell code that opens it as descriptor 4 and blocks it, and that unblocks it. */
+const BLOCKED_OUTPUTS = {
+  'a terminal that Ctrl-S has stopped': {
+    block: `
+      mkfifo keys; exec 5<>keys
+      script -qc 'tty >name; read _; touch stopped; read _' /dev/null <keys >shown &
+      await test -s name; exec 4>$(cat name); printf '\\023\\n' >&5; await test -e stopped`,
+    unblock: `printf '\\021' >&5; await grep -q SIGKILL shown; echo >&5`,
+  },
+  'a full pipe': {
+    block: 'mkfifo pipe; exec 4<>pipe; yes | dd of=pipe oflag=nonblock iflag=fullblock bs=4096 2>/dev/null',
+    unblock: "sed '/SIGKILL/q' <&4 >shown",
+  },
+};
+
+for (const [output, { block, unblock }] of Object.entries(BLOCKED_OUTPUTS)) {
+  terminal(`\`keyval lock\` kills an overdue job and renews its lease while it prints to ${output}`, async (t) => {
+    const script = `${block}
+      ${LOCK} k --lease 5s --at-least 10m --kill-after 0 -- sh job.sh 2>&4 &
+      await test -s pid; kill -TERM $!; sleep 6.5
+      grep -s '^State:.[^Z]' /proc/$(cat pid)/status
+      ${LOCK} k --wait 0 -- true 2>/dev/null; echo $?
+      grep -s keyval shown; echo unblocking; ${unblock}
+      kill -TERM $!; wait $!; echo $?; grep keyval shown`;
+    const printed = await bash(t, script, { 'job.sh': `trap '' TERM; echo $$ >pid; exec sleep 60` });
+    t.regex(printed, /^6\nunblocking\n137\nkeyval: the job did not end within --kill-after; .*\n$/);
+  });
+}
+
 linux('`keyval lock --max-hold` ends the job, even if it ignores SIGTERM, and frees the lock', async (t) => {
   const script = `
     ${LOCK} k --max-hold 300ms -- sleep 600; echo $?
