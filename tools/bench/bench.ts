@@ -20,7 +20,7 @@ import { type Case, cases, type Operation } from './cases.ts';
 import { agentArg } from './gc-watch.ts';
 import type { Measurement, Slice } from './measure.ts';
 import { summaryOf } from './profile.ts';
-import { type Report, type Result, toMarkdown } from './report.ts';
+import { pooled, type Report, type Result, toMarkdown } from './report.ts';
 
 /**
  * One of the systems that the benchmark compares, such as keyval or Redis. Each has its own client process and its own
@@ -52,8 +52,8 @@ async function contenderOf(
 const PEERS: readonly (readonly [name: string, peer: string, ...Operation[]])[] = [
   ['Redis', 'redis', 'get', 'put', 'mix'],
   ['Redis, WAIT 1 after SET', 'redis-wait', 'put', 'mix'],
-  ['redlock', 'redlock', 'lock', 'lock-one-key'],
-  ['redlock, retries after 20 ms', 'redlock-tuned', 'lock', 'lock-one-key'],
+  ['redlock', 'redlock', 'lock', 'lock-callback', 'lock-one-key'],
+  ['redlock, retries after 20 ms', 'redlock-tuned', 'lock', 'lock-callback', 'lock-one-key'],
 ];
 
 /** The benchmark operations that are also measured on Redis or redlock. */
@@ -77,6 +77,9 @@ interface KeyvalOptions {
   readonly tls?: Certificates;
 }
 
+/** Numbers the CPU profiles across all starts. */
+let profiles = 0;
+
 /** Starts three nodes and a client, all from the same checkout. */
 async function startKeyval(stack: AsyncDisposableStack, name: string, options: KeyvalOptions): Promise<Contender> {
   const { checkout = root, port, keys, cpuProf = null, tls } = options;
@@ -84,7 +87,6 @@ async function startKeyval(stack: AsyncDisposableStack, name: string, options: K
   const cluster = stack.use(await startBuiltCluster({ port, checkout, args: tls?.args ?? [], execArgv }));
   const args = [checkout, cluster.endpoints.join(','), `${keys}`, tls?.options.tlsCa ?? ''];
   const client = await cluster.whileServing(contenderOf(stack, name, './keyval.ts', args));
-  let profiles = 0;
   const measure = async (slice: Slice): Promise<Measurement> => {
     if (cpuProf === null || slice.isTrial) return await client.measure(slice);
     profiles += 1;
@@ -111,6 +113,7 @@ await runTool(
       seconds: decimal('duration of each sample', 1),
       warmUp: decimal('duration in seconds of each of the two warm-up runs per system and case', 4),
       pairs: integer('number of samples per system and case', 5),
+      starts: integer('number of times to repeat all samples with new processes, whose speed varies', 1),
       cases: someOf(
         'cases to run, named by operation and number of concurrent loops',
         cases.map(({ name }) => name),
@@ -130,7 +133,8 @@ await runTool(
     },
   },
   async (options) => {
-    const { seconds, pairs, keys, port, against, peers, output } = options;
+    const { seconds, starts, keys, port, against, peers, output } = options;
+    const pairs = starts * options.pairs;
     const chosen = cases.filter(({ name, operation }) => {
       return options.cases.includes(name) && (!peers || peerOperations.includes(operation));
     });
@@ -140,23 +144,26 @@ await runTool(
     if (cpuProf !== null) mkdirSync(cpuProf, { recursive: true });
     const machine = currentMachine();
     const startedAt = new Date().toISOString();
-    await using stack = new AsyncDisposableStack();
-    const contenders = [await startKeyval(stack, 'keyval', { port, keys, cpuProf })];
-    if (options.tls) {
-      const tls = stack.use(new Certificates());
-      contenders.push(await startKeyval(stack, 'keyval over TLS', { port, keys, tls }));
-    }
-    if (against !== null) {
-      contenders.push(await startKeyval(stack, 'the other checkout', { checkout: resolve(against), port, keys }));
-    }
-    contenders.push(await contenderOf(stack, 'raw echo', './echo.ts'));
     const hasPeers = peers && isRedisInstalled();
-    if (hasPeers) contenders.push(...(await startPeers(stack, keys)));
-    const results: Result[] = [];
-    for (const measured of chosen) {
-      process.stderr.write(`${measured.name}\n`);
-      results.push(...(await compare(measured, contenders, options)));
+    const samples: Result[] = [];
+    for (let start = 0; start < starts; start += 1) {
+      await using stack = new AsyncDisposableStack();
+      const contenders = [await startKeyval(stack, 'keyval', { port, keys, cpuProf })];
+      if (options.tls) {
+        const tls = stack.use(new Certificates());
+        contenders.push(await startKeyval(stack, 'keyval over TLS', { port, keys, tls }));
+      }
+      if (against !== null) {
+        contenders.push(await startKeyval(stack, 'the other checkout', { checkout: resolve(against), port, keys }));
+      }
+      contenders.push(await contenderOf(stack, 'raw echo', './echo.ts'));
+      if (hasPeers) contenders.push(...(await startPeers(stack, keys)));
+      for (const measured of chosen) {
+        process.stderr.write(`${measured.name}\n`);
+        samples.push(...(await compare(measured, contenders, options)));
+      }
     }
+    const results = pooled(samples);
     if (peers && !hasPeers) results.push({ case: 'all', contender: 'Redis, redlock', slices: [] });
     const report: Report = { startedAt, machine, seconds, pairs, keys, isProfiled: cpuProf !== null, results };
     const json = JSON.stringify(report, null, 2);

@@ -18,6 +18,7 @@ export type Operation =
   | 'put'
   | 'mix'
   | 'lock'
+  | 'lock-callback'
   | 'lock-confirmed'
   | 'lock-value'
   | 'lock-16-keys'
@@ -39,6 +40,7 @@ const frames: Readonly<Record<Operation, readonly number[]>> = {
   put,
   mix: [...get, ...put],
   lock,
+  'lock-callback': lock,
   'lock-confirmed': lock,
   'lock-value': lockValue,
   'lock-16-keys': lock,
@@ -57,6 +59,7 @@ const loopsOf: readonly (readonly [Operation, ...number[]])[] = [
   ['put', 1, 64, 512],
   ['mix', 64, 512],
   ['lock', 1, 64],
+  ['lock-callback', 1, 64],
   ['lock-confirmed', 64],
   ['lock-value', 64],
   ['lock-16-keys', 64],
@@ -82,6 +85,8 @@ export interface Store {
   put(key: string, value: string): Promise<unknown>;
   /** Acquires a lock, and returns the function that releases it. */
   lock(key: string): Promise<() => Promise<unknown>>;
+  /** Holds a lock while `work` runs. If a store has this method, the benchmark calls it instead of `lock`. */
+  withLock?(key: string, work: () => Promise<void>): Promise<unknown>;
 }
 
 /**
@@ -161,6 +166,10 @@ export class KeySpace {
     const ask = async (): Promise<void> => {
       const key = keys[next] as string;
       next = (next + 1) % keys.length;
+      if (store.withLock) {
+        await store.withLock(key, async () => (isTrial ? this.#holdAlone(key) : undefined));
+        return;
+      }
       const release = await store.lock(key);
       if (isTrial) await this.#holdAlone(key);
       await release();

@@ -5,7 +5,7 @@
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Client } from '../../src/index.ts';
-import { KeySpace, lockKeys, type Store, VALUE_BYTES, wrongValue } from './cases.ts';
+import { KeySpace, lockKeys, type Operation, type Store, VALUE_BYTES, wrongValue } from './cases.ts';
 import { type Contender, type Repeated, serveContender } from './measure.ts';
 
 serveContender(async (): Promise<Contender> => {
@@ -18,7 +18,7 @@ serveContender(async (): Promise<Contender> => {
   return {
     repeated: (measured, isTrial) => {
       if (measured.operation !== 'lock-value') {
-        return space.repeated(storeOf(client, measured.operation === 'lock-confirmed'), measured, isTrial);
+        return space.repeated(storeOf(client, measured.operation), measured, isTrial);
       }
       return Array.from({ length: measured.loops }, (_, loop) => valueSection(client, lockKeys('lock-value', loop)));
     },
@@ -29,7 +29,8 @@ serveContender(async (): Promise<Contender> => {
   };
 });
 
-function storeOf(client: Client, confirm: boolean): Store {
+function storeOf(client: Client, operation: Operation): Store {
+  const confirm = operation === 'lock-confirmed';
   return {
     get: (key) => client.get(key),
     put: (key, value) => client.put(key, value),
@@ -37,6 +38,7 @@ function storeOf(client: Client, confirm: boolean): Store {
       const lock = await client.lock(key);
       return () => lock.release({ confirm });
     },
+    ...(operation === 'lock-callback' && { withLock: (key, work) => client.lock(key, work) }),
   };
 }
 

@@ -34,6 +34,15 @@ export interface Report {
   readonly results: readonly Result[];
 }
 
+/** Joins the results of the same case and system. The samples stay in order, so that their rounds still correspond. */
+export function pooled(results: readonly Result[]): Result[] {
+  const groups = Map.groupBy(results, (result) => `${result.case} ${result.contender}`);
+  return Array.from(groups.values(), (group) => ({
+    ...(group[0] as Result),
+    slices: group.flatMap(({ slices }) => slices),
+  }));
+}
+
 const columns = ['case', 'who', 'a second', 'keyval ÷ it', 'processor time, µs: client + servers', 'keyval ÷ it'];
 
 export function toMarkdown({ machine, seconds, pairs, keys, isProfiled, results }: Report): string {

@@ -53,6 +53,12 @@ test('the benchmark fails if two workers hold the same lock', async (t) => {
   await t.throwsAsync(Promise.all(loops.map((loop) => loop.ask())), { message: /two loops held the lock lock0/ });
 });
 
+test('the benchmark fails if two callbacks run under the same lock', async (t) => {
+  const store: Store = { ...brokenStore(), lock: () => t.fail(), withLock: (_, work) => work() };
+  const loops = new KeySpace(1).repeated(store, caseOf('lock-one-key-64'), true);
+  await t.throwsAsync(Promise.all(loops.map((loop) => loop.ask())), { message: /two loops held the lock lock0/ });
+});
+
 test("the benchmark report shows keyval's throughput relative to each system that it is compared with", (t) => {
   const slice = (perSecond: number, micros: number): Measurement => {
     return {
