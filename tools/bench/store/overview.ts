@@ -25,7 +25,8 @@ const BEHIND = 'keyval';
 const LEGEND = `keyval: SQLite, merged by size, synced after the reply. \`through\` and etcd sync before the reply.
 Redis: two asynchronous replicas, appendfsync everysec. \`WAIT 2\` waits for both. redlock: three such primaries.
 keyval's costs at fixed rates can miss merges that it defers beyond a round. The group steady counts those.
-A lock includes its release. Full load is ${FULL_LOOPS} loops. Ratios divide the first row by the other.`;
+A lock includes its release, and keyval's runs an empty callback.
+Full load is ${FULL_LOOPS} loops. Ratios divide the first row by the other.`;
 
 interface System extends Partial<Record<'get' | 'put' | 'lock', Step>> {
   readonly pids: readonly number[];
@@ -41,7 +42,7 @@ async function openKeyval(
   const filled = await openFilled(stack, settings, options);
   const { cluster, client, put } = filled;
   const get = onRandomKey(settings.data, (key) => client.get(key));
-  const lock: Step = async (index) => (await client.lock(`lock${index}`)).release();
+  const lock: Step = (index) => client.lock(`lock${index}`, async () => undefined);
   return { pids: cluster.pids, get, put, lock, ...(options.mergeBySize && { logged: filled }) };
 }
 
@@ -133,7 +134,7 @@ export async function* compareSystems(settings: WriteSettings): AsyncGenerator<s
     ...(await openRedis(stack, settings)),
   };
   yield LEGEND;
-  for (const operation of ['get', 'lock', 'put'] as const) {
+  for (const operation of settings.operations) {
     const inTurns = <R>(
       count: number,
       measure: (step: Step, system: System, name: string) => Promise<R>,

@@ -15,6 +15,9 @@ const VALUES = Array.from({ length: 1000 }, (_, index) => valueFor(keyAt(index))
 export interface WriteSettings extends Settings {
   /** How long a load runs before it is measured. */
   readonly warmUpMs: number;
+  readonly operations: readonly ('get' | 'lock' | 'put')[];
+  /** The node program of the checkout that `--against` names, or null. */
+  readonly otherEntry: string | null;
   readonly rates: readonly number[];
   /** How long a round lasts in which both merge settings run side by side. */
   readonly windowMs: number;

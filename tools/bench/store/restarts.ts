@@ -7,11 +7,16 @@ import { runLoops, startLoops } from '../../load.ts';
 import { processCpuMs, threadsCpuMs } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
-import type { Comparison, Measurement, Settings } from './comparison.ts';
+import type { Comparison, Measurement, Row, Settings } from './comparison.ts';
 import { watchCycle } from './cycles.ts';
-import { type DataSet, keyAt } from './data-set.ts';
-import { column, LOOPS, type WriteSettings } from './puts.ts';
+import { type DataSet, keyAt, valueFor } from './data-set.ts';
+import { column, LOOPS, onRandomKey, type WriteSettings } from './puts.ts';
 import { type Configuration, fillRedis, KeyvalCluster, openFilled, RECOMMENDED } from './systems.ts';
+
+const REDIS = 'Redis loading its dump';
+/** Before a kill, this many puts per key fill the change log until merges are due. */
+const OVERWRITES_PER_KEY = 1.1;
+const OVERWRITE_LOOPS = 1024;
 
 interface Restart {
   readonly seconds: number;
@@ -20,35 +25,92 @@ interface Restart {
 }
 
 /** Measures the time from starting stopped servers until they serve all their keys again. */
-export async function compareRestart({ data, folder, port, rounds }: Settings): Promise<Comparison[]> {
-  const redisArgs = ['--dir', mkdtempSync(join(folder, 'redis-'))];
-  {
-    await using redis = await RedisServer.start(redisArgs);
-    await fillRedis(redis, data);
-    await redis.client.save();
-  }
-  await using one = await KeyvalCluster.open({ nodes: 1, store: 'behind', folder, port });
-  await using three = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port });
+export async function compareRestart({ data, folder, port, rounds }: Settings): Promise<Row[]> {
+  const redisArgs = await saveDump(folder, data);
+  await using one = await KeyvalCluster.open({ nodes: 1, ...RECOMMENDED, folder, port });
+  await using three = await KeyvalCluster.open({ nodes: 3, ...RECOMMENDED, folder, port });
   for (const cluster of [one, three]) {
     await cluster.fill(data);
     await cluster.stop();
   }
+  const logs = { measure: 'restart one node: MB in the log', figures: [] as number[] };
+  const restart = async (cluster: KeyvalCluster): Promise<Restart> => {
+    if (cluster === one) logs.figures.push(one.logBytes() / 1e6);
+    const result = await restartKeyval(cluster, data);
+    await cluster.untilStored();
+    await cluster.stop();
+    return result;
+  };
   const results = await alternate(rounds, {
-    one: () => restartKeyval(one, data),
-    three: () => restartKeyval(three, data),
+    one: () => restart(one),
+    three: () => restart(three),
     redis: () => restartRedis(redisArgs, data),
   });
   const compare = (measure: string, keyval: Restart[], name: keyof Restart): Comparison => [
     measure,
     column(keyval, name),
-    'Redis loading its dump',
+    REDIS,
     column(results.redis, name),
   ];
   return [
     compare('restart one node: s', results.one, 'seconds'),
     compare('restart three nodes: s', results.three, 'seconds'),
     compare('restart three nodes: CPU s of each', results.three, 'cpuSeconds'),
+    logs,
   ];
+}
+
+/** Measures the restart of one node that was killed after random overwrites. Every round starts from the same files. */
+export async function compareKill({ data, folder, port, rounds, otherEntry }: WriteSettings): Promise<Row[]> {
+  await using stack = new AsyncDisposableStack();
+  const redisArgs = await saveDump(folder, data);
+  const restarts: Record<string, () => Promise<Restart>> = { [REDIS]: () => restartRedis(redisArgs, data) };
+  const logs: Measurement[] = [];
+  const builds: Record<string, Configuration> = { keyval: RECOMMENDED };
+  if (otherEntry !== null) builds['the other checkout'] = { ...RECOMMENDED, entry: otherEntry };
+  for (const [name, configuration] of Object.entries(builds)) {
+    const cluster = stack.use(await KeyvalCluster.open({ nodes: 1, ...configuration, folder, port }));
+    await cluster.fill(data);
+    {
+      await using client = await cluster.connect();
+      // The values stay the same, so they can be verified although the kill loses the last puts.
+      const put = onRandomKey(data, (key) => client.put(key, valueFor(key)));
+      await runLoops({ loops: OVERWRITE_LOOPS, count: OVERWRITES_PER_KEY * data.size }, put);
+    }
+    logs.push({ measure: `${name}: MB in the log at the kill`, figures: [cluster.logBytes() / 1e6] });
+    const restoreFiles = await killAndSave(cluster, folder);
+    restarts[name] = () => {
+      restoreFiles();
+      return restartKeyval(cluster, data).finally(() => cluster.kill());
+    };
+  }
+  const { keyval = [], ...others } = await alternate(rounds, restarts);
+  const comparisons = Object.entries(others).flatMap(([name, other]): Comparison[] => [
+    ['restart one killed node: s', column(keyval, 'seconds'), name, column(other, 'seconds')],
+    ['restart one killed node: CPU s', column(keyval, 'cpuSeconds'), name, column(other, 'cpuSeconds')],
+  ]);
+  return [...comparisons, ...logs];
+}
+
+/** Kills the nodes and copies their files into `folder`. Returns a function that restores those files. */
+async function killAndSave(cluster: KeyvalCluster, folder: string): Promise<() => void> {
+  await cluster.kill();
+  const copy = mkdtempSync(join(folder, 'killed-'));
+  // A node that finds a copy of lock-origin treats its directory as restored from a backup.
+  cpSync(cluster.folder, copy, { recursive: true, filter: (path) => !basename(path).startsWith('lock') });
+  return () => {
+    cpSync(copy, cluster.folder, { recursive: true });
+    execFileSync('sync', ['--file-system', folder]);
+  };
+}
+
+/** Writes a Redis dump of the data set, and returns the options with which a server loads it. */
+async function saveDump(folder: string, data: DataSet): Promise<string[]> {
+  const args = ['--dir', mkdtempSync(join(folder, 'redis-'))];
+  await using redis = await RedisServer.start(args);
+  await fillRedis(redis, data);
+  await redis.client.save();
+  return args;
 }
 
 /** Returns the seconds until all nodes are ready and a new client has read keys of every partition. */
@@ -60,8 +122,6 @@ async function restartKeyval(cluster: KeyvalCluster, data: DataSet): Promise<Res
   });
   const cpuSeconds = processCpuMs(cluster.pids) / cluster.pids.length / 1000;
   await cluster.verify(data);
-  await cluster.untilStored();
-  await cluster.stop();
   return { seconds, cpuSeconds };
 }
 
@@ -94,13 +154,9 @@ export async function compareRecovery(settings: WriteSettings): Promise<(Compari
     await client.close();
     const measure = `${name}: MB in all logs at the kill, after a peak of ${Math.round(peakLogBytes / 1e6)}`;
     logs.push({ measure, figures: [cluster.logBytes() / 1e6] });
-    await cluster.kill();
-    const copy = mkdtempSync(join(folder, 'killed-'));
-    // A node that finds a copy of lock-origin treats its directory as restored from a backup.
-    cpSync(cluster.folder, copy, { recursive: true, filter: (path) => !basename(path).startsWith('lock') });
+    const restoreFiles = await killAndSave(cluster, folder);
     return async () => {
-      cpSync(copy, cluster.folder, { recursive: true });
-      execFileSync('sync', ['--file-system', folder]);
+      restoreFiles();
       return await secondsFor(async () => {
         await cluster.start();
         await using reader = await cluster.connect();

@@ -16,7 +16,7 @@ import { compareFirstCalls, compareSizes, compareSmallStores, compareSteadyPuts 
 import { compareSystems } from './overview.ts';
 import { comparePostgres } from './postgres.ts';
 import type { WriteSettings } from './puts.ts';
-import { compareRecovery, compareRestart } from './restarts.ts';
+import { compareKill, compareRecovery, compareRestart } from './restarts.ts';
 import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
@@ -58,6 +58,7 @@ const GROUPS: Readonly<Record<string, Group<WriteSettings>>> = {
   prefix: { requires: ['etcd'], run: comparePrefixListing },
   page: { run: comparePageCost },
   restart: { requires: ['redis'], run: compareRestart },
+  kill: { requires: ['redis'], run: compareKill },
   overview: { requires: ['redis', 'etcd'], run: compareSystems },
   steady: { run: compareSteadyPuts },
   recovery: { run: compareRecovery },
@@ -85,6 +86,7 @@ await runTool(
       rounds: integer('the number of rounds', 5),
       seconds: decimal('the duration of a round of repeated requests', 2, 600),
       warmUp: decimal('the seconds of load before puts are measured; backups store their first after 5 s', 5, 600),
+      operations: someOf('the operations of overview', ['get', 'lock', 'put'] as const),
       rates: integers('the fixed rates, in calls per second', [300, 3000], 100_000),
       window: decimal(
         'the seconds of a round at a fixed rate in steady and small; steady extends it until the logs are back at their size',
@@ -92,14 +94,17 @@ await runTool(
       ),
       skipAging: flag('in size and recovery, use the first merge cycle after the import instead of the second'),
       cycleLimit: decimal('the seconds after which a merge cycle is abandoned and reported as incomplete', 7200),
-      against: text('another checkout, which provides the default merging in steady, recovery and start', null),
+      against: text(
+        'another checkout, which is also measured in kill, and provides the default merging in steady, recovery and start',
+        null,
+      ),
       folder: text('where to create temporary files; its disk determines the durable writes', tmpdir()),
       port: integer('the first port to try', 26_950, 1, 65_000),
     },
   },
   async ({ groups, keys, rounds, seconds, warmUp, against, folder: parentFolder, port, ...options }) => {
     const folder = prepareRun(parentFolder);
-
+    const otherEntry = against === null ? null : await buildEntry(against);
     const settings: WriteSettings = {
       data: new DataSet(keys, folder),
       folder,
@@ -110,10 +115,11 @@ await runTool(
       ...options,
       windowMs: options.window * 1000,
       cycleLimitMs: options.cycleLimit * 1000,
+      otherEntry,
       baseline: {
         name: against ?? 'default merging',
         store: 'behind',
-        entry: against === null ? builtEntry() : await buildEntry(against),
+        entry: otherEntry ?? builtEntry(),
       },
     };
     const title = `${keys.toLocaleString('en')} keys. Medians of ${rounds} rounds; ratios are followed by their range.`;
