@@ -130,3 +130,22 @@ needs('redis').serial('the benchmark of an import from Redis finds every key unc
   const { stdout } = await tool('bench/redis-import.ts', '--keys 200 --nodes 1');
   t.regex(stdout, /^\W*20 .* 0\W*\n\W*200 .* 0\W*$/m);
 });
+
+needs('linux', 'redis').serial('the Redis benchmark measures pools and pipelines in database 1', async (t) => {
+  const { stdout } = await tool('bench/redis.ts', '--keys 100 --loops 6 --rounds 1 --seconds 0.05 --warm-up 0.05');
+  for (const measure of ['get', 'set', 'mix', 'redlock', 'script'])
+    for (const connections of ['pool', 'pipeline'])
+      t.regex(stdout, new RegExp(`${measure}, ${connections}\\W+(one Redis|three Redis servers)\\W+[1-9]`));
+  t.regex(stdout, /^Database 1,/m);
+});
+
+needs('linux', 'redis', 'git-history').serial(
+  'the release benchmark builds the newest release and prints ratios to it',
+  async (t) => {
+    t.timeout(600_000, 'the benchmark builds a release and starts eight clusters');
+    const { stdout } = await tool('bench/run.ts', 'release --quick');
+    t.regex(stdout, /2 slices.*lock-callback-64.*mix, pool.*mix, pipeline.*one killed node: CPU/s);
+    t.is(stdout.match(/\| the other checkout +\|.*\d \([\d.,]+–[\d.,]+\)/g)?.length, 7, stdout);
+    t.notRegex(stdout, /NaN/);
+  },
+);

@@ -1,4 +1,4 @@
-/** Releases a repository that has this checkout's documents, but trivial scripts for testing and packaging. */
+/** Releases a repository that has this checkout's documents, but trivial scripts for tests, benchmarks and packages. */
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,7 +12,7 @@ const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
 const UPGRADING = 'docs/operations/upgrading.md';
 const VERSIONS = 'tools/upgrade/versions.ts';
 
-function repository(t: ExecutionContext, ciExitCode = 0) {
+function repository(t: ExecutionContext, ciExitCode = 0, benchExitCode = 0) {
   const path = mkdtempSync(join(tmpdir(), 'keyval-repository-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   const git = (...args: string[]) => execFileSync('git', args, { cwd: path, encoding: 'utf8' }).trim();
@@ -23,7 +23,10 @@ function repository(t: ExecutionContext, ciExitCode = 0) {
   writeFileSync(join(path, 'CHANGELOG.md'), read('CHANGELOG.md').replace(/^(## \S+) .*/m, '$1 (unreleased)'));
   const row = new RegExp(`(?<=^\\| ${version} \\| )[0-9a-f]{7}`, 'm');
   writeFileSync(join(path, UPGRADING), read(UPGRADING).replace(row, 'not released yet'));
-  const scripts = { package: `sh -c 'touch "$1/keyval_$npm_package_version.deb"'` };
+  const scripts = {
+    package: `sh -c 'touch "$1/keyval_$npm_package_version.deb"'`,
+    bench: `sh -c 'echo $0 $(git rev-parse --short=7 HEAD) > .git/measured; exit ${benchExitCode}'`,
+  };
   writeFileSync(join(path, 'package.json'), JSON.stringify({ name: 'keyval', version, scripts, files: [] }));
   mkdirSync(join(path, '.ci'));
   writeFileSync(join(path, '.ci/run'), `#!/bin/sh\nexit ${ciExitCode}\n`, { mode: 0o755 });
@@ -40,6 +43,7 @@ test.serial('two releases in a row are each tagged, packaged and recorded with t
   release(path, { ...options, next: '99.0.0' });
   const commit = git('rev-parse', '--short=7', 'HEAD');
   t.is(release(path, options), 'v99.0.0');
+  t.is(read('.git/measured'), `release ${commit}\n`, 'the benchmark runs before the release is recorded');
   t.deepEqual(git('tag').split('\n'), [`v${version}`, 'v99.0.0']);
   t.is(JSON.parse(git('show', 'v99.0.0:package.json')).version, '99.0.0');
   t.is(JSON.parse(read('package.json')).version, '99.1.0');
@@ -63,4 +67,10 @@ test.serial('a release that fails leaves no commit, tag or package', (t) => {
   t.deepEqual([git('log', '--format=%s'), git('tag'), git('status', '--porcelain', '--ignored')], ['Start', '', '']);
   writeFileSync(join(path, 'README.md'), '');
   t.throws(() => release(path, options), { message: /has changes/ });
+});
+
+test.serial('a failed comparison with the previous release prevents the release, even with --tested', (t) => {
+  const { path, git, options } = repository(t, 0, 1);
+  t.throws(() => release(path, { ...options, tested: true }), { message: /'npm run bench -- release' failed/ });
+  t.deepEqual([git('log', '--format=%s'), git('tag')], ['Start', '']);
 });

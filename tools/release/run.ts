@@ -8,8 +8,8 @@ await runTool(
   {
     name: 'release',
     about:
-      'Tests the current commit, builds its tarball and Debian package, tags it and starts the next version. ' +
-      'It pushes and publishes nothing.',
+      'Tests the current commit, compares its speed with the previous release, builds its tarball and Debian ' +
+      'package, tags it and starts the next version. It pushes and publishes nothing.',
     options: {
       out: text('output directory', '.cache/release'),
       next: text('the version after this release, instead of the next minor version', null),
