@@ -54,13 +54,25 @@ export function storedValue(node: Node, key: Uint8Array, revision: bigint | 'any
 
 /** Returns the size and a copy of the first bytes of a value in this node's replica, which may be outdated. */
 export function storedHeader(node: Node, key: Uint8Array): { value: Uint8Array; size: number } | null {
+  const value = replicaReaderOf(node, key)?.(key, key.length)?.value;
+  return value ? { value: new Uint8Array(value.subarray(0, VALUE_PREFIX_BYTES)), size: value.length } : null;
+}
+
+/** Looks up the key `bytes[0, length)`. The value may be outdated, and is a view that the replica's next write can change. */
+export type ReplicaReader = (bytes: Uint8Array, length: number) => { value: Uint8Array; revision: bigint } | null;
+
+/** Returns a reader of this node's replica of the partition of `key`, or null if it has no complete one. */
+export function replicaReaderOf(node: Node, key: Uint8Array): ReplicaReader | null {
   const keys = node.dataPlane.staleReads.readable(partitionOf(node, key))?.state.keys;
-  const slot = keys?.find(key, 0, key.length) ?? -1;
-  if (keys === undefined || slot < 0) return null;
-  const [size, start] = [keys.valueLength(slot), keys.valueOffset(slot)];
-  if (size === 0) return { value: new Uint8Array(0), size };
-  const end = start + Math.min(size, VALUE_PREFIX_BYTES);
-  return { value: new Uint8Array(keys.valueChunk(slot).subarray(start, end)), size };
+  if (keys === undefined) return null;
+  return (bytes, length) => {
+    const slot = keys.find(bytes, 0, length);
+    if (slot < 0) return null;
+    const size = keys.valueLength(slot);
+    const start = keys.valueOffset(slot);
+    const value = size === 0 ? new Uint8Array(0) : keys.valueChunk(slot).subarray(start, start + size);
+    return { value, revision: revisionOf(keys.epoch(slot), keys.operation(slot)) };
+  };
 }
 
 function revisionOf(epoch: number, operation: number): bigint {

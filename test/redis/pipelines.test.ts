@@ -1,4 +1,6 @@
 /** Pipelines in a numbered database, on a simulated cluster. */
+import { mock } from 'node:test';
+import { Attempt } from '../../src/client/transactions/attempt.ts';
 import { scenario } from '../node/support/stored-cluster.ts';
 import { pipelined } from './support/clients.ts';
 import { SimGateway } from './support/simulated.ts';
@@ -10,4 +12,30 @@ scenario('SETs that arrive together in a numbered database share one commit', {}
   const entries = await Array.fromAsync(c.client.scan({ prefix: 'redis/{db1}/' }));
   t.is(entries.length, 3);
   t.is(new Set(entries.map(({ revision }) => revision)).size, 1);
+});
+
+scenario('a watched block of plain SETs reads only its watched keys, and fails if one changes', {}, async (t, c) => {
+  const gateway = new SimGateway(c);
+  const redis = await gateway.connect();
+  const exec = async (value: number) =>
+    (await pipelined(redis, 'MULTI', `SET first ${value}`, `SET second ${value}`, 'EXEC')).at(-1);
+  await redis.call('WATCH', 'w');
+  const reads = mock.method(Attempt.prototype, 'readEntries');
+  t.teardown(() => reads.mock.restore());
+  t.deepEqual(await exec(1), ['+OK', '+OK']);
+  t.deepEqual(
+    reads.mock.calls.flatMap((call) => call.arguments[0]),
+    ['w'],
+  );
+  await redis.call('WATCH', 'w');
+  const changed = gateway.duringCommit(() => c.client.put('w', 'new'));
+  t.is(await exec(2), null);
+  await changed;
+  t.deepEqual(await c.content(), { first: '1', second: '1', w: 'new' });
+});
+
+scenario('a SET with the word GET as its TTL fails alone in a block of plain SETs', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const replies = await pipelined(redis, 'MULTI', 'SET a 1', 'SET b 2 EX get', 'EXEC');
+  t.deepEqual(replies.at(-1), ['+OK', '-ERR value is not an integer or out of range']);
 });

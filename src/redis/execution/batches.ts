@@ -108,7 +108,7 @@ export class Batches {
     for (const queue of queues) (served.has(queue.scheduler) ? this.#ready : unserved).push(queue);
     if (isReadOnly) return;
     for (const key of keys) this.#owners.delete(key);
-    const isAwaited = keys.values().some((key) => this.#reserved.has(key));
+    const isAwaited = this.#reserved.size > 0 && keys.values().some((key) => this.#reserved.has(key));
     this.#ready = unserved.concat(isAwaited ? this.#blocked.splice(0) : [], this.#ready);
     if (isAwaited) this.#reserved.clear();
   }

@@ -36,6 +36,12 @@ const keyBytes: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 const valueBytes: Buffer = Buffer.allocUnsafeSlow(INLINE_VALUE_BYTES_MAX);
 const toOk = (): Reply => OK;
 
+/** Returns a shared buffer that starts with the key's bytes until the next call. */
+export function inScratch(key: string): Uint8Array {
+  for (let at = 0; at < key.length; at += 1) keyBytes[at] = key.charCodeAt(at);
+  return keyBytes;
+}
+
 export class NativeKeys {
   readonly #node: Node;
   readonly #clients: Clients;
@@ -81,8 +87,7 @@ export class NativeKeys {
 
   /** Returns a key's string if this node can serve it immediately, and undefined otherwise. */
   tryGet(key: string): string | null | undefined {
-    for (let at = 0; at < key.length; at += 1) keyBytes[at] = key.charCodeAt(at);
-    const found = tryReadSync(this.#node, keyBytes.subarray(0, key.length), valueBytes);
+    const found = tryReadSync(this.#node, inScratch(key).subarray(0, key.length), valueBytes);
     if (found === null) return null;
     return found?.value ? stringOf(key, latin1Of(found.value, 0, found.size)) : undefined;
   }

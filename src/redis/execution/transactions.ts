@@ -10,7 +10,7 @@ import { type AtomicLimits, allowsLargeValues, BULK_LIMITS, isBulk } from '../..
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
-import type { Call } from '../commands/command.ts';
+import { type Call, usesValues } from '../commands/command.ts';
 import { OutageError, replyOfError } from '../errors.ts';
 import { STARVED } from '../lua/limits.ts';
 import { announceRelayUse } from '../pubsub/relay-use.ts';
@@ -21,6 +21,7 @@ import { ABSENT, NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } fr
 import { Pacer } from './pacer.ts';
 import { Predictions } from './predictions.ts';
 import { Publisher } from './publisher.ts';
+import { ReplicaRuns } from './replica-runs.ts';
 import { executeCall, Run } from './run.ts';
 import { Snapshot } from './snapshot.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
@@ -46,6 +47,7 @@ export class Transactions {
   readonly #pacer: Pacer;
   readonly #large: LargeValues;
   readonly #publisher: Publisher;
+  readonly #replicaRuns: ReplicaRuns;
   readonly #predictions: Predictions = new Predictions();
   /** The monotonic time until which each key counts as contended. */
   readonly #contended: Map<string, number> = new Map();
@@ -57,6 +59,7 @@ export class Transactions {
     this.#pacer = new Pacer(context.ports);
     this.#large = new LargeValues(node, keys);
     this.#publisher = new Publisher(context, keys);
+    this.#replicaRuns = new ReplicaRuns(node, keys, this.#pacer, this.#large);
   }
 
   get limits(): AtomicLimits {
@@ -79,7 +82,9 @@ export class Transactions {
    */
   async run(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     for (const unit of units) unit.forgetUsedKeys();
-    if (keys.length > 1 && units.every(onlyWrites)) return this.#readAndRun(units, []);
+    if (keys.length > 1 && units.every(onlyWrites)) return this.#readAndRun(units, watchedKeysOf(units));
+    if (keys.length > 1 && mixesReadsAndSets(units) && !this.#isContended(units))
+      return (await this.#replicaRuns.run(units, keys)) ?? this.#readAndRun(units, keys);
     const deadlineMs = this.#context.ports.clock.monotonicMs() + this.#keys.client.timeoutMs;
     for (;;) {
       const isPredictable = isPlain(units, keys) && this.#predictions.isPredictable(firstCallOf(units));
@@ -259,6 +264,7 @@ export class Transactions {
   }
 
   #isContended(units: readonly Unit[]): boolean {
+    if (this.#contended.size === 0) return false;
     const nowMs = this.#context.ports.clock.monotonicMs();
     const isContended = (key: string): boolean => (this.#contended.get(key) ?? nowMs) > nowMs;
     return units.some(({ effect, keys }) => effect !== 'read' && keys.some(isContended));
@@ -333,14 +339,32 @@ function isPlain(units: readonly Unit[], keys: readonly string[]): boolean {
   );
 }
 
-/** Returns true if a unit depends on no key's state, so that its batch needs no read. */
-function onlyWrites({ calls, effect, watched, observed, fence }: Unit): boolean {
-  return effect === 'write' && watched === null && observed === null && fence === null && calls.every(isPlainSet);
+/** Returns true if a unit depends on no keys other than those that it watches. */
+function onlyWrites({ calls, effect, observed, fence }: Unit): boolean {
+  return effect === 'write' && observed === null && fence === null && calls.every(isPlainSet);
 }
 
-function isPlainSet({ command: { name }, args }: Call): boolean {
+function watchedKeysOf(units: readonly Unit[]): string[] {
+  const keys = new Set<string>();
+  for (const { watched } of units) if (watched !== null) for (const key of watched.keys()) keys.add(key);
+  return [...keys];
+}
+
+/** Returns true if a batch starts with a plain SET, and otherwise has only those and short reads of strings (X25). */
+function mixesReadsAndSets(units: readonly Unit[]): boolean {
+  return onlyWrites(units[0] as Unit) && units.every(isShortReadOrSet);
+}
+
+function isShortReadOrSet(unit: Unit): boolean {
+  if (unit.watched !== null || unit.observed !== null || maybeSlow(unit)) return false;
+  return unit.effect === 'read' ? !(unit.calls[0] as Call).command.opensCollections : onlyWrites(unit);
+}
+
+function isPlainSet(call: Call): boolean {
+  const { name } = call.command;
+  const { args } = call;
   if (name !== 'set') return name === 'setex' || name === 'psetex';
-  return args.length === 3 || (args.length === 5 && /^[ep]x$/i.test(args[3] as string));
+  return args.length === 3 || (args.length === 5 && /^[ep]x$/i.test(args[3] as string) && !usesValues(call));
 }
 
 function firstCallOf(units: readonly Unit[]): Call {
