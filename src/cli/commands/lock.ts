@@ -150,8 +150,9 @@ async function holdAndRun(
     ...(leaseMs === undefined ? {} : { leaseMs }),
     // If keyval crashes, the job is still running, so the lock must stay held until its lease expires.
     releaseOnExit: false,
-    renewal: leaseMs !== undefined && leaseMs < MAIN_RENEWAL_LEASE_MS_MIN ? 'thread' : 'main',
   });
+  // The cluster may shorten the default lease, so the choice of the thread waits for the grant.
+  client.dispatcher.session.mainRenewalLeaseMs = MAIN_RENEWAL_LEASE_MS_MIN;
   client.on('warning', ({ message }) => noteInBackground(message));
   const request = { signal: signals.stopWaiting };
   const options = { ...request, label, maxHoldMs, ...(delayMs === undefined ? {} : { delayMs }) };

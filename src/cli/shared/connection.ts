@@ -13,7 +13,7 @@ import type { Values } from './values.ts';
 /** A client that treats values as raw bytes, so that the CLI passes them through unchanged. */
 export type BytesClient = Client<Uint8Array>;
 
-type Extras = Pick<ConnectOptions<Uint8Array>, 'leaseMs' | 'releaseOnExit' | 'renewal' | 'signal'>;
+type Extras = Pick<ConnectOptions<Uint8Array>, 'leaseMs' | 'releaseOnExit' | 'signal'>;
 
 /**
  * Connects to the cluster with the shared command-line options. The caller must close the client.

@@ -57,10 +57,12 @@ export class Renewal {
    * Returns the current monotonic time, which saves the caller a reading of the clock.
    */
   hold(): number {
+    const { session, ports } = this.#parts.dispatcher;
+    if (session.leaseMs >= session.mainRenewalLeaseMs) return ports.clock.monotonicMs();
     const nowMs = this.#tick();
     if (this.#end !== null || this.#isOver) return nowMs;
     this.#begin();
-    return this.#parts.dispatcher.ports.clock.monotonicMs();
+    return ports.clock.monotonicMs();
   }
 
   /**

@@ -252,6 +252,8 @@ export class Session {
   isLeaseFlexible = false;
   /** The cluster's maximum lease, as reported at the last login. Infinity if the node did not report it. */
   leaseLimitMs: number = Number.POSITIVE_INFINITY;
+  /** The shortest lease that needs no renewal thread. A program whose main thread never blocks can lower it. */
+  mainRenewalLeaseMs: number = Number.POSITIVE_INFINITY;
   /** True if a write whose outcome is unknown must not take effect after the writes that are submitted later (X9). */
   ordersAmbiguousWrites = false;
   #attachments: (Attachment | null)[] = [];

@@ -100,6 +100,19 @@ test("a client's first lock starts the lease renewal thread and passes it the en
   t.true(thread.board.untilMs(0) > 0, 'the attached partition has a lease on the shared board');
 });
 
+test('the renewal thread starts only if the lease at the grant is below mainRenewalLeaseMs', async (t) => {
+  const thread = new ScriptedThread();
+  const world = await ClientWorld.connected({ version: 1, primaries: [0] }, { leaseMs: LEASE_MS }, thread);
+  const { session } = world.client.dispatcher;
+  session.mainRenewalLeaseMs = LEASE_MS;
+  await world.attach(A, 'key');
+  await locked(world, 'key');
+  t.is(thread.begun.length, 0);
+  session.mainRenewalLeaseMs = LEASE_MS + 1;
+  await locked(world, 'other', 6n);
+  t.is(thread.begun.length, 1);
+});
+
 test("renewal: 'main' starts no renewal thread", async (t) => {
   const { thread } = await holder({ renewal: 'main' });
   t.is(thread.begun.length, 0);
