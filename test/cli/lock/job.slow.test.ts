@@ -68,7 +68,8 @@ for (const inTerminal of [false, true]) {
       sh -c 'ls /proc/$$/fd >direct' 4>&1
       ${LOCK} k -- sh -c 'ls /proc/$$/fd >locked' 4>&1
       diff direct locked | grep '^[<>]'`;
-      t.is(await bash(t, script, {}, inTerminal), 'e\na\nb\nc\nd\n> 9\n', 'descriptor 9 is the marker socket');
+      const hint = 'descriptor 9 is the marker socket; others leak if cli/keyval.ts statically depends on node:util';
+      t.is(await bash(t, script, {}, inTerminal), 'e\na\nb\nc\nd\n> 9\n', hint);
     },
   );
 
