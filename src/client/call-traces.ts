@@ -73,7 +73,10 @@ const KINDS = new Map<unknown, Kind>([
 const LOOPS = ['scan', 'range', 'watch', 'leaders', 'export', 'exportPartition', 'check'];
 /** The methods that return a handle and have no span. */
 const FACTORIES = 'namespace semaphore barrier latch rateLimiter lockManager admin adapterView'.split(' ');
-/** These calls can last as long as the process, so a stop is no error, and each callback run starts a trace. */
+/**
+ * The calls that can last as long as the process. Stopping one is not an error, and each run of its callback starts a
+ * new trace.
+ */
 const LONG_LIVED = ['lead', 'schedule', 'distribute', 'watch', 'leaders'];
 const ALIASES: Readonly<Record<string, string>> = { set: 'put', getEntryUnordered: 'getEntry' };
 
@@ -112,7 +115,7 @@ export function traceCall(call: Call, callee: Method, run: () => unknown): unkno
   return ended;
 }
 
-/** Runs `run` as a span. `term` is the argument of a long-lived call's callback, if the span is a run of that. */
+/** Runs `run` as a span. If the span is a run of a long-lived call's callback, `term` is that callback's argument. */
 function publish({ settings, name, key }: Call, run: () => Promise<unknown>, term?: Term): Promise<unknown> {
   // The attribute names follow the OpenTelemetry conventions for database clients. The key is published separately
   // because it may be too sensitive to record in a trace.
@@ -134,7 +137,10 @@ function isStop(error: unknown, signal: AbortSignal | undefined): boolean {
   return reason instanceof KeyvalError && (reason.code === 'KV_CLOSED' || reason.code === 'KV_ABORTED');
 }
 
-/** Runs the library's side of `call`. A resource may inherit the context, so the mark ends with the call. */
+/**
+ * Runs the library's side of `call` in an async context that is marked as inside the call. The mark is cleared when the
+ * call ends, because a socket or timer may have inherited the context.
+ */
 function runInside(call: Call, run: () => unknown): unknown {
   const mark: { client?: object } = { client: call.settings };
   const end = (): boolean => delete mark.client;

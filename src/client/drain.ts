@@ -19,14 +19,17 @@ import { Operation } from './requests/operation.ts';
 /** The interval at which a drain looks for an outage. */
 const CHECK_MS = 100;
 const STORE_PROBE_MS = 5 * CHECK_MS;
-/** A call may need several requests in a row, but a loop of calls must not keep the client open. */
+/**
+ * The maximum number of rounds of requests that a drain waits for. A call may need several requests in a row, but a
+ * loop of calls must not keep the client open.
+ */
 const ROUNDS_MAX = 8;
 /** How long a `withLock` callback may run although `close` is awaited in its context, perhaps by unrelated code. */
 const GRACE_MS = 1000;
 /** The time and the round trips that it takes to replace a connection. */
 const RECONNECT_MS = 200;
 const RECONNECT_ROUND_TRIPS = 5;
-/** A NAT may have dropped a connection that was idle for this long. */
+/** The idle time after which a connection gets extra time to reconnect, because a NAT may have dropped it. */
 const IDLE_MS = 20_000;
 /** The lowest expected bandwidth. A node cannot reply to a request before it has received all of it. */
 const BYTES_PER_MS_MIN = 8;

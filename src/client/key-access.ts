@@ -10,7 +10,7 @@ import type {
   SwapOptions,
 } from './input/request-options.ts';
 
-/** `Client` documents each method. */
+/** Reads and writes single keys. `Client` documents each method. */
 export interface KeyAccess<V> {
   get(key: Key, options?: ReadOptions): Promise<V | null>;
   getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null>;

@@ -10,9 +10,9 @@ const HARD_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
 /** The part of the soft limit that the busy connections divide among themselves once it is exceeded. */
 const SHARED_PART = 1 / 4;
 const SHARE_BYTES_MIN: number = 64 * 1024;
-/** A turn lasts up to this many calls of `rotate` while it makes progress, or while the process is near its size. */
+/** How many calls of `rotate` a turn may last while it makes progress or the process is near its memory limit. */
 const TURN_CHECKS_MAX = 12;
-/** A call counts only this much while the connection waits for the cluster instead of its client. */
+/** The weight of a call of `rotate` while the connection waits for the cluster instead of its client. */
 const RUNNING_WEIGHT = 1 / 4;
 
 export class Buffers {

@@ -25,7 +25,10 @@ const QUEUED_BYTES_MAX: number = 4 * 1024 * 1024;
  * after the input, so a paused socket would not report it.
  */
 const READ_AHEAD_BYTES: number = 1024 * 1024;
-/** A blocked BLPOP could pop for a client that has gone, so its connection never pauses, but ends at this much input. */
+/**
+ * The amount of input behind a blocked BLPOP at which the connection is closed. Reading cannot pause instead, because
+ * the BLPOP could then pop for a client that has gone.
+ */
 const BLOCKED_INPUT_BYTES_MAX: number = 16 * 1024 * 1024;
 const BLOCKED_INPUT_TEXT = `at most ${BLOCKED_INPUT_BYTES_MAX} bytes may follow a waiting BLPOP; give it its own connection`;
 /** The estimated memory that a received chunk takes in addition to its bytes. */
@@ -33,7 +36,10 @@ const CHUNK_OVERHEAD_BYTES = 256;
 /** After its commands have taken this long to start, a connection lets the node serve other events. */
 const SLICE_MS = 2;
 const SHORT_CHUNK_BYTES = 8192;
-/** A client that has sent this much without a gap may be unable to read until the node has received the rest. */
+/**
+ * The size from which a pipeline counts as long. A client that has sent this much without a gap may be unable to read
+ * until the node has received the rest.
+ */
 const LONG_PIPELINE_BYTES: number = 128 * 1024;
 /** The further copies of a value that exist while its command runs: one in the client library and one in a frame. */
 const COPIES = 2;

@@ -32,7 +32,7 @@ export function unlessRestricted(reply: Reply): Reply {
   return reply;
 }
 
-/** In a pipeline, phpredis 5 reads only this much of EXEC's error, and takes the rest for the next reply. */
+/** The maximum length of EXEC's error. In a pipeline, phpredis 5 would take any further bytes for the next reply. */
 const EXEC_ERROR_BYTES_MAX = 250;
 
 /** Omits the middle of an error that is too long for a reply to EXEC. */

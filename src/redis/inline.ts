@@ -1,7 +1,10 @@
 /** Splits an inline command, which is a line of text as typed into telnet, and rejects other protocols' lines (X17). */
 import { ReplyError } from './reply.ts';
 
-/** A web page chooses its request's method, path and body, but cannot avoid the request line and the Host header. */
+/**
+ * Matches a line of an HTTP request. A web page chooses the method, path and body, but cannot avoid the request line
+ * and the Host header.
+ */
 const HTTP_LINE = /^(?:[^ ]+ (?:[/*]|\w+:\/\/).* HTTP\/\d\.\d\r?$|post |host:)/is;
 const BLANKS = /[\t-\r ]*(?![\t-\r ])/.source;
 const QUOTED = /(?:"((?:\\.|[^\\"])*)"|'((?:\\'|\\(?!')|[^\\'])*)')(?![^\t-\r ])/.source;

@@ -28,14 +28,14 @@ interface Waiter {
   readonly call: Call;
   /** Resolves when the waiter has no attempt in flight. */
   attempts: Promise<void>;
-  /** Once the wait is over, no further attempt starts. A reply from the attempt in flight replaces this one. */
+  /** The reply, once the wait is over. No further attempt starts then, but one in flight can still replace it. */
   reply: Reply | undefined;
   onOver(): void;
 }
 
 interface Queue {
   readonly key: string;
-  /** The user against whose share it counts. */
+  /** Identifies the user against whose share of the watches the queue counts. */
   readonly share: number;
   readonly watch: Watch<string>;
   readonly waiters: Set<Waiter>;
@@ -49,7 +49,7 @@ export class ListWaits {
   readonly #clients: Clients;
   readonly #queues: Map<string, Queue> = new Map();
   readonly #shares: Shares = new Shares();
-  /** It has its own connections, because polls are limited per connection. */
+  /** The client for the watches. It has its own connections, because polls are limited per connection. */
   #client: Client<string> | null = null;
 
   constructor(context: NodeContext, clients: Clients) {

@@ -33,7 +33,7 @@ type Entries = AsyncIterable<{ readonly keyBytes: Uint8Array }>;
 export interface Walk {
   readonly connection: Connection;
   readonly right: Right;
-  /** It includes the prefix of the database. */
+  /** The prefix of the keys, including that of their database. */
   readonly prefix: string;
   /** True if the walk includes the keys of other databases than the connection's. */
   readonly spansDatabases?: boolean;
@@ -252,7 +252,7 @@ function resumeKeyOf({ connection }: Walk, { after, last }: Position): Uint8Arra
   return bytesOf(last.startsWith(prefix) ? last : endOfDatabase(prefix));
 }
 
-/** The prefix ends with '/', and '0' is the next byte. */
+/** Returns the first key after a database. Its prefix ends with '/', and '0' is the next byte. */
 function endOfDatabase(prefix: string): string {
   return `${prefix.slice(0, -1)}0`;
 }

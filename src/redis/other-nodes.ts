@@ -12,7 +12,7 @@ const QUERY_ALL_MS = 1000;
 const QUERY_ONE_MS = 5000;
 /** How often a query that needs a reply checks whether its member is still running. */
 const CHECK_MS = 50;
-/** After this much silence, a member that is marked as down is taken to be dead rather than paused. */
+/** The length of silence after which a member that is marked as down counts as dead rather than paused. */
 const PAUSE_MS_MAX = 3000;
 
 interface Member {

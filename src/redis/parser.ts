@@ -36,7 +36,10 @@ const DIGITS_MAX = 10;
 const LINE_BYTES_MAX: number = 64 * 1024;
 /** Counted for each argument, so that many empty ones also reach the limit. It is the length of `$0\r\n\r\n`. */
 const FRAMING_BYTES = 6;
-/** The rest of a longer argument goes into a buffer, because V8 is slow to return the memory of many small strings. */
+/**
+ * The size up to which an argument is collected as a string. A longer one goes into a buffer, because V8 is slow to
+ * return the memory of many small strings.
+ */
 const JOINED_BYTES_MAX: number = 1024 * 1024;
 
 function isBlank(byte: number): boolean {
@@ -59,7 +62,7 @@ export class CommandParser {
   #digits = 0;
   /** The received part of the current bulk string or inline command. */
   #body = '';
-  /** The system provides the pages of this buffer only when they are written. */
+  /** The buffer for a large argument. The system provides its pages only when they are written. */
   #largeBody: Buffer | null = null;
   readonly #onLargeBody: ((bytes: number) => void) | undefined;
 
@@ -200,7 +203,10 @@ export class CommandParser {
     throw this.#limitError(`${this.bytesMax} bytes${when}`, length <= REDIS_STRING_BYTES_MAX);
   }
 
-  /** Redis also rejects large commands before the login, and such a client must not be able to cause an alert. */
+  /**
+   * Returns the error for a command that exceeds a limit. Before the login, it is a plain protocol error, as in Redis,
+   * so that an unauthenticated client cannot cause an alert.
+   */
   #limitError(limit: string, isValidInRedis: boolean): ReplyError {
     const problem = `a command may have at most ${limit}`;
     return isValidInRedis && this.bytesMax === COMMAND_BYTES_MAX ? new TooLargeError(problem) : protocolError(problem);

@@ -115,7 +115,10 @@ export function submitCall(call: Call): void {
   connection.scheduler.add(unit, call.prefix !== '' || unit.slot === ONLY_SLOT);
 }
 
-/** @throws ReplyError or KeyvalError if the call's keys do not fit into one transaction. */
+/**
+ * Creates the unit for a single call.
+ * @throws ReplyError or KeyvalError if the call's keys do not fit into one transaction.
+ */
 export function unitOf(call: Call, onEnded: (outcome: Outcome) => void): Unit {
   const { connection, keys } = call;
   const slot = keys.length > 1 ? sharedSlot(connection, keys, false) : slotOfCall(call);
@@ -263,7 +266,10 @@ function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
   return groups;
 }
 
-/** Larger groups conflict more often. Database 0 has them only for MGET, whose values must show one state. */
+/**
+ * Returns the maximum number of keys in one group of a command's calls. Larger groups conflict more often, so database
+ * 0 has them only for MGET, whose values must show one state.
+ */
 function groupKeysMaxOf({ connection: { gateway }, prefix, command }: Call): number {
   return prefix === '' && command.name !== 'get' ? ATOMIC_OPERATIONS_MAX : gateway.transactions.limits.operations;
 }
@@ -280,7 +286,7 @@ export function slotOf({ gateway }: Connection, key: string): string {
   return gateway.node.context.partitionCount === 1 ? ONLY_SLOT : tagOf(key);
 }
 
-/** In a numbered database, calls without keys use its slot too, which keeps all commands in order. */
+/** Returns a call's slot. Calls without keys use that of their numbered database, which keeps all commands in order. */
 function slotOfCall({ connection, prefix, command, args, keys }: Call): string {
   return slotOf(connection, keys[0] ?? prefix + (command.effect === 'publish' ? (args[1] as string) : ''));
 }

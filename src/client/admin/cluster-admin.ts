@@ -76,7 +76,7 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
 
 const forceTable: OptionTable<Pick<RemovalOptions, 'force'>> = new OptionTable('changeSettings', { force: flag });
 
-/** A node that does not report its memory within this time is left out of the forecast. */
+/** How long the forecast waits for a node to report its memory. A slower node is left out. */
 const MEMORY_TIMEOUT_MS = 3000;
 
 /** The options of {@link ClusterAdmin.removeMember}. */

@@ -4,7 +4,7 @@ import { KeyvalError } from '../../errors.ts';
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import type { MemoryFacts } from '../../protocol/node-facts.ts';
 
-/** A node rejects writes from this share of its memory limit on. */
+/** The share of its memory limit at which a node starts to reject writes. */
 const FULL_SHARE = 0.99;
 
 export interface MemoryInfo {
@@ -64,7 +64,10 @@ export function shortageOf(memory: MemoryInfo['memory'], address: string, needed
   return maxBytes > 0 && neededBytes >= maxBytes * FULL_SHARE ? [{ address, neededBytes, maxBytes }] : [];
 }
 
-/** @throws KeyvalError KV_OUT_OF_MEMORY if a node would stay full after the change. */
+/**
+ * Checks that the nodes have enough memory for a change.
+ * @throws KeyvalError KV_OUT_OF_MEMORY if a node would stay full after the change.
+ */
 export function requireCapacity(info: MemoryInfo, change: PlacementChange): void {
   const [shortage] = lastingShortages(info, change);
   if (shortage === undefined) return;

@@ -69,7 +69,10 @@ export function describeSchedule(
   };
 }
 
-/** Returns true if the last attempt has failed, and its retry is not planned, was overtaken or has no process to plan it. */
+/**
+ * Returns true if the last attempt has failed and no retry is expected: none is planned, the next occurrence is already
+ * due, or no process is left to plan one.
+ */
 function hasFailed(state: ScheduleState, nowMs: number): boolean {
   const { last, nextAtMs, retryAtMs } = state;
   if (last?.result !== 'failed') return false;

@@ -20,10 +20,10 @@ export interface RunScheduleOptions {
 }
 
 const table = new OptionTable<RunScheduleOptions>('runSchedule', { scheduledAtMs: number, force: flag });
-/** The start of 1971. A smaller time was given in seconds. */
+/** The earliest accepted time, which is the start of 1971. A smaller number was probably given in seconds. */
 const TIME_MS_MIN = 31_536_000_000;
 
-/** @internal `ClusterAdmin` documents each operation. */
+/** @internal An operator's actions on one schedule. `ClusterAdmin` documents each operation. */
 export class ScheduleOperations {
   readonly #view: AdminView;
   readonly #name: string;
@@ -99,7 +99,10 @@ export class ScheduleOperations {
     return manual;
   }
 
-  /** Returns the first time from `nowMs` that is no occurrence and has no run, because it serves as an idempotency key. */
+  /**
+   * Returns a time for a manual run: the first from `nowMs` on that is not an occurrence and has had no run. It must be
+   * unique, because callbacks use it as an idempotency key.
+   */
   async #findUnusedTime(nowMs: number, spec: string): Promise<number> {
     for (let timeMs = nowMs; ; timeMs += 1) {
       // The times of another version may include any whole second. With `everyMs: 1`, no time is unused.

@@ -2,7 +2,7 @@
 import type { ScheduleInfo } from './schedule-info.ts';
 import type { ScheduleList } from './schedules.ts';
 
-/** @internal A schedule can be in several of the lists. */
+/** @internal The number of schedules, and those that need attention. One can be in several of the lists. */
 export interface ScheduleSummary<T> {
   readonly total: number;
   /** True if there are more schedules than one listing covers. */

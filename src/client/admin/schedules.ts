@@ -105,7 +105,10 @@ export function missingScheduleError(name: string): KeyvalError {
   return new KeyvalError('KV_NOT_FOUND', `no schedule is named ${formatKey(name)}; see 'keyval schedules'`);
 }
 
-/** Reads the state and the control key. A run without the lock has failed, although no process may be left to record that. */
+/**
+ * Reads the state and the control key. A run that no longer holds the lock is reported as failed, because no process
+ * may be left to record the failure.
+ */
 async function readSchedule(
   view: AdminView,
   name: string,

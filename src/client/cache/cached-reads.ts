@@ -49,7 +49,10 @@ export interface CachedRead extends Asked {
 }
 
 export class CachedReads {
-  /** The client's writes invalidate these values too. It is null until a call of `Client.cached` has `fallbackMs`. */
+  /**
+   * The fallback values of `Client.cached`, or null until a call has `fallbackMs`. The client's writes invalidate these
+   * values too.
+   */
   lastValues: LastValues | null = null;
   readonly #ports: ClientPorts;
   readonly #near: NearCache | null;

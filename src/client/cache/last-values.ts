@@ -10,7 +10,7 @@ import { LruMap } from './lru-map.ts';
 
 const KEYS_MAX = 10_000;
 const BYTES_MAX: number = 32 * 1024 * 1024;
-/** A larger value would evict too many others. */
+/** The size of the largest value that is retained. A larger one would evict too many others. */
 const RETAINED_BYTES_MAX: number = BYTES_MAX / 4;
 
 interface KeyState {
@@ -29,7 +29,7 @@ export interface Observation {
   readonly reads: number;
 }
 
-/** A key's name is its `keyText`. */
+/** The last known value of each tracked key. The methods identify a key by its `keyText`. */
 export class LastValues {
   readonly #states: LruMap<KeyState> = new LruMap(KEYS_MAX, BYTES_MAX);
   readonly #clock: Pick<Clock, 'monotonicMs'>;
@@ -51,7 +51,7 @@ export class LastValues {
     return isUsable ? value.bytes.slice() : undefined;
   }
 
-  /** Call this before a read or a computation. Returns undefined if the key is not tracked. */
+  /** Returns a key's counters, or undefined if it is not tracked. Call it before a read or a computation. */
   observe(name: string): Observation | undefined {
     const state = this.#states.peek(name);
     return state && { name, state, invalidations: state.invalidations, reads: state.reads };

@@ -9,14 +9,17 @@ import { KeyvalError } from '../../errors.ts';
 import { NONCE_BYTES } from '../../protocol/hello-codec.ts';
 import type { ConnectionParts, Route } from './node-connection.ts';
 
-/** A password can wait long, because a changed password has a new salt and so is tried immediately. */
+/**
+ * The backoff for a rejected password. It can be long, because a changed password has a new salt and is therefore tried
+ * immediately.
+ */
 const PASSWORD_POLICY = { rejectionsMin: 1, pauseMs: 60_000 } as const;
 const SECRET_POLICY = { rejectionsMin: 5, pauseMs: 2000 } as const;
 const ENTRIES_MAX = 1000;
 
 type Rejections = Map<string, { readonly error: KeyvalError; readonly count: number; readonly atMs: number }>;
 
-/** Each simulated process has its own clock. */
+/** The recent rejections of each process. The clock is the key, because each simulated process has its own. */
 const byProcess: WeakMap<Clock, Rejections> = new WeakMap();
 
 /** The backoff for one login. */
@@ -27,7 +30,10 @@ export class LoginBackoff {
   readonly #key: string;
   readonly #policy: typeof PASSWORD_POLICY | typeof SECRET_POLICY;
 
-  /** @throws KeyvalError KV_UNAUTHORIZED if the client must not reply to this challenge yet. */
+  /**
+   * Looks up the recent rejections of the credentials for this route.
+   * @throws KeyvalError KV_UNAUTHORIZED if the client must not reply to this challenge yet.
+   */
   constructor(
     { endpoint, target }: Route,
     { ports, options: { user, secret } }: ConnectionParts,
@@ -53,7 +59,10 @@ export class LoginBackoff {
     return new KeyvalError(last.error.code, last.error.message);
   }
 
-  /** Also ends the backoff for the nodes that this endpoint relays to, which may have loaded the user meanwhile. */
+  /**
+   * Ends the backoff after a successful login. This includes the nodes that the endpoint relays to, which may have
+   * loaded the user meanwhile.
+   */
   onAccepted(): void {
     for (const key of this.#rejections.keys()) if (key.startsWith(this.#credentials)) this.#rejections.delete(key);
   }

@@ -12,7 +12,10 @@ import { haveSameRoutes, NO_MEMBER, type RoutingTable } from '../../protocol/hel
 import type { KeyBuffer } from '../input/key-buffer.ts';
 import type { NodeLink } from './node-link.ts';
 
-/** A node gets only one stale read per `retryMs` while it takes over `ms`, and `factor` times as long as another. */
+/**
+ * The definition of a slow replica: its last stale read took over `ms`, and `factor` times as long as that of another
+ * node. Such a replica gets only one stale read per `retryMs`.
+ */
 const SLOW_REPLICA = { ms: 25, factor: 4, retryMs: 5000 } as const;
 
 export class Router {

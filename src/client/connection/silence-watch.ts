@@ -13,7 +13,7 @@ import type { Pending } from './pending.ts';
 
 export const SILENCE_MS = 1000;
 const CHECK_MS = 100;
-/** A longer gap between two checks means that the process was paused. */
+/** The gap between two checks above which the process counts as having been paused. */
 const PAUSE_MS = 1000;
 /**
  * The most that a gap between two checks adds to a silence, because a reply may be waiting unread. It is not 0, so that
@@ -23,12 +23,15 @@ const GAP_MS_MAX = 500;
 const PING_TIMEOUT_MS_MAX = 30_000;
 /** The PING timeout returns to its initial value after this long without a connection being replaced. */
 const TIMEOUT_RESET_MS = 60_000;
-/** A replacement has not helped if the new connection needs a PING within this time. */
+/** The time after a replacement within which another PING shows that the new connection has not helped. */
 const RELAPSE_MS = 2000;
 /** Pending requests of this total size can delay a PING noticeably. Each counts with a typical header. */
 const BACKLOG_BYTES = 4096;
 const HEADER_BYTES = 64;
-/** How long an upload excuses silence. It gets no reply until it is complete, and a stream cannot be sent twice. */
+/**
+ * How long a connection may be silent during an upload. An upload gets no reply until it is complete, and a stream
+ * cannot be sent twice.
+ */
 const UPLOAD_SILENCE_MS_MAX = 15_000;
 
 export class SilenceWatch {

@@ -28,7 +28,7 @@ export class Flow {
   /** Reserves the block of this flow's number for as long as the flow is reachable. */
   readonly block: object;
   #heldCount = 0;
-  /** Most flows hold one lock, so only the others are indexed, by `keyText`. */
+  /** One of the flow's locks. Most flows hold only one, so only further locks are indexed by `keyText`. */
   #first: HeldLock | null = null;
   #others: Map<string, HeldLock> | null = null;
 
@@ -163,7 +163,7 @@ export class Flows {
   readonly #blocks: Map<number, WeakRef<object>> = new Map();
   readonly #blockCount: number;
 
-  /** Only tests set `numberMax`. */
+  /** Creates a client's flows with a random owner ID. Only tests set `numberMax`. */
   constructor(random: Random, numberMax: number = FLOW_NUMBER_MAX) {
     this.#blockCount = (numberMax + 1) / BLOCK_FLOWS;
     random.fill(this.owner);

@@ -296,7 +296,7 @@ const IDS = 2 ** 31;
 
 /** The deadlines of locks, ordered so that the next one is found without a search. */
 export class LockDeadlines {
-  /** An outdated entry stays in the heap until it is the first, or until most entries are outdated. */
+  /** The deadlines in order. An outdated entry stays until it is the first, or until most entries are outdated. */
   readonly #heap: BinaryHeap = new BinaryHeap();
   /** The locks, keyed by the ID of their heap entry, and the reverse. */
   readonly #locks: Map<number, HeldLock> = new Map();
@@ -304,7 +304,7 @@ export class LockDeadlines {
   #lastId: number = origins.lockDeadline;
   readonly #idCount: number;
 
-  /** Only tests set `idCount`. */
+  /** `idCount` is the number of IDs for heap entries. Only tests set it. */
   constructor(idCount: number = IDS) {
     this.#idCount = idCount;
   }
@@ -331,7 +331,7 @@ export class LockDeadlines {
     this.#heap.push(atMs, this.#lastId);
   }
 
-  /** Also compares the deadline, because the ID of an outdated entry may have been reused. */
+  /** Returns true if the heap's first entry is outdated. It compares the deadline too, because IDs are reused. */
   #isFirstOutdated(): boolean {
     const held = this.#locks.get(this.#heap.peekId());
     return held === undefined || this.#entries.get(held)?.atMs !== this.nextMs;

@@ -206,8 +206,8 @@ export class LockCall<V> {
   }
 
   /**
-   * Returns the turn inside `given` in which the call seems to run, and for which it must not wait, or else `given`.
-   * Strict turns cannot rely on this, because an unrelated call may have inherited the context.
+   * Returns the handle inside `given` in whose turn the call seems to run, or else `given`. The call must not wait for
+   * that turn. Strict turns cannot rely on this, because an unrelated call may have inherited the context.
    */
   #findEnclosingTurn(given: Lock<unknown>): Lock<unknown> {
     const held = given.grant;

@@ -37,7 +37,10 @@ export interface LockHost<V, Input = V> {
   leaseHolds(held: HeldLock): boolean;
   /** Checks the leases of all locks in the session, and marks the expired locks as lost. */
   checkLeases(): void;
-  /** @internal Starts a handle's `maxHoldMs`. The limit of a re-entry ends with its handle, and the first with the lock. */
+  /**
+   * @internal Starts a handle's `maxHoldMs`. The limit of a re-entry ends when its handle is released, and that of the
+   * first handle when the lock is released.
+   */
   limitHold(lock: Pick<Lock, 'grant'>, ms: number): void;
   /** @internal Schedules the first of a lock's limits. */
   scheduleLimit(held: HeldLock): void;
@@ -134,7 +137,10 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   #turn: { readonly parent: Lock<unknown>; end(hasEnded: true): void } | null = null;
   /** Resolves when the next callback may re-enter this handle, with true if the previous one has ended. */
   #lastTurn: Promise<true | undefined> | null = null;
-  /** For a handle that has re-entered the lock, `outer` is the nearest enclosing handle of a callback, or else the first. */
+  /**
+   * Set if this handle has re-entered the lock. `outer` is the nearest enclosing handle that belongs to a callback, or
+   * else the lock's first handle.
+   */
   #reentry: { readonly outer: Lock<unknown>; readonly hasCallback: boolean } | null = null;
 
   /** @internal Applications get locks from `Client.lock`. */

@@ -38,7 +38,7 @@ import { Releases } from './releases.ts';
 const CLOSED_TEXT = 'the client was closed';
 const BROKEN_TEXT =
   'an operator broke it or another client stole it; its node reports that it is no longer held with this token';
-/** A grant waits for a renewal if less than this share of the session's lease is left (L4). */
+/** The share of the session's lease that must be left at a grant. With less, the grant waits for a renewal (L4). */
 const GRANT_LEASE_SHARE = 1 / 6;
 /** How often such a grant reads the lease, which the renewal thread extends without notifying the main thread. */
 const LEASE_POLL_MS = 10;

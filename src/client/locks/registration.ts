@@ -77,7 +77,7 @@ const updateTable = new OptionTable<RequestOptions>('registration.update', reque
 export class Registration<V = string> extends EventEmitter<RegistrationEvents> implements AsyncDisposable {
   /** The key that is registered. */
   readonly key: Key;
-  /** Unlike `key`, it includes the prefix of a namespace. */
+  /** The full key. Unlike `key`, it includes the prefix of a namespace. */
   readonly #fullKey: Key;
   readonly #host: RegistrationHost<V>;
   readonly #lockOptions: LockOptions;

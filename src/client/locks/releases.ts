@@ -15,7 +15,7 @@ export interface Sent {
   readonly done: Promise<void>;
 }
 
-/** After this many consecutive lock requests that closely followed a release, the next one is expected to do so too. */
+/** How many lock requests in a row must closely follow a release before the client expects the next to do so too. */
 const FOLLOWED_MIN = 8;
 
 const nothing = (): void => undefined;

@@ -16,7 +16,7 @@ import { isMarker, NULL, PLACEHOLDER } from './cached-markers.ts';
 import { limitValidation, type NamespaceHost } from './host.ts';
 import type { Scope } from './scope.ts';
 
-/** Leaves space in the longest key for the suffix of its lock. */
+/** How much of a key is used in the name of its lock. The limit leaves space for the lock's suffix. */
 const LOCK_PREFIX_BYTES_MAX = 65_000;
 
 /** @internal An encoded result. Each caller decodes its own copy. */
@@ -75,7 +75,7 @@ export class CachedEntry {
     cache.lastValues.track(this.name);
   }
 
-  /** Call this before a computation, and pass the result to `store`. */
+  /** Returns the key's counters, if it is tracked. Call it before a computation, and pass the result to `store`. */
   observe(): Observation | undefined {
     return this.#host.core.cache.lastValues?.observe(this.name);
   }

@@ -15,8 +15,8 @@ import type { Operation } from '../requests/operation.ts';
 import type { Waiting } from '../requests/waiting.ts';
 
 /**
- * A delay ends after this many deadline checks without progress, because locks must work while writes are stalled.
- * Unlike a time, this count does not advance while the process is paused.
+ * The number of deadline checks without progress after which a delay ends, because locks must work while writes are
+ * stalled. Unlike a time, this count does not advance while the process is paused.
  */
 export const IDLE_CHECKS_MAX = 5;
 /** The time that those checks take. */

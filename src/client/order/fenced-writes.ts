@@ -14,7 +14,7 @@ const REPLICATED_BYTES_PER_MS = 1000;
 
 interface Wait {
   writes: Operation[];
-  /** Their total number of attempts at the last deadline check. */
+  /** The total number of attempts of the awaited writes at the last deadline check. */
   attempts: number;
   /** The number of deadline checks since the writes made progress or the release was last sent. */
   idleChecks: number;

@@ -103,7 +103,10 @@ function shouldLog(read: Operation, link: NodeLink | null): boolean {
   return false;
 }
 
-/** Marks the next read after a declined one as a trial, or a read twice as far away after an accepted trial. */
+/**
+ * Chooses the next trial after a read has ended. If the read was declined, that is the next read. If it was an accepted
+ * trial, the distance to the next trial doubles.
+ */
 export function chooseNextTrial(ended: KeyUse): void {
   const distance = hasLogEntry(ended.operation) ? 2 * ended.pipelining : 1;
   for (let use = ended.next, left = distance; use?.pipelining === Pipelining.full && left > 0; use = use.next)

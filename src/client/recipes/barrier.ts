@@ -47,7 +47,7 @@ export class Barrier {
   readonly name: string;
   /** The number of participants that pass together. */
   readonly count: number;
-  /** Unlike `name`, it includes the prefix of a namespace. */
+  /** The full name. Unlike `name`, it includes the prefix of a namespace. */
   readonly #fullName: string;
   readonly #core: RecipeCore<unknown>;
   readonly #view: StateView;

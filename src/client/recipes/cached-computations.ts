@@ -10,7 +10,7 @@ import { type CachedSettings, storedMsOf } from './cached-options.ts';
 import { CallScope } from './call-scope.ts';
 import { reportFailure } from './callback-failures.ts';
 
-/** A placeholder lasts this many time limits, which allows for takeovers and late results. */
+/** The TTL of a placeholder, as a multiple of a computation's time limit. It allows for takeovers and late results. */
 const CLAIM_LIMITS = 10;
 const REFRESH_PAUSE_MS = 1000;
 const RECHECK_MS = 1000;

@@ -35,7 +35,10 @@ export interface CachedSettings {
   readonly signal: AbortSignal | undefined;
 }
 
-/** This outlasts the default lease of a process that has crashed. Every computation gets at least this long. */
+/**
+ * The default `waitMs`, and the minimum time limit of a computation. It outlasts the default lease of a process that
+ * has crashed.
+ */
 const WAIT_MS = 30_000;
 const WAIT_MS_MAX = 3_600_000;
 const table = new OptionTable<CachedOptionsFor<never>>('cached', {

@@ -13,20 +13,26 @@ import { CachedComputations, type Job, lateError, type Progress, sourceErrors } 
 import { type CachedOptionsFor, cachedSettings } from './cached-options.ts';
 import { requireBody } from './names.ts';
 
-/** Without this limit, a computation that waits for its own key would take over from itself forever. */
+/**
+ * The maximum number of takeovers in a row. Without this limit, a computation that waits for its own key would take
+ * over from itself forever.
+ */
 const TAKEOVERS_MAX = 3;
 /**
- * After this many waits that an invalidation has made futile, a call no longer waits for other processes. With 1, a
- * single invalidation would send every waiting process to the source.
+ * How many of a call's waits an invalidation may make futile before the call stops waiting for other processes. With 1,
+ * a single invalidation would send every waiting process to the source.
  */
 const FUTILE_WAITS_MAX = 2;
-/** Each invalidation needs a new flight. Beyond this many, new calls first wait for one to end, for a limited time. */
+/**
+ * The number of concurrent flights of a key at which new calls first wait, for a limited time, for one to end. A key
+ * can have several, because each invalidation needs a new flight.
+ */
 const FLIGHTS_MAX = 3;
 const VACANCY_WAIT_MS = 1000;
 
 type OpenEntry = (scope: Scope<unknown>, key: Key, options: RequestOptions) => CachedEntry;
 
-/** The times of calls and flights are values of `CachedCalls.#sequence`. */
+/** One call of `cached`. The times of calls and flights are values of `CachedCalls.#sequence`. */
 interface Call extends Job {
   readonly startedAt: number;
   /** False once the call has ended. */
@@ -70,7 +76,7 @@ export class CachedCalls {
   readonly #core: ClientCore<unknown>;
   readonly #open: OpenEntry;
   readonly #slots: Map<string, Slot> = new Map();
-  /** A call needs its slot only once a flight ends, so most hits never look it up. */
+  /** The calls that have not looked up their slot. A call needs it only once a flight ends, so most hits never do. */
   readonly #withoutSlot: Bag<Call> = new Bag();
   readonly #computations: CachedComputations;
   #sequence = 0;

@@ -53,7 +53,7 @@ export function errorTextWithCauses(error: unknown): string {
   return errorText(text);
 }
 
-/** Omits nested objects, which may be cyclic or contain the credentials of a request. */
+/** Formats an object's fields. It omits nested objects, which may be cyclic or contain a request's credentials. */
 function describeFields(object: object): string {
   const fields = Object.entries(object).map(([name, value]) => `${name}: ${describeValue(value)}`);
   return `{ ${fields.join(', ')} }`;

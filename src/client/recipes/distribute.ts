@@ -48,14 +48,14 @@ import { itemSuffix, requireBody, requireName, statePrefix } from './names.ts';
 
 export type { DistributedItems, DistributeOptions, ItemCallback, Ownership };
 
-/** Items move once the members have not changed for this long, so that processes that start together cause one plan. */
+/** How long the members must stay unchanged before items move, so that processes that start together cause one plan. */
 const SETTLE_MS = 200;
 const SETTLE_ROUNDS_MAX = 5;
 /** How many items start or stop in one turn of the event loop. */
 const SLICE = 100;
-/** A member announces its failing items at most this often. */
+/** The minimum pause between two announcements of a member's failing items. */
 const FAILURES_PAUSE_MS = 1000;
-/** Live members respond to a newcomer within this time. */
+/** The time within which live members are expected to respond to a newcomer. */
 const RESPONSE_MS = 500;
 
 function haveDifferentKeys<K>(a: Set<K> | Map<K, unknown>, b: typeof a): boolean {
@@ -194,8 +194,9 @@ class Member<V, I extends string | number> {
   }
 
   /**
-   * A crashed member keeps its share for a lease, so each restart in a crash loop would take another one. A newcomer
-   * therefore stores an empty share first, and joins when all members have responded to that or have left.
+   * Handles a listing of the members' keys. A newcomer first stores an empty share, and joins when all members have
+   * responded to that or have left. Otherwise, each restart in a crash loop would take another share, because a crashed
+   * member retains its share for a lease.
    */
   #onListed(keys: GroupKeys): void {
     this.#state = keys;

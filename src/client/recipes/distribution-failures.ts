@@ -3,16 +3,21 @@ import type { Random, Timers } from '../../base/ports.ts';
 import { afterOrOnAbort, Backoff, type BackoffPolicy, delay } from '../../waiting.ts';
 
 const RESTART_BACKOFF: BackoffPolicy = { baseMs: 500, capMs: 30_000 };
-/** An item is failing after this many errors in a row, or after one less if they look like the same timeout. */
+/**
+ * The number of consecutive errors that mark an item as failing. One fewer suffices if they look like the same timeout.
+ */
 const ERRORS_MAX = 3;
-/** Two runs of at least this length look like the same timeout if their lengths differ by at most this fraction. */
+/**
+ * The thresholds at which two failed runs look like the same timeout: their minimum length, and the fraction by which
+ * their lengths may differ.
+ */
 const SLOW_RUN_MS = 5000;
 const TIMEOUT_TOLERANCE = 0.1;
-/** Any other error after a run of this length is unrelated to the previous ones. */
+/** The length of a run above which its error starts a new series, unless it looks like the same timeout again. */
 const LONG_RUN_MS = 30_000;
-/** A failing item is no longer announced once a run has lasted this long, so that the others stop competing for it. */
+/** How long a run must last before its item is no longer announced as failing, and the others stop competing for it. */
 const RECOVERY_MS = 10_000;
-/** A run of this length ends a series of errors. */
+/** How long a run must last before the item's earlier errors are forgotten. */
 const HEALTHY_RUN_MS = 150_000;
 const TRIAL_BACKOFF: BackoffPolicy = { baseMs: 25_000, capMs: 3_600_000 };
 
@@ -74,7 +79,7 @@ export class Failures {
     for (const hash of this.#series.keys()) if (!listed.has(hash) && this.#series.delete(hash)) this.#clear(hash);
   }
 
-  /** While any item is failing, takes one back now and then, and the others too if that one works. */
+  /** Periodically retries one failing item as a trial. If that item works, the others stop counting as failing too. */
   async runTrials(isOwn: (hash: number) => boolean, signal: AbortSignal): Promise<void> {
     while (this.failing.size > 0 && !signal.aborted) {
       await this.#trials.wait(this.#timers, signal);

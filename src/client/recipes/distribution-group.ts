@@ -11,9 +11,9 @@ import { contentOf, hashesIn, hashOf, ITEMS_PREFIX, SHARE_PREFIX } from './distr
 
 const COOPERATIVE_SUFFIX = `00000001${KEEP_SUFFIX}`;
 const FAILURES_SUFFIX = `00000002${KEEP_SUFFIX}`;
-/** In a larger share, one item more or less is not worth a move. */
+/** The largest share that gives up an extra item. In a larger share, one item more or less is not worth a move. */
 const SMALL_SHARE_MAX = 4;
-/** An item slows down each time that it has failed in this many further members. */
+/** The number of members in which an item must fail to add one backoff delay before its attempts. */
 const MOVES_PER_DELAY = 4;
 
 export type GroupKeys = ReadonlyMap<string, Buffer | null>;
@@ -98,15 +98,16 @@ export function findExtraItem(keys: GroupKeys, plan: Plan, self: string): number
 
 /** What one member does, given the plan and the failing items. */
 export interface Duties {
-  /** The items to work on, each with the number of backoff delays to wait for in addition before an attempt. */
+  /** The items to work on, each with the number of extra backoff delays that precede an attempt. */
   readonly assigned: Map<number, number>;
   /** The items to omit from the list, because only members of 0.3.0 are left to try them. */
   readonly withheld: Set<number>;
 }
 
 /**
- * Gives each item that fails in its planned owner to a substitute. The item still counts for the planned share, so no
- * other item moves. If it fails everywhere, all members retry it, and the others together as often as the planned owner.
+ * Returns the duties of the member `self`. An item that fails in its planned owner goes to a substitute, but still
+ * counts for the planned share, so no other item moves. If it fails everywhere, all members retry it. The other members
+ * together then make as many attempts as the planned owner.
  */
 export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties {
   const duties: Duties = { assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])), withheld: new Set() };

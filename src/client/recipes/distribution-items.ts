@@ -11,7 +11,7 @@ import { hashOf, ITEMS_MAX } from './distribution-plan.ts';
 const ITEM_BYTES_MAX = 1024;
 const DEFAULT_REFRESH_MS = 30_000;
 const FIRST_RETRY_MS = 1000;
-/** The function has this long for a list, or `refreshMs` if that is longer. */
+/** The minimum time limit of the function that returns the items. A longer `refreshMs` replaces it. */
 const LOAD_MS_MIN = 60_000;
 
 /** Returns the hash of each item, and throws KV_USAGE if the list is invalid. */

@@ -7,7 +7,7 @@
 import { absorbText, finish } from '../../base/mix.ts';
 
 const HASH_BYTES = 6;
-/** The hashes of this many items fit into an ephemeral value. */
+/** The maximum number of items, whose hashes must fit into an ephemeral value. */
 export const ITEMS_MAX = 10_000;
 export const ITEMS_PREFIX = 'items/';
 export const SHARE_PREFIX = 'share/';

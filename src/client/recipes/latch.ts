@@ -59,7 +59,7 @@ export class Latch {
   readonly name: string;
   /** The number of participants that must count down. */
   readonly count: number;
-  /** Unlike `name`, it includes the prefix of a namespace. */
+  /** The full name. Unlike `name`, it includes the prefix of a namespace. */
   readonly #fullName: string;
   readonly #core: RecipeCore<unknown>;
   readonly #view: StateView;

@@ -145,7 +145,7 @@ export interface StateMatch {
   accepts(value: Buffer): boolean;
 }
 
-/** Returns null unless a full key has the form of a recipe's state. */
+/** Returns the recipe whose state a full key could be, or null if the key does not have such a form. */
 export function matchStateKey(key: string): StateMatch | null {
   if (!key.endsWith(KEEP_SUFFIX)) return null;
   if (key.startsWith(SCHEDULE_INDEX_PREFIX)) return { name: '', isJob: true, accepts: ({ length }) => length === 0 };

@@ -84,7 +84,7 @@ export class RateLimiter {
   readonly algorithm: 'fixed-window' | 'token-bucket';
   /** The most that an ID can consume at one instant. For a fixed window, it equals `limit`. */
   readonly capacity: number;
-  /** Unlike `name`, it includes the prefix of a namespace. */
+  /** The full name. Unlike `name`, it includes the prefix of a namespace. */
   readonly #fullName: string;
   readonly #view: StateView;
   readonly #failFast: boolean | undefined;

@@ -6,11 +6,16 @@ import { type Control, type ManualRun, parseControl } from './schedule-state.ts'
 import type { StateView } from './state-view.ts';
 
 const MINUTE_MS = 60_000;
-/** A sleeping process reads the keys this often, to replace a state that is lost or whose spec was rolled back. */
+/**
+ * The longest sleep between two reads of the keys. The reads find a state that is lost or whose spec was rolled back.
+ */
 const SLEEP_MS_MAX = 5 * MINUTE_MS;
-/** If the nodes reject the watch, the process reads the key and tries again at this interval. */
+/** The interval at which a process reads the key and retries the watch, while the nodes reject that watch. */
 const WATCH_RETRY_MS = 30_000;
-/** The schedules of a client use at most a quarter of a connection's watches. Further ones rely on `SLEEP_MS_MAX`. */
+/**
+ * The maximum number of watches for a client's schedules, which is about a quarter of a connection's limit. Further
+ * schedules rely on `SLEEP_MS_MAX`.
+ */
 const WATCHES_MAX = 4000;
 
 /** The number of watches that the schedules of each client have. */

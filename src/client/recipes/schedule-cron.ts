@@ -14,7 +14,10 @@ export type NextLocal = (localMs: number) => number;
 
 /** The values of the day field that select the first to fourth weekday of a month in node-cron and Spring. */
 const WEEKS: readonly string[] = ['1-7', '8-14', '15-21', '22-28'];
-/** A scheduler repeats its queries, and schedules in different zones query the same local times. */
+/**
+ * The number of results that are cached for each expression. A scheduler repeats its queries, and schedules in
+ * different zones query the same local times.
+ */
 const CACHED_TIMES_MAX = 1024;
 let croner: Croner | undefined;
 

@@ -64,7 +64,7 @@ const table = new OptionTable<ScheduleOptions>('schedule', {
   label: text,
 });
 const ATTEMPTS_MAX = 1000;
-/** Even a punctual run starts a few round trips after its time. */
+/** The smallest valid `maxLateMs`. Even a punctual run starts a few round trips after its time. */
 const LATE_MS_MIN = 1000;
 
 /** @internal Validates the options, except for the times and those of the lock. It throws KV_USAGE if one is invalid. */

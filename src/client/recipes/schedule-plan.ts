@@ -27,7 +27,10 @@ export interface Caller {
   readonly startMs: number;
   /** The latest watermark that the call has seen. It stands in for a state that is lost. */
   readonly seenMs: number;
-  /** A call publishes its spec only once, so that processes which disagree do not overwrite each other forever. */
+  /**
+   * True once the call has seen its own spec in the state. It publishes the spec only once, so that processes which
+   * disagree do not overwrite each other forever.
+   */
   readonly isPublished: boolean;
 }
 
@@ -46,9 +49,9 @@ export type Step =
 
 /** @internal */
 export const DEFAULT_POLICY: Policy = { attempts: 3, retryDelaysMs: [10_000, 60_000], maxLateMs: Infinity };
-/** A watermark that is further in the future shows that some clock is wrong. */
+/** The largest tolerated clock skew. A watermark that is further in the future shows that some clock is wrong. */
 export const SKEW_MS_MAX = 3_600_000;
-/** Processes wait for a watermark up to this far in the future, and dispute a later one. */
+/** How far in the future a watermark may be for processes to wait for it. They dispute a later one. */
 const WAIT_MS_MAX = 86_400_000;
 const NO_RUN = { last: null, atMostOnce: false, retries: 0, retryAtMs: null, disputedAtMs: null };
 
@@ -152,7 +155,10 @@ function hasMissedSharedOccurrence(caller: Caller, { spec, sinceMs }: ScheduleSt
   return nextAtMs <= caller.startMs && hasOccurrence(spec, latestOccurrence(caller.times, nextAtMs, caller.startMs));
 }
 
-/** Either clock may be wrong, so the watermark moves back only after an entire period without any run. */
+/**
+ * Returns the plan for a watermark that is far in the future. Either clock may be wrong, so the watermark moves back
+ * only after an entire period without any run.
+ */
 function dispute(caller: Caller, state: ScheduleState, nowMs: number): Plan {
   const { times } = caller;
   const { disputedAtMs } = state;

@@ -24,7 +24,7 @@ import {
 import type { StateView } from './state-view.ts';
 
 const CONFLICTS_MAX = 20;
-/** Errors are cut to this length if their escapes would make a history too large. */
+/** The length to which errors are cut if their JSON escapes would make a history too large. */
 const SHORT_ERROR_LENGTH = 200;
 
 type View = Pick<StateView, 'getEntry' | 'put'>;

@@ -75,13 +75,13 @@ export interface History {
 export const CRASH_TEXT = 'its process crashed or lost the lock';
 export const CRASHED: { readonly result: 'failed'; readonly error: string } = { result: 'failed', error: CRASH_TEXT };
 export const HISTORY_RUNS_MAX = 20;
-/** A history of this size is not a large value. */
+/** The maximum size of a history, which keeps it from being stored as a large value. */
 export const HISTORY_BYTES_MAX = 65_536;
 const RESULTS: readonly string[] = ['running', 'succeeded', 'failed'];
-/** A run that is later than this is overdue. */
+/** How late a run may be before it counts as overdue. */
 export const OVERDUE_MS = 60_000;
 const STATE_LENGTH_MAX = 8192;
-/** The start of the year 9000. */
+/** The latest valid time, which is the start of the year 9000. */
 const TIME_MS_MAX = 221_845_392_000_000;
 
 export function scheduleKeys(name: string): Readonly<Record<'state' | 'control' | 'history' | 'index', string>> {
@@ -129,7 +129,7 @@ function parse<T>(value: string | null | undefined, lengthMax: number, isValid: 
   }
 }
 
-/** @internal Returns null if the value is missing, or is not the state of a schedule. */
+/** @internal Parses the state key. Returns null if the value is missing, or is not the state of a schedule. */
 export function parseState(value: string | null | undefined): ScheduleState | null {
   return parse(
     value,
@@ -141,7 +141,7 @@ export function parseState(value: string | null | undefined): ScheduleState | nu
   );
 }
 
-/** @internal A value that is missing or invalid means that the schedule is not paused and has no manual run. */
+/** @internal Parses the control key. A missing or invalid value means no pause and no manual run. */
 export function parseControl(value: string | null | undefined): Control {
   const isValid = ({ pausedAtMs, failingAtMs, manual }: Control): boolean =>
     [pausedAtMs, failingAtMs].every(isTimeOrNull) &&
@@ -149,7 +149,7 @@ export function parseControl(value: string | null | undefined): Control {
   return parse(value, STATE_LENGTH_MAX, isValid) ?? { pausedAtMs: null, failingAtMs: null, manual: null };
 }
 
-/** @internal A value that is missing or invalid has no runs. */
+/** @internal Parses the history key. A value that is missing or invalid has no runs. */
 export function parseHistory(value: string | null | undefined): History {
   const isEntry = (run: ScheduleHistoryEntry): boolean =>
     isAttempt(run) &&

@@ -18,10 +18,10 @@ export interface Times {
 }
 
 const CRON_LENGTH_MAX = 512;
-/** ICU accepts abbreviations that are not IANA names, and takes BST for Bangladesh. */
+/** Matches zone abbreviations that are not IANA names. ICU would accept them, and take BST for Bangladesh. */
 const ABBREVIATION = /^(?!UTC|UCT|GMT|[CEMW]ET|[EHM]ST|PRC|RO[CK])[a-z]{3}$/i;
 const CACHED_MAX = 64;
-/** Parsed expressions and time zones are large, so schedules share them. */
+/** Parses a cron expression, with a cache. Parsed expressions and time zones are large, so schedules share them. */
 const loadCron = memoize(CACHED_MAX, parseCron);
 const loadZone = memoize(CACHED_MAX, (timeZone: string) => {
   if (ABBREVIATION.test(timeZone)) throw new RangeError('it is an abbreviation');
@@ -29,7 +29,7 @@ const loadZone = memoize(CACHED_MAX, (timeZone: string) => {
   return new TimeZone(timeZone);
 });
 
-/** @internal Throws KV_USAGE unless the options describe at least one occurrence after `nowMs`. */
+/** @internal Returns the times that the options describe. Throws KV_USAGE unless one of them is after `nowMs`. */
 export function parseTimes(
   call: string,
   options: { cron?: string; timeZone?: string; everyMs?: number },

@@ -7,18 +7,24 @@ import { delay } from '../../waiting.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { isSameAttempt, type ScheduleAttempt } from './schedule-state.ts';
 
-/** The delay for a client's load approaches this value. It reaches half of it at `HALF_LOAD` schedules. */
+/** The upper bound of the delay for a client's load. A client with `HALF_LOAD` schedules waits half as long. */
 const LOAD_MS_MAX = 500;
 const HALF_LOAD = 10;
-/** A process that did not have the last run adds at least one schedule to its load, and up to this many more. */
+/**
+ * The range of the random load, in schedules, that a process adds if it did not have the last run. It always adds one
+ * more schedule on top.
+ */
 const STANDBY_JITTER = 4;
 /** The delay of a call whose own last attempt has failed. A recent failure adds up to as much again. */
 const FAILURE_MS = 1000;
-/** Each later attempt of another process multiplies that addition by this factor, so the oldest failure goes first. */
+/**
+ * The factor by which the extra delay for a recent failure shrinks with each later attempt of another process. The
+ * process with the oldest failure therefore goes first.
+ */
 const FAILURE_DECAY = 0.7;
-/** If a run must start within less than this time, all delays shrink in proportion. */
+/** The spare time before a run at which the full delays apply. With less, all delays shrink in proportion. */
 const FULL_WINDOW_MS = 3000;
-/** This limits how often the waiting calls of a client compare their delay with its growing load. */
+/** The minimum interval at which a waiting call recomputes its delay from the client's growing load. */
 const RECHECK_MS_MIN = 5;
 
 /** The calls of `schedule` on one client. */

@@ -11,12 +11,15 @@ interface Transition {
 
 const DAY_MS = 86_400_000;
 const CACHED_DAYS_MAX = 512;
-/** Ends the search for an expression that matches only skipped times. A date has each weekday within 40 years. */
+/**
+ * How many daylight saving gaps a search may skip, so that it ends for an expression that matches only skipped times. A
+ * date falls on each weekday within 40 years.
+ */
 const GAPS_MAX = 40;
 
 /** @internal */
 export class TimeZone {
-  /** Reading an offset costs more than evaluating an expression, so the results are cached by day. */
+  /** Returns the transition near a day. It is cached, because reading an offset costs more than evaluating cron. */
   readonly #transitionOfDay: (day: number) => Transition;
 
   constructor(name: string) {

@@ -49,9 +49,9 @@ export type { FailedRun, ScheduledRun, ScheduleOptions } from './schedule-option
 
 const MINUTE_MS = 60_000;
 const SILENT_TRIES_MAX = 12;
-/** A forgotten request must not start a run at some later deployment. */
+/** The age at which a request for a manual run expires, so that a forgotten one does not run at a later deployment. */
 const REQUEST_AGE_MS_MAX = 24 * 60 * MINUTE_MS;
-/** If the next occurrence is closer than this, a run does not wait for its entry in the history. */
+/** The time to the next occurrence below which a run starts without waiting for its entry in the history. */
 const HURRY_MS = 1000;
 const RUN_ADVICE = "to run the occurrence anyway, use 'keyval schedules --run NAME --occurrence TIME'";
 

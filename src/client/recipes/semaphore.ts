@@ -81,7 +81,7 @@ export class Semaphore {
   readonly name: Key;
   /** The highest total of held permits at which this object's calls are granted, including their own permits. */
   readonly limit: number;
-  /** Unlike `name`, it includes the prefix of a namespace. */
+  /** The full name. Unlike `name`, it includes the prefix of a namespace. */
   readonly #fullName: Key;
   readonly #core: Pick<ClientCore<unknown>, 'lock' | 'drain'>;
   readonly #progress: LockProgress;

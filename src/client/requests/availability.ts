@@ -25,7 +25,7 @@ import type { Session } from './session.ts';
 export const OUTAGE_MS = 2500;
 /** The number of round trips that a failover, or a connection and its first lock, can take. */
 const ALLOWED_ROUND_TRIPS = 10;
-/** The fixed timeouts already cover round trips up to this time. */
+/** The longest round trip that the fixed timeouts already allow for. */
 const COVERED_ROUND_TRIP_MS = 100;
 /** The interval between probes of a primary that serves all its partitions. Any other is probed at each check. */
 const PROBE_MS = 400;

@@ -424,7 +424,10 @@ export class Dispatcher implements LinkOwner {
     return changed;
   }
 
-  /** After a failure, first writes wait for their attachment, so that they fail definitely in an outage (R31). */
+  /**
+   * Discards the tickets of all links after a failure. First writes then wait for their attachment, so that they fail
+   * definitely in an outage (R31).
+   */
   #dropTickets(): void {
     for (const link of this.#links) link.tickets = undefined;
   }

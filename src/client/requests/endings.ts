@@ -51,7 +51,10 @@ export class Endings {
     else operation.resolve(result);
   }
 
-  /** Takes the two microtasks of `rejectWithCaller`, so that a success never overtakes an earlier failure. */
+  /**
+   * Resolves a request after the two microtasks that `rejectWithCaller` takes, so that a success never overtakes an
+   * earlier failure.
+   */
   async #settleInOrder(resolve?: Operation['resolve'], result?: unknown): Promise<void> {
     this.#settling += 1;
     await Promise.resolve().then();

@@ -10,7 +10,7 @@ import type { Attempt } from '../transactions/attempt.ts';
 import { type KeyWrite, writesOf } from './key-writes.ts';
 import type { Operation } from './operation.ts';
 
-/** This is separate from the storage of locks, which cannot be disabled between calls. */
+/** The current run of a callback. It is separate from the storage of locks, which cannot be disabled between calls. */
 const runs = new AsyncLocalStorage<OwnWrites>();
 
 /** The writes in the async context of one run of a callback. */
@@ -19,7 +19,10 @@ export class OwnWrites {
   static running = 0;
   readonly #order: CallOrder;
   readonly #writes: KeyWrite[] = [];
-  /** The attempt and the enclosing run are set only while the callback runs, because a socket may retain its context. */
+  /**
+   * The attempt of this run. Like the enclosing run, it is set only while the callback runs, because a socket may
+   * retain the async context.
+   */
   #attempt: Attempt | undefined;
   #outer: OwnWrites | undefined;
 

@@ -31,7 +31,7 @@ export class Requester<V> {
   /** Takes each finished request. By default this is the core, so that a request passes through no further call. */
   readonly target: Pick<ClientCore<unknown>, 'submit'>;
   readonly #defaultReadFlags: number;
-  /** Null for the default timeout, which the core adapts to the round-trip time. */
+  /** The configured timeout, or null for the default, which the core adapts to the round-trip time. */
   readonly #timeoutMs: number | null;
   readonly #clock: Clock;
 

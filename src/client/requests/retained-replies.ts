@@ -8,7 +8,7 @@ import { Shape } from '../connection/reply-decoders.ts';
 import type { RequestParts } from './dispatcher.ts';
 import { Operation } from './operation.ts';
 
-/** Fewer bytes than this in a partition are not worth a request. */
+/** The size of a partition's retained replies from which it is worth a request to discard them. */
 const RETAINED_BYTES_MIN = 4096;
 const DELAY_MS = 1000;
 

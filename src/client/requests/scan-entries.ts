@@ -24,7 +24,7 @@ export interface ScannedEntry<V> {
   readonly ttlMs: number | null;
 }
 
-/** @internal Whether a listing includes an entry. Null means that it does not, unless the missing value says otherwise. */
+/** @internal Whether a listing includes an entry. Null means that the value must be fetched to decide. */
 export type Inclusion = boolean | null | Promise<boolean>;
 
 /** An entry of a page. `large` means that its value did not fit and must be fetched separately. */

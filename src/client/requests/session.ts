@@ -15,7 +15,7 @@ import { PauseDetector } from './pause-detector.ts';
 /** Marks a request that has no sequence number. Sequence numbers wrap around at 32 bits and skip this value. */
 export const NO_SEQUENCE = 0;
 
-/** An attachment looks for the sequence numbers that it must skip whenever it reaches a multiple of this. */
+/** The distance in sequence numbers between two scans for the numbers that an attachment must skip. */
 const SCAN_INTERVAL = 2 ** 24;
 
 type PartitionListener = (partition: number) => void;
@@ -25,7 +25,10 @@ type SequenceSource = (partition: number) => readonly number[];
 export interface FirstWrite {
   readonly write: Operation;
   readonly clusterId: string;
-  /** Null once the ticket is rejected or discarded, so that the write does not belong to the next attachment. */
+  /**
+   * The ticket with which the write was sent. It is null once the ticket is rejected or discarded, so that the write
+   * does not belong to the next attachment.
+   */
   ticket: Uint8Array | null;
   /** False if the primary has rejected the attach request that preceded the write. */
   mayBeAppended: boolean;
@@ -40,7 +43,7 @@ export class Attachment {
   attaching = false;
   /** True once an attach request has been sent. */
   hasRequested = false;
-  /** Null except between a pipelined first write and the next successful attach request. */
+  /** The pipelined first write until the next attach request succeeds, and otherwise null. */
   first: FirstWrite | null = null;
   /** The next sequence number to assign to a write. */
   #next: number = origins.sequence;

@@ -74,7 +74,7 @@ export interface Committed {
 export interface ReadEntry {
   /** 0n if the key does not exist. */
   readonly revision: bigint;
-  /** Empty if `readEntries` has omitted the value. */
+  /** The value, which is empty if `readEntries` has omitted it. */
   readonly value: Uint8Array;
   readonly size: number;
   /** The key's deadline on its partition's clock, 0 if it has no TTL, or null if the read did not include the TTL. */

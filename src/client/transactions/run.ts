@@ -29,8 +29,9 @@ import { RunState, Transaction } from './transaction.ts';
 /** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
 const BACKOFF_FROM_ATTEMPT = 3;
 /**
- * The limit for each key, because a callback that creates its missing keys conflicts once on each. The last of these
- * runs is guarded unless it is slow, so it commits before a write that it does not await (C42, C45).
+ * The number of conflicts that a callback may cause itself on one key before the call fails. They count per key,
+ * because a callback that creates its missing keys conflicts once on each. The last of these runs is guarded unless it
+ * is slow, so it commits before a write that it does not await (C42, C45).
  */
 const OWN_CONFLICTS_MAX = 3;
 const OWN_WRITE_ADVICE = 'write the key with tx, and pass tx to helpers instead of starting another transaction';
@@ -218,7 +219,7 @@ export async function repeat<T>(
       if (explanation?.isRepeated === false && attempt.revisionOf(attempt.failure.changedKey) === 0n)
         contention.needsGuard = false;
       if (attempts >= BACKOFF_FROM_ATTEMPT) delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, random);
-      // The pauses also add up to the timeout if they take no time.
+      // Each pause counts towards the timeout, even if the clock does not advance during it.
       retryAtMs = Math.max(retryAtMs, clock.monotonicMs()) + delayMs;
       const hasTime = retryAtMs < contention.deadlineMs;
       if (hasTime && delayMs > 0) await delay(timers.pauses ?? timers, delayMs);

@@ -23,7 +23,7 @@ const END_OF_TURN: RequestTurn = { field: TurnFlag.named | TurnFlag.ends, overta
 export class Transactions<V> {
   readonly #requester: Requester<V>;
   readonly #queues: KeyQueues<string, LocalTurn> = new KeyQueues();
-  /** A transaction that fails fast must not queue behind one that waits out an outage. */
+  /** The queues of the transactions that fail fast, which must not queue behind one that waits out an outage. */
   readonly #failFastQueues: KeyQueues<string, LocalTurn> = new KeyQueues();
   readonly #reserved: { succeededAtMs: number } = { succeededAtMs: Number.NEGATIVE_INFINITY };
   readonly #warnedKeys: Set<string> = new Set();

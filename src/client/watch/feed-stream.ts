@@ -10,7 +10,7 @@ import { type Interruption, Poller, type PollerParts, UNAVAILABLE } from './poll
 import type { RouteListener } from './routes.ts';
 import type { MirrorOptions, WatchEvent } from './updates.ts';
 
-/** @internal A shorter interruption, such as a planned hand-over, is not reported as `stale`. */
+/** @internal How long an interruption must last to be reported as `stale`. A planned hand-over is shorter. */
 export const STALE_MS = 500;
 const RETRY_BACKOFF = { baseMs: 100, capMs: 2000 } as const;
 const TIMER_MS_MAX: number = 2 ** 31 - 1;

@@ -7,7 +7,10 @@ import type { EventCause, WatchEvent } from './updates.ts';
 
 /** The pause after short replies without removals, so that a light load does not cause one poll for each write. */
 const PAUSE_MS = 50;
-/** Once replies cover this many `bytes` of changes, there is no pause for `ms`, because a feed could overflow in it. */
+/**
+ * The definition of a heavy load: once replies cover `bytes` of changes, polls do not pause for the next `ms`, because
+ * a feed could overflow during a pause.
+ */
 const HEAVY_LOAD = { bytes: 192 * 1024, ms: 1000 } as const;
 
 /** A removal has the form of a message: its channel is the key, and its value is the cause. */

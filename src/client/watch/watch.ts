@@ -39,9 +39,11 @@ const table = new OptionTable<WatchOptions>('watch', {
 const PAGE_SIZES: readonly number[] = [1000, 125, 16, 2];
 /** A listing polls after a page only if this much time has passed, so that a fast one needs few extra round trips. */
 const POLL_AFTER_MS = 10;
-/** The timeout of a mirror's download grows with the size, or a slow link would repeat it forever. */
+/**
+ * The lowest expected download rate. A download's timeout grows with its size, or a slow link would repeat it forever.
+ */
 const DOWNLOAD_BYTES_PER_MS_MIN = 32;
-/** After this many updates with an overwritten large value, a mirror stops waiting for a committed state. */
+/** The number of updates with an overwritten large value after which a mirror stops waiting for a committed state. */
 const MISSED_UPDATES_MAX = 8;
 const LAGGING = new KeyvalError(
   'KV_LAGGING',
@@ -385,7 +387,7 @@ class LargeValues<V> {
   readonly #ahead: Map<string, bigint> = new Map();
   /** The keys whose download found no large value, and for which no later event is held yet. */
   readonly #lacking: Set<string> = new Set();
-  /** Those of them that a delayed `synced` promises to include. */
+  /** The keys in `#lacking` that the mirror must receive before a delayed `synced`. */
   #owed: Set<string> = new Set();
   /** True if a key of the current update had changed again by its download. */
   #hasMissed = false;

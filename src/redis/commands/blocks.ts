@@ -11,7 +11,10 @@ import { BlockFootprint } from './block-footprint.ts';
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
 
 const QUEUED = new Status('QUEUED');
-/** Allows for a write, a TTL and two edits of an index for each key of the largest transaction. */
+/**
+ * The maximum number of commands in a block. It allows for a write, a TTL and two edits of an index for each key of the
+ * largest transaction.
+ */
 const BLOCK_COMMANDS_MAX = 50_000;
 /** Allows for the memory of the strings, so that a block can hold any command. */
 const BLOCK_BYTES_MAX: number = COMMAND_BYTES_MAX + 4 * 1024 * 1024;

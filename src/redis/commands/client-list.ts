@@ -58,7 +58,7 @@ function filterOf([, , option, ...values]: Args): (connection: Connection) => bo
   return ({ subscriptionCount }) => type === (subscriptionCount > 0 ? 'pubsub' : 'normal');
 }
 
-/** Like `keyval connections`, it needs `admin` for all keys. */
+/** Runs CLIENT LIST. Like `keyval connections`, it needs `admin` for all keys. */
 export async function listClients(connection: Connection, args: Args): Promise<Reply> {
   const { gateway, user } = connection;
   if (!user.may('admin', ALL_KEYS)) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(user, 'admin', ALL_KEYS));

@@ -114,7 +114,10 @@ export function drawIndexes({ length }: Collection, count: number, { connection 
   });
 }
 
-/** @throws ReplyError unless the text and its negation are 64-bit integers. */
+/**
+ * Parses an integer that the command may negate.
+ * @throws ReplyError unless the text and its negation are 64-bit integers.
+ */
 export function negatableOf(text: string): bigint {
   if (integerOf(text) !== INT64_MIN) return BigInt(text);
   throw new ReplyError(`ERR value is out of range, value must between ${INT64_MIN + 1n} and ${-INT64_MIN - 1n}`);

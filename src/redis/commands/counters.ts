@@ -15,7 +15,10 @@ function overflowError(): ReplyError {
   return new ReplyError('ERR increment or decrement would overflow');
 }
 
-/** @throws ReplyError if the sum is not a 64-bit integer. */
+/**
+ * Returns the sum of two integers.
+ * @throws ReplyError if the sum is not a 64-bit integer.
+ */
 export function addIntegers(one: bigint, other: bigint): bigint {
   if (!isInt64(one + other)) throw overflowError();
   return one + other;

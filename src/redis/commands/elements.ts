@@ -11,7 +11,10 @@ import { type Args, type DataCommand, READ, READ_WRITE, WRITE } from './command.
 /** The options that name the first and the last end of a collection. */
 export type Ends = readonly [first: string, last: string];
 
-/** @throws ReplyError with `problem` unless the text is an integer of at least `min`. */
+/**
+ * Parses a count.
+ * @throws ReplyError with `problem` unless the text is an integer of at least `min`.
+ */
 export function countOf(text: string, problem: string = 'value is out of range, must be positive', min = 0): number {
   const count = tryInteger(text);
   if (count === null || count < min) throw new ReplyError(`ERR ${problem}`);
@@ -32,7 +35,10 @@ export function countedKeyIndexes(args: Args, countAt: number, requiredAfter = 0
   return [...args.keys()].slice(1, last + 1).filter((at) => at !== countAt);
 }
 
-/** @throws ReplyError unless the argument is one of the two options. */
+/**
+ * Returns true if the argument names the last end of a collection.
+ * @throws ReplyError unless the argument is one of the two options.
+ */
 export function isLastEnd(argument: string | undefined, ends: Ends): boolean {
   if (!ends.includes(optionOf(argument))) throw syntaxError();
   return optionOf(argument) === ends[1];

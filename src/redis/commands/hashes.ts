@@ -11,7 +11,7 @@ import { addIntegers } from './counters.ts';
 import { readCommand, removeCommand } from './elements.ts';
 import { addDecimals, isFiniteDecimal } from './long-double.ts';
 
-/** Returns the number of new fields. As in Redis, writing a field's current value also aborts a WATCH. */
+/** Sets fields, and returns how many are new. As in Redis, writing a field's current value also aborts a WATCH. */
 function setFields(overlay: Overlay, name: string, args: Args): number {
   if (args.length % 2 === 1) throw arityError(name);
   const elements: Element[] = [];
@@ -33,7 +33,7 @@ function getFields(hash: Collection, fields: Args): Reply {
   });
 }
 
-/** A reentrant lock is released by decrementing its counter (X8). */
+/** Classifies a negative increment as a removal, because decrementing its counter releases a reentrant lock (X8). */
 function effectOfIncrement(args: Args): Effect {
   return args[3]?.startsWith('-') ? 'remove' : 'write';
 }

@@ -69,7 +69,7 @@ function keyspaceOf({ gateway: { node }, user }: Connection): Fields {
   return fields;
 }
 
-/** The sections are computed on demand, because health checks request one of them very often. */
+/** Returns a function for each section of INFO, so that a frequent health check computes only the one it requests. */
 function sectionsOf(connection: Connection): Record<string, () => Fields> {
   const { gateway } = connection;
   const { node, connections, stats, broker } = gateway;

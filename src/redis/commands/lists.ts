@@ -133,7 +133,7 @@ function remove(overlay: Overlay, [, key = '', countText = '', member = '']: Arg
   return found.length;
 }
 
-/** As in Redis, LTRIM aborts a WATCH even if it removes nothing. */
+/** Runs LTRIM. As in Redis, it aborts a WATCH even if it removes nothing. */
 function trim(overlay: Overlay, [, key = '', first = '', last = '']: Args): Reply {
   const range = rankRange(first, last);
   const list = overlay.open(key, 'list');

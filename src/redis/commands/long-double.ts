@@ -31,7 +31,10 @@ export function addDecimals(left: string, right: string, errorOfLeft: () => Repl
   return format(sum);
 }
 
-/** @throws ReplyError if the text is not a number. */
+/**
+ * Returns true if the text is a finite number.
+ * @throws ReplyError if the text is not a number.
+ */
 export function isFiniteDecimal(text: string): boolean {
   return parse(text) !== null;
 }

@@ -10,7 +10,10 @@ import { scoreLimitOf } from './scores.ts';
  */
 type Range = (collection: Collection, isReversed?: boolean) => [start: number, end: number];
 
-/** @throws ReplyError if a limit is invalid. */
+/**
+ * Parses the two limits of a range.
+ * @throws ReplyError if a limit is invalid.
+ */
 export type RangeParser = (min: string, max: string) => Range;
 
 export function rankRange(min: string, max: string): Range {

@@ -6,7 +6,7 @@ const DECIMAL = /^[+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?$/i;
 const HEXADECIMAL = /^[+-]?0x(?=\.?[\da-f])([\da-f]*)(?:\.([\da-f]*))?(?:p([+-]?\d+))?$/i;
 const INFINITY = /^[+-]?inf(?:inity)?$/i;
 const ZERO = /^[+-]?(?:[0.]+(?:e|$)|0x[0.]+(?:p|$))/i;
-/** Later digits only decide how a tie is rounded. */
+/** The number of hexadecimal digits that are converted. Later digits only decide how a tie is rounded. */
 const HEX_DIGITS_MAX = 16;
 
 /** Returns NaN unless the entire text is a number. */
@@ -28,7 +28,10 @@ function parseHexadecimal(text: string): number {
   return Number(`0x${leading}`) * 2 ** Math.floor(power / 2) * 2 ** Math.ceil(power / 2);
 }
 
-/** @throws ReplyError with `problem` if the text is not a number, or if it overflows or underflows a double. */
+/**
+ * Parses a score.
+ * @throws ReplyError with `problem` if the text is not a number, or if it overflows or underflows a double.
+ */
 export function scoreOf(text: string, problem: string = 'value is not a valid float'): number {
   const score = parseDouble(text);
   if (score === 0 ? ZERO.test(text) : Number.isFinite(score) || INFINITY.test(text)) return score;

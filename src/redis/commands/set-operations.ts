@@ -12,7 +12,10 @@ import { countedKeyIndexes, countOf, keyCountOf, storeCommand } from './elements
 import { scoreOf } from './scores.ts';
 import { elementsReplyOf } from './sorted-sets.ts';
 
-/** These bound the time of one command, which could otherwise walk millions of short members. Scores double its cost. */
+/**
+ * The maximum number of input elements of one command, which could otherwise walk millions of short members. The limit
+ * with scores is lower, because they double the cost.
+ */
 const INPUT_MEMBERS_MAX = 200_000;
 const INPUT_SCORES_MAX = 100_000;
 
@@ -35,7 +38,10 @@ interface Options {
 }
 
 const sum: Aggregate = (total, score) => zeroIfNaN(total + score);
-/** Unlike `Math.min` and `Math.max`, Redis ignores a NaN and retains the first of two zeros. */
+/**
+ * The functions of the AGGREGATE option. Unlike `Math.min` and `Math.max`, Redis ignores a NaN and retains the first of
+ * two zeros.
+ */
 const AGGREGATES: ReadonlyMap<string, Aggregate> = new Map([
   ['sum', sum],
   ['min', (total, score) => (score < total ? score : total)],
@@ -74,7 +80,10 @@ function subtract(scores: Scores, { set }: Input): Scores {
   return scores;
 }
 
-/** @throws KeyvalError KV_TOO_LARGE if the inputs have too many elements, which fails the entire unit. */
+/**
+ * Applies a set operation to all inputs, and returns the resulting members with their scores.
+ * @throws KeyvalError KV_TOO_LARGE if the inputs have too many elements, which fails the entire unit.
+ */
 function combine(
   operation: Operation,
   sets: readonly Collection[],

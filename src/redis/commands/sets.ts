@@ -7,7 +7,7 @@ import { collectionCommand, drawIndexes, popCommand, randomCommand, scanCommand 
 import { type Args, type Call, type Command, WRITE } from './command.ts';
 import { countOf, moveCommand, readCommand, removeCommand } from './elements.ts';
 
-/** Applications rely on the numeric order in which Redis returns up to 512 integers (set-max-intset-entries). */
+/** Sorts a set of up to 512 integers numerically, as Redis does (set-max-intset-entries). Applications rely on it. */
 function inRedisOrder(members: string[]): string[] {
   if (members.length > 512 || members.some((member) => tryInteger(member) === null)) return members;
   return members.toSorted((one, other) => Number(one) - Number(other) || Number(BigInt(one) - BigInt(other)));

@@ -88,7 +88,7 @@ interface QueryForm {
 
 interface Query extends QueryForm {
   offset: number;
-  /** A negative count is no limit. */
+  /** The maximum number of elements. A negative count is no limit. */
   count: number;
 }
 

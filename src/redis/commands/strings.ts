@@ -65,7 +65,7 @@ function nullIfWrongType(error: unknown): null {
   throw error;
 }
 
-/** The part of MGET, which treats a collection as absent. */
+/** Reads one key of an MGET, which treats a collection as absent. */
 const getIfString: DataCommand = {
   ...get,
   run: (overlay, [, key = '']) => (overlay.typeOf(key) === 'string' ? overlay.get(key) : null),

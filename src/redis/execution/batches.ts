@@ -4,7 +4,10 @@ import type { Scheduler } from './scheduler.ts';
 import type { Unit } from './unit.ts';
 
 const BATCH_UNITS_MAX = 256;
-/** Half of every cluster version's limit, so that a batch's writes and messages together rarely exceed it. */
+/**
+ * The maximum number of keys in a batch. It is half of the limit that every cluster version accepts, so that a batch's
+ * writes and messages together rarely exceed that limit.
+ */
 const BATCH_KEYS_MAX: number = ATOMIC_OPERATIONS_MAX / 2;
 
 export interface Batch {

@@ -14,7 +14,7 @@ import type { PatchPart } from '../../protocol/patch-codec.ts';
 /** An element that was added, or the index of an element in the base. */
 type Row = Element | number;
 
-/** Up to this many searches or edits each walk the rows. More of them share a map or a pass. */
+/** The number of searches or edits that may each walk the rows. More of them share a map or a single pass. */
 const WALKS_MAX = 16;
 
 export class Collection {

@@ -16,7 +16,7 @@ export class Executor implements Runner {
   readonly #keys: NativeKeys;
   readonly #transactions: Transactions;
   readonly #toReply: (error: unknown) => ReplyError;
-  /** A slot has an entry while it has queued or batched units. */
+  /** The batches of each slot that has queued or batched units. */
   readonly #slots: Map<string, Batches> = new Map();
 
   constructor(keys: NativeKeys, transactions: Transactions, toReply: (error: unknown) => ReplyError) {

@@ -14,7 +14,7 @@ import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
 import { malformedError, markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
 
-/** Decoding a shorter value again costs less than caching its text. */
+/** The size from which a value's text is cached. Decoding a shorter value again costs less. */
 const CACHED_TEXT_BYTES_MIN = 256;
 export const NO_TTL = 0;
 export const KEEP_TTL = -1;
@@ -58,7 +58,10 @@ export class Overlay {
   readonly #snapshot: { entryOf(key: string): ReadEntry };
   readonly limits: AtomicLimits;
   readonly #decoded: Map<string, string> = new Map();
-  /** The collections that were opened, with the number of savepoints at that time. Those from earlier must not change. */
+  /**
+   * The open collections, each with the number of savepoints when it was opened. One that was opened before the latest
+   * savepoint must not be edited.
+   */
   readonly #opened: Map<string, { collection: Collection; savepoints: number }> = new Map();
   /** The changes that were replaced since the first savepoint, oldest first. */
   readonly #replaced: [string, Change | undefined][] = [];
@@ -98,7 +101,7 @@ export class Overlay {
     return written instanceof Collection ? written.type : markedTypeOf(key, written ?? this.#read(key).value);
   }
 
-  /** Returns null if the key does not exist. */
+  /** Returns the type of a key's value, or null if the key does not exist. */
   typeOf(key: string): ValueType | null {
     return this.has(key) ? (this.#markedTypeOf(key) ?? 'string') : null;
   }
@@ -111,7 +114,10 @@ export class Overlay {
     return this.has(key) ? this.storedSizeOf(key) - stringStartOf(this.#markedTypeOf(key)) : null;
   }
 
-  /** @throws ReplyError unless the key is a string or absent, or KeyvalError KV_TOO_LARGE as `requireFit` does. */
+  /**
+   * Returns a key's string, or null if the key does not exist.
+   * @throws ReplyError unless the key is a string or absent, or KeyvalError KV_TOO_LARGE as `requireFit` does.
+   */
   get(key: string): string | null {
     const written = this.changes.get(key)?.value;
     if (written instanceof Collection) throw new WrongTypeError();

@@ -11,7 +11,10 @@ import { delay } from '../../waiting.ts';
 const SHARE = 0.5;
 /** How far the units may be ahead of their share before they pause. */
 const BURST_MS = 10;
-/** No unit may run this long, so any further time is a pause of the node, for which later units must not wait. */
+/**
+ * The most time that is charged for one piece of work. No unit may run this long, so any further time is a pause of the
+ * node, for which later units must not wait.
+ */
 const CHARGE_MS_MAX = 500;
 /** The rate of bulk commits, which is a small part of what the primary and its backups can apply. */
 const BULK_PER_MS = { bytes: 16 * 1024, operations: 64 } as const;

@@ -17,7 +17,10 @@ import { Run, type Source } from './run.ts';
 import type { Scheduler } from './scheduler.ts';
 import type { Outcome, Unit } from './unit.ts';
 
-/** These runs neither reserve memory nor wait for the pacer, so they read no more than one native GET may. */
+/**
+ * The most that a run may read. It is the limit of one native GET, because these runs neither reserve memory nor wait
+ * for the pacer.
+ */
 const READ_BYTES_MAX: number = INLINE_VALUE_BYTES_MAX;
 const SKIPPED_BATCHES_MAX = 256;
 
@@ -37,7 +40,10 @@ class ReplicaSource implements Source {
     return true;
   }
 
-  /** @throws KeyvalError KV_TOO_LARGE if the run has read too much. */
+  /**
+   * Returns a key's entry, which it reads from the replica on first use.
+   * @throws KeyvalError KV_TOO_LARGE if the run has read too much.
+   */
   entryOf(key: string): ReadEntry {
     const entry = this.entries.get(key) ?? this.#find(key);
     this.entries.set(key, entry);
@@ -60,7 +66,7 @@ export class ReplicaRuns {
   readonly #keys: NativeKeys;
   readonly #pacer: Pacer;
   readonly #large: LargeValues;
-  /** For each connection, the number of batches that skip the replica after its next failure, and after its last one. */
+  /** For each connection, how many more batches skip the replica (`left`), and how many will after another failure. */
   readonly #backoffs: WeakMap<Scheduler, { next: number; left: number }> = new WeakMap();
 
   constructor(node: Node, keys: NativeKeys, pacer: Pacer, large: LargeValues) {

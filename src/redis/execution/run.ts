@@ -19,16 +19,16 @@ import { type Change, Overlay } from './overlay.ts';
 import type { ScriptListings } from './script-listings.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
-/** A batch takes no further unit after running for this long, or once its replies have this size. */
+/** The running time and the size of the replies at which a batch takes no further unit. */
 const BATCH_MS_MAX = 5;
 export const BATCH_REPLY_BYTES_MAX: number = 1024 * 1024;
-/** A unit with many calls fails without effects after running for this long. */
+/** The time limit of a unit with several calls. A unit that exceeds it fails without effects. */
 const UNIT_MS_MAX = 250;
-/** A run first stops after this many unread keys, because a script may loop until one of them exists. */
+/** The number of unread keys at which a run first stops, because a script may loop until one of them exists. */
 const UNREAD_KEYS_MAX = 1024;
-/** Later runs stop this far below the limit of a transaction, for the keys that such a script uses after its loop. */
+/** How far below a transaction's limit later runs stop, to allow for the keys that a script uses after its loop. */
 const SPARE_KEYS = 128;
-/** A run that has found this many unread keys does not count against the time limit of the next one. */
+/** How many unread keys a run must find so that its time does not count against the limit of the next run. */
 const PROGRESS_KEYS_MIN = 256;
 
 export interface Source {
@@ -121,7 +121,10 @@ export class Run extends Overlay {
     throw new KeyvalError('KV_TOO_LARGE', 'the script has used keys that were not read');
   }
 
-  /** @throws KeyvalError if a unit exceeds a limit in a run that is not discarded. */
+  /**
+   * Runs the units in order, until the batch is full, its time is used up or a script is suspended.
+   * @throws KeyvalError if a unit exceeds a limit in a run that is not discarded.
+   */
   execute(units: readonly Unit[]): void {
     const untilMs = this.#clock.monotonicMs() + BATCH_MS_MAX;
     try {

@@ -63,8 +63,8 @@ export class Scheduler {
   }
 
   /**
-   * With `expectsMore`, the first unit of a lane starts only after the commands that arrived with it have been added.
-   * They then share its batch, instead of waiting a round trip for it.
+   * Adds a unit, and starts it when it may run. With `expectsMore`, the first unit of a lane starts only after the
+   * commands that arrived with it have been added. They then share its batch, instead of waiting a round trip for it.
    */
   add(unit: Unit, expectsMore = false): void {
     const lane = this.#laneOf(unit);
@@ -115,7 +115,10 @@ export class Scheduler {
     }
   }
 
-  /** Consecutive KV.UNLOCKs of different locks run concurrently, so that the callers of a connection do not queue up. */
+  /**
+   * Returns true for a KV.UNLOCK that follows only running KV.UNLOCKs of other locks. These run concurrently, so that
+   * the callers of a connection do not queue up.
+   */
   #mayOverlap({ previous, releasedLock }: Unit): boolean {
     if (this.#isStrict || releasedLock === null) return false;
     for (let other = previous; other !== null; other = other.previous)

@@ -11,11 +11,17 @@ import type { Run } from './run.ts';
 
 /** The limits of all listings of a transaction together. */
 const LIMITS = { patterns: 64, matches: 32_768, bytes: 4 * 1024 * 1024, visits: 500_000 } as const;
-/** A longer search is not repeated after a conflict, because its new keys would prolong every further attempt. */
+/**
+ * The number of visited keys up to which a search is repeated after a conflict. The new keys of a longer search would
+ * prolong every further attempt.
+ */
 const REPEATED_VISITS_MAX = 1024;
-/** A hash assigns each key to a bucket. A cursor is the number of the next bucket, so it is valid in later scripts too. */
+/**
+ * The number of buckets into which the keys are hashed. A cursor is the number of the next bucket, so it is valid in
+ * later scripts too.
+ */
 const BUCKETS = 1024;
-/** A page is large enough to save calls, and small enough for Lua's `unpack`. */
+/** The minimum number of keys in a full page. It is large enough to save calls, and small enough for Lua's `unpack`. */
 const PAGE_KEYS_MIN = 250;
 
 /** Maps the full keys in each bucket to their names in the database. */
@@ -24,7 +30,7 @@ type Buckets = (Map<string, string> | undefined)[];
 interface Listing {
   readonly walk: Walk;
   readonly glob: Glob;
-  /** Null until the keys have been fetched. */
+  /** The stored keys that match, or null until they have been fetched. */
   stored: Buckets | null;
   /** The matches among the first `count` keys that a run has written. */
   written: { readonly run: Run; readonly buckets: Buckets; count: number } | null;
@@ -56,7 +62,10 @@ export class ScriptListings {
     for (const listing of this.#listings.values()) listing.stored = null;
   }
 
-  /** @throws KeyvalError KV_TOO_LARGE if the listings exceed a limit. */
+  /**
+   * Fetches the keys of each listing that does not have them yet.
+   * @throws KeyvalError KV_TOO_LARGE if the listings exceed a limit.
+   */
   async fetch(): Promise<void> {
     if (this.#listings.size > LIMITS.patterns) throw limitError(`use at most ${LIMITS.patterns} patterns`);
     for (const listing of this.#listings.values())

@@ -6,7 +6,10 @@ import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
 import type { Overlay } from './overlay.ts';
 
-/** Progress counts the keys that were newly used and those that were newly changed, so an endless loop makes none. */
+/**
+ * The length of a slice. It ends at `progressMax`, or after `ms` if it has reached `progressMin`. Progress counts the
+ * keys that were newly used or changed, so an endless loop makes none.
+ */
 const SLICE = { ms: 25, progressMin: 512, progressMax: 8192 } as const;
 const JOURNAL_BYTES_MAX: number = 10 * 1024 * 1024;
 
@@ -24,7 +27,10 @@ export class Slices {
     this.#clock = clock;
   }
 
-  /** @throws SUSPENDED if the command must wait for the next slice. */
+  /**
+   * Records the start of a script's command, unless the slice is over.
+   * @throws SUSPENDED if the command must wait for the next slice.
+   */
   beforeCommand(): void {
     const total = this.#totalProgress;
     const progress = total - this.#startProgress;

@@ -14,14 +14,17 @@ import type { Unit } from './unit.ts';
 
 /** The total size of the values that a transaction may read, which bounds the gateway's memory for it. */
 const READ_BYTES_MAX: number = 8 * 1024 * 1024;
-/** A batch ends before the unit with which its large values would exceed this size. */
+/** The maximum total size of a batch's large values. Only its first unit may exceed it. */
 const BATCH_LARGE_BYTES_MAX: number = 2 * 1024 * 1024;
-/** A unit whose reply may be large waits while its client has yet to receive this much. */
+/** The size of a connection's unsent replies at which a unit whose reply may be large has to wait. */
 const OUTPUT_BYTES_MAX: number = 4 * 1024 * 1024;
-/** A script with more keys than this prefetches only short values, which fit into one page of a read. */
+/** The number of keys above which a script prefetches only short values, which fit into one page of a read. */
 const PREFETCH_KEYS_MAX = 4096;
 const SHORT_VALUE_BYTES = 64;
-/** For fewer keys, prefetching a useless value costs less than looking up its type. */
+/**
+ * The number of keys from which their types are looked up before a prefetch. For fewer keys, prefetching a useless
+ * value costs less than looking up its type.
+ */
 const TYPE_LOOKUP_KEYS_MIN = 8;
 
 export class Snapshot implements Source {
@@ -38,7 +41,10 @@ export class Snapshot implements Source {
   readonly #completed: Map<string, ReadEntry> = new Map();
   /** The keys whose fetch has met a conflict. Later attempts read their values together with their revisions. */
   #unfetched: ReadonlySet<string> | null = null;
-  /** False once the values that scripts might read have exceeded the limit. Only those that they do read follow (Y14). */
+  /**
+   * Whether to prefetch the values that scripts might read. Once those have exceeded the limit, only the values that
+   * the scripts do read are fetched (Y14).
+   */
   #prefetches = true;
   /** The size above which a read omits the values of other keys than `#valueKeys`. */
   #otherValueLimit = 0;

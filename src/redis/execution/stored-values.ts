@@ -37,7 +37,10 @@ export function markedTypeOf(key: string, head: string | Uint8Array): ValueType 
   return checked(key, packedTypeOf, head);
 }
 
-/** @throws ReplyError if the value is malformed (Y4). */
+/**
+ * Parses a stored collection.
+ * @throws ReplyError if the value is malformed (Y4).
+ */
 export function packedOf(key: string, type: CollectionType, value: Uint8Array): Packed {
   return checked(key, (bytes) => new Packed(type, bytes, latin1Of), value);
 }
@@ -51,7 +54,10 @@ export function stringStartOf(type: ValueType | null): number {
   return type === null ? 0 : HEADER_BYTES;
 }
 
-/** @throws ReplyError unless the stored value is a string. */
+/**
+ * Returns the string in a stored value.
+ * @throws ReplyError unless the stored value is a string.
+ */
 export function stringOf(key: string, stored: string): string {
   return hasMark(stored) ? stored.slice(stringStartOf(markedTypeOf(key, stored))) : stored;
 }

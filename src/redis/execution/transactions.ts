@@ -29,16 +29,19 @@ import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 const ADVICE = 'try again';
 /** The number of runs in which a script must have named all its undeclared keys (Y11). */
 const RUNS_MAX = 16;
-/** A backup applies a commit after its reply, so the last run that can guess values first waits this long. */
+/** The pause before the last run that can guess values, because a backup applies a commit only after its reply. */
 const REPLICA_LAG_MS = 120;
-/** Commands on values of this total size are paced like scripts (Y6). */
+/** The total size of values from which their commands are paced like scripts (Y6). */
 const PACED_BYTES_MIN: number = 16 * 1024;
-/** After a run with this many keys, the node does other work before it encodes the next request (X14). */
+/** The number of keys in a run from which the node does other work before it encodes the next request (X14). */
 const YIELD_KEYS_MIN = 1024;
-/** After a conflict, the transactions of its keys ask for a turn before their first read for this long (X5). */
+/** How long after a conflict the transactions on its keys request a turn before their first read (X5). */
 const CONTENDED_MS = 1000;
 const CONTENDED_KEYS_MAX = 1024;
-/** The last of these reads has a guard (C42), so another one would probably conflict too. */
+/**
+ * The maximum number of reads that may end in a conflict. The last of these reads has a guard (C42), so another one
+ * would probably conflict too.
+ */
 const READ_CONFLICTS_MAX = 3;
 
 export class Transactions {

@@ -17,7 +17,7 @@ export interface ScriptRuns {
   wasLimitRenewed: boolean;
 }
 
-/** A command with this many arguments may be slow. */
+/** The number of arguments from which a command may be slow. */
 const SLOW_ARGS_MIN = 1024;
 
 export class Unit {

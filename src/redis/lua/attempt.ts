@@ -32,7 +32,7 @@ export interface ScriptRun {
   /** Discards the effects of this run's calls so far, because the engine has to run the script again. */
   restart(): void;
   readonly limit: TimeLimit;
-  /** The engine replays its replies before it makes any call, and records the further ones. */
+  /** The replies from earlier slices. The engine replays them before it makes any call, and records further ones. */
   readonly journal?: Journal;
 }
 

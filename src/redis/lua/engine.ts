@@ -36,7 +36,7 @@ export class LuaEngine {
   readonly #module: WasmModule;
   readonly #clock: Clock;
   readonly #watchdog: typeof runWithTimeout;
-  /** Null stands for a script that compiles, but exceeds the small heap. */
+  /** The compiled scripts. Null stands for a script that compiles, but exceeds the small heap. */
   #images: UserCache<Image | null> = new UserCache(IMAGES_BYTES_MAX);
   #sandbox: Sandbox | null = null;
   #usedAtMs = 0;
@@ -48,7 +48,7 @@ export class LuaEngine {
     this.#watchdog = watchdog;
   }
 
-  /** The default `watchdog` uses real time, so a simulated `clock` needs another one. */
+  /** Creates an engine. The default `watchdog` uses real time, so a simulated `clock` needs another one. */
   static async load(clock: Clock, watchdog: typeof runWithTimeout = runWithTimeout): Promise<LuaEngine> {
     return new LuaEngine(await compileInterpreter(), clock, watchdog);
   }

@@ -6,7 +6,10 @@ import type { Reply } from '../reply.ts';
 
 export class Journal {
   readonly replies: Reply[] = [];
-  /** The heap differs under a watchdog, and with it the order of a table whose keys are tables. */
+  /**
+   * True if the script runs under a watchdog. The heap differs under a watchdog, and with it the order of a table whose
+   * keys are tables.
+   */
   hasWatchdog = false;
   /** The size of the recorded commands, which counts against the script's memory. */
   exportedBytes = 0;

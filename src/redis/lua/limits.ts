@@ -3,9 +3,9 @@ import { threadCpuMs } from '../../io/lua/timers.ts';
 import { TooLargeError } from '../reply.ts';
 
 export const SCRIPT_MS_MAX: number = 100;
-/** On an overloaded machine, a run's elapsed time may exceed a limit by this much, which is too short to cause a failover. */
+/** How far a run's elapsed time may exceed its limit on an overloaded machine. It is too short to cause a failover. */
 const OVERTIME_MS = 25;
-/** A run always gets this share of its limit as CPU time, however often the node is paused. */
+/** The share of its limit that a run always gets as CPU time, however often the node is paused. */
 const CPU_SHARE_MIN = 0.1;
 export const SCRIPT_BYTES_MAX: number = 65536;
 /** Bounds a script's heap. It also bounds, separately, the total size of its commands and its reply. */
@@ -71,7 +71,10 @@ export class TimeLimit {
     this.#earlierCpuMs = runMs < 1 ? this.#earlierCpuMs + runMs : this.#countCpu();
   }
 
-  /** @throws STARVED if the run has taken too long without exceeding the limit. */
+  /**
+   * Returns true if the CPU time has reached the limit.
+   * @throws STARVED if the run has taken too long without exceeding the limit.
+   */
   isExceeded(nowMs: number): boolean {
     this.#advance(nowMs);
     if (this.#elapsedMs - this.#longestIntervalMs < this.#limitMs) return false;
@@ -81,7 +84,10 @@ export class TimeLimit {
     return false;
   }
 
-  /** @throws ScriptLimitError or STARVED, unless an attempt that the watchdog has interrupted may restart immediately. */
+  /**
+   * Checks that an attempt that the watchdog has interrupted may restart immediately.
+   * @throws ScriptLimitError if it has used up its time, or STARVED if the node must do other work first.
+   */
   excuseInterruption(): void {
     if (this.#earlierCpuMs >= this.#limitMs) throw outOfTime();
     this.#endRunAfterShare();

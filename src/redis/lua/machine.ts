@@ -16,7 +16,7 @@ const SMALL_HEAP_BYTES = 3 * 65536;
 const STATIC_START = 1024;
 /** Covers the size that the allocator stores at the end of a block. */
 const FOOTER_BYTES = 16;
-/** This is longer than any frame of a C function, so the stack was never used beyond so many zeros. */
+/** The run of zeros that marks the end of the used stack. It is longer than any frame of a C function. */
 const UNUSED_STACK: Buffer = Buffer.alloc(32 * 1024);
 const SCRATCH_BYTES = 1024;
 /** Up to this length, a loop copies a string faster than a call to Buffer does. */

@@ -46,9 +46,9 @@ function narrowing(narrow: (integer: bigint) => number): (first: number, last: n
   };
 }
 
-/** Positions in strings have 64 bits in Redis. */
+/** Clamps the arguments that are positions in strings, which have 64 bits in Redis. */
 const withPositions = narrowing((integer) => (integer < 0n ? -INT_MAX : INT_MAX));
-/** Of other integers, Redis uses the low 32 bits. */
+/** Truncates other integer arguments to their low 32 bits, as Redis does. */
 const withInts = narrowing((integer) => Number(BigInt.asIntN(32, integer)));
 const alwaysWatched: Wrapper = watchedIf(() => true);
 const variadic: Wrapper = watchedIf((lua) => lua.top() > ARGUMENTS_MAX);

@@ -52,7 +52,9 @@ export class Broker {
   };
   /** It has its own connections, so that a burst of messages does not delay commands. */
   #client: Client<string> | null = null;
-  /** Null while the node has no subscriptions, and from a gap until the next SUBSCRIBE. */
+  /**
+   * The relay's subscription. It is null while the node has no subscribers, and from a gap until the next SUBSCRIBE.
+   */
   #relay: Relay | null = null;
   /** The wait for the current attempt to start an unused relay. Commands share it, so that an outage delays few. */
   #relayWait: Promise<void> | null = null;

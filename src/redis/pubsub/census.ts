@@ -12,7 +12,10 @@ import { runSlices, sizeOf } from '../requests.ts';
 import { type Broker, NAME_BYTES_MAX } from './broker.ts';
 import type { Kind } from './subscriber.ts';
 
-/** This many of the longest names fit into a query, and take about a millisecond to match with a pattern. */
+/**
+ * The number of names that are processed together. This many of the longest names fit into a query, and take about a
+ * millisecond to match with a pattern.
+ */
 const GROUP_SIZE = 64;
 const PAGE_SIZE = 512;
 
@@ -94,7 +97,10 @@ export class Census {
     });
   }
 
-  /** @throws OutageError if this node cannot know which members are running. */
+  /**
+   * Returns a query function for this node and for each other running member.
+   * @throws OutageError if this node cannot know which members are running.
+   */
   #sources(): Source[] {
     if (this.#context.clusterMap === null || this.#context.lacksCommander)
       throw new OutageError(
