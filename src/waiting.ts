@@ -11,7 +11,7 @@ import { KeyvalError, rejectWithCaller } from './errors.ts';
 type Scheduler = Pick<Timers, 'after'>;
 type RandomSource = Pick<Random, 'u32'>;
 
-/** A `Date`. */
+/** Another name for `Date`, for simulated code (see `instantAt`). */
 export type Instant = Date;
 
 /** Converts a Unix time for simulated code, which may not use the `Date` constructor because that can read the clock. */

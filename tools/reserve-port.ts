@@ -10,7 +10,7 @@ import { createServer } from 'node:net';
 import { probe } from './cluster/addresses.ts';
 
 const HOST = '127.0.0.1';
-/** `fetch` and browsers reject a list of ports, of which 10080 is the highest. */
+/** The lowest port that is reserved. `fetch` and browsers reject a list of ports, of which 10080 is the highest. */
 export const FIRST_PORT = 10_100;
 const BLOCKS = 1000;
 const BLOCK_SIZE = 10;

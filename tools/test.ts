@@ -68,7 +68,10 @@ function scriptStage(title: string, ...command: string[]): Stage {
   return [title, () => runScript(command, { signal, onLine: console.log })];
 }
 
-/** Each checker repeats part of the others' work, so there is at most one per core. GOGC saves garbage collections. */
+/**
+ * Returns a stage that checks the types of a project. Each checker repeats part of the others' work, so there is at
+ * most one per core. GOGC saves garbage collections.
+ */
 function typeStage(title: string, project: string): Stage {
   const checkers = Math.min(availableParallelism(), CHECKERS_MAX);
   const command = ['node_modules/typescript/bin/tsc', '-p', project, '--checkers', `${checkers}`];

@@ -45,7 +45,7 @@ const SEGMENT_BITS = 16;
 const SEGMENT_BUCKETS = 1 << SEGMENT_BITS;
 /** Growth starts when this share of the buckets is used. */
 const LOAD = 3 / 4;
-/** The insertions that pay for one split. The last segment of a round is thus 25/32 full when it is split. */
+/** The number of insertions between two splits. The last segment of a round is 25/32 full when it is split. */
 const KEYS_PER_SPLIT = SEGMENT_BUCKETS / 32;
 const SPLIT_BYTES_PER_KEY = (SEGMENT_BUCKETS * BUCKET_BYTES) / KEYS_PER_SPLIT;
 const CACHE_LINE_BYTES = 64;
@@ -59,7 +59,10 @@ export class KeyIndex {
   prefetchedBits = 0;
   readonly #arena: Arena;
   readonly #hashKey: HashKey;
-  /** Its length is a power of two. A segment that has yet to be split in this round appears in both halves. */
+  /**
+   * The segments of buckets, indexed by the upper half of a hash. The array's length is a power of two, and a segment
+   * that has yet to be split in this round appears in both of its halves.
+   */
   #segments: Int32Array[];
   #segmentCount: number;
   #mask: number; // The number of buckets in each segment, a power of two, minus 1.

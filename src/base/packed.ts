@@ -14,18 +14,18 @@ export type ValueType = 'string' | CollectionType;
 export interface Element {
   /** The field of a hash, the item of a list, or the member of a set or sorted set. */
   readonly member: string;
-  /** Only in a hash. */
+  /** The value of a hash's field. Other types have none. */
   readonly value?: string;
-  /** Only in a sorted set. It is never NaN, and -0 is stored as 0. */
+  /** The score of a sorted set's member. It is never NaN, and -0 is stored as 0. */
   readonly score?: number;
 }
 
 const MARK = '\xff\x03\xf7\x54\x6c\x3f\x84\x61\x34\xed\x1b\x4d';
 const FORMAT = 1;
-/** The index is the type byte. */
+/** The value types, indexed by their type byte. */
 const TYPES: readonly ValueType[] = ['string', 'hash', 'list', 'set', 'zset'];
 const SCORE_BYTES = 8;
-/** Up to this size with its prefix, a loop decodes a text faster than a call to Buffer does. */
+/** The largest text, including its length prefix, that is decoded in a loop. A call to Buffer would be slower. */
 const SHORT_TEXT_BYTES = 4;
 const PROBES_MAX = 8;
 export const HEADER_BYTES = 14;
@@ -138,7 +138,7 @@ function textEnd(bytes: Uint8Array, at: number): number {
   return start - at === prefixBytesOf(length) ? start + length : bytes.length + 1;
 }
 
-/** Decodes without Buffer, which the dashboard lacks. */
+/** Decodes `bytes[start, end)` as Latin-1 without using Buffer, which the dashboard lacks. */
 function portableLatin1Of(bytes: Uint8Array, start: number, end: number): string {
   return Array.from(bytes.subarray(start, end), (byte) => String.fromCharCode(byte)).join('');
 }
@@ -254,7 +254,10 @@ export class Packed {
     return compareBytes(bytes, a, aEnd, bytes, b, bEnd);
   }
 
-  /** Decodes only the members whose hash finds no free slot nearby, so that crafted collisions take linear time. */
+  /**
+   * Throws PackedError if a member is repeated. A member whose hash finds no free slot nearby is decoded and added to a
+   * Set instead, so that even crafted collisions take linear time.
+   */
   #checkUnique(): void {
     const { bytes, offsets, length } = this;
     const slots = 2 << (32 - Math.clz32(length));

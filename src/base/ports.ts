@@ -28,7 +28,10 @@ export interface TimerHandle {
   markWatchdog?(): void;
 }
 
-/** The optional members exist only in `testCluster`, whose clock stands still until the test advances it. */
+/**
+ * Schedules callbacks. The optional members exist only in `testCluster`, whose clock stands still until the test
+ * advances it.
+ */
 export interface Timers {
   /** The timers for pauses that only spread or batch work. They end without time passing. */
   readonly pauses?: Pick<Timers, 'after'>;

@@ -9,7 +9,7 @@ import { areNeighbors } from './neighbors.ts';
 
 /** The time that one bit of a fault's history covers. */
 export const HISTORY_STEP_MS = 200;
-/** The history of a fault that lasts. */
+/** The history of a fault that is present in every step. */
 export const ALWAYS = 0xffff_ffff;
 
 const LINK_REASONS = ['latency', 'leases', 'flapping'] as const;
@@ -42,11 +42,11 @@ export interface Blame extends Pick<Sickness, 'reason' | 'roundTripMs'> {
   readonly isTentative: boolean;
 }
 
-/** A single pause or outage is not a sickness, so a member must have had this many separate faults. */
+/** The number of separate faults from which a member can be blamed. A single pause or outage is not a sickness. */
 const EPISODES_MIN = 3;
-/** A member's links or disk must be this many times worse than those of the others. */
+/** The factor by which a member's links or disk must be worse than those of the others for it to be blamed. */
 const CONTRAST = 3;
-/** More than this share of a healthy member's observers are unlikely to be sick. */
+/** The share of a member's observers above which their complaints are trusted. So many are unlikely to be sick. */
 const CONSENSUS = 0.75;
 const HUNG_SYNC_MS = 1500;
 /** A store is slow if its batches take this much longer than `CONTRAST` times those of the other replicas. */

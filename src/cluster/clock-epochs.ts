@@ -17,7 +17,10 @@ const MS_PER_SECOND = 1000;
 
 /** A clock that is further ahead of the cluster's epochs than this (ten years) is assumed to be wrong. */
 const JUMP_SECONDS_MAX = 10 * 365 * 86_400;
-/** The epochs are raised by this much (90 days) when they are this close to trailing the clock by `JUMP_SECONDS_MAX`. */
+/**
+ * The step (90 days) by which an old cluster raises its epochs. It does so one step before they would trail the clock
+ * by `JUMP_SECONDS_MAX`.
+ */
 const CATCH_UP_SECONDS = 90 * 86_400;
 /**
  * 2026-01-01 in Unix seconds. A cluster with lower epochs was bootstrapped with an unset clock, so clock jumps are

@@ -10,7 +10,7 @@ import type { Observation } from './failure-detector.ts';
 
 /** A partition is large if it takes this share of a member's memory limit. */
 export const LARGE_SHARE: number = 1 / 5;
-/** The cluster map must be unchanged for this long, so that the members' reports reflect it. */
+/** How long the cluster map must be unchanged before a swap, so that the members' reports reflect it. */
 const SETTLED_MS = 10_000;
 
 export class LargePartitions {

@@ -55,7 +55,10 @@ function isAssignable({ partitions }: ClusterMap, member: MapMember | null): boo
 
 /** A removal has stalled when no replica has been assigned or has caught up for this long. */
 export const STALLED_MS = 10_000;
-/** The same time for a copy to a full member. It is longer, because a rebalance undoes the operator's moves. */
+/**
+ * The time without progress after which a copy to a full member has stalled. It is longer than `STALLED_MS`, because a
+ * rebalance undoes the operator's moves.
+ */
 export const FULL_STALLED_MS = 60_000;
 /** The tolerance for the rebalance. Members may differ from an even share only by rounding. */
 const ROUNDING = 1;

@@ -15,7 +15,10 @@ export const PROBATION_MS_MAX = 300_000;
 const DISK_PROBE_MS: number = PROBATION_MS / 2;
 /** How long a tentative blame must last. Further reports may show that the other end of a link is sick. */
 const TENTATIVE_MS = 1000;
-/** How long a sick commander tries to transfer its leadership before it sets itself aside, which takes it longer. */
+/**
+ * How long a sick commander tries to transfer its leadership. After that it sets itself aside, which a healthy
+ * commander would do faster.
+ */
 const STEP_DOWN_MS = 2000;
 
 /** The commander's record of a member. It applies to one incarnation, that is, until the member restarts. */

@@ -98,7 +98,7 @@ export const STATUS_SHAPES = {
     clients: 'count | null',
     counters: 'counters | null',
   },
-  /** `SickMember` in protocol/cluster-facts.ts explains the fields. */
+  /** Why and since when a node is set aside. `SickMember` in protocol/cluster-facts.ts explains the fields. */
   aside: { reason: ['latency', 'leases', 'flapping', 'disk'], roundTripMs: 'number', sinceMs: 'number' },
   node: {
     address: 'text',
@@ -106,7 +106,7 @@ export const STATUS_SHAPES = {
     role: ['data', 'witness', 'standby'],
     /** `unreachable` means that the cluster map lists the node as up, but the serving node receives no heartbeats. */
     state: ['up', 'down', 'leaving', 'unreachable', 'joining'],
-    /** Null unless the node is set aside. */
+    /** The node's sickness, or null unless it is set aside. */
     aside: 'aside | null',
     /** The typical round-trip time from the serving node. Null for that node, and if it has no current measurement. */
     roundTripMs: 'number | null',

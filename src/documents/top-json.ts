@@ -4,7 +4,7 @@ import type { DocumentOf } from './schema.ts';
 export const TOP_SHAPES = {
   /** The numbers of requests during the sample. */
   counts: { reads: 'count', writes: 'count', locks: 'count', other: 'count' },
-  /** `user` is null for the clients that need no login or have logged in with the secret. */
+  /** The requests of one user. `user` is null for the clients that need no login or have logged in with the secret. */
   user: { user: 'text | null', '...': 'counts' },
   client: {
     protocol: ['native', 'redis', 'http'],
@@ -12,13 +12,13 @@ export const TOP_SHAPES = {
     host: 'text',
     '...': 'user',
   },
-  /** With `truncated`, the row counts all longer keys that start with these bytes. */
+  /** The requests for one key. With `truncated`, the row counts all longer keys that start with these bytes. */
   key: { 'key?': 'text', 'key64?': 'base64', 'truncated?': 'flag', '...': 'counts' },
   missingNode: { node: 'text', code: 'text', message: 'text' },
   Top: {
     durationMs: 'count',
     users: 'user[]',
-    /** Null if the caller lacks the `admin` permission. */
+    /** The busiest clients, or null if the caller lacks the `admin` permission. */
     clients: 'client[] | null',
     keys: 'key[]',
     /** The nodes whose requests are not included. */

@@ -9,7 +9,9 @@ export const USAGE_LIMIT = { default: 20, max: 200 } as const;
 const LARGE_SHARE = 0.04;
 
 export const USAGE_SHAPES = {
-  /** The bytes are the lengths of the keys and values, without replicas and overhead. */
+  /**
+   * The number and size of some keys. The bytes are the lengths of the keys and values, without replicas and overhead.
+   */
   usageAmounts: { keys: 'count', bytes: 'count', keysWithoutTtl: 'count', bytesWithoutTtl: 'count' },
   usageRest: { '...': 'usageAmounts', estimated: 'flag' },
   usagePrefix: {
@@ -25,7 +27,7 @@ export const USAGE_SHAPES = {
   usageGap: { node: 'text | null', partitions: 'count', code: 'text', message: 'text' },
   Usage: {
     total: 'usageAmounts',
-    /** The largest comes first, and each is followed by its large subfolders. */
+    /** The listed prefixes. The largest comes first, and each is followed by its large subfolders. */
     prefixes: 'usagePrefix[]',
     /** The keys that have none of the listed prefixes. */
     other: 'usageRest',

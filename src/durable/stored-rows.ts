@@ -12,7 +12,10 @@ import { copyBytes, readU16, readU32, readU48, writeU16, writeU32, writeU48 } fr
 export const ROW_HEAD_BYTES = 22;
 /** The target size of a page of rows. The main thread encodes or decodes this much in about half a millisecond. */
 export const PAGE_BYTES: number = 128 * 1024;
-/** Larger rows fill database pages on their own, so deferring them would only write them twice. */
+/**
+ * The largest average row size at which a store defers rows. Larger rows fill database pages on their own, so deferring
+ * them would only write them twice.
+ */
 export const ROW_BYTES_MAX = 2048;
 
 const NO_BYTES: Uint8Array = new Uint8Array(0);

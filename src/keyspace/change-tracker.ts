@@ -23,18 +23,21 @@ const SPARE_BYTES = 4096;
 const SPARE_RECORDS = 64;
 /** If the removal records exceed this size, a check of a range summarizes them instead of reading them every time. */
 const SEARCHED_BYTES_MAX = 64 * 1024;
-/** At this size, they are summarized even without a check, so that no single step has to summarize more. */
+/** The size at which new removal records are summarized even without a check. It bounds the work of one step. */
 const UNSUMMARIZED_BYTES_MAX = 256 * 1024;
 /** A summary or a check of a range reads at most this many changed keys. With more, every key counts as changed. */
 const EXAMINED_KEYS_MAX = 32_768;
-/** The lower limit for the written keys of a summary, each of which must be fetched and hashed. */
+/**
+ * The maximum number of written keys in a summary. It is lower than `EXAMINED_KEYS_MAX`, because each of them must be
+ * fetched and hashed.
+ */
 const SUMMARIZED_WRITES_MAX = 8192;
 /** A check of a range also gives up if it would have to find the changed keys among more records than this. */
 const SEARCHED_RECORDS_MAX = 2 ** 20;
 /** One call of `forget` removes at most this many records, and moves at most the second number into their gaps. */
 const SWEPT_RECORDS_MAX = 2 ** 20;
 const MOVED_RECORDS_MAX = 32_768;
-/** Listing more written slots than this takes too long for one step. */
+/** The maximum number of written slots that are listed. More would take too long for one step. */
 const LISTED_SLOTS_MAX = 2 ** 17;
 /** A full buffer with this many bytes of removal records is sealed instead of doubled. */
 const SEALED_BYTES_MIN = 1024 * 1024;

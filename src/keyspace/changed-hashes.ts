@@ -8,7 +8,7 @@ import { hashBytes } from '../base/bytes.ts';
 
 const CAPACITY_MIN = 16;
 const LOAD_MAX = 0.75;
-/** A table of this capacity takes too long to rebuild, so another one is started when it is full. */
+/** The capacity from which a full table is followed by a new one, because rebuilding it would take too long. */
 const CAPACITY_MAX = 2 ** 18;
 
 export class ChangedHashes {

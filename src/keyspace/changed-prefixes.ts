@@ -23,7 +23,10 @@ export interface ChangedPrefix {
 export class ChangedPrefixes {
   /** The length to which names are truncated. */
   length: number = PREFIX_BYTES_MAX;
-  /** A prefix whose hash is taken uses the next free number. After `forget`, it may get a harmless second entry. */
+  /**
+   * The changed prefixes by their hash. A prefix whose hash is taken uses the next free number. After `forget`, it may
+   * get a harmless second entry.
+   */
   #byHash: Map<number, ChangedPrefix> = new Map();
 
   get bytes(): number {

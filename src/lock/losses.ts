@@ -58,7 +58,7 @@ export interface Loss {
   readonly by: string;
 }
 
-/** With these, one partition can retain as many losses as the buffers of 32. */
+/** The maximum number of losses in all archives of a node. It lets one partition retain 32 buffers' worth of losses. */
 const ARCHIVED_MAX: number = 31 * LOSSES_MAX;
 
 interface Archive {
@@ -82,7 +82,10 @@ export class Losses {
   /** Receives each new loss. One entry can cause more losses than the buffer retains. */
   listener: ((loss: Loss) => void) | null = null;
 
-  /** Instances with the same `node`, which can be any object, share the capacity of their archives. */
+  /**
+   * Creates an empty history. Instances with the same `node`, which can be any object, share the capacity of their
+   * archives.
+   */
   constructor(node: object = {}) {
     this.#archiveOrder = archiveOrders.get(node) ?? [];
     archiveOrders.set(node, this.#archiveOrder);

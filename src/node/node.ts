@@ -231,7 +231,10 @@ export class Node implements ControlHost, PeerHost {
     return connection;
   }
 
-  /** A connection that ends a permitted silence has at least one complete timeout for its login. */
+  /**
+   * Starts the login timeout, and restarts it while the connection may stay silent. After such a silence, the
+   * connection has at least one complete timeout for its login.
+   */
   #awaitLogin(connection: Connection, wasSilent: boolean): void {
     connection.loginTimer = this.context.ports.timers.after(LOGIN_TIMEOUT_MS, () => {
       const isSilent = this.connections.retainIfSilent(connection);

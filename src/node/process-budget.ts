@@ -31,7 +31,7 @@ const GARBAGE_BYTES_MIN = 12 * MIB;
  */
 const WORK_PER_COLLECTION = { usual: 4, urgent: 1 / 2 } as const;
 const URGENT_BYTES = 48 * MIB;
-/** An allocation of this size could exceed the process size before the next sample. */
+/** The size from which an allocation is checked in advance. It could exceed the process size before the next sample. */
 const LARGE_BYTES = 8 * MIB;
 /** While all buffers together exceed their reserve, each kind of buffer may use this share of it. */
 const CROWDED_SHARE = 1 / 4;
@@ -74,7 +74,7 @@ export class ProcessBudget {
   #collectionMs = 0;
   /** The least memory in uncounted buffers since the last collection. Anything above it may be garbage. */
   #liveBytes = 0;
-  /** The same for the JavaScript heap, which holds the values of Redis commands and JSON bodies. */
+  /** Like `#liveBytes`, for the JavaScript heap, which holds the values of Redis commands and JSON bodies. */
   #liveHeapBytes = 0;
 
   constructor(process: ProcessMemory, clock: Pick<Clock, 'monotonicMs'>, memory: CountedMemory) {

@@ -63,7 +63,7 @@ export const AtomicKind = {
   putKeepingTtl: 12,
   /** ttlMs u48, where 0 removes the TTL; it has no effect if the key does not exist */
   expire: 13,
-  /** See patch-codec.ts. It requires cluster version 7. */
+  /** Builds a value from parts of the old one (patch-codec.ts). It requires cluster version 7. */
   patch: 14,
 } as const;
 
@@ -193,7 +193,10 @@ export class AtomicReader implements KeyCursor {
     return isWriteKind(this.kind);
   }
 
-  /** An increment and a patch count as reads, because their outcome depends on the value. */
+  /**
+   * True if the operation reads its key. An increment and a patch count as reads, because their outcome depends on the
+   * value.
+   */
   get isRead(): boolean {
     return !this.isWrite || this.kind === AtomicKind.increment || this.kind === AtomicKind.patch;
   }

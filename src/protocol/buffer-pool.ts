@@ -16,7 +16,10 @@ const POOLED_BYTES_MAX: number = 1024 * 1024;
 const REUSED_BYTES_MAX: number = 8 * 1024 * 1024;
 /** The maximum total bytes of free buffers that the pool retains for each buffer size. */
 const FREE_BYTES_MAX: number = 1024 * 1024;
-/** The pool retains this many of the largest buffers too: one for a request, and one for each backup's copy of it. */
+/**
+ * The number of free buffers of one size that the pool retains even beyond `FREE_BYTES_MAX`: one for a request, and one
+ * for each backup's copy of it.
+ */
 const FREE_BUFFERS_MIN = 3;
 
 const SMALLEST_SHIFT: number = Math.log2(POOLED_BYTES_MIN);

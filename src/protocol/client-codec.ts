@@ -71,7 +71,10 @@ export const ATTACH_LEASE = 22;
 export const ATTACH_NAME_LENGTH = 26;
 export const ATTACH_NAME = 27;
 export const ATTACH_USER_BYTES = 4;
-/** A client may append a ticket (epoch u32, time u48) and, if its first write follows, the ticket's age (u32). */
+/**
+ * The layout of the ticket (epoch u32, time u48) that a client may append to ATCH. If its first write follows, it also
+ * appends the ticket's age (u32).
+ */
 export const ATTACH_TICKET_TIME = 4;
 export const ATTACH_TICKET_BYTES = 10;
 export const ATTACH_FIRST_BYTES = 14;

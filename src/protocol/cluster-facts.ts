@@ -213,11 +213,14 @@ export interface ClusterSummary {
     readonly ttlDowntime?: string;
     /** `none`, `lru` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
     readonly eviction?: string;
-    /** Nodes older than version 6 omit it, and merge immediately. With `mergesBySize`, it is 2³² − 1. */
+    /**
+     * The `store-merge` setting in milliseconds, or 2³² − 1 with `mergesBySize`. Nodes older than version 6 omit it,
+     * and merge immediately.
+     */
     readonly storeMergeMs?: number;
     /** Present with `store-merge=size`. */
     readonly mergesBySize?: true;
-    /** `set-aside`, `warn` or `ignore`. Nodes older than version 7 omit it. */
+    /** The `slow-nodes` setting: `set-aside`, `warn` or `ignore`. Nodes older than version 7 omit it. */
     readonly slowNodes?: string;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
     readonly asked?: readonly string[];
@@ -241,7 +244,7 @@ export interface ClusterSummary {
 export interface SickMember {
   /** The member's advertised address. */
   readonly address: string;
-  /** The member replies late, its read leases keep lapsing, its links keep failing, or its disk hangs. */
+  /** The fault: the member replies late, its read leases keep lapsing, its links keep failing, or its disk hangs. */
   readonly reason: 'latency' | 'leases' | 'flapping' | 'disk';
   /** True if the member is set aside, and false if the cluster only warns about it. */
   readonly isAside: boolean;

@@ -56,7 +56,7 @@ export interface BootstrapSettings {
   readonly isOnLossAsked: boolean;
   /** True if no previous cluster existed, so the cluster can grant locks without waiting for old leases to expire. */
   readonly isNew: boolean;
-  /** Present only in a bootstrap set whose members all support version 7. */
+  /** The new cluster's `store-merge` setting. It is present only if all initial members support version 7. */
   readonly storeMergeMs?: StoreMerge;
 }
 

@@ -276,7 +276,10 @@ export interface CertificateFacts {
     | undefined;
 }
 
-/** A lock that has blocked waiters for a minute, or is held for an hour. Its names need the permission to list it. */
+/**
+ * A lock that has blocked waiters for a minute, or has been held for an hour. Its key and holder are present only if
+ * the caller may list the lock.
+ */
 export interface StuckLockFacts {
   /** How long the holder has had the lock, in milliseconds. */
   readonly heldMs: number;

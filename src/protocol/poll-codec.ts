@@ -81,7 +81,7 @@ export const PollStatus = {
   unavailable: 4,
 } as const;
 
-/** From version 7, `largeMessage` replaces `written` for a message above 64 KiB. */
+/** The causes of events. From version 7, `largeMessage` replaces `written` for a message above 64 KiB. */
 export const EventCause = { written: 0, removed: 1, expired: 2, released: 3, evicted: 4, largeMessage: 5 } as const;
 
 /** Returns the number of value bytes that an event includes if the poll requested values. */

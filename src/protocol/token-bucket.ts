@@ -43,15 +43,19 @@ const UNITS_MAX = 2 ** 51;
 const DIGITS_MAX = 15;
 export const BUCKET_BYTES_MAX: number = 3 * DIGITS_MAX + 2;
 
-/** A stored number from this one up is a rate. It exceeds every TTL and `refill`, so clients of version 6 ignore it. */
+/** The lowest stored number that encodes a rate. It exceeds every TTL and `refill`, so version 6 clients ignore it. */
 const RATE_CODE_MIN = 2 ** 48;
-/** A rate's code has `refill` and `periodMs` as floating-point numbers of 24 bits, of which 19 are the fraction. */
+/**
+ * The ranges of the floating-point numbers in a rate's code. `refill` and `periodMs` have 24 bits each, of which 19 are
+ * the fraction.
+ */
 const FLOAT_RANGE = 2 ** 24;
 const FRACTION_RANGE = 2 ** 19;
 
 /**
- * A higher rate applies from the bucket's last write, but the value has no space for that time. The key therefore outlives
- * the refill by 1 ms for each step of this length that the refill had left at the write, which dates it to within one step.
+ * The precision with which a bucket records the time of its last write. A higher rate applies from that time, but the
+ * value has no space for it. The key's TTL therefore encodes it: the key outlives the refill by 1 ms for each step of
+ * this length that the refill had left at the write.
  */
 const AGE_STEP_MS = 100;
 
@@ -206,7 +210,10 @@ export class TokenBucket implements BucketShape {
     this.fillsSooner = true;
   }
 
-  /** The rate is rounded down, so that a caller with another rate never finds too many tokens missing. */
+  /**
+   * The rate in its stored form. It is rounded down, so that a caller with another rate never finds too many tokens
+   * missing.
+   */
   get #rateCode(): number {
     return RATE_CODE_MIN + encodeFloat(this.refill, Math.floor) * FLOAT_RANGE + encodeFloat(this.periodMs, Math.ceil);
   }

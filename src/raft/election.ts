@@ -55,7 +55,9 @@ export class ElectionClock {
   #rank = 0;
   #backoffMs = 0;
   #votingMs: number = Number.NEGATIVE_INFINITY;
-  /** The start of the timer as the last pause has set it. */
+  /**
+   * The value of `#countingFromMs` after the last pause. While both are equal, nothing else has restarted the timer.
+   */
   #excusedFromMs: number = Number.NaN;
 
   constructor(settings: RaftSettings, random: RandomSource, nowMs: number) {

@@ -35,7 +35,7 @@ import {
 import type { Proposed, ProposeRejection, TransferRejection } from './proposals.ts';
 import { checkSettings, defaultRaftSettings, type RaftSettings } from './settings.ts';
 
-/** A disk write that takes longer than this is a fault, and does not extend any timeout further. */
+/** The longest disk write for which timeouts are extended. A longer one is a fault. */
 const SYNC_MS_MAX = 2000;
 /** The factor by which the remembered duration of a slow write shrinks with each later write. */
 const SYNC_DECAY = 0.9;

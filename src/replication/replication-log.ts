@@ -27,7 +27,7 @@ const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
 /** An empty log gives up a data buffer larger than this in `releaseSpareBytes`. */
 const RETAINED_BYTES_MAX: number = 16 * 1024;
-/** It then also shrinks its metadata to this many entries. */
+/** The number of entries to which `releaseSpareBytes` shrinks the metadata. */
 const RETAINED_ENTRIES_MAX = 2048;
 /** The sizes at which a segment stops growing. The largest transactions fit. */
 const SEGMENT_BYTES: number = 4 * 1024 * 1024;
@@ -48,7 +48,10 @@ const KIB = 1024;
 /** The memory of an entry's row and its owner. */
 const METADATA_BYTES = 32;
 
-/** A source of this size is usually a chunk from a socket with several entries, which pay for finding its view. */
+/**
+ * The sizes between which a source is copied through a DataView. Such a source is usually a chunk from a socket, whose
+ * entries share the cost of finding the view.
+ */
 const CHUNK_BYTES_MIN = 256;
 const CHUNK_BYTES_MAX: number = 64 * 1024;
 

@@ -40,7 +40,10 @@ async function createCollection(nextClient: () => Redis, command: 'HSET' | 'ZADD
   return () => nextClient().call(command, [key, ...pairAt(Math.floor(Math.random() * length))]);
 }
 
-/** Sends one edit at a time, because a batch would share the cost of the collection among its edits. */
+/**
+ * Compares the CPU time of edits. It sends one at a time, because a batch would share the cost of the collection among
+ * its edits.
+ */
 async function compareCpuTimes({ folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
   await using stack = new AsyncDisposableStack();
   const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port }));

@@ -142,7 +142,10 @@ async function longestLagMs(client: Client): Promise<number> {
   return Math.max(0, ...nodes.flatMap((node) => (node.state === 'up' ? (node.store?.lagMs ?? 0) : [])));
 }
 
-/** A round starts a stopped cluster, overwrites random keys at full load, kills all nodes, and starts them again. */
+/**
+ * Compares the layouts with a store. A round starts a stopped cluster, overwrites random keys at full load, kills all
+ * nodes, and starts them again.
+ */
 async function compareStores({ data, folder, port, restarts, cycleMs }: PartitionSettings): Promise<Comparison[]> {
   await using stack = new AsyncDisposableStack();
   const open = async (prefix: string): Promise<() => Promise<Figures>> => {

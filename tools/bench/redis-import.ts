@@ -15,7 +15,10 @@ import { RespClient, type Value } from '../resp-client.ts';
 
 const BATCH_KEYS = 500;
 const DAY_MS = 86_400_000;
-/** Four clock readings are rounded to milliseconds: one by Redis, two by the partition and one by the gateway. */
+/**
+ * The rounding error of a deadline. Four clock readings are rounded to milliseconds: one by Redis, two by the partition
+ * and one by the gateway.
+ */
 const ROUNDING_MS = 4;
 const WRITES = ['set', 'hset', 'rpush', 'sadd', 'zadd'] as const;
 const READS = [['GET'], ['HGETALL'], ['LRANGE', 0, -1], ['SMEMBERS'], ['ZRANGE', 0, -1, 'WITHSCORES']] as const;
@@ -54,7 +57,7 @@ await runTool(
   },
 );
 
-/** Every seventh key is binary, and so are its elements. */
+/** Returns the text of a key or an element. Every seventh key is binary, and so are its elements. */
 function textOf(index: number, label: string): string {
   return index % 7 === 0 ? `${label}:\xff\0\r\n${index}` : `${label}:${index}`;
 }
@@ -91,8 +94,9 @@ async function runImport(url: string, endpoints: readonly string[]): Promise<{ s
 }
 
 /**
- * Rows have relative TTLs, so a deadline may be later than its source by at most the duration of the import, and never
- * earlier. The gateway computes a deadline from two clocks, so the duration of its reply is the measuring error.
+ * Compares all keys of the two servers. Rows have relative TTLs, so a deadline may be later than its source by at most
+ * the duration of the import, and never earlier. The gateway computes a deadline from two clocks, so the duration of
+ * its reply is the measuring error.
  */
 async function compare(
   source: RespClient,

@@ -17,7 +17,7 @@ const ROUNDS = 3;
 /** The time after which the nodes' probes have written their samples. */
 const PROBE_MS = 150;
 
-/** Half of the keys have a folder each, and one key in 100,000 has a huge value. */
+/** Returns a row of the data set. Half of the keys have a folder each, and one key in 100,000 has a huge value. */
 function rowAt(index: number): [folder: string, name: string, valueBytes: number] {
   const id = (Math.imul(index, 0x9e3779b1) >>> 0).toString(36);
   if (index % 100_000 === 0) return ['user:films:', id, 2_000_000];

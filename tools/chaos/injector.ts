@@ -89,7 +89,10 @@ export class Injector {
     };
   }
 
-  /** Returns the blocking reason, or null. A node that was interrupted repeatedly first serves its probation (H30). */
+  /**
+   * Waits until the cluster is healthy, and returns null or else the blocking reason. If a node is sick after repeated
+   * interruptions, it also waits for that node's probation (H30).
+   */
   async #untilHealthy(): Promise<string | null> {
     const blocker = await this.#scene.untilHealthy(RECOVERY_MS_MAX);
     if (blocker === null) return null;

@@ -57,7 +57,10 @@ export class Hosts {
   }
 }
 
-/** The route selects the congestion control that most servers have, whatever this machine's default is. */
+/**
+ * Returns the `ip` commands that configure a host's network. The route selects the congestion control that most servers
+ * have, whatever this machine's default is.
+ */
 function setUpCommands(host: number): string[] {
   return [
     'link set lo up',

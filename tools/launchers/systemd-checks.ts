@@ -13,7 +13,7 @@ assert.equal(hostname(), 'keyval-checks', 'this program purges keyval; start it 
 
 const ADDRESS = '127.0.0.1:6234';
 const CONFIG = '/etc/keyval/node.json';
-/** Longer than the unit's RestartSec. */
+/** How long a check waits to see whether systemd restarts the node. It is longer than the unit's RestartSec. */
 const RESTART_MS = 7000;
 
 const sh = async (command: string): Promise<string> => (await promisify(exec)(command)).stdout.trim();

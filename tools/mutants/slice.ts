@@ -13,7 +13,10 @@ import { Scratch } from './scratch.ts';
 
 /** The estimated CPU time of a slice. Two idle cores need about half of the time limit for it. */
 export const SLICE_SECONDS = 120;
-/** The limit is below the idle limits of ava and attempt.ts, so that neither takes a slow run for a failed one. */
+/**
+ * The time limit of a slice. It is below the idle limits of ava and attempt.ts, so that neither takes a slow run for a
+ * failed one.
+ */
 export const SLICE_LIMIT_MS = 115_000;
 const SIMULATION_SECONDS = 20;
 /** The time to start ava and load the source. */

@@ -8,7 +8,10 @@ import type { ByFile } from './campaign/coverage.ts';
 import type { RunOptions } from './scenario/scenario.ts';
 import type { Choices } from './worlds/draws.ts';
 
-/** A larger young generation saves time, because most objects of a simulation die within a few events. */
+/**
+ * The Node.js options of the child processes. A larger young generation saves time, because most objects of a
+ * simulation die within a few events.
+ */
 const NODE_OPTIONS = ['--min-semi-space-size=64', '--max-semi-space-size=64'];
 
 export interface SeedRequest {

@@ -137,7 +137,10 @@ async function runRange(options: Options): Promise<number> {
   return ExitCode.untried;
 }
 
-/** @throws KeyvalError KV_USAGE if `--set` names a dimension that is not among `dimensions` */
+/**
+ * Checks that every dimension of `--set` was drawn.
+ * @throws KeyvalError KV_USAGE if `--set` names a dimension that is not among `dimensions`
+ */
 function mustHaveDrawn({ set = {} }: RunOptions, dimensions: string[]): void {
   const unused = Object.keys(set).find((name) => !dimensions.includes(name));
   if (unused !== undefined)

@@ -13,7 +13,7 @@ import { timeFile } from './stopwatch.ts';
 
 type Declare = (title: string, body: Implementation<unknown[]> | Macro<unknown[]>, ...args: unknown[]) => void;
 
-/** ava requires that all tests are declared in one turn of the event loop. */
+/** The postponed declarations of the batch's tests. ava requires that all are made in one turn of the event loop. */
 const declarations: (() => void)[] = [];
 let loading = '';
 
@@ -34,7 +34,7 @@ function collector(declare: Declare): Declare {
 const serial = Object.assign(collector(test.serial), { skip: collector(test.serial.skip) });
 /** Declares a clean-up hook, which runs after the entire batch. */
 const always = (...hook: [Implementation<[]>]): unknown => declarations.push(() => test.after.always(...hook));
-/** The tests import it as `ava`. */
+/** Collects the tests of a batch, whose files import it as `ava`. */
 export const collect: Declare = Object.assign(serial, { serial, macro: test.macro, after: { always } });
 
 export default async function loadBatch(batches: Group['batches']): Promise<void> {

@@ -9,7 +9,10 @@ import { replaceAva } from './resolver.ts';
 
 let hasQueue = false;
 
-/** The tests import it as `ava`. Hooks must be declared together with the tests, so the first test declares them. */
+/**
+ * Declares tests that run one after another. The test file imports it as `ava`. Hooks must be declared together with
+ * the tests, so the first test declares them.
+ */
 export const queued: TestFn = new Proxy(test, {
   apply(declare, self, args) {
     if (!hasQueue) declareQueue();

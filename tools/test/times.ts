@@ -10,7 +10,7 @@ export type Times = Readonly<Record<string, readonly [wallSeconds: number, cpuSe
 
 const RECORDED = join(import.meta.dirname, 'times.json');
 const LATEST = join(root, '.cache', 'test-times.json');
-/** The order of shorter fast files does not matter, so their times are not saved. */
+/** The shortest time of a fast file that is saved. The order of shorter files does not matter. */
 const SAVED_SECONDS_MIN = 3;
 const SLOWEST = 20;
 

@@ -8,14 +8,14 @@ import { dirname, relative, resolve } from 'node:path';
 const IMPORT = /^(?:import|export) (?!type )(?:[^;']* from )?'([^']+)'/gm;
 const PURE_PACKAGE =
   /^(ava|fast-check|valibot|zod|yargs.*|node:(assert.*|buffer|crypto|events|fs.*|os|path|timers\/promises|url|util|v8|vm|zlib))$/;
-/** The rest of src/ receives its clock and its network from the caller. */
+/** Matches the source files that use real time or I/O. The others receive their clock and network from the caller. */
 const REAL_SOURCE =
   /^src\/(io\/(?!process\/random|net\/gossip-cipher)|cli\/(?!shared\/(command-line|values))|(server|adapters)\/|(index|client|vine)\.ts)/;
 const REAL_CALL =
   /(?<!\.)\b(setTimeout|setInterval)\b|\b(t|AbortSignal)\.timeout\(|\bimport\(|\b(Date|performance)\.now\(|\bhrtime\b/;
 const LINUX_FEATURE =
   /['`/]127\.0\.(?!0\.1\b)|\bloopbackAddresses\(|\/proc\/|\/dev\/(full|shm)|\b(setsid|prlimit|taskset)\b/;
-/** These modules name features of Linux, but also work without them. */
+/** Matches the modules that name features of Linux, but also work without them. */
 const PORTABLE = /^(src\/|tools\/(cluster\/|test\/|certificates))/;
 const THREAD_STATE = new RegExp(
   [

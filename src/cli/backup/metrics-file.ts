@@ -4,7 +4,10 @@ import { fileInfo, followLink, isSameFile, writeAtomically } from '../../io/fs/l
 import { systemClock } from '../../io/process/clock.ts';
 
 const METRIC = 'keyval_backup_last_success_timestamp_seconds';
-/** node_exporter runs under its own account, and backup scripts often set a strict umask. */
+/**
+ * The permissions of the metrics file. It must be readable by all, because node_exporter runs under its own account and
+ * backup scripts often set a strict umask.
+ */
 const READABLE_BY_ALL = 0o644;
 
 /**

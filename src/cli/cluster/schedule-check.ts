@@ -11,7 +11,10 @@ import { withTimeout } from '../../waiting.ts';
 import { shortened } from '../shared/table.ts';
 
 const WAIT_MS = 2000;
-/** Partitions that reject writes may still serve reads, for example on a full node. */
+/**
+ * The timeout for listing the schedules while partitions reject writes. Such partitions may still serve reads, for
+ * example on a full node.
+ */
 const OUTAGE_WAIT_MS = 500;
 const NAMED_MAX = 5;
 
@@ -39,7 +42,7 @@ export async function checkSchedules<V>(
   }
 }
 
-/** Returns an empty text if all schedules were checked and none needs attention. */
+/** Formats the result of the check. The text is empty if all schedules were checked and none needs attention. */
 export function schedulesText(check: ScheduleCheck): string {
   if ('error' in check)
     return check.error.code === 'KV_FORBIDDEN'

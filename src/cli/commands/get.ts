@@ -14,7 +14,7 @@ import { bytesField, type Document, documentText, formatOf, jsonText } from '../
 import { print, printRaw } from '../shared/streams.ts';
 
 const READ_MODES: readonly ReadMode[] = ['strict', 'lease', 'cached', 'stale'];
-/** A longer cell does not widen the other rows. */
+/** The maximum width to which a collection's first column is padded. A longer cell does not widen the other rows. */
 const COLUMN_WIDTH_MAX = 40;
 const LINE_END = Buffer.from('\n');
 

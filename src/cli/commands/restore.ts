@@ -127,7 +127,10 @@ async function check(job: RestoreJob): Promise<Result> {
   return { contents, matching, document, text, exitCode: ExitCode.ok };
 }
 
-/** Returns null if the reader of standard output left while differences were being listed. */
+/**
+ * Compares the backup with the cluster, and lists the differences. Returns null if the reader of standard output closes
+ * the pipe during the listing.
+ */
 async function compare(job: RestoreJob, values: Values): Promise<Result | null> {
   const limits = limitsOf(values);
   await using client = await openClient(values);

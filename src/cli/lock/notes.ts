@@ -5,7 +5,7 @@
 import { printable } from '../../base/printable.ts';
 import { writeInBackground } from '../../io/process/background-write.ts';
 
-/** While this many notes wait for a blocked standard error, further ones are dropped. */
+/** The maximum number of notes that wait for a blocked standard error. Further ones are dropped. */
 const PENDING_MAX = 1000;
 
 let written: Promise<void> = Promise.resolve();

@@ -21,7 +21,10 @@ const GC_FLAGS: Readonly<Record<string, number>> = {
   '--heap-growing-percent': 100,
 };
 
-/** With V8's defaults, compiling takes up to a third of a node's CPU time in its first minute at a moderate load. */
+/**
+ * The V8 flags of a running node. They reduce compilation, which with V8's defaults takes up to a third of a node's CPU
+ * time in its first minute at a moderate load.
+ */
 const FLAGS: Readonly<Record<string, number>> = {
   ...GC_FLAGS,
   // TurboFan's work pays off only after far more than the default 3,000 calls. V8 multiplies this value by the size of
@@ -35,15 +38,15 @@ const FLAGS: Readonly<Record<string, number>> = {
 };
 
 /**
- * V8 also counts the growing key table against the old generation. While a node loads its keys, the heap may therefore
- * grow further, which saves a full collection for about every 20 MiB of keys.
+ * The V8 flags while a node loads its keys. V8 counts the growing key table against the old generation, so letting the
+ * heap grow further saves a full collection for about every 20 MiB of keys.
  */
 const LOADING_FLAGS: Readonly<Record<string, number>> = { ...GC_FLAGS, '--heap-growing-percent': 400 };
 /** A node that is not ready yet is loading keys if it has this much memory outside the JavaScript heap. */
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;
 
-/** The young generation stops growing once each of its two halves has reached 8 MiB. */
+/** The size from which a half of the young generation stops growing. V8 doubles the halves, so they end at 8 MiB. */
 const SEMI_SPACE_BYTES = 6 * 1024 * 1024;
 const SEMI_SPACE_CHECK_MS = 250;
 

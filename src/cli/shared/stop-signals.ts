@@ -7,7 +7,10 @@ import { onParentExit, signalsToHandle } from './parent-process.ts';
 type OnSignal = (signal: NodeJS.Signals) => void;
 
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT', 'SIGHUP'];
-/** A terminal, systemd and pm2 signal every process of a service, and npm or a shell then forwards its own copy. */
+/**
+ * The period after a stop signal in which further signals count as the same request. A terminal, systemd and pm2 signal
+ * every process of a service, and npm or a shell then forwards its own copy.
+ */
 const SAME_STOP_MS = 1000;
 
 const exitBySignal: OnSignal = (signal) => process.exit(signalExitCode(signal));

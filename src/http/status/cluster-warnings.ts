@@ -44,7 +44,7 @@ const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
 };
 
 export interface ClusterReports {
-  /** Null if there is no cluster map yet. */
+  /** The summary of the cluster map, or null if there is no map yet. */
   readonly summary: ClusterSummary | null;
   /** The nodes that have reported their status. */
   readonly nodes: readonly UpNode[];

@@ -18,10 +18,13 @@ const WAIT_MS = 250;
 const REUSE_FACTOR = 20;
 const REUSE_MS_MIN = 5000;
 const REUSE_MS_MAX = 60_000;
-/** An older result counts as unknown. */
+/** The maximum age of a listing's result. After that, the state of the schedules counts as unknown. */
 const AGE_MS_MAX = 300_000;
 
-/** Times are monotonic. `dueAtMs` is infinite while a listing is in flight. */
+/**
+ * A node's latest listing, and when the next one is due. Times are monotonic. `dueAtMs` is infinite while a listing is
+ * in flight.
+ */
 interface ScheduleSurvey {
   found: ScheduleNames | null;
   foundAtMs: number;
@@ -30,7 +33,10 @@ interface ScheduleSurvey {
 
 const surveys: WeakMap<Node, ScheduleSurvey> = new WeakMap();
 
-/** Returns null if this node is not the commander, if its last listing failed, or if it has no recent one. */
+/**
+ * Returns the latest listing of the schedules, and first starts a new one if that is due. Returns null if this node is
+ * not the commander, if its last listing failed, or if it has no recent one.
+ */
 export async function recentSchedules(call: Call): Promise<ScheduleNames | null> {
   const { node } = call;
   const { clock, timers } = node.context.ports;

@@ -23,7 +23,9 @@ export function warningsOf(survey: Survey, caller?: User): WarningDocument[] {
   ]);
 }
 
-/** All callers share a survey, so the names that `caller` may not see are removed here. */
+/**
+ * Removes the names of the stuck locks that `caller` may not see. The survey has them all, because callers share it.
+ */
 function hideLockNames(facts: UpNode, caller?: User): UpNode {
   const stuckLocks = (facts.stuckLocks ?? []).map((lock) => {
     const { heldMs, waitedMs, key64 = '' } = lock;

@@ -10,7 +10,10 @@ import type { StateDirectory } from './state-directory.ts';
 
 const POLL_MS = 5000;
 const LOW_FRACTION = 0.15;
-/** A disk below `LOW_FRACTION` is reported immediately under the first limits, and after `LASTING_MS` under the second. */
+/**
+ * The thresholds for reporting a disk that has less than `LOW_FRACTION` free. Below `URGENT` it is reported
+ * immediately, and below `LASTING` after `LASTING_MS`.
+ */
 const URGENT = { bytes: 256 * 1024 ** 2, inodes: 1000 };
 const LASTING = { bytes: 20 * 1024 ** 3, inodes: 100_000 };
 const LASTING_MS = 600_000;

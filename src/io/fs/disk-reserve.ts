@@ -16,20 +16,23 @@ import { PRIVATE_FILE, syncFile } from './sync-file.ts';
 
 const MIB = 1024 * 1024;
 /**
- * The Raft log takes one spare, and its next compaction takes three. Every release accepts files whose names start with
- * `lock` in a state directory.
+ * The names of the spare files for the Raft log. The log takes one, and its next compaction takes three. The names
+ * start with `lock`, because every release accepts such files in a state directory.
  */
 const SPARES = [1, 2, 3, 4].map((number) => `lock-reserve-${number}`);
 const RESCUE_SPARE = 'lock-reserve-rescue';
 const HEADROOM_BYTES = MIB;
 const RESCUE_BYTES = 64 * MIB;
-/** The spares grow in steps, of which the first is small, so that they do not slow a node's start. */
+/** The first step by which the spares grow. It is small, so that they do not slow a node's start. */
 const FIRST_STEP_BYTES = 64 * 1024;
-/** The spares leave a quarter of the disk free, within these limits. The lower one fits a store's WAL and journal. */
+/**
+ * The limits of the margin that the spares leave free, which is normally a quarter of the disk. The minimum fits a
+ * store's WAL and journal.
+ */
 const MARGIN_BYTES_MIN = 72 * MIB;
 const MARGIN_BYTES_MAX = 256 * MIB;
 const MARGIN_INODES = 16;
-/** Within the margin, a spare may still have this share of the free space, because a failover needs very little. */
+/** The share of the free space that a spare may take even from the margin. A failover needs very little. */
 const SCARCE_SHARE = 1 / 128;
 /** The smallest unit in which a disk counts its space. */
 const SECTOR_BYTES = 512;
@@ -98,7 +101,7 @@ export class DiskReserve {
     await truncate(path, this.#rescueBytesMax).catch(() => undefined);
   }
 
-  /** Returns true if the spare has reached the size. */
+  /** Grows a spare by one step towards `bytes`, or truncates an oversized one. Returns true if it is large enough. */
   async #resize(name: string, bytes: number, readDisk: ReadDisk): Promise<boolean> {
     const path = join(this.#directory, name);
     const size = (await sizeOf(path)) ?? 0;

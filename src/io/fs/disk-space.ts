@@ -10,7 +10,10 @@ import { promisify } from 'node:util';
 
 /** The `type` of all FUSE file systems, including virtiofs. Their servers choose both sizes freely. */
 const FUSE_TYPE = 0x6573_5546;
-/** A larger `bsize` may be a transfer size, except on NFS and ZFS, which also count in it. */
+/**
+ * The largest `bsize` that is trusted as the unit of the block counts. A larger one may be only a transfer size, except
+ * on NFS and ZFS.
+ */
 const BLOCK_BYTES_MAX: number = 64 * 1024;
 const LARGE_BLOCK_TYPES: readonly number[] = [0x6969, 0x2fc1_2fc1];
 const STAT_TIMEOUT_MS = 5000;

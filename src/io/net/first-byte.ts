@@ -16,10 +16,16 @@ import type { TlsServer } from '../tls/tls-server.ts';
 import { chunksTo, readingFor, SocketChannel, type SocketParts } from './socket-channel.ts';
 
 const TLS_HANDSHAKE = 0x16;
-/** A binary frame starts with the high byte of its length, which is smaller than all of these. */
+/**
+ * Matches the first byte of a Redis command. A binary frame starts with the high byte of its length, which is smaller
+ * than all of these.
+ */
 const REDIS_START = /[*a-zA-Z"' \t\r\n]/;
 const HTTP_REQUEST_LINE = /^[A-Z].* HTTP\/[\d.]+\r?\n/;
-/** These select HTTP without its version, which may arrive much later, and which some health checks omit. */
+/**
+ * The prefixes that identify an HTTP request even without its version. The version may arrive much later, and some
+ * health checks omit it.
+ */
 const HTTP_STARTS: readonly string[] = ['GET', 'HEAD', 'POST', 'PUT', 'PATCH', 'DELETE', 'OPTIONS'].flatMap(
   (method) => [`${method} /`, `${method} http://`, `${method} https://`],
 );

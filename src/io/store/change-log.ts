@@ -18,7 +18,10 @@ import { LoadMeter, TimedPolicy } from './timed-policy.ts';
 
 /** The share of `limits.logBytes` in one key range, which a merge or a read holds in memory. */
 const RANGE_SHARE = 1 / 16;
-/** Sorted chunks are small, because a merge rewrites those that cross the end of its range. */
+/**
+ * The number of sorted chunks in one key range. They are small, because a merge rewrites those that cross the end of
+ * its range.
+ */
 const CHUNKS_PER_RANGE = 512;
 /** A log is merged early once it has this share of its limit. */
 const URGENT_SHARE = 0.75;

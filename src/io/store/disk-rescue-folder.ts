@@ -14,7 +14,7 @@ import { describeFileError, isOutOfSpace } from '../fs/file-errors.ts';
 import { OVERWRITE, syncFile, writeAt } from '../fs/sync-file.ts';
 import { systemTimers } from '../process/clock.ts';
 
-/** A rescue file waits for disk space for 60 s, which fits in a stop timeout of 120 s. */
+/** How often a rescue file is retried on a full disk. The retries take 60 s, which fits in a stop timeout of 120 s. */
 const RETRIES_MAX = 240;
 const RETRY_MS = 250;
 

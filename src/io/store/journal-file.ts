@@ -43,7 +43,7 @@ const ID_MAX = 2 ** 48 - 1;
 const NO_BYTES: Buffer = Buffer.alloc(0);
 /** The file is filled in small writes, so that the kernel caches it in small pages, which it writes back one by one. */
 const FILL_BYTES = 4096;
-/** File times may be this coarse, so a more recent one can hide a further write. */
+/** The coarsest resolution of file times. A file that changed more recently can change again without a new time. */
 const FILE_TIME_STEP_MS = 1100;
 
 /** A new, empty journal, and the copies in the tables from which it continues. */

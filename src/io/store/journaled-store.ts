@@ -268,7 +268,10 @@ export class JournaledStore extends StoreProxy {
     else if (this.#hasAppendedSinceCheck) void this.#checkFiles();
   }
 
-  /** Appends succeed even if the store's files were removed. This starts a merge in that case, which reports it (S24). */
+  /**
+   * Starts a merge if the store's files may have been removed, so that the merge reports it (S24). Appends do not
+   * reveal a removal, because they still succeed.
+   */
   async #checkFiles(): Promise<void> {
     this.#hasAppendedSinceCheck = false;
     if (await this.call<boolean>({ kind: 'hasFiles' }).catch(() => false)) return;

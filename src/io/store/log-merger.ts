@@ -14,7 +14,10 @@ const RETRY_MS = 5000;
 /** A closing store gives up after this time, which leaves room in a stop timeout of 120 s, or after this many failures. */
 const END_MS = 60_000;
 const END_FAILURES_MAX = 3;
-/** Loads pause the merges only for this share of `store-merge` after the start, so that new rows are merged in time. */
+/**
+ * The time after the start during which loads may pause the merges, as a share of `store-merge`. It is limited so that
+ * new rows are still merged in time.
+ */
 const PAUSE_SHARE = 1 / 2;
 
 type MergeSlice = (deferMs: number, isPaused: boolean) => Promise<MergeProgress>;

@@ -153,7 +153,10 @@ export class LogTable {
     index.isSuspect = false;
   }
 
-  /** @throws DamagedLog if the chunk is missing or has changed. */
+  /**
+   * Returns the rows of a chunk.
+   * @throws DamagedLog if the chunk is missing or has changed.
+   */
   async read(partition: number, { id, checksum }: StoredChunk): Promise<Uint8Array> {
     const [[rows] = []] = await this.#database.query('SELECT rows FROM keyval_log WHERE id = ?', id);
     if (rows instanceof Uint8Array && crc32(rows) === checksum) return rows;

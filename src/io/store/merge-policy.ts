@@ -28,7 +28,10 @@ export interface LogView {
 }
 
 export interface Placement {
-  /** `sorted` rows become small chunks that span few keys. Others become one chunk, which is packed later if `loose`. */
+  /**
+   * How the rows are stored. `sorted` rows become small chunks that each span few keys. `unsorted` and `loose` rows
+   * become one chunk, and a loose chunk is packed later.
+   */
   readonly layout: 'sorted' | 'unsorted' | 'loose';
   readonly dueMs: number;
 }
@@ -49,7 +52,7 @@ export interface MergePolicy {
   readonly bytesMax: number;
   /** The time limit for checking all logs. */
   readonly verifyMs: number;
-  /** The factor by which small rows raise the size up to which a log also takes large rows. */
+  /** For each byte of small rows, the bytes by which a log may grow before large rows force it to be merged. */
   readonly ceilingFactor: number;
   /** What a slice reports if no merge is due. */
   readonly progressWithoutMerges: MergeProgress;

@@ -21,7 +21,7 @@ export interface LaterChanges {
   read(): Promise<NetChanges>;
 }
 
-/** An instance is consumed once, by `next`, `chunks` or `overlay`. */
+/** The latest change of each key, in key order. An instance is consumed once, by `next`, `chunks` or `overlay`. */
 export class NetChanges {
   #row: RowReader;
   /** The offsets of the rows, in key order. */

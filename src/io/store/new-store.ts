@@ -21,7 +21,10 @@ export class NewStore {
   readonly #location: StoreLocation;
   readonly #warn: (message: string) => void;
 
-  /** @throws KeyvalError KV_USAGE if the URL or path is invalid, or KV_STORE if a file of the store exists. */
+  /**
+   * Checks the location of the new store.
+   * @throws KeyvalError KV_USAGE if the URL or path is invalid, or KV_STORE if a file of the store exists.
+   */
   constructor(url: string, warn: (message: string) => void) {
     const requested = parseStoreUrl(url);
     if (requested === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);

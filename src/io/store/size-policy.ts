@@ -10,24 +10,30 @@ import type { LogIndex } from './log-index.ts';
 import { type LogView, type MergePolicy, type Pack, type Packing, type Placement, RANGES_MAX } from './merge-policy.ts';
 import type { MergeProgress } from './messages.ts';
 
-/** A log with this multiple of its table is merged even if the other logs are short. */
+/** The size of a log, as a multiple of its table, at which it is merged even if the other logs are short. */
 const OWN_SHARE_MAX = 3;
-/** The following sizes are shares of a key range. A merge needs a log or tables of this size (1 MiB). */
+/** The size that a log or the average table must have for a merge, as a share of a key range (1 MiB). */
 const LOG_SHARE_MIN = 1 / 16;
-/** A chunk below this size (16 KiB) is small. It shares pages with other partitions, which deleting it would rewrite. */
+/**
+ * The size below which a chunk is small, as a share of a key range (16 KiB). A small chunk shares database pages with
+ * other partitions, and deleting it would rewrite those pages.
+ */
 const SMALL_SHARE = 1 / 1024;
-/** A sorted run has this much (128 KiB) for each range, so that few of its chunks cross the end of a range. */
+/**
+ * The size of a sorted run for each key range of its partition, as a share of a range (128 KiB). With this much, few of
+ * the run's chunks cross the end of a range.
+ */
 const RUN_SHARE = 1 / 128;
 const LOOSE_CHUNKS_MIN = 4;
 const SMALL_CHUNKS_MAX = 128;
-/** Merging a short log writes about this multiple of its size, because each row changes another page. */
+/** About how many bytes the merge of a short log writes for each of its bytes. Each row changes another page. */
 const SPARSE_MERGE_FACTOR = 32;
 
 export class SizePolicy implements MergePolicy {
   readonly isDeferring = true;
-  /** The check has a time limit because the logs grow with the store. */
+  /** The time limit for checking all logs. A limit is needed because the logs grow with the store. */
   readonly verifyMs = 10_000;
-  /** Small rows count with the cost of merging them early, so that a mixed load forces no merges. */
+  /** The weight of small rows. It is the cost of merging them early, so that a mixed load forces no merges. */
   readonly ceilingFactor: number = SPARSE_MERGE_FACTOR;
   readonly #log: LogView;
   /** The estimated size of each partition's table, and their sum. */
@@ -71,7 +77,7 @@ export class SizePolicy implements MergePolicy {
     return bytes > this.#log.bytesOf(partition) * SPARSE_MERGE_FACTOR;
   }
 
-  /** Rows are loose if they are few, or follow many loose chunks. */
+  /** Decides how rows are appended. They become a loose chunk if they are few, or follow many loose chunks. */
   place(partition: number, bytes: number, { loose }: LogIndex): Placement {
     const isLarge = this.#rangesOf(partition) > 1;
     const bytesMin = isLarge ? this.#runBytes(partition) / 2 : this.#log.rangeBytes * SMALL_SHARE;
@@ -136,7 +142,10 @@ export class SizePolicy implements MergePolicy {
     return index !== undefined && (this.#fillsRun(partition, index, 1) || this.#smallCount(index) >= SMALL_CHUNKS_MAX);
   }
 
-  /** The loose chunks become a sorted run if they fill half of one. Otherwise the small ones are joined. */
+  /**
+   * Decides how to pack a log. The loose chunks become a sorted run if they fill half of one. Otherwise the small ones
+   * are joined.
+   */
   #packingOf(partition: number, index: LogIndex): Packing {
     const isRun = this.#fillsRun(partition, index, 1 / 2);
     return { isRun, count: isRun ? index.loose.length : this.#smallCount(index) };

@@ -42,8 +42,9 @@ import { WriteMeter } from './write-meter.ts';
  */
 const PAGES_PER_ACK = 2;
 /**
- * A smaller page comes from a walk that skips most keys, and hardly counts against the window. Only one page follows it,
- * in a later turn, or a single turn could walk the entire table.
+ * The size below which a page is sparse, because it comes from a walk that skips most keys. A sparse page hardly counts
+ * against the window, so a single turn could walk the entire table. To prevent that, only one page follows it, in a
+ * later turn.
  */
 const FULL_PAGE_BYTES_MIN: number = 16 * 1024;
 

@@ -18,7 +18,7 @@ export class StoredCursor {
   readonly #count: number;
   #row: RowReader = new RowReader(new Uint8Array(0));
 
-  /** `count` is the number of rows that the partition has. `nextPage` moves to the first one. */
+  /** Creates a cursor over a partition that has `count` rows. Call `nextPage` to move to the first one. */
   constructor(database: Database, partition: number, count: number) {
     this.#database = database;
     this.#scan = new CopyScan(database, partition);
@@ -50,7 +50,10 @@ export class StoredCursor {
     return this.#row.next();
   }
 
-  /** @throws StoreError if the scan has skipped or repeated rows, as it can in a corrupt index. */
+  /**
+   * Moves to the first row of the next page, or sets `isDone`.
+   * @throws StoreError if the scan has skipped or repeated rows, as it can in a corrupt index.
+   */
   async nextPage(): Promise<void> {
     const { done = false, value } = await this.#pages.next();
     this.isDone = done;

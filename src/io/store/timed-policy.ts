@@ -53,7 +53,10 @@ export class TimedPolicy implements MergePolicy {
     return this.#deferMs > 0 && this.#load.isHeavy;
   }
 
-  /** The limit grows with the delay, up to `RANGES_MAX` ranges, or one for each partition if that is more. */
+  /**
+   * The size limit of the entire log. It grows with the delay, up to `RANGES_MAX` key ranges, or one range for each
+   * partition if that is more.
+   */
   get bytesMax(): number {
     return Math.min(
       this.#log.limits.logBytes * Math.max(1, this.#deferMs / DEFER_MS_DEFAULT),
@@ -85,7 +88,10 @@ export class TimedPolicy implements MergePolicy {
       .map(({ partition }) => partition);
   }
 
-  /** A log whose age is unknown, such as that of a previous process, is due immediately. */
+  /**
+   * Returns when a partition's next merge is due. A log whose age is unknown, such as that of a previous process, is
+   * due immediately.
+   */
   #dueMsOf(partition: number): number {
     const index = this.#log.indexes.get(partition);
     if (index === undefined || index.bytes < this.#log.bytesOf(partition)) return 0;

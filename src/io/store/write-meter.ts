@@ -3,11 +3,14 @@ import type { ExcessWrites } from '../../protocol/node-facts.ts';
 import { textOf } from '../process/proc-files.ts';
 
 export const SAMPLE_MS = 60_000;
-/** A commit writes a few pages with any setting, so they do not count as excess. */
+/** The bytes of each commit that do not count as excess, because a commit writes a few pages with any setting. */
 const COMMIT_BYTES = 32 * 1024;
-/** A smaller excess in one sample, about 20 GB a day, is not worth an operator's attention. */
+/** The smallest excess in one sample that is worth reporting. It corresponds to about 20 GB a day. */
 const EXCESS_BYTES_MIN = 14_000_000;
-/** Imports and large values fill the pages that they write, and stay below this factor. */
+/**
+ * The ratio of written to changed bytes above which a sample can be excessive. Imports and large values stay below it,
+ * because they fill the pages that they write.
+ */
 const FACTOR_MIN = 15;
 /** The numbers of consecutive samples that start and end a report. They differ so that it does not flap. */
 const SAMPLES_TO_START = 5;

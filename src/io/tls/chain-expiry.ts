@@ -22,7 +22,10 @@ export function firstExpiringAuthority(
   return path.sort(compareExpiry)[0] ?? null;
 }
 
-/** A CA that was renewed with the same key matches twice, and the certificate that lasts longer counts. */
+/**
+ * Returns the candidate that issued `subject`, if any. A CA that was renewed with the same key matches twice, in which
+ * case the certificate that expires last is returned.
+ */
 function findIssuer(subject: X509Certificate, candidates: readonly X509Certificate[]): X509Certificate | undefined {
   const issuers = candidates.filter((one) => isIssuedBy(subject, one) && one.validFromDate.getTime() <= Date.now());
   return issuers.sort(compareExpiry).at(-1);

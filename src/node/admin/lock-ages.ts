@@ -15,7 +15,7 @@ import { hasAuthoritativeLocks } from './lock-survey.ts';
 const NONE = -1;
 /** A lock is stuck if one holder has blocked waiters for this long. */
 const STUCK_WAIT_MS = 60_000;
-/** It is also stuck after this long without waiters, because schedules and `tryLock` never wait. */
+/** The time after which a held lock is stuck even without waiters, because schedules and `tryLock` never wait. */
 const STUCK_HOLD_MS = 3_600_000;
 const STUCK_LOCKS_MAX = 5;
 const SWEEP_PERIOD_MS = 10_000;
@@ -24,7 +24,9 @@ const VISITS_PER_STEP = 5000;
 const KEY_BYTES_PER_VISIT = 32;
 /** The labels of locks that are meant to be held indefinitely. An ephemeral key has the same meaning. */
 const INDEFINITE_LABELS: ReadonlySet<string> = new Set(['indefinite', 'election', 'register']);
-/** An item of `distribute` is held indefinitely too, but its next owner should not have to wait. */
+/**
+ * The label of the locks of `distribute`. They are held indefinitely too, but their next owner should not wait long.
+ */
 const ITEM_LABEL = 'distribute';
 
 interface Ages<S> {

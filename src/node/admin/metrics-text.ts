@@ -256,7 +256,10 @@ function writeScheduleMetrics(out: Exposition, found: ScheduleNames | null, user
   );
 }
 
-/** Names a schedule if `user` may read its index entry, so that a scraper needs no access to values. */
+/**
+ * Returns the number of schedules for each label. The first schedules whose index entry `user` may read get their own
+ * labels, so a scraper needs no access to values. The rest count as `OTHER_SCHEDULES`.
+ */
 function countByLabel(names: readonly string[], user: User | null): Map<string, number> {
   const counts = new Map<string, number>();
   for (const name of names) {

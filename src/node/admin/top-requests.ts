@@ -16,9 +16,15 @@ import { type ReplyTarget, replyDocument } from '../connection/reply.ts';
 import { SAMPLED_KEY_BYTES_MAX, type Sample, type TrafficSampler } from '../connection/traffic-sampler.ts';
 import type { NodeContext } from '../context.ts';
 
-/** Users without `admin` get only a part of the windows, so that they cannot lock out an operator or each other. */
+/**
+ * The limits on concurrent sampling windows. Users without `admin` get only a part of the windows, so that they cannot
+ * lock out an operator or each other.
+ */
 const WINDOWS_MAX = { all: 16, withoutAdmin: 8, ofOneUser: 4 } as const;
-/** A node reports more rows than are shown, because a row can be among the busiest only in the sum of all nodes. */
+/**
+ * The maximum number of rows in each list of a reply. A node reports more rows than are shown, because a row can be
+ * among the busiest only in the sum of all nodes.
+ */
 const ROWS_MAX: number = 3 * TOP_LIMIT.max;
 /** The interval for checking whether the viewer has disconnected or stopped the sample. */
 const CHECK_MS = 250;

@@ -47,7 +47,10 @@ export function isUsageRequest(document: unknown): document is UsageRequest {
   return v.is(requestSchema, document);
 }
 
-/** @throws KeyvalError KV_FORBIDDEN unless the user may read all keys with the prefix. */
+/**
+ * Counts one page of keys, and replies with its totals.
+ * @throws KeyvalError KV_FORBIDDEN unless the user may read all keys with the prefix.
+ */
 export function replyWithUsage(primaries: Primaries, request: UsageRequest, to: ReplyTarget, messageId: number): void {
   const prefix = Buffer.from(request.prefix, 'base64');
   if (to.user && !to.user.may('read', prefix))
@@ -71,7 +74,7 @@ class RunLists {
   readonly bytesWithoutTtl: Float64Array = new Float64Array(RUN_KEYS_MAX + 1);
 }
 
-/** All runs share these lists, because each run is counted synchronously. */
+/** The working memory of the current run. All runs can share it, because each is counted synchronously. */
 let sharedLists: RunLists | undefined;
 
 class PageCounter {

@@ -23,7 +23,7 @@ const WINDOW_MS = 10_000;
 const LINES_MAX = { admin: 20_000, gateway: 1000, reported: 1000, steal: 1000, write: 1000 } as const;
 /** The allowance while the log's reader is behind, which leaves the log's buffer to `admin` lines and quiet users. */
 const BACKED_UP_LINES_MAX = 10;
-/** A client that waits for a change repeats its request more often than this. */
+/** The time within which the same request counts as a repetition. A client that awaits a change repeats it sooner. */
 const REPEAT_MS = 5000;
 
 type Kind = keyof typeof LINES_MAX;

@@ -16,7 +16,10 @@ import type { Actor, AuditTrail } from './audit-trail.ts';
 
 type RecentWrites = Map<number, { readonly id: string; readonly atMs: number }>;
 
-/** Entries expire, because the sequence numbers restart when a session is attached again. */
+/**
+ * The time within which a write with the same sequence number counts as a retry. It is limited because the sequence
+ * numbers restart when a session is attached again.
+ */
 const RETRY_MS = 5000;
 /** The size of the table of recent writes. After a collision, a retry has a second line. */
 const RECENT_SLOTS = 4096;

@@ -17,7 +17,7 @@ export const WINDOW_MAX = 256;
 const WINDOW_INITIAL = 32;
 /** The queuing delay that bulk imports may add to other requests. */
 export const TARGET_MS = 2;
-/** On a long link, whose jitter exceeds that delay, the target is this fraction of the lowest known latency. */
+/** The target on a long link, whose jitter exceeds `TARGET_MS`, as a fraction of the lowest known latency. */
 const TARGET_FRACTION = 1 / 4;
 /**
  * The fraction by which the lowest known latency is raised per second, so that it adapts when the base latency

@@ -49,13 +49,16 @@ export const NO_OWNER = '-';
 /** The time within which a client must finish sending a frame that it has started. */
 export const FRAME_MS = 30_000;
 /**
- * The first frames of a connection are charged by their measured time. A new client may bring new kinds of requests,
- * which take a hundred times their estimate until V8 has compiled their code.
+ * The number of a connection's first frames that are charged by their measured time. A new client may bring new kinds
+ * of requests, which take a hundred times their estimate until V8 has compiled their code.
  */
 const TIMED_FRAMES = 64;
-/** A few small requests that were sent together are still handled together. */
+/** The backlog below which frames are not timed, so that a few small requests are still handled together. */
 const TIMED_BACKLOG_BYTES = 4096;
-/** A shorter chunk has emptied its socket, so pausing after it would save no work. */
+/**
+ * The smallest chunk that is charged as buffered input. A shorter chunk has emptied its socket, so pausing after it
+ * would save no work.
+ */
 const CHARGED_CHUNK_BYTES = 8192;
 
 export interface FrameHandler {
@@ -225,7 +228,10 @@ export class Connection implements ChannelHandler, Sharer {
     if (chunk.length >= CHARGED_CHUNK_BYTES) this.#chargeBuffered(chunk.length);
   }
 
-  /** Reassembling the large frames of many connections in one turn would stall the node before it handles any. */
+  /**
+   * Charges the bytes of an incomplete frame to the fair share, and pauses the connection if that is used up.
+   * Reassembling the large frames of many connections in one turn would stall the node before it handles any.
+   */
   #chargeBuffered(bytes: number): void {
     if (this.#paused || this.#beingServed || this.peer >= 0 || this.decoder.heldBytes < bytes) return;
     if (this.#share === null || this.#share.chargeBuffered(this, bytes)) return;

@@ -38,7 +38,7 @@ const SWEEP_MS = 1000;
 export class Connections {
   /** Tracks the large values that are being sent to clients, over both the native protocol and HTTP. */
   readonly lentValues: LentValues;
-  /** The gateways add their connections to this list. */
+  /** The list for `keyval connections`. The gateways add their connections to it. */
   readonly listing: ConnectionList = new ConnectionList(() => this.nextId());
   readonly #context: NodeContext;
   readonly #uploads: Pick<ClientUploads, 'bytesOf'>;
@@ -178,7 +178,10 @@ export class Connections {
     return true;
   }
 
-  /** A Redis client that needs no AUTH may connect long before its first command (X16). */
+  /**
+   * Returns true if the connection has sent nothing, and may belong to a Redis client that needs no AUTH. Such a client
+   * may connect long before its first command (X16).
+   */
   #mayStaySilent({ mayBeRedis, bytesIn, channel }: Connection): boolean {
     if (!mayBeRedis || bytesIn > 0 || channel.tlsFault) return false;
     const { access } = this.#context;

@@ -44,7 +44,7 @@ export class RedisStats {
   largeCollectionAtMs: number = Number.NEGATIVE_INFINITY;
   readonly errors: Map<string, number> = new Map(REDIS_ERRORS.map((code) => [code, 0]));
 
-  /** Returns true for an hour after that warning. */
+  /** Returns true for an hour after a warning about a large collection. */
   hasLargeCollection(nowMs: number): boolean {
     return nowMs < this.largeCollectionAtMs + 3_600_000;
   }

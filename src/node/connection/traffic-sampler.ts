@@ -18,7 +18,10 @@ const NAME_LENGTH_MAX = 255;
 /** A longer key is counted under this many of its bytes, followed by one more character that marks the truncation. */
 export const SAMPLED_KEY_BYTES_MAX = 512;
 
-/** Each kind has its own counters, so that a flood of reads cannot displace the busiest locks. */
+/**
+ * Counts requests by item and kind. Each kind has its own counters, so that a flood of reads cannot displace the
+ * busiest locks.
+ */
 class Tally {
   readonly reads: FrequentItems = new FrequentItems(COUNTERS);
   readonly writes: FrequentItems = new FrequentItems(COUNTERS);
@@ -43,11 +46,11 @@ class Tally {
 }
 
 export class Sample {
-  /** The items are user names, or '' for the secret. */
+  /** The requests by user name, which is '' for the secret. */
   readonly users: Tally = new Tally();
-  /** The items are `TopClient`s as JSON. */
+  /** The requests by client. Each item is a `TopClient` as JSON. */
   readonly clients: Tally = new Tally();
-  /** The items have one character for each byte. */
+  /** The requests by key. Each item has one character for each byte of its key. */
   readonly keys: Tally = new Tally();
   readonly #items: WeakMap<object, { user: User | null; name: string; item: string }> = new WeakMap();
   readonly #key: Buffer = Buffer.alloc(SAMPLED_KEY_BYTES_MAX + 1);

@@ -35,7 +35,7 @@ const UNCONFIRMED_MAX = 256;
 
 /** The maximum number of commands in one entry. It bounds the entry's size and the time that a member takes to apply it. */
 const BATCH_COMMANDS_MAX = 1024;
-/** A longer round trip is the result of an outage, and does not extend Raft's timeouts further. */
+/** The longest round trip by which Raft's timeouts are extended. A longer one is the result of an outage. */
 const ALLOWANCE_MS_MAX = 1500;
 
 export class ClusterMember {

@@ -19,7 +19,7 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 
 /** The value that is recorded instead of a key hash when a held reply belongs to a read. */
 export const READ = -1;
-/** The same for a read with a log entry, whose redirect must say that the entry may exist (R30). */
+/** Like `READ`, for a read with a log entry. Its redirect must say that the entry may exist (R30). */
 export const LOGGED_READ = -2;
 /** The estimated memory overhead of a held reply, in addition to its encoded bytes. */
 const REPLY_BYTES = 64;

@@ -7,7 +7,7 @@ import { KeyRange } from '../../keyspace/key-range.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { type EntrySink, emitSlot } from '../../keyspace/table-snapshot.ts';
 
-/** Limits the time that one page spends on skipping keys. */
+/** The maximum number of keys that one page visits. It limits the time that is spent on skipping keys. */
 const VISITS_PER_PAGE_MAX = 10_000;
 
 export class LiveWalk {

@@ -305,7 +305,7 @@ export class LoginHandler implements FrameHandler {
   }
 }
 
-/** Limits the cost of a login to a node with very many partitions. */
+/** The maximum number of tickets for one login. It limits the cost on a node with very many partitions. */
 const TICKETS_MAX = 256;
 
 /** Returns the tickets for first writes (R31). A follower that is catching up could not check one after a failover. */
@@ -320,7 +320,10 @@ function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, Ticke
   return tickets;
 }
 
-/** Only a caller that has logged in with the secret can be a node, so a user can neither hide nor name an address. */
+/**
+ * Returns the client as the audit trail names it, or null for a node's internal client. Only a caller that has logged
+ * in with the secret can be a node, so a user can neither hide from the trail nor claim another address.
+ */
 function actorOf({ channel }: Connection, hello: Hello, user: User | null): Actor | null {
   if (user === null && hello.version >= AUDIT_VERSION && (hello.flags & HelloFlag.internal) !== 0) return null;
   const address = (hello.user === undefined && hello.origin) || channel.remoteAddress;

@@ -31,7 +31,7 @@ import type { SessionShares } from './session-shares.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
 export const PENDING_ENTRIES_MAX = 65_536;
-/** The maximum size of those entries. */
+/** The maximum size of a partition's uncommitted log entries. */
 export const PENDING_BYTES_MAX: number = 32 * 1024 * 1024;
 /**
  * The size of a partition's uncommitted entries above which a batch of rows or a large transaction is rejected with
@@ -43,9 +43,15 @@ export const PENDING_ROWS_BYTES_MAX: number = 1024 * 1024;
  */
 export const CONGESTED_ENTRIES = 256;
 export const CONGESTED_BYTES: number = 4 * 1024 * 1024;
-/** This much for each millisecond of its round trip keeps a link busy. More would only delay other clients' writes. */
+/**
+ * The backlog that counts as congestion, for each millisecond of a link's round trip. This much keeps the link busy,
+ * and more would only delay other clients' writes.
+ */
 const CONGESTED_BYTES_PER_MS: number = 768 * 1024;
-/** A release that stores a larger value is paced like a put, or such releases could abort every snapshot (H7). */
+/**
+ * The largest value that a release can store without being paced like a put. Releases with larger values could
+ * otherwise abort every snapshot (H7).
+ */
 const UNPACED_VALUE_BYTES_MAX = 1024;
 const SIGNAL_BYTES_MAX = 64;
 /** The maximum number of queued lock requests in a partition, per session and in total, before `limitScaleOf`. */

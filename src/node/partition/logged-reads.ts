@@ -25,9 +25,12 @@ import type { Retries } from './retries.ts';
 
 /** The most that a session's retained replies and the partition's pending reads may take together. */
 const RETAINED_BYTES_MAX: number = 4 * 1024 * 1024;
-/** The same limit on a full node, where they use the reserve for sessions. */
+/** Replaces `RETAINED_BYTES_MAX` on a full node, where the replies use the reserve for sessions. */
 const RETAINED_BYTES_IF_FULL: number = 128 * 1024;
-/** No counter or token bucket is larger than this, and neither is the value of a shorter entry. */
+/**
+ * The size that every value is assumed to reach, so that writes of smaller values need not be tracked. No counter or
+ * token bucket is larger.
+ */
 const SMALL_BYTES = 256;
 /** The upper limits of the classes into which the larger values of unapplied entries are divided. */
 const SIZE_CLASSES: readonly number[] = [1024, 4096, LOGGED_VALUE_BYTES_MAX, Number.POSITIVE_INFINITY];

@@ -9,7 +9,7 @@ import { WriteKind } from '../../protocol/operations.ts';
 import * as write from '../../protocol/write.ts';
 import type { NodeContext } from '../context.ts';
 
-/** A client that has not repeated a write for this long has given it up. */
+/** How long a rejected write is remembered. A client that has not repeated it by then has given it up. */
 const FORGET_MS = 3000;
 
 export class PacedWrites {

@@ -32,7 +32,7 @@ import type { PartitionPrimary } from './partition-primary.ts';
  * hundreds of partitions in one event-loop turn.
  */
 export const SINGLE_ENTRY_LOCKS_MAX = 32;
-/** The same limit for waits, which cost much less to remove than held locks. */
+/** Like `SINGLE_ENTRY_LOCKS_MAX`, for waits. They cost much less to remove than held locks. */
 export const SINGLE_ENTRY_WAITS_MAX = 1024;
 /**
  * The number of a large session's locks that are left for the entry that ends it. Only that entry records them as lost,

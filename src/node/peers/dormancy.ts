@@ -14,7 +14,7 @@ import { areNeighbors } from '../../cluster/neighbors.ts';
 import type { NodeContext } from '../context.ts';
 import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
 
-/** A peer or commander that is silent for this long may have failed. It leaves time to wake links before an election. */
+/** The silence after which a peer or the commander may have failed. It leaves time to wake links before an election. */
 const LATE_MS = 250;
 /** A silence of this length means that one heartbeat is missing. */
 const MISSED_MS: number = 1.5 * HEARTBEAT_MS;

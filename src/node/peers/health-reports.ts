@@ -17,7 +17,10 @@ const LATE_FACTOR = 4;
 const LATE_MS = 25;
 /** How long the slowest sync of a node counts as recent. */
 const SYNC_MEMORY_MS = 10_000;
-/** A node that got no CPU for `ms` records no stall or lapse for `memoryMs`, because all nodes may be starved. */
+/**
+ * The thresholds for CPU starvation. After a node got no CPU for `ms`, it records no stall or lapse for `memoryMs`,
+ * because all nodes may be starved.
+ */
 const STARVED = { ms: 85, memoryMs: 3000 } as const;
 const SIZES_INTERVAL_MS = 2000;
 const U16_MAX = 0xffff;
@@ -62,7 +65,10 @@ export class HealthReports {
   readonly #context: NodeContext;
   readonly #own: Report = new Report();
   readonly #received: WeakMap<Peer, Report> = new WeakMap();
-  /** The longer work of the last two ticks, because a node may tick before it reads what arrived during its work. */
+  /**
+   * How long the event loop worked between two ticks. It is the longer of the last two measurements, because a node may
+   * tick before it reads what arrived during its work.
+   */
   #busyMs = 0;
   #previousBusyMs = 0;
   #previousPauseMs = 0;

@@ -18,7 +18,10 @@ import type { Peer } from './peer.ts';
  * clock slewing (base/clock-drift.ts) stays below this limit for the duration of a lease.
  */
 const CLOCK_JUMP_MS = 100;
-/** Above this round-trip time, the normal lease would be about to expire whenever its renewal arrives. */
+/**
+ * The round-trip time above which a peer gets the long lease. The normal lease would be about to expire whenever its
+ * renewal arrives.
+ */
 const SLOW_LINK_MS = 150;
 
 export class Leases {

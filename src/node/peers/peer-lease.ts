@@ -18,8 +18,8 @@ export const GRACE_MS = 600;
 /** How long the holder relies on a lease: 458 ms, which allows for clock drift. */
 export const LEASE_MS: number = holderLeaseMs(GRACE_MS);
 /**
- * The lease of a slow link, 791 ms, outlasts a round trip of 500 ms and a heartbeat interval at each end. Its grace
- * period must not exceed the wait after the loss of a partition (`READ_LEASE_WAIT_MS`).
+ * The grace period and the lease on a slow link. The lease, 791 ms, outlasts a round trip of 500 ms and a heartbeat
+ * interval at each end. The grace period must not exceed the wait after the loss of a partition.
  */
 const LONG_GRACE_MS = READ_LEASE_WAIT_MS;
 const LONG_LEASE_MS: number = holderLeaseMs(LONG_GRACE_MS);

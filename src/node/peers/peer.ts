@@ -103,7 +103,10 @@ export class Peer {
   excusedUntilMs: number = Number.NEGATIVE_INFINITY;
   /** The latest `heardAtMs` of the nodes that have reported the peer as silent since the link was last dormant. */
   reportedHeardAtMs: number = Number.NEGATIVE_INFINITY;
-  /** Set it when relying on `state`. The next tick then wakes a dormant link until the peer has replied. */
+  /**
+   * True if the link was needed since the last tick. Set it when relying on `state`, so that the next tick wakes a
+   * dormant link until the peer has replied.
+   */
   isInUse = false;
   /** The monotonic time at which this node last had a client's request to forward to the peer. */
   forwardedAtMs: number = Number.NEGATIVE_INFINITY;

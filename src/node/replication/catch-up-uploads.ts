@@ -44,7 +44,7 @@ interface CatchUpUpload {
 interface Pace {
   readonly fromMs: number;
   progressAtMs: number;
-  /** Large writes wait while this is negative. */
+  /** The bytes that new large writes may still add. They wait while it is negative. */
   creditBytes: number;
 }
 
@@ -226,8 +226,8 @@ export class CatchUpUploads {
   }
 
   /**
-   * Returns null unless the follower is reachable and has recently made progress towards joining. A pace outlasts the
-   * moment after each change of the cluster map in which no follower may join.
+   * Returns the follower's pace, or null unless it is reachable and has recently made progress towards joining. After
+   * each change of the cluster map, no follower may join for a moment, but that does not end its pace.
    */
   #paceOf(follower: Follower): Pace | null {
     const { members, nowMs } = this.#context;

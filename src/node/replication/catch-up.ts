@@ -37,7 +37,10 @@ const SLICE_BYTES = 64 * 1024;
 const QUEUED_BYTES_MAX: number = SENDING_MAX * SLICES_MAX * SLICE_BYTES;
 /** The interval at which a transfer checks whether the socket has accepted those slices. */
 const QUEUED_PAUSE_MS = 2;
-/** A snapshot that could have more in flight is compressed, because Linux limits a send buffer to 4 MiB by default. */
+/**
+ * The most slices that an uncompressed snapshot may have in flight. A snapshot that could have more is compressed,
+ * because Linux limits a send buffer to 4 MiB by default.
+ */
 const PLAIN_SLICES_MAX = 48;
 const FASTEST: zlib.ZstdOptions = { params: { [zlib.constants.ZSTD_c_compressionLevel]: 1 } };
 /** The initial delay before an aborted snapshot is retried. It doubles with each failure. */

@@ -18,7 +18,10 @@ const LONG_LINK_MS = 10;
 const LONG_SLICES_MAX = 256;
 /** The extra latency that is allowed on a long link, as a fraction of its round trip. */
 const LONG_TARGET = 1 / 2;
-/** A shorter round could consist only of slices that waited for each other on a thin link. */
+/**
+ * The minimum number of slices in a round. A shorter round could consist only of slices that waited for each other on a
+ * thin link.
+ */
 const ROUND_SLICES_MIN = 4;
 /** The growth per round trip on a long link, before and after the first sign of a queue. */
 const LONG_GROWTH = { initial: 2, steady: 1.15 } as const;

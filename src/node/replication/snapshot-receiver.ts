@@ -118,7 +118,7 @@ export class SnapshotReceiver {
     return true;
   }
 
-  /** Returns the status for the primary. */
+  /** Loads one slice of a snapshot, and returns the status for the primary. */
   #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
     const known = this.#loading.get(backup.id);
     const isContinuation =
@@ -310,7 +310,7 @@ function logContainsSnapshot({ core }: PartitionReplica, { epoch, operation, pos
   return core.epochs.after(epoch, operation, core.log.next) === position;
 }
 
-/** Returns null if the slice is corrupt or too large. */
+/** Decompresses a slice. Returns null if it is corrupt or too large. */
 function decompress(slice: Uint8Array): Uint8Array | null {
   try {
     return zlib.zstdDecompressSync(slice, { maxOutputLength: FRAME_LENGTH_MAX });

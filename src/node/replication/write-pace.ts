@@ -9,7 +9,7 @@ import type { NodeContext } from '../context.ts';
 import type { MemoryLimits } from '../memory-limits.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
-/** A log may be discarded in one step, so its size is limited even on a large node. */
+/** The most log that is retained after a snapshot, even on a large node, because it may be discarded in one step. */
 const LOG_BYTES_MAX: number = 128 * 1024 * 1024;
 /** The share of the log's reserve that key writes may fill at each stage. The last quarter is left for locks. */
 const SHARE = { started: 3 / 8, sent: 3 / 4, replayed: 1 / 8 } as const;

@@ -44,7 +44,7 @@ export class WriteGuards {
   /** The clients and partitions of the delayed writes, as `laneOf` names them. */
   readonly #lanes: Set<string> = new Set();
   #isReleasing = false;
-  /** The longest duration of a guarding turn since there was last none. */
+  /** The longest duration of any guarding turn since `#guards` was last empty. */
   #turnMs = 0;
 
   constructor(context: NodeContext, budget: TurnBudget, handleAgain: HandleAgain) {

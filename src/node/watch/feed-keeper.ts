@@ -13,11 +13,14 @@ import { WatchShares } from '../../state/feeds/watch-shares.ts';
 import type { Rejection } from '../connection/rejections.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
-/** This limit is multiplied by the primary's `limitScale`. */
+/** The maximum number of feeds in a partition, before it is multiplied by the primary's `limitScale`. */
 export const FEEDS_MAX = 16_384;
-/** A snapshot copies all ranges in one step, so they exceed this size only within the node's reserve for feeds. */
+/**
+ * The total size that a partition's watched keys and prefixes may always have. A snapshot copies them in one step, so
+ * they may exceed it only within the node's reserve for feeds.
+ */
 const RANGE_BYTES_MAX: number = 4 * 1024 * 1024;
-/** It grows at most by this factor, which leaves 64 bytes for each feed. */
+/** The largest factor by which `limitScale` raises `RANGE_BYTES_MAX`. It leaves 64 bytes for each feed. */
 const RANGE_SCALE_MAX = 8;
 /**
  * A feed is dropped when it has had no poll for this long. After a limit was reached, the time is `crowded`, or

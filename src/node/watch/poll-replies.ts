@@ -241,7 +241,10 @@ export class PollReplies {
     return state < State.idle ? state : PollStatus.ok;
   }
 
-  /** Only a confirming poll claims that its heads are current. The batches of any other poll are simply committed. */
+  /**
+   * Returns true if the primary may reply to the poll now. Without a lease, a confirming poll needs a confirmation,
+   * because its reply claims to be current. Other polls only return committed changes, so contact is enough.
+   */
   #mayReply(poll: Poll, primary: PartitionPrimary): boolean {
     if (this.#host.leasedReplies.may(primary.lease, poll.to)) return true;
     if (!poll.has(PollFlag.confirm)) return primary.lease.isInContact;

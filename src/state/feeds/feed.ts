@@ -10,7 +10,10 @@ import { BATCH_EVENTS, BATCH_LENGTH } from '../../protocol/poll-codec.ts';
 
 /** A larger batch is not buffered, so its watchers have to list the keys again. */
 export const BATCH_BYTES_MAX: number = 8 * 1024 * 1024;
-/** The chunk of a growing batch doubles up to this step, so that its unused part does not exhaust a small budget. */
+/**
+ * The largest step by which the chunk of a growing batch is enlarged. If it kept doubling, its unused part could
+ * exhaust a small budget.
+ */
 const GROWTH_BYTES_MAX: number = 1024 * 1024;
 const CHUNK_BYTES_MIN = 128;
 export const CHUNK_BYTES_MAX: number = 16 * 1024;

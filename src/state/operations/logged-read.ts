@@ -11,10 +11,13 @@ import type { PartitionState } from '../partition-state.ts';
 import { writeMultiGot } from './multi-get.ts';
 
 const reply: Uint8Array = new Uint8Array(codec.GOT_VALUE + LOGGED_VALUE_BYTES_MAX);
-/** No frame is started in this writer, so it is never flushed. */
+/** The buffer for the reply to MGTL. No frame is started in it, so it is never flushed. */
 const multiReply: FrameWriter = new FrameWriter({ work: 0, mark: () => undefined }, { flush: () => undefined });
 
-/** The entry's span is the size that the primary has reserved for the value, or 0 if it has declined the read. */
+/**
+ * Applies GETL, and retains its reply. The entry's span is the size that the primary has reserved for the value, or 0
+ * if it has declined the read.
+ */
 export function applyRead(state: PartitionState, attachment: number, sequence: number): void {
   const { entry, keys } = state;
   const slot = keys.access(entry.data, entry.keyStart, entry.keyEnd);

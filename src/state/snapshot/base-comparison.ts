@@ -12,11 +12,14 @@ import { BASE_BYTES, Part } from './layout.ts';
 const STEP_BYTES = 512 * 1024;
 const ENTRY_BYTES = 100;
 /**
- * A follower below version 7 removes the keys of the differing buckets in one event-loop turn. It gets a complete
- * snapshot if these buckets hold more of its keys.
+ * The number of keys in differing buckets above which a follower below version 7 gets a complete snapshot. Such a
+ * follower would remove them in one event-loop turn.
  */
 const REPLACED_KEYS_MAX = 100_000;
-/** So does any follower if this share of the buckets differs too, because it holds their old and new keys together. */
+/**
+ * The share of differing buckets above which `REPLACED_KEYS_MAX` also applies to newer followers, because they hold the
+ * old and the new keys of these buckets together.
+ */
 const REPLACED_SHARE_MAX = 1 / 4;
 
 /** A follower's description of its base copy. */

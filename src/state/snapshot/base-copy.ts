@@ -13,7 +13,7 @@ import { ChangeTracker, type Removals } from '../../keyspace/change-tracker.ts';
 import { EPHEMERAL, KeyTable } from '../../keyspace/key-table.ts';
 import { expect } from './layout.ts';
 
-/** A watermark's number of keys may be corrupt, so memory for further keys is allocated only as their rows arrive. */
+/** The most keys for which memory is reserved in advance, because a watermark's number of keys may be corrupt. */
 const RESERVED_KEYS_MAX = 2 ** 24;
 /** The number of slots that one step of a patch visits. A removal counts as `REMOVAL_COST` further visits. */
 const STEP_VISITS = 200_000;

@@ -95,7 +95,7 @@ function writeRecord(writer: ByteWriter, outcomes: Outcomes, slot: number, ahead
   writer.u32(outcomes.payloadLow(slot, sequence));
 }
 
-/** Writes nothing if the slot is free or the table has been discarded. */
+/** Encodes a lock with its holders and waiters. Writes nothing if the slot is free or the table has been discarded. */
 export function writeLock(writer: ByteWriter, locks: LockTable, slot: number): void {
   if (locks.firstGranted(slot) === NONE || locks.size === 0) return;
   const length = locks.keyLength(slot);

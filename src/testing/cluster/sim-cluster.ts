@@ -96,7 +96,7 @@ export interface SimClient {
   readonly client: Client;
 }
 
-/** With `isInternal`, the client logs in like that of a gateway. */
+/** The options of a simulated client. With `isInternal`, the client logs in like that of a gateway. */
 export type SimClientOptions = ConnectOptions<string> & { readonly isInternal?: boolean };
 
 export interface ClusterEvents {

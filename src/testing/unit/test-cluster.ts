@@ -36,7 +36,7 @@ export interface TestClusterOptions {
 }
 
 const OPTIONS = new OptionTable<TestClusterOptions>('testCluster', { now: anything, callbackWaitMs: anything });
-/** Epochs are positive 32-bit numbers of seconds. */
+/** The range of the clock. It is limited because epochs are positive 32-bit numbers of seconds. */
 const UNIX_MS = { min: Date.UTC(1971), max: Date.UTC(2100) };
 /** The node starts this long before `now`. */
 const START_MS = 3000;

@@ -24,7 +24,7 @@ export function useEditSlot(name: string): DraftSlot<Edit> {
   return useDraftSlot<Edit>(`edit ${name}`);
 }
 
-/** A collection is not editable, because almost any change of its bytes would damage it. */
+/** Returns true if the value is loaded and is not a collection, which almost any change of its bytes would damage. */
 export function isEditable(stored: StoredKey | null | undefined): stored is Editable {
   return Boolean(stored?.value) && !stored?.collection;
 }

@@ -16,7 +16,7 @@ export interface StoredKey {
   readonly ttlMs: number | undefined;
   /** Null if the value is too large for a preview. */
   readonly value: Uint8Array | null;
-  /** Null unless the value is a Redis collection. */
+  /** The preview of a Redis collection, or null for any other value. */
   readonly collection: CollectionPreview | null;
 }
 

@@ -137,7 +137,7 @@ function Summary({ schedule, onAction }: PartProps): VNode {
   );
 }
 
-/** The runs are a list and not a table, so that a long error is readable in a narrow window. */
+/** Shows the recent runs. They are a list and not a table, so that a long error is readable in a narrow window. */
 function Runs({ schedule: { runs }, onAction }: PartProps): VNode {
   const isRepeatable = (run: ScheduleJson<'run'>): boolean => {
     const attempts = runs.filter(({ scheduledAtMs }) => scheduledAtMs === run.scheduledAtMs);

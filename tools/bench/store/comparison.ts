@@ -48,7 +48,7 @@ type Requirement = 'redis' | 'etcd' | 'postgres';
 
 export interface Group<S> {
   readonly requires?: readonly Requirement[];
-  /** A long group yields its results in parts, which are rows or finished text. */
+  /** Runs the group's measurements. A long group yields its results in parts, which are rows or finished text. */
   run(settings: S): Promise<Row[]> | AsyncIterable<Row[] | string>;
 }
 

@@ -46,7 +46,10 @@ async function openKeyval(
   return { pids: cluster.pids, get, put, lock, ...(options.mergeBySize && { logged: filled }) };
 }
 
-/** All locks share one lease, as in etcd's Go client. The `lock` of etcd3 would spend a third write on a lease. */
+/**
+ * Starts and fills an etcd cluster. All locks share one lease, as in etcd's Go client. The `lock` of etcd3 would spend
+ * a third write on a lease.
+ */
 async function openEtcd(stack: AsyncDisposableStack, { data, folder }: WriteSettings): Promise<System> {
   const etcd = stack.use(await EtcdCluster.start(folder));
   await fillEtcd(etcd, data);

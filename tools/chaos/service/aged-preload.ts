@@ -27,7 +27,10 @@ const PROBES: Readonly<Record<Checked, readonly [owner: string, method: string, 
 const approaching = new Set<Checked>();
 const crossed = new Set<Checked>();
 
-/** A counter that wraps around has crossed its limit if it is small after it was close to the limit. */
+/**
+ * Records that a counter has crossed its limit. One that wraps around has done so if it is small after it was close to
+ * the limit.
+ */
 function onCounter(name: Checked, signed: number): void {
   const value = signed < 0 ? signed >>> 0 : signed;
   const limit = limits[name] as number;

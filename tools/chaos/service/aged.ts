@@ -20,7 +20,10 @@ const CHECKED = [
 ] as const;
 export type Checked = (typeof CHECKED)[number];
 
-/** The counters that requests advance start further from their limits, so that they cross them under load. */
+/**
+ * How many steps below their limits the counters start, if not one. Those that requests advance start further away, so
+ * that they cross their limits under load.
+ */
 const STEPS: Origins = { logPosition: 10, usedOperations: 10, sequence: 10, messageId: 10 };
 const CLOCK_MARGIN_MS = 10_000;
 

@@ -7,7 +7,10 @@ import { faultNamed } from './faults.ts';
 export const SYSTEMS = ['keyval', 'etcd'] as const;
 export const ROLES = ['backup', 'primary', 'commander', 'primary+commander'] as const;
 export type Role = (typeof ROLES)[number];
-/** An etcd follower corresponds to a backup, and its leader to a primary that is also the commander. */
+/**
+ * The roles that exist in etcd. An etcd follower corresponds to a backup, and its leader to a primary that is also the
+ * commander.
+ */
 const ETCD_ROLES: readonly (Role | null)[] = [null, 'backup', 'primary+commander'];
 
 export const GROUPS: ReadonlyMap<string, readonly string[]> = new Map([

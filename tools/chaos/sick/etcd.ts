@@ -11,7 +11,9 @@ import { DEADLINE_MS, LEASE_MS } from '../client.ts';
 import type { Role } from './cases.ts';
 import type { SetAside, System, SystemClient } from './system.ts';
 
-/** etcd has no partitions, but gets the same keys and number of locks as three keyval nodes. */
+/**
+ * The number of key prefixes. etcd has no partitions, but gets the same keys and number of locks as three keyval nodes.
+ */
 const PREFIXES = 32;
 const ARGS = ['--pre-vote', `--quota-backend-bytes=${8 * 1024 ** 3}`];
 const DAY_SECONDS = 86_400;
@@ -101,7 +103,7 @@ export class EtcdSystem implements System {
     this.#processes[host] = startMember(this.#members[host] as Member, this.#members, this.#folder);
   }
 
-  /** Reads a metric, because counting a range would cost the member CPU time. */
+  /** Returns a member's number of keys from its metrics, because counting a range would cost it CPU time. */
   async countKeys(host: number): Promise<number> {
     const metrics = await fetch(`${this.endpoints[host]}/metrics`)
       .then((response) => response.text())

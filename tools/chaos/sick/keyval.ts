@@ -89,7 +89,10 @@ export class KeyvalSystem implements System {
     return this.endpoints.indexOf(sick);
   }
 
-  /** With one partition, some nodes may have no replica. A fault of such a node would not affect any call. */
+  /**
+   * Returns the addresses of the nodes that have a replica. With one partition, some may have none, and their faults
+   * would not affect any call.
+   */
   #withReplicas(partitions: readonly PartitionFacts[]): string[] {
     return this.endpoints.filter((address) => partitions.some(({ target }) => target.includes(address)));
   }

@@ -27,7 +27,7 @@ export interface CatchUpTrial extends Setup {
 }
 
 const PAUSE_MS = 1000;
-/** A healthy p99 that a target refers to gets as many samples as the p99 during the fault. */
+/** How long the healthy p99 is measured if a target refers to it. It gets as many samples as the p99 of the fault. */
 const BASELINE_MS = 10_000;
 /** After a kill, the load continues for this much longer than the permitted gap. */
 const AFTER_GAP_MS = 4000;

@@ -43,8 +43,8 @@ export const MARKED: Args = [
 type Part = (source: CommandSource) => string | Args;
 
 /**
- * In a pattern, `a:b` is a sequence and `a|b` a choice. A final `?` makes the word optional, `*` repeats it up to three
- * times, and `+` at least once. An unknown word stands for itself.
+ * The generators for the words of command patterns. In a pattern, `a:b` is a sequence and `a|b` a choice. A final `?`
+ * makes the word optional, `*` repeats it up to three times, and `+` at least once. An unknown word stands for itself.
  */
 const PARTS: Readonly<Record<string, Part>> = {
   key: (source) => source.key(),
@@ -69,7 +69,10 @@ const PARTS: Readonly<Record<string, Part>> = {
   field: (source) => [source.member(), source.value()],
   scored: (source) => [source.score(), source.member()],
   index: (source) => (source.chance(0.85) ? `${source.below(9) - 4}` : source.integer()),
-  /** Redis 7.2 truncates the index of LSET to 32 bits and overwrites another item, whereas keyval rejects it. */
+  /**
+   * An index within 32 bits. Redis 7.2 truncates the index of LSET to 32 bits and overwrites another item, whereas
+   * keyval rejects it.
+   */
   shortIndex: (source) => source.expand('index').map((index) => (LIMITS.includes(index) ? '2147483647' : index)),
   count: (source) => (source.chance(0.85) ? `${source.below(4)}` : source.integer()),
   /** The count of a random choice. Redis would try to serve a huge negative one. */
@@ -86,7 +89,7 @@ const PARTS: Readonly<Record<string, Part>> = {
   timeout: (source) => (source.chance(0.9) ? '0.002' : source.pick(['-1', 'x', '', 'nan', '1e30'])),
   database: (source) => (source.chance(0.8) ? source.database : source.pick(['x', '-1', '16'])),
   value: (source) => source.value(),
-  /** Redis 7.2 validates a client's name only up to a zero byte, whereas keyval rejects that byte. */
+  /** A client's name without zero bytes. Redis 7.2 validates a name only up to such a byte, but keyval rejects it. */
   name: (source) => source.value().replaceAll('\0', '\x01'),
   integer: (source) => source.integer(),
   float: (source) => (source.chance(0.7) ? source.pick(FLOATS) : source.integer()),

@@ -21,7 +21,10 @@ interface Context {
 interface Rule {
   readonly text: string;
   readonly commands: RegExp;
-  /** It is called only for different replies of the same RESP type, other than errors and simple strings. */
+  /**
+   * Returns true if this difference explains the replies. It is called only for different replies of the same RESP
+   * type, other than errors and simple strings.
+   */
   accepts(exchange: Exchange, context: Context): boolean;
 }
 

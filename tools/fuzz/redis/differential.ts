@@ -11,8 +11,8 @@ import { planRound } from './round.ts';
 /** The options that keyval's nodes need for database 0. */
 export const NODE_ARGS: Args = ['--redis-flush', '--redis-cross-slot', 'split'];
 /**
- * An idle Redis notices the timeout of a BLPOP only at the frequency `hz`. Its two encodings of sorted sets differ: the
- * compact one stores the score -0 as 0, as keyval always does, and the other retains the sign.
+ * The options of the Redis server. They raise `hz`, because an idle Redis notices the timeout of a BLPOP only at that
+ * frequency. They also keep sorted sets in the compact encoding, which stores the score -0 as 0, as keyval does.
  */
 export const REDIS_ARGS: Args = '--hz 200 --zset-max-listpack-entries 10000 --zset-max-listpack-value 100000'.split(
   ' ',

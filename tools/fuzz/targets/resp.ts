@@ -49,7 +49,10 @@ export function respTarget(): Target {
   };
 }
 
-/** Also requires that any bytes survive quoting, and that no command runs after the start of an HTTP request (X17). */
+/**
+ * Returns the target for inline commands. In addition to the checks of `respTarget`, it requires that any bytes survive
+ * quoting, and that no command runs after the start of an HTTP request (X17).
+ */
 export function inlineTarget(): Target {
   const resp = respTarget();
   return {

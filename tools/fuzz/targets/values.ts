@@ -52,10 +52,13 @@ function tryOpen(value: Uint8Array): Packed | null {
 const ATTACHMENT: bigint = (1n << 32n) + 1n;
 const REVISION: bigint = ATTACHMENT + 1n;
 const KEY: Buffer = Buffer.from('k');
-/** Two copies of this value do not fit an arena block. */
+/** The value that is patched. Two copies of it do not fit an arena block. */
 const OLD: Buffer = Buffer.alloc(20_000, 'a pattern whose period is prime');
 
-/** An input is the argument of a patch, which a replica validates and applies to a key that holds `OLD`. */
+/**
+ * Returns the target for patches. An input is the argument of a patch, which a replica validates and applies to a key
+ * that holds `OLD`.
+ */
 export function patchTarget(): Target {
   const arena = new Arena({ low: 1, high: 2 });
   const all = { start: 0, end: OLD.length };

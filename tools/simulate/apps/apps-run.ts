@@ -17,7 +17,10 @@ const SCHEDULES = ['apps/{billing}', 'apps/{report}'];
 const SUPERVISE_MS = 500;
 /** The probability that a process has a fault in one such interval. */
 const FAULT_PROBABILITY = 0.04;
-/** This covers the expiry of sessions, the wait for old leases (R9) and the backoff of failing items. */
+/**
+ * The time within which items and schedules must make progress after the faults. This covers the expiry of sessions,
+ * the wait for old leases (R9) and the backoff of failing items.
+ */
 const RECOVERY_MS = 120_000;
 
 export class AppsRun extends RunPart {

@@ -28,7 +28,10 @@ const RESTARTED_MS = 120_000;
 const REMOVED_MS = 90_000;
 /** The time for a rejected snapshot, which is retried or reassigned after about a minute. */
 const COPIED_MS = 90_000;
-/** A lack of memory that ended this long ago no longer explains a delay. A rejected snapshot counts until its retry. */
+/**
+ * How long no node must have lacked memory before a lack of memory no longer explains a delay. A rejected snapshot
+ * counts as such a lack until its retry.
+ */
 const FITS_MS = 30_000;
 const VERIFIED_MS = 120_000;
 

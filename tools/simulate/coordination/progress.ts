@@ -34,7 +34,7 @@ const TOP_UP_MS = 200;
 type Check = (prefix: string) => Promise<unknown>;
 
 export class CoordinationProgress extends RunPart {
-  /** The competing transactions commit one after another, so a slow network needs a longer timeout. */
+  /** The options of the competing transactions. They commit serially, so a slow network needs a longer timeout. */
   readonly #options = {
     timeoutMs: Math.max(TIMEOUT_MS, Math.ceil(TRANSACTIONS * ROUND_TRIPS_PER_TIMEOUT * this.cluster.roundTripMs)),
     leaseMs: LEASE_MS,

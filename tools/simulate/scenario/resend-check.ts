@@ -1,7 +1,7 @@
 /** Checks that a write counts once if it is resent before its entry commits (R22), which random faults rarely cause. */
 import { RunPart } from './run-part.ts';
 
-/** Long enough for a nearby client to reconnect, and too short for a failover. */
+/** How long the other nodes pause. It is long enough for a nearby client to reconnect, and too short for a failover. */
 const PAUSE_MS = 350;
 const TIMEOUT_MS = 20_000;
 

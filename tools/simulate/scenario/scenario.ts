@@ -171,7 +171,7 @@ const HISTORIES_MAX = 3;
 const CALM_MS = 2000;
 /** All pending requests must end within this time after the workload stops. */
 const LAST_REPLIES_MS = 40_000;
-/** A scan with tiny pages can take this many round trips, which is longer on a slow network. */
+/** The number of round trips that the last calls get on a slow network. A scan with tiny pages can take this many. */
 const SCAN_ROUND_TRIPS = 400;
 /**
  * A long run is split into stages, each with its own keys. This is the time allowed between two stages for deleting the

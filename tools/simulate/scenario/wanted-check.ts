@@ -7,7 +7,10 @@ const KEY = 'last-wanted';
 const WAIT_MS = 20_000;
 
 export class WantedCheck extends RunPart {
-  /** Call it after the faults have ended. It uses the workload's clients, whose sessions have the longest history. */
+  /**
+   * Checks that a holder is notified of a waiter. Call it after the faults have ended. It uses the workload's clients,
+   * whose sessions have the longest history.
+   */
   async mustNotifyHolder(): Promise<void> {
     const [holder, waiter] = this.cluster.clients.filter(({ process }) => process.state === 'running');
     if (holder === undefined || waiter === undefined) return;

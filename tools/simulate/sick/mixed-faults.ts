@@ -3,7 +3,10 @@ import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { SICKNESSES, sicknessKinds } from './sicknesses.ts';
 
-/** Delays are the most frequent, because they make primaries serve without a read lease. */
+/**
+ * The kinds of faults to draw from. Delays are the most frequent, because they make primaries serve without a read
+ * lease.
+ */
 const KINDS = [...sicknessKinds.filter((kind) => kind !== 'zones'), 'delay', 'delay', 'uniform', 'link'] as const;
 const PAUSE_MS_MAX = 3000;
 const DURATIONS_MS = [3000, 8000, 20_000];

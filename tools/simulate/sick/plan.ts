@@ -49,7 +49,7 @@ const SIZE_LIMITS: Partial<Record<SicknessKind, number>> = {
   flap: FLAP_PERIOD_MS,
 };
 const KILL_PROBABILITY = 0.3;
-/** Most seeds make fewer than 200 calls a second, which makes them cheaper. */
+/** The call rates to draw from. Most seeds get the low one, which makes them cheaper. */
 const CALLS_PER_SECOND = [40, 40, 40, 40, 40, 40, 40, 200];
 
 /** Returns the run of `seed`. @throws KeyvalError KV_USAGE if the size does not fit the fault */

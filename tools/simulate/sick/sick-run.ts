@@ -21,7 +21,10 @@ const WATCH_MS = 10;
 const IN_SYNC_MIN = 2;
 /** The gap that is allowed after a second node is killed: a fixed time and a number of the victim's round trips. */
 const KILL_GAP = { ms: 3000, roundTrips: 10 } as const;
-/** A node has to prove healthy for up to five minutes, measured on a clock that may be slow. */
+/**
+ * The time within which all nodes must return after the fault. A node has to prove healthy for up to five minutes,
+ * measured on a clock that may be slow.
+ */
 const RETURN_MS_MAX = 360_000;
 
 export class SickRun extends RunPart {

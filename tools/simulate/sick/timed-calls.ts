@@ -17,9 +17,9 @@ export interface Call {
   error: string | null;
 }
 
-/** The length is coprime to the number of partitions, so that each partition gets every kind of call. */
+/** The cycle of calls. Its length is coprime to the number of partitions, so that each partition gets every kind. */
 const KINDS = ['put', 'get', 'put', 'get', 'put', 'get', 'lock'] as const;
-/** Calls on the same key wait for each other (R29), so a key is reused only after this many calls. */
+/** The number of keys that the calls cycle through. It is high because calls on one key wait for each other (R29). */
 const KEYS = 1120;
 const LONG_LEASE_MS = 30_000;
 

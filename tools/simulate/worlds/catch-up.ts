@@ -22,7 +22,7 @@ const VALUE_BYTES = [
 ];
 const WRITERS = 4;
 const KEYS = 4;
-/** The rate exceeds one write per round trip, unless that would take more than this share of a link. */
+/** The rate of the writes, and the largest share of a link that they may use. */
 const WRITES_PER_ROUND_TRIP = 1.5;
 const LINK_SHARE = 0.06;
 /** The time between writes if even that share cannot reach one write per round trip. It keeps such seeds cheap. */
@@ -31,7 +31,7 @@ const WARM_UP = { ms: 100, roundTrips: 8 };
 /** The time within which the backup must be at most `LAG` behind its primary. */
 const CAUGHT_UP = { ms: 10_000, roundTrips: 60 };
 const LAG = { ms: 400, roundTrips: 3 };
-/** Earlier faults may have earned the backup a delay of a minute before it rejoins (R18). */
+/** The time within which the backup must rejoin. After earlier faults, it may have to wait for a minute (R18). */
 const REJOINED_MS = 70_000;
 
 /** Runs the check if the seed draws it. Call it when the faults have ended and the workload is idle. */

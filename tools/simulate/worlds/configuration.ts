@@ -16,7 +16,7 @@ import { commanderOf } from '../scenario/wholeness.ts';
 import { type Draws, times } from './draws.ts';
 import { drawLayout } from './layouts.ts';
 
-/** With this average round trip, the slowest links approach the supported 500 ms. */
+/** The highest average round trip. With it, the slowest links approach the supported 500 ms. */
 const ROUND_TRIP_MS_MAX = 360;
 /** Without zones, this many initial members all vote (H14). */
 const VOTERS = 5;

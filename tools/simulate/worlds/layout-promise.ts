@@ -82,7 +82,10 @@ export class LayoutPromise extends RunPart {
     return ms + ROUND_TRIPS * this.#roundTripMs;
   }
 
-  /** A removed node can rejoin just before its machine is switched off. The operator then removes it with `--lost`. */
+  /**
+   * Removes the members whose machines are gone, as an operator would with `--lost`. They exist because a removed node
+   * can rejoin just before its machine is switched off.
+   */
   #removeVanishedMembers(): void {
     const { node, machine } = commanderOf(this.cluster) ?? {};
     if (!node?.clusterMap || machine === undefined) return;
@@ -132,7 +135,10 @@ export class LayoutPromise extends RunPart {
     return loss === undefined ? null : `the voters ${voters.join(', ')} have no majority without ${loss.name}`;
   }
 
-  /** A sick node is not replaced, so writes that wait for local stores need `min` other replicas (S12). */
+  /**
+   * Returns true if the cluster must keep serving while this node's disk hangs. A sick node is not replaced, so writes
+   * that wait for local stores need `min` other replicas (S12).
+   */
   #survivesHungDisk({ address }: Seat): boolean {
     const { store, partitions } = this.#map;
     const waitsForDisks = store?.kind === 'local' && store.mode === 'through';

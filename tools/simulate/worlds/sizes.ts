@@ -192,7 +192,7 @@ class SizesPhase extends LoadPhase {
     if (seat !== undefined) await this.interrupt(seat, this.draws.pick('sizes-fault', ['pause', 'restart']));
   }
 
-  /** Values are read back intact, also by a scan and by a read between two pipelined writes (R30). */
+  /** Checks that values are read back intact, also by a scan and by a read between two pipelined writes (R30). */
   async #checkValues(client: Client, key: string): Promise<void> {
     const bytes = this.#draw('value-bytes');
     if (bytes > limits.VALUE_BYTES_MAX)
@@ -214,7 +214,7 @@ class SizesPhase extends LoadPhase {
     assertSame('the pipelined reads', [between, last], [value, 'last']);
   }
 
-  /** Keys that differ only in their last byte have their own values and locks. */
+  /** Checks that keys that differ only in their last byte have their own values and locks. */
   async #checkKeys(client: Client, prefix: string): Promise<void> {
     const bytes = this.#draw('key-bytes');
     const keyOf = (index: number): string => `${prefix.padEnd(bytes - 1, 'k')}${index}`;
@@ -231,7 +231,10 @@ class SizesPhase extends LoadPhase {
       assertSame('the range', await Array.fromAsync(client.range({ prefix }), ({ key }) => key), keys);
   }
 
-  /** A transaction is applied completely if it is within the limits of the cluster version, and otherwise not at all. */
+  /**
+   * Checks that a transaction is applied completely if it is within the limits of the cluster version, and otherwise
+   * not at all.
+   */
   async #checkTransaction(client: Client, prefix: string): Promise<void> {
     const keys = listOf(this.#draw('transaction-writes'), (index) => `${prefix}${index}`);
     const headBytes = atomic.OPERATION_HEAD_BYTES + atomic.TTL_BYTES;
@@ -265,7 +268,7 @@ class SizesPhase extends LoadPhase {
     assertSame('the keys after their deletion', await scanKeys(client, prefix), []);
   }
 
-  /** Every write of a batch is applied, and its keys expire together. */
+  /** Checks that every write of a batch is applied, and its keys expire together. */
   async #checkBatch(side: SideClient, prefix: string): Promise<void> {
     const { client } = side;
     const keys = listOf(this.#draw('batch-operations'), (index) => `${prefix}${index}`);
@@ -278,7 +281,7 @@ class SizesPhase extends LoadPhase {
     assertSame('the keys after their TTL', await scanKeys(client, prefix), []);
   }
 
-  /** Pipelined increments of one key are applied once each, and in order (R22, R29). */
+  /** Checks that pipelined increments of one key are applied once each, and in order (R22, R29). */
   async #checkPipeline(client: Client, key: string): Promise<void> {
     // Before version 6, the client waits for each write of a key before it sends the next.
     const count = this.supports(VERSION_6) ? this.#draw('pipelined-writes') : this.#drawSerial('pipelined-writes');
@@ -289,7 +292,7 @@ class SizesPhase extends LoadPhase {
     );
   }
 
-  /** Every waiter gets the lock, alone and with a higher token. */
+  /** Checks that every waiter gets the lock, alone and with a higher token. */
   async #checkWaiters(side: SideClient, other: SideClient, key: string): Promise<void> {
     let isHeld = false;
     let lastToken = 0n;
@@ -307,7 +310,7 @@ class SizesPhase extends LoadPhase {
     );
   }
 
-  /** The end of a session frees all of its locks. */
+  /** Checks that the end of a session frees all of its locks. */
   async #checkHeldLocks(client: Client, prefix: string): Promise<void> {
     const keys = listOf(this.#draw('held-locks'), (index) => `${prefix}${index}`);
     const holder = this.addClient();
@@ -321,7 +324,7 @@ class SizesPhase extends LoadPhase {
     );
   }
 
-  /** A watcher that resumes behind a backlog receives each change once, or a reset and all keys. */
+  /** Checks that a watcher that resumes behind a backlog receives each change once, or a reset and all keys. */
   async #checkWatch(writer: Client, reader: Client, prefix: string): Promise<void> {
     const bytes = this.#draw('watch-backlog-bytes') / BACKLOG_EVENTS;
     const seen = new Map<string, unknown>();

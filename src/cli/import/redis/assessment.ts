@@ -39,7 +39,10 @@ class LargeKeys {
     this.#unnamedCount += this.#named.splice(NAMED_KEYS_MAX).length;
   }
 
-  /** `scope` follows the word "limit" and its size in the messages. */
+  /**
+   * Yields a warning for each of the largest keys, and one that counts the others. In the messages, `scope` follows the
+   * mention of the limit.
+   */
   *findings(topic: Finding['topic'], noun: string, scope: string, advice: string): Generator<Finding> {
     for (const { key, type, bytes } of this.#named) {
       const percent = Math.floor((100 * bytes) / this.#limit);

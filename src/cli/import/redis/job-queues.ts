@@ -1,6 +1,9 @@
 /** Recognizes job queues by the names and types of their keys. Every library allows a prefix before these names. */
 
-/** A library is recognized once each of its patterns has matched some `TYPE KEY`. A key counts for its first match. */
+/**
+ * The patterns of each library, which are matched against the text `TYPE KEY`. A library is recognized once each of its
+ * patterns has matched a key. A key counts only for the first pattern that it matches.
+ */
 const LIBRARIES: Readonly<Record<string, readonly RegExp[]>> = {
   'BullMQ or Bull': [/^(?:string .+:stalled-check|(?:string|hash|list) (?:.*:)?\{?bull\}?:[^:]+:(?:id|meta|wait))$/],
   Celery: [/^set .*_kombu\.binding\./],
@@ -10,7 +13,7 @@ const LIBRARIES: Readonly<Record<string, readonly RegExp[]>> = {
   'Sidekiq or Resque': [/^set (?:.*:)?queues$/, /^(?:list (?:.*:)?queue:|string (?:.*:)?stat:processed$)/],
 };
 const PATTERNS: readonly RegExp[] = Object.values(LIBRARIES).flat();
-/** Longer names are not examined, which bounds the time for matching. */
+/** The length of the longest key that is examined. It bounds the time for matching. */
 const KEY_LENGTH_MAX = 512;
 
 export class JobQueues {

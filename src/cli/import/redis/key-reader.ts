@@ -15,7 +15,7 @@ import { elementsOf, PAGE_COMMANDS, type Paged, readCollectionPages, readStringP
 import { replyError } from './server.ts';
 
 const SHOWN_KEY_LENGTH = 300;
-/** What the replies for a string add to its length. */
+/** The number of bytes that the replies for a string take in addition to the string itself. */
 const STRING_REPLY_BYTES = 32;
 const ATTEMPTS_MAX = 4;
 /** The assumed size of an element if the server does not allow MEMORY USAGE. */
@@ -33,7 +33,7 @@ export interface RedisRow {
   readonly key: string;
   readonly type: ValueType;
   readonly value: Uint8Array;
-  /** -1 if the key does not expire. */
+  /** The remaining TTL, or -1 if the key does not expire. */
   readonly ttlMs: number;
 }
 
@@ -166,7 +166,10 @@ export class KeyReader {
     return this.#rowsOf(batch, replies, again);
   }
 
-  /** `replies` has a value and a TTL for each key. */
+  /**
+   * Converts `replies`, which has a value and a TTL for each key, to rows. Adds the keys that need another attempt to
+   * `again`.
+   */
   #rowsOf(
     batch: readonly Candidate[],
     replies: readonly Paged['reply'][],
@@ -207,7 +210,10 @@ export function describeKey(key: string): string {
   return `key ${quoted(decodeLosslessly(Buffer.from(key, 'latin1')), SHOWN_KEY_LENGTH)}`;
 }
 
-/** Ignores the order of the elements except in a list, because two scans may return them in different orders. */
+/**
+ * Returns true if two replies contain the same value. The order of the elements matters only in a list, because two
+ * scans may return them in different orders.
+ */
 function isSameValue(type: ValueType, ...replies: Paged['reply'][]): boolean {
   const [one, other] = replies.map((reply) => {
     if (type === 'string' || type === 'list' || !Array.isArray(reply)) return reply;

@@ -6,9 +6,12 @@ import { infoField } from './server.ts';
 
 /** The most that a batch of several keys takes, however much memory is free. */
 export const BATCH_BYTES: number = 4 * 1024 * 1024;
-/** This fits the reply buffer of 16 KiB that Redis allocates for every connection. */
+/** The minimum of `stepBytes`. It fits the reply buffer of 16 KiB that Redis allocates for every connection. */
 const STEP_BYTES_MIN = 15 * 1024;
-/** The rest of the free memory covers the application's writes, and replies that exceed their estimates. */
+/**
+ * The share of the server's free memory that pending replies may use. The rest covers the application's writes, and
+ * replies that exceed their estimates.
+ */
 const FREE_SHARE = 1 / 4;
 
 export class SourceMemory {

@@ -27,12 +27,18 @@ export interface RedisOptions extends RedisClientOptions {
   readonly force: boolean;
 }
 
-/** Also matches the schemes of other tools, which deserve a better error than a missing file. */
+/**
+ * Returns true if `path` looks like a Redis URL. That includes the unsupported schemes of other tools, so that they are
+ * not reported as missing files.
+ */
 export function isRedisUrl(path: string): boolean {
   return /^(redis|valkey)[\w+-]*:\//i.test(path);
 }
 
-/** @throws KeyvalError KV_USAGE if the URL, an option or a file is invalid. */
+/**
+ * Parses the Redis URL `text` and the import's options, and reads the files that they name.
+ * @throws KeyvalError KV_USAGE if the URL, an option or a file is invalid.
+ */
 export async function readRedisOptions(text: string, values: Values): Promise<RedisOptions> {
   const url = URL.parse(text);
   if (!url?.hostname || !/^rediss?:(\/\d{0,9})?$/.test(url.protocol + url.pathname + url.search + url.hash))

@@ -38,7 +38,7 @@ export async function readStringPages(redis: RedisClient, key: string, pageBytes
   return { reply: DISCARDED, pages: chunks.length };
 }
 
-/** Starts with `count` elements, and adapts the later pages to their size. */
+/** Reads a collection in pages. The first has `count` elements, and later ones aim at a size of `pageBytes`. */
 export async function readCollectionPages(
   redis: RedisClient,
   key: string,

@@ -30,7 +30,10 @@ const ADMINISTRATION: readonly RegExp[] = [
 /** The letters of `notify-keyspace-events` that keyval supports completely. Of the class `g`, it has only `del`. */
 const EVENT_LETTERS: RegExp = new RegExp(`[${EVENT_CLASSES.replace('g', '')}]`, 'g');
 
-/** `info` is the server's default INFO. A denied or renamed command results in an `unchecked` finding. */
+/**
+ * Checks whether keyval supports the commands, eviction policy and keyspace events that the server uses. `info` is the
+ * server's default INFO. A denied or renamed command results in an `unchecked` finding.
+ */
 export async function examineServer(redis: RedisClient, info: string): Promise<ServerReport> {
   const setting = async (name: string): Promise<string | undefined> => {
     const [reply] = await redis.send([['CONFIG', 'GET', name]]);

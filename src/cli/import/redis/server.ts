@@ -46,7 +46,10 @@ export async function openDatabase(
   return info;
 }
 
-/** @throws KeyvalError KV_USAGE if a problem has appeared since the INFO `before`, which `--force` has not accepted. */
+/**
+ * Checks that the server is still a suitable source. `before` is its INFO from the start of the import.
+ * @throws KeyvalError KV_USAGE if it has a new problem. `--force` accepts only those that existed at the start.
+ */
 export async function checkAgain(redis: RedisClient, { name, database }: RedisOptions, before: string): Promise<void> {
   const accepted = Array.from(doubtsAbout(before, database), ({ problem }) => problem);
   for (const { problem, fix } of doubtsAbout(await readInfo(redis, name), database))

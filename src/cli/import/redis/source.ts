@@ -18,7 +18,7 @@ import { nextCount } from './pages.ts';
 import { checkAgain, openDatabase, replyError } from './server.ts';
 import { examineServer } from './server-findings.ts';
 
-/** A page of small keys takes three round trips. */
+/** The most keys that one SCAN requests. The pages are large because even one of small keys takes three round trips. */
 const PAGE_KEYS = 2000;
 const HYPERLOGLOG_WARNING = 'is a HyperLogLog; such keys are copied, but PFADD and PFCOUNT work only in Redis';
 
@@ -143,7 +143,7 @@ export class RedisSource {
     return 'a key in database 0 cannot be empty or start with redis/{dbN}/; choose another --redis-database';
   }
 
-  /** The value is encoded in place, because each copy of the largest one takes 85 MiB. */
+  /** Encodes a row as an NDJSON line. The value is written directly into it, because a copy can take 85 MiB. */
   #lineOf({ key, value, ttlMs }: RedisRow): Buffer {
     const ttl = ttlMs < 0 ? '' : `,"ttlMs":${Math.min(ttlMs, TTL_MS_LIMIT - 1)}`;
     const [head, tail] = [`{"key64":"${btoa(this.#prefix + key)}","value64":"`, `"${ttl}}\n`];
@@ -154,7 +154,7 @@ export class RedisSource {
   }
 }
 
-/** Redis reports the type as a string, so only the header identifies it. */
+/** Returns true if the value has the header of a HyperLogLog. Redis reports the type of such a key as `string`. */
 function isHyperLogLog({ value }: RedisRow): boolean {
   return value[5] === 0 && /^HYLL.\0{3}/.test(String.fromCharCode(...value.subarray(0, 8)));
 }

@@ -5,7 +5,7 @@
 import type { GossipContext } from '../context.ts';
 
 const TOLERANCE_MS = 100;
-/** A clock sample with a longer round trip is imprecise, so it corrects only the error that it proves. */
+/** The longest round trip of a precise clock sample. A slower sample corrects only the error that it proves. */
 const PRECISE_REPLY_MS_MAX = 450;
 const WALL_CLOCK_OFF_MS = 60_000;
 const TEN_YEARS_MS = 3653 * 24 * 3_600_000;
