@@ -450,7 +450,7 @@ export class KeyvalError extends Error {
 
   /** @internal Accepts the errors of other copies of keyval too, because several bundles can share one client. */
   static override [Symbol.hasInstance](value: unknown): boolean {
-    // biome-ignore lint/complexity/noThisInStatic: subclasses inherit this method, and must match only their own errors.
+    // biome-ignore lint/complexity/noThisInStatic: subclasses inherit this method and must match only their own errors.
     const { prototype } = this;
     if (Object.prototype.isPrototypeOf.call(prototype, value as object)) return true;
     return (
@@ -577,7 +577,10 @@ export function withCaller<E>(error: E): E {
   return withReason(captureStack(Object.assign(copy, error), withCaller), reasonOf(error));
 }
 
-/** @internal Rejects the promise of `resolve` two microtasks later, with an error that names the functions that await it. */
+/**
+ * @internal Rejects the promise of `resolve` two microtasks later, with an error that names the functions that
+ * await it.
+ */
 export function rejectWithCaller(resolve: (result: never) => void, error: unknown): void {
   const then = (link: () => void, reject: (error: unknown) => void): unknown =>
     Promise.resolve()

@@ -14,7 +14,9 @@ type RandomSource = Pick<Random, 'u32'>;
 /** Another name for `Date`, for simulated code (see `instantAt`). */
 export type Instant = Date;
 
-/** Converts a Unix time for simulated code, which may not use the `Date` constructor because that can read the clock. */
+/**
+ * Converts a Unix time for simulated code, which may not use the `Date` constructor because that can read the clock.
+ */
 export function instantAt(unixMs: number): Instant {
   return new Date(unixMs);
 }

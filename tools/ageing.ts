@@ -40,7 +40,9 @@ export function originBelow(counter: Counter, limit: number, steps: number): num
   return counter === 'sequence' || counter === 'builtKib' ? origin | 0 : origin;
 }
 
-/** The limits of a monotonic clock, in milliseconds. The LRU order counts in centiseconds, heartbeats in microseconds. */
+/**
+ * The limits of a monotonic clock, in milliseconds. The LRU order counts in centiseconds, heartbeats in microseconds.
+ */
 export const UPTIMES_MS: Limits = {
   '2^31ms': 2 ** 31,
   '2^32ms': 2 ** 32,

@@ -95,7 +95,9 @@ export function writeU48(target: Uint8Array, at: number, value: number): void {
   writeU32(target, at + 2, value);
 }
 
-/** Restores a counter from a field that wraps around at `range`: returns the matching value that is closest to `near`. */
+/**
+ * Restores a counter from a field that wraps around at `range`: returns the matching value that is closest to `near`.
+ */
 export function unwrap(field: number, range: number, near: number): number {
   return field + Math.round((near - field) / range) * range;
 }

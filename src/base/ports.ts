@@ -35,7 +35,9 @@ export interface TimerHandle {
 export interface Timers {
   /** The timers for pauses that only spread or batch work. They end without time passing. */
   readonly pauses?: Pick<Timers, 'after'>;
-  /** The timers for delays that rank processes. They end in order without time passing, each when nothing else is due. */
+  /**
+   * The timers for delays that rank processes. They end in order without time passing, each when nothing else is due.
+   */
   readonly ranks?: Pick<Timers, 'after'>;
   /** Stops the clock during an application's callback, which may wait for real I/O. */
   holdDuring?(work: Promise<unknown>): void;

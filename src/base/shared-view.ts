@@ -1,6 +1,7 @@
 /**
- * A DataView of the bytes that a node is decoding. A view reads a number with one load instead of one for each byte, but
- * is costly to create. The chunks from all sockets start at the same address, so one view serves nearly all of them.
+ * A DataView of the bytes that a node is decoding. A view reads a number with one load instead of one for each byte,
+ * but is costly to create. The chunks from all sockets start at the same address, so one view serves nearly all of
+ * them.
  */
 
 let lastBytes: Uint8Array = new Uint8Array(0);
@@ -8,7 +9,9 @@ let lastBuffer: ArrayBufferLike = lastBytes.buffer;
 let lastOffset = 0;
 let view: DataView = new DataView(lastBuffer);
 
-/** Returns a view that starts where `bytes` starts. It may extend beyond their end, so the caller checks its offsets. */
+/**
+ * Returns a view that starts where `bytes` starts. It may extend beyond their end, so the caller checks its offsets.
+ */
 export function sharedViewOf(bytes: Uint8Array): DataView {
   return bytes === lastBytes ? view : replaceView(bytes);
 }

@@ -1,4 +1,7 @@
-/** Divides the replicas among the members by zone, for the commander's placement and for the client's forecast of it (H15). */
+/**
+ * Divides the replicas among the members by zone, for the commander's placement and for the client's forecast of it
+ * (H15).
+ */
 
 interface ZoneMember {
   readonly slot: number;

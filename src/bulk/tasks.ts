@@ -19,9 +19,9 @@ export type TaskKind = keyof TaskOutputs;
 
 /**
  * The minimum input size at which each task is offloaded to a worker thread. It is the smallest size at which
- * offloading at least halves the main thread's busy time, measured with `npm run bench -- crossover` on Node.js 24 and two x64
- * cores. Offloading costs the main thread 20 to 30 µs at any size. Inline, parsing 16 KiB takes 95 µs, encoding 16 KiB
- * 70 µs, and hashing 64 KiB 52 µs.
+ * offloading at least halves the main thread's busy time, measured with `npm run bench -- crossover` on Node.js 24 and
+ * two x64 cores. Offloading costs the main thread 20 to 30 µs at any size. Inline, parsing 16 KiB takes 95 µs, encoding
+ * 16 KiB 70 µs, and hashing 64 KiB 52 µs.
  *
  * Large buffers are transferred, because copying costs more from 1 MiB, and shared memory would have to be reserved
  * for the outputs. Batches of requests are not offloaded: their frames must be handled one by one anyway, and hashing

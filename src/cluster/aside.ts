@@ -44,7 +44,10 @@ function staysInSync(draft: MapDraft, partition: MapPartition, slot: number): bo
   return need === 'min' || need === 'move' || (need === 'replica' && isLate);
 }
 
-/** Returns true if the member in `slot` belongs in the partition's in-sync set: it is not set aside, or `needFor` applies. */
+/**
+ * Returns true if the member in `slot` belongs in the partition's in-sync set: it is not set aside, or `needFor`
+ * applies.
+ */
 export function isNeeded(
   membership: Membership,
   partition: MapPartition,

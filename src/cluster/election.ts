@@ -70,8 +70,8 @@ export function primaryEpoch(
 
 /**
  * Returns the slot of the best candidate for primary, or NO_MEMBER if there is none (R14). In-sync replicas are
- * preferred to eligible ones, then the placement order decides, then the longest uptime. Members that are leaving, set aside
- * or flapping come last.
+ * preferred to eligible ones, then the placement order decides, then the longest uptime. Members that are leaving, set
+ * aside or flapping come last.
  */
 export function choosePrimary(partition: MapPartition, membership: Membership, nowMs: number): number {
   let best: readonly number[] | null = null;

@@ -106,8 +106,8 @@ export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterM
 }
 
 /**
- * Returns true if the member has been absent for `ZONE_OUTAGE_MS`, and its zone of two or more data members is down. The
- * time under earlier commanders counts, because every pause of a remaining voter causes an election.
+ * Returns true if the member has been absent for `ZONE_OUTAGE_MS`, and its zone of two or more data members is down.
+ * The time under earlier commanders counts, because every pause of a remaining voter causes an election.
  */
 function isInZoneOutage({ member, absentMs }: Absentee, clusterMap: ClusterMap): boolean {
   if (member.zone === '' || absentMs - member.absentMs < ZONE_OUTAGE_MS) return false;

@@ -130,8 +130,9 @@ export interface Page {
   readonly rows: Uint8Array;
   readonly isLast: boolean;
   /**
-   * Set if this page ends the rows of an `isWhole` part whose partition has changed since the batch started. It replaces
-   * that part, also in `Batch.parts`. The partition's further rows are a difference that leads to the new watermark.
+   * Set if this page ends the rows of an `isWhole` part whose partition has changed since the batch started. It
+   * replaces that part, also in `Batch.parts`. The partition's further rows are a difference that leads to the new
+   * watermark.
    */
   readonly compared?: BatchPart;
 }
@@ -237,7 +238,9 @@ export interface LocalStore extends StorePort {
   readonly kind: 'local';
   /** Deletes a partition's rows and watermark. Rows newer than `rescueAbove` are saved to a backup file first (S19). */
   drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]>;
-  /** Renames a corrupt database file and returns its new path, or '' if it has vanished. `open` creates a new one (S24). */
+  /**
+   * Renames a corrupt database file and returns its new path, or '' if it has vanished. `open` creates a new one (S24).
+   */
   setAside(): Promise<string>;
   /** Returns the stored rosters (lists of the members that hold data), at most one per cluster (S29). */
   readRosters(): Promise<readonly Roster[]>;

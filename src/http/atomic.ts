@@ -45,7 +45,8 @@ export async function postAtomic(call: Call): Promise<void> {
   const fence = fenceOf(call, null);
   const gets = operations.filter((operation) => 'get' in operation).length;
   const expectedBytes = Math.max(body.length, Math.min(gets * ATOMIC_VALUE_BYTES_MAX, READ_BYTES_MAX));
-  // Memory for the values is reserved early, because KV_OVERLOADED after the commit would claim that nothing was written.
+  // Memory for the values is reserved early, because KV_OVERLOADED after the commit would claim that nothing was
+  // written.
   const onRead = (bytes: number): void => {
     if (bytes > READ_BYTES_MAX)
       throw new KeyvalError('KV_TOO_LARGE', `over HTTP, a transaction reads at most ${READ_BYTES_MAX} bytes; split it`);

@@ -1,6 +1,6 @@
 /**
- * Serves the routes under `/schedules`. A listing requires the `read` permission for the entire prefix. The other routes
- * require the permission for each key that they read or write, as the same calls of a client do.
+ * Serves the routes under `/schedules`. A listing requires the `read` permission for the entire prefix. The other
+ * routes require the permission for each key that they read or write, as the same calls of a client do.
  */
 import { isUtf8 } from 'node:buffer';
 import { ScheduleOperations } from '../client/admin/schedule-operations.ts';

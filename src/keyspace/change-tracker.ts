@@ -78,7 +78,9 @@ export class ChangeTracker {
   #sweptUntil = 0;
   /** The open results of `selectAfter`. No record is removed while there is one. */
   #filters: readonly SlotFilter[] = [];
-  /** For each slot, its index in `#slots` and `#positions` (see `#indexOf`). `forget` leaves obsolete indexes behind. */
+  /**
+   * For each slot, its index in `#slots` and `#positions` (see `#indexOf`). `forget` leaves obsolete indexes behind.
+   */
   readonly #indexBySlot: IntColumn = new IntColumn();
   /**
    * The removal records, oldest first, in `[#removalsStart, #removalsEnd)`. Records are never overwritten, because a
@@ -285,7 +287,9 @@ export class ChangeTracker {
     return slots.slice(0, this.copySlotsAfter(position, slots)).sort();
   }
 
-  /** Like `slotsAfter`, but returns a filter if there are many slots. `forget` does not affect it until it is closed. */
+  /**
+   * Like `slotsAfter`, but returns a filter if there are many slots. `forget` does not affect it until it is closed.
+   */
   selectAfter(position: number): Slots {
     const count = this.copySlotsAfter(position, listedSlots);
     if (count >= 0) return listedSlots.slice(0, count).sort();

@@ -21,7 +21,8 @@
  *          nodeId u48 | clusterId text8 ('' if none yet) | address text8 (of the sender) |
  *          from version 5: commander text8 ('' if unknown) | maxLeaseMs u32 (0 if unknown) |
  *          on a relayed connection, in any version: those two fields and relayedBy text8 |
- *          from version 7, optional: relayedBy ('' if direct) | count u16 | (partition u16 | epoch u32 | time u48) × count
+ *          from version 7, optional: relayedBy ('' if direct) | count u16 |
+ *          (partition u16 | epoch u32 | time u48) × count
  *   table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
  *
  * In the table, an empty address is an unused member slot, and 0xffff as `self` or `primary` means no member.

@@ -120,7 +120,9 @@ export interface ConnectionFacts {
 /** What the server of a protocol reports about one of its connections. */
 export type ConnectionDescription = Omit<ConnectionFacts, 'id' | 'framesIn'> & { readonly id?: number };
 
-/** An element of a node's reply. Older clients require an array, so its first element counts the omitted connections. */
+/**
+ * An element of a node's reply. Older clients require an array, so its first element counts the omitted connections.
+ */
 export type ListedConnection = ConnectionFacts & { readonly omitted?: number };
 
 /** How far a node has got with reading the partitions that it needs from its store. */

@@ -100,11 +100,14 @@ export interface OperationSpec {
     /** A lost connection, a new primary or an error from the node. The request prepares a write, which starts over. */
     | 'if-rerouted';
   /**
-   * Whether the unfinished request keeps the client's process alive. With 'briefly', a request that has no deadline does
-   * so for only one request timeout or lease, because the session's expiry has the same effect as the request.
+   * Whether the unfinished request keeps the client's process alive. With 'briefly', a request that has no deadline
+   * does so for only one request timeout or lease, because the session's expiry has the same effect as the request.
    */
   readonly keepsProcess: 'always' | 'briefly';
-  /** Whether `close` waits for the request (L24). One that only maintains a lock, watch or connection ends with the session. */
+  /**
+   * Whether `close` waits for the request (L24). One that only maintains a lock, watch or connection ends with the
+   * session.
+   */
   readonly delaysClose: 'always' | 'if-storing' | 'never';
   /** How the request takes part in the order of a client's calls (R29). */
   readonly callOrder:

@@ -47,7 +47,9 @@ function lengthOf(part: PatchPart): number {
   return part instanceof Uint8Array ? part.length : part.end - part.start;
 }
 
-/** Returns whether the parts of the argument `bytes[start, end)` stay within its old length and add up to its new one. */
+/**
+ * Returns whether the parts of the argument `bytes[start, end)` stay within its old length and add up to its new one.
+ */
 export function hasValidParts(bytes: Uint8Array, start: number, end: number): boolean {
   let newLength = 0;
   let at = start + PATCH_PARTS;

@@ -1,13 +1,14 @@
 /**
- * The RATE request, and the arithmetic and stored form of a token bucket (C27). Nodes use them to apply the request, and
- * clients to encode it and to evaluate a bucket that they have read.
+ * The RATE request, and the arithmetic and stored form of a token bucket (C27). Nodes use them to apply the request,
+ * and clients to encode it and to evaluate a bucket that they have read.
  *
  *   payload   action u8 | capacity u48 | cost u48 | refill u48 | periodMs u48
  *   DONE      1 u8 | revision u64 | remaining u64,   or for a denial   0 u8 | waitMs u64 | remaining u64
  *
  * A bucket is stored as the time until it is full, so a missing key is a full bucket. All stored times are relative to
  * the key's deadline, which failovers, the durable store and backups already carry over. From cluster version 7,
- * the value also has the rate to which that time refers, so that a caller with another rate finds the same tokens missing.
+ * the value also has the rate to which that time refers, so that a caller with another rate finds the same tokens
+ * missing.
  */
 import { readU48, writeU48 } from '../base/bytes.ts';
 

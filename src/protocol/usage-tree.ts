@@ -52,7 +52,9 @@ type PackedFolder = readonly [amounts: AmountList, isPruned: boolean, children: 
 
 /** A folder may be dropped only while it has less than this share of both the keys and the bytes. */
 export const NEGLIGIBLE_SHARE: number = 1 / 1024;
-/** The root retains this many children even if they are negligible, and other folders a part according to their share. */
+/**
+ * The root retains this many children even if they are negligible, and other folders a part according to their share.
+ */
 export const RETAINED_CHILDREN = 256;
 const EMPTY: Size = { keys: 0, bytes: 0 };
 

@@ -162,8 +162,9 @@ export function takePredecessor(bytes: Uint8Array, start: number): number {
 }
 
 /**
- * From version 7, an ATOM or MGTL with the flag `follows` can name this many further predecessors. Each is a u16 distance
- * back from `sequence`, or 0 for none. They take the place of the span and the epoch, which these requests do not use.
+ * From version 7, an ATOM or MGTL with the flag `follows` can name this many further predecessors. Each is a u16
+ * distance back from `sequence`, or 0 for none. They take the place of the span and the epoch, which these requests do
+ * not use.
  */
 export const FURTHER_PREDECESSORS_MAX: number = (WRITE_OPERATION - WRITE_SPAN) / 2;
 
@@ -304,8 +305,8 @@ export function grantSequenceStart(end: number): number {
  *   lock key | token: epoch u32, operation u32 | lockKeyLength u16
  *
  * An empty lock key means the lock on the key being written. The lock and the key must be in the same partition, so
- * that every replica can check the fence. With `group`, the token is unused, and the lock key is replaced by one or more
- * fences in this layout.
+ * that every replica can check the fence. With `group`, the token is unused, and the lock key is replaced by one or
+ * more fences in this layout.
  */
 
 /**

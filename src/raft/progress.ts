@@ -74,8 +74,8 @@ export class Progress {
   }
 
   /**
-   * Records a heartbeat reply. If an earlier probe has no reply yet, the follower is probably still writing its entries,
-   * so the next probe continues after them. If that probe was lost instead, the follower rejects the next one.
+   * Records a heartbeat reply. If an earlier probe has no reply yet, the follower is probably still writing its
+   * entries, so the next probe continues after them. If that probe was lost instead, the follower rejects the next one.
    */
   onHeartbeatReply(round: number): void {
     this.round = Math.max(this.round, round);

@@ -61,7 +61,8 @@ const SHRUNK_MIN = 16;
 
 /**
  * The size of a record: one word each for the status, epoch and operation, and two for the payload. A pending record
- * holds its log position instead of the operation. The payload of a read is the length and the arena block of its reply.
+ * holds its log position instead of the operation. The payload of a read is the length and the arena block of its
+ * reply.
  */
 const RECORD_WORDS = 5;
 const RECORD_BYTES: number = 4 * RECORD_WORDS;
@@ -91,8 +92,8 @@ export function isBeyondWindow(sequence: number, lowestUnanswered: number): bool
 }
 
 /**
- * Returns true if `sequence` is so far ahead of `lowestUnanswered` that it must be over 2^31 writes behind it. The margin
- * is for clients up to 0.3.0, which can exceed their window by one when they skip the number 0.
+ * Returns true if `sequence` is so far ahead of `lowestUnanswered` that it must be over 2^31 writes behind it. The
+ * margin is for clients up to 0.3.0, which can exceed their window by one when they skip the number 0.
  */
 export function isVeryOld(sequence: number, lowestUnanswered: number): boolean {
   return ((sequence - lowestUnanswered) | 0) > 2 * RECORDS_MAX;
@@ -183,7 +184,9 @@ export class Outcomes {
     return ((sequence - this.lowestUnanswered(slot)) | 0) < 0;
   }
 
-  /** Returns true if the session's window has no room for an outcome of `sequence`, because it is too old or too new. */
+  /**
+   * Returns true if the session's window has no room for an outcome of `sequence`, because it is too old or too new.
+   */
   isOutside(slot: number, sequence: number): boolean {
     const ahead = (sequence - this.lowestUnanswered(slot)) | 0;
     return ahead < 0 || ahead >= RECORDS_MAX;

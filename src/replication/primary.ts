@@ -46,7 +46,8 @@ export class Primary {
     replica.promise(epoch);
     this.replica = replica;
     this.epoch = epoch;
-    // Tests lower the limit only after an epoch without writes. Otherwise, a busy partition would change epochs constantly.
+    // Tests lower the limit only after an epoch without writes. Otherwise, a busy partition would change epochs
+    // constantly.
     this.#operationsMax = operationsMax - (lastOperation <= 1 ? origins.usedOperations : 0);
     this.barrier = replica.log.next;
     const body = new Uint8Array(8);

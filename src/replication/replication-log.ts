@@ -277,7 +277,9 @@ export class ReplicationLog {
     return (position >= this.#last.start ? this.#last : this.#earlierSegmentOf(position)).view;
   }
 
-  /** Fills `entry` with the location and revision of the entry at `position`, which is cheaper than a call per field. */
+  /**
+   * Fills `entry` with the location and revision of the entry at `position`, which is cheaper than a call per field.
+   */
   locate(position: number, entry: EntryLocation): void {
     const { data, view, rows, mask } = this.#segmentOf(position);
     const row = (position & mask) * COLUMNS;

@@ -207,7 +207,9 @@ export interface NodeOptions {
   readonly workerThreads?: number;
   /** The lowest severity that is logged. `silent` disables logging. Default: `info`. */
   readonly logLevel?: LogLevel | 'silent';
-  /** The node logs each write of a key with one of these prefixes, and its user. Set it on every node. Default: none. */
+  /**
+   * The node logs each write of a key with one of these prefixes, and its user. Set it on every node. Default: none.
+   */
   readonly auditPrefixes?: readonly string[];
   /**
    * A second secret that the node accepts from clients and other nodes while the secret is being rotated. The node

@@ -1,6 +1,6 @@
 /**
- * The sessions that have recently ended in a partition (R31). Each replica has its own list, which is in no snapshot and
- * affects only which requests it accepts as a primary.
+ * The sessions that have recently ended in a partition (R31). Each replica has its own list, which is in no snapshot
+ * and affects only which requests it accepts as a primary.
  */
 import { hashBytes } from '../base/bytes.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';

@@ -114,7 +114,9 @@ async function compareRedisCalls(settings: Settings): Promise<Comparison[]> {
   return rows;
 }
 
-/** Kills the primary, and measures the time until a put of each sampled key has succeeded. Both layouts see each kill. */
+/**
+ * Kills the primary, and measures the time until a put of each sampled key has succeeded. Both layouts see each kill.
+ */
 async function compareFailover({ data, folder, port, restarts }: PartitionSettings): Promise<Comparison[]> {
   const results: Record<Layout, Figures[]> = { one: [], spread: [] };
   const tenth = new DataSet(Math.floor(data.size / 10), folder);

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- redis-import`: fills a Redis server with keys of all five types, imports a tenth and then all of them
- * into new clusters, and compares every key through the Redis protocol. It exits with 1 if any key differs.
+ * `npm run bench -- redis-import`: fills a Redis server with keys of all five types, imports a tenth and then all of
+ * them into new clusters, and compares every key through the Redis protocol. It exits with 1 if any key differs.
  */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';

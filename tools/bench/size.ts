@@ -2,7 +2,8 @@
  * `npm run bench -- size`: measures the CPU usage of idle nodes in real clusters of several sizes, and the time to
  * restore all replicas after members are killed.
  *
- * The idle packets include TCP's acknowledgements, and those of other programs unless `--round-trip` isolates the network.
+ * The idle packets include TCP's acknowledgements, and those of other programs unless `--round-trip` isolates the
+ * network.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

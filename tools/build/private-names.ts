@@ -5,7 +5,8 @@
  * its receiver, and only the last compiler tier writes a private field directly. A node spends minutes in the earlier
  * tiers at a moderate load, and the longer bytecode also takes longer to compile.
  *
- * The properties are enumerable, so an instance of such a class must not be spread, serialized or given to an application.
+ * The properties are enumerable, so an instance of such a class must not be spread, serialized or given to an
+ * application.
  */
 import { parseAst } from 'rolldown/parseAst';
 

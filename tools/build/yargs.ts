@@ -45,7 +45,9 @@ export async function embedYargs(file: string): Promise<void> {
   writeFileSync(file, [...licences, ...outputFiles.map(({ text }) => text)].join(''));
 }
 
-/** Returns a comment with the licence of the package that contains `input`, or an empty string for keyval's own code. */
+/**
+ * Returns a comment with the licence of the package that contains `input`, or an empty string for keyval's own code.
+ */
 function licenceComment(input: string): string {
   const match = /^(?!lazy:).*node_modules\/((?:@[^/]+\/)?[^/]+)/.exec(input);
   if (match === null) return '';

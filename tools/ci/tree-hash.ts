@@ -4,7 +4,9 @@ import { mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** Returns git's hash of the working tree, with uncommitted and new files but without ignored ones. It stages nothing. */
+/**
+ * Returns git's hash of the working tree, with uncommitted and new files but without ignored ones. It stages nothing.
+ */
 export function treeHash(cwd: string): string {
   // A repository of its own leaves the checkout's index and objects unchanged, and also works for an archive.
   using folder = mkdtempDisposableSync(join(tmpdir(), 'keyval-tree-'));

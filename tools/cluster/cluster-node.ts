@@ -39,7 +39,9 @@ export interface NodeSettings {
   readonly execPath?: string;
   /** The options for Node.js itself. */
   readonly execArgv?: readonly string[];
-  /** Returns the command prefix for the node with this listen address, such as one that enters its network namespace. */
+  /**
+   * Returns the command prefix for the node with this listen address, such as one that enters its network namespace.
+   */
   readonly wrapperOf?: (listen: string) => readonly string[];
   /** Whether each node has a state directory. By default, nothing survives a restart. */
   readonly hasState?: boolean;

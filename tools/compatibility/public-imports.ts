@@ -1,4 +1,6 @@
-/** Redirects the imports of a release's files to the package, and finds the tests that need nothing else of the client. */
+/**
+ * Redirects the imports of a release's files to the package, and finds the tests that need nothing else of the client.
+ */
 import { posix } from 'node:path';
 import { blank } from '../architecture/blank.ts';
 import { importsOf } from '../architecture/imports.ts';

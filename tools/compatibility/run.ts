@@ -1,6 +1,6 @@
 /**
- * Runs the tests of earlier releases against the current code, and exits with 1 unless they differ exactly as accepted.ts
- * says. Usage: `npx node tools/compatibility/run.ts [FILTER...]`. A filter is a part of a name such as
+ * Runs the tests of earlier releases against the current code, and exits with 1 unless they differ exactly as
+ * accepted.ts says. Usage: `npx node tools/compatibility/run.ts [FILTER...]`. A filter is a part of a name such as
  * `e92ebe0/build/test/client/client.test.ts`.
  */
 import { globSync, realpathSync } from 'node:fs';

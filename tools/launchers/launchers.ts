@@ -56,7 +56,9 @@ export async function tryLauncher(launcher: Launcher, trial: Trial): Promise<Sto
   return await stopUnderLoad(services, trial.stops);
 }
 
-/** Starts a process group. The rounds alternate between SIGINT and SIGTERM, and every fourth signals only the launcher. */
+/**
+ * Starts a process group. The rounds alternate between SIGINT and SIGTERM, and every fourth signals only the launcher.
+ */
 function startGroup(
   launcher: Launcher,
   node: string[],

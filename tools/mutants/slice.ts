@@ -1,6 +1,6 @@
 /**
- * Chooses and tests the mutants of `npm run mutants:slice`. The choice depends on the source and not on the machine, and
- * so does the result of each mutant, because tests that use real time are left out.
+ * Chooses and tests the mutants of `npm run mutants:slice`. The choice depends on the source and not on the machine,
+ * and so does the result of each mutant, because tests that use real time are left out.
  */
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';

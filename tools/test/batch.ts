@@ -2,7 +2,8 @@
  * Runs a batch of test files in one of ava's threads, one test after another. Starting a thread, loading src/ and
  * compiling it would otherwise take longer than the tests of most files.
  *
- * ava is given the first file of each batch, and loads this module before it. Within a batch, `ava` resolves to `collect`.
+ * ava is given the first file of each batch, and loads this module before it. Within a batch, `ava` resolves to
+ * `collect`.
  */
 import { relative } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';

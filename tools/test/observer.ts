@@ -73,7 +73,10 @@ export class ThreadObserver {
     return [];
   }
 
-  /** Returns the result of a test's file. In a batch, the longest prefix wins, because a file may be named like a folder. */
+  /**
+   * Returns the result of a test's file. In a batch, the longest prefix wins, because a file may be named like a
+   * folder.
+   */
   #resultOf(title: string): FileResult {
     const matching = this.#results.filter(({ name }) => title.startsWith(titlePrefixOf(name)));
     return (matching.sort((one, other) => other.name.length - one.name.length)[0] ?? this.#results[0]) as FileResult;

@@ -1,6 +1,6 @@
 /**
- * Fills Node.js's compile cache before the tests start. Otherwise the thread of each test file would load the TypeScript
- * compiler for that one file, and processes that tests kill would never write to the cache.
+ * Fills Node.js's compile cache before the tests start. Otherwise the thread of each test file would load the
+ * TypeScript compiler for that one file, and processes that tests kill would never write to the cache.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,8 +8,8 @@ import { resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
 /**
- * Compiles `files` and their static imports into `NODE_COMPILE_CACHE` without running them. Errors in the files are left
- * for the tests to report.
+ * Compiles `files` and their static imports into `NODE_COMPILE_CACHE` without running them. Errors in the files are
+ * left for the tests to report.
  */
 export async function precompile(root: string, files: readonly string[]): Promise<void> {
   const imports = files.map((file) => `import ${JSON.stringify(pathToFileURL(resolve(root, file)))};`);

@@ -1,6 +1,6 @@
 /**
- * Resolves relative imports of TypeScript files in a test's thread, which halves the time to load src/. For each import,
- * Node.js's own resolver would look for symbolic links and parse the `exports` of package.json again.
+ * Resolves relative imports of TypeScript files in a test's thread, which halves the time to load src/. For each
+ * import, Node.js's own resolver would look for symbolic links and parse the `exports` of package.json again.
  */
 import { registerHooks } from 'node:module';
 

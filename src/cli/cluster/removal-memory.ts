@@ -3,7 +3,9 @@ import { lastingShortages, type MemoryInfo, type Shortage, shortageOf } from '..
 import { note } from '../shared/streams.ts';
 import { bytesText } from '../shared/table.ts';
 
-/** Warns on standard error about the nodes that removing `address` can fill. `to` is the successor, if one was named. */
+/**
+ * Warns on standard error about the nodes that removing `address` can fill. `to` is the successor, if one was named.
+ */
 export function warnOfShortages(info: MemoryInfo, address: string, to: string | undefined): void {
   const lasting = lastingShortages(info, { removed: address });
   const remedy = `add a node, delete keys, raise --max-memory, or cancel with 'keyval cluster remove ${address} --keep'`;

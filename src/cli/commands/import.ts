@@ -246,7 +246,9 @@ async function importInto(
   return cluster.during(() => run.run(), interruption, RESTART_CONSEQUENCE, options.retryForMs);
 }
 
-/** Returns a function that reports a line or key that failed, and returns false once there are more than `max` of them. */
+/**
+ * Returns a function that reports a line or key that failed, and returns false once there are more than `max` of them.
+ */
 function errorReporter(
   max: number,
   counters: ProgressCounters,

@@ -1,6 +1,6 @@
 /**
- * Prints the notes of `keyval lock`. Its event loop renews the lease and ends the job, so it must not wait for a stopped
- * terminal, a full pipe or a slow file.
+ * Prints the notes of `keyval lock`. Its event loop renews the lease and ends the job, so it must not wait for a
+ * stopped terminal, a full pipe or a slow file.
  */
 import { printable } from '../../base/printable.ts';
 import { writeInBackground } from '../../io/process/background-write.ts';

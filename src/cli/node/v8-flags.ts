@@ -1,5 +1,6 @@
 /**
- * Tunes the garbage collector and the compilers of a `keyval-node` process. A program that embeds a node is not affected.
+ * Tunes the garbage collector and the compilers of a `keyval-node` process. A program that embeds a node is not
+ * affected.
  *
  * The V8 version in Node.js 24 lets up to 128 MiB of short-lived buffers (large values, TLS, HTTP bodies) accumulate
  * before a scavenge. It counts them against the old generation, whose limit grows by only about 10 MiB at a time, so it
@@ -32,8 +33,8 @@ const FLAGS: Readonly<Record<string, number>> = {
   '--invocation-count-for-turbofan': 30_000,
   // Maglev would otherwise compile functions of up to 460 bytes again for each of their callers.
   '--max-maglev-inlined-bytecode-size': 100,
-  // A request passes through many small functions. This budget repays its compilation within a node's first 500,000 mixed
-  // calls. A higher one does not, and each new kind of request then delays other clients.
+  // A request passes through many small functions. This budget repays its compilation within a node's first 500,000
+  // mixed calls. A higher one does not, and each new kind of request then delays other clients.
   '--max-inlined-bytecode-size-cumulative': 3000,
 };
 

@@ -1,6 +1,6 @@
 /**
- * The list of warnings that `keyval status`, `keyval cluster status`, `GET /status` and the dashboard share. They follow
- * from the cluster map and the nodes' reports, and each says what is wrong and what to do.
+ * The list of warnings that `keyval status`, `keyval cluster status`, `GET /status` and the dashboard share. They
+ * follow from the cluster map and the nodes' reports, and each says what is wrong and what to do.
  */
 
 import { counted } from '../../base/counted.ts';

@@ -1,6 +1,6 @@
 /**
- * Lists the schedules for `/metrics`. Their keys are in all partitions, so the commander reads them through its internal
- * client, once for the cluster. Only a scrape starts a listing, and a slow listing serves the next scrape.
+ * Lists the schedules for `/metrics`. Their keys are in all partitions, so the commander reads them through its
+ * internal client, once for the cluster. Only a scrape starts a listing, and a slow listing serves the next scrape.
  */
 import { summarizeSchedules } from '../../client/admin/schedule-summary.ts';
 import { listSchedules, SCHEDULES_LISTED_MAX } from '../../client/admin/schedules.ts';

@@ -1,7 +1,8 @@
 /**
- * Reserves disk space in the state directory, in spare files. When the disk is full, a spare is overwritten and renamed,
- * which needs neither a free block nor a free inode. Deleting it to make space would not be enough: another program can
- * take that space first, and a user who is over a quota or within the blocks reserved for root does not get it at all.
+ * Reserves disk space in the state directory, in spare files. When the disk is full, a spare is overwritten and
+ * renamed, which needs neither a free block nor a free inode. Deleting it to make space would not be enough: another
+ * program can take that space first, and a user who is over a quota or within the blocks reserved for root does not get
+ * it at all.
  *
  * The spares grow only into space that the store does not need. They retain their size when the disk fills later, also
  * across a restart, because that is when they are used.

@@ -88,7 +88,9 @@ function mayBecomeHttp(first: Buffer): boolean {
   return HTTP_STARTS.some((start) => first.length < start.length && start.startsWith(first.toString('latin1')));
 }
 
-/** Tells HTTP from an inline command. A wrong guess runs nothing, because the Redis parser rejects HTTP itself (X17). */
+/**
+ * Tells HTTP from an inline command. A wrong guess runs nothing, because the Redis parser rejects HTTP itself (X17).
+ */
 function isHttp(first: Buffer): boolean {
   const text = first.toString('latin1');
   return HTTP_STARTS.some((start) => text.startsWith(start)) || HTTP_REQUEST_LINE.test(text);

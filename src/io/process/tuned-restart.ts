@@ -39,8 +39,8 @@ const NOT_REPEATABLE = /\/(?:dev|proc\/\w+)\/fd\/|\ufffd/;
 let skipReason = '';
 
 /**
- * Replaces this process, at most once, with the same program and the settings above, keeping its process ID and standard
- * streams. Returns instead if the allocator is already configured, or if the new program would lose something.
+ * Replaces this process, at most once, with the same program and the settings above, keeping its process ID and
+ * standard streams. Returns instead if the allocator is already configured, or if the new program would lose something.
  */
 export function restartWithTuning(): void {
   const { env, argv, argv0, execArgv, execPath } = process;

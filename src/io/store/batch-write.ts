@@ -156,8 +156,8 @@ export class BatchWrite {
     const part = this.#parts[this.#partIndex];
     if (!part?.isWhole) return;
     await this.#log?.discard(part.partition);
-    // Even the key of a corrupt row cannot be trusted, so all rows of the partition are then deleted and rewritten. That
-    // must be known before the first row is skipped as unchanged.
+    // Even the key of a corrupt row cannot be trusted, so all rows of the partition are then deleted and rewritten.
+    // That must be known before the first row is skipped as unchanged.
     const scan = new CopyScan(this.#database, part.partition);
     await scan.run(() => undefined);
     if (scan.damaged > 0) await deleteRows(this.#database, part.partition);

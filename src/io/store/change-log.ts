@@ -120,7 +120,8 @@ export class ChangeLog {
 
   /**
    * Appends changed rows of one partition to the log, and returns true. If it returns false, the partition's log is
-   * empty, and the caller must write the rows to the tables. The more rows one call has, the fewer chunks a merge rewrites.
+   * empty, and the caller must write the rows to the tables. The more rows one call has, the fewer chunks a merge
+   * rewrites.
    */
   async offer(partition: number, pages: readonly Uint8Array[]): Promise<boolean> {
     const bytes = sizeOf(pages);
@@ -356,8 +357,8 @@ export class ChangeLog {
   }
 
   /**
-   * Removes the merged rows from the chunks until the time `untilMs`. It starts with the oldest chunk, because a row that
-   * outlasted a later row of its key would override that row in the tables.
+   * Removes the merged rows from the chunks until the time `untilMs`. It starts with the oldest chunk, because a row
+   * that outlasted a later row of its key would override that row in the tables.
    */
   async #removeMerged({ partition, index, range, chunks }: Pass, untilMs: number): Promise<void> {
     let count = 0;

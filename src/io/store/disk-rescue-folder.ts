@@ -71,7 +71,9 @@ export class DiskRescueFolder implements RescueFolder {
     await syncFile(this.#path, 'r').catch((cause) => fail(this.#path, cause));
   }
 
-  /** Overwrites `draft` and renames it to `path`, so that a node that is killed while it waits leaves no damaged file. */
+  /**
+   * Overwrites `draft` and renames it to `path`, so that a node that is killed while it waits leaves no damaged file.
+   */
   async #writeRescue(draft: string, path: string, chunks: Chunks): Promise<void> {
     try {
       await this.#retry(() => syncFile(draft, OVERWRITE));

@@ -3,8 +3,8 @@
  * by one synced write to the journal, without involving the worker thread. The changes that arrive meanwhile share the
  * next sync. The worker merges the journal into the tables in the background, while further batches commit. Any other
  * batch is written to the tables, after the journal. Under heavy load, the worker puts the rows of both into the
- * change log first (S38). A store that merges by size also journals small batches that no client is waiting for, because
- * a record dirties one or two pages, and a transaction several for each partition.
+ * change log first (S38). A store that merges by size also journals small batches that no client is waiting for,
+ * because a record dirties one or two pages, and a transaction several for each partition.
  */
 
 import { MERGE_BY_SIZE } from '../../base/merge-delay.ts';

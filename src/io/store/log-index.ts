@@ -42,9 +42,13 @@ export class LogIndex {
   bytes = 0;
   checksum = 0;
   rowCount = 0;
-  /** The estimated size of the rows whose keys fill a `Bound`. They may be indivisible, so they must fit into one range. */
+  /**
+   * The estimated size of the rows whose keys fill a `Bound`. They may be indivisible, so they must fit into one range.
+   */
   longKeyBytes = 0;
-  /** Where the next merge starts. Merges cycle through the keys, so that each range collects changes for equally long. */
+  /**
+   * Where the next merge starts. Merges cycle through the keys, so that each range collects changes for equally long.
+   */
   cursor: Bound = LOG_START;
   chunks: IndexedChunk[] = [];
   /** The latest chunks, oldest first, if they are waiting to be packed into larger, sorted ones. */

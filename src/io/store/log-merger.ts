@@ -82,8 +82,8 @@ export class LogMerger {
   }
 
   /**
-   * Merges the entire log, and returns null. Otherwise it returns the reason why a part is left for the next start. A log
-   * that is merged by size stays, because every restart would otherwise rewrite the tables.
+   * Merges the entire log, and returns null. Otherwise it returns the reason why a part is left for the next start. A
+   * log that is merged by size stays, because every restart would otherwise rewrite the tables.
    */
   async end(sliceMs: number): Promise<string | null> {
     this.#state = 'ended';

@@ -110,8 +110,8 @@ export class NetChanges {
   }
 
   /**
-   * Adds the stored rows from the current one on to `page`, with the changes up to the last of them. Returns false if it
-   * stops early, because the page is full or the next key range is needed. The loop is slower in an async function.
+   * Adds the stored rows from the current one on to `page`, with the changes up to the last of them. Returns false if
+   * it stops early, because the page is full or the next key range is needed. The loop is slower in an async function.
    */
   #addRows(row: RowReader, page: RowWriter): boolean {
     while (!page.isFull) {

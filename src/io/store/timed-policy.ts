@@ -14,7 +14,10 @@ const LARGE_SHARE = 1 / 8;
 /** Each key is merged once in this share of the permitted delay, which leaves time for the merge itself. */
 const CYCLE_SHARE = 29 / 30;
 
-/** Measures the rate of changed rows. It outlasts the policies, so that a heavy load stays heavy when the setting changes. */
+/**
+ * Measures the rate of changed rows. It outlasts the policies, so that a heavy load stays heavy when the setting
+ * changes.
+ */
 export class LoadMeter {
   readonly #burstMs: number;
   /** When the rows so far would have been written at the rate of a light load. */
@@ -95,7 +98,8 @@ export class TimedPolicy implements MergePolicy {
   #dueMsOf(partition: number): number {
     const index = this.#log.indexes.get(partition);
     if (index === undefined || index.bytes < this.#log.bytesOf(partition)) return 0;
-    // Spreading the ranges lowers the peak size of the log, which a restart must read. A slower pace shortens the cycle.
+    // Spreading the ranges lowers the peak size of the log, which a restart must read. A slower pace shortens the
+    // cycle.
     return index.dueMs((this.#deferMs * CYCLE_SHARE * this.#log.rangeBytes) / (3 * index.bytes));
   }
 }

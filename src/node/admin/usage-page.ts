@@ -1,6 +1,6 @@
 /**
- * Replies to the CLUS command `usage` with the totals of a bounded number of keys. It reads them in byte order, in which
- * a folder's keys are adjacent. The node retains nothing between pages, and counting is not a use of a key (C37).
+ * Replies to the CLUS command `usage` with the totals of a bounded number of keys. It reads them in byte order, in
+ * which a folder's keys are adjacent. The node retains nothing between pages, and counting is not a use of a key (C37).
  */
 import * as v from 'valibot';
 import { KeyvalError } from '../../errors.ts';

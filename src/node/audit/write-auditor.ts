@@ -72,7 +72,9 @@ function auditFrame(context: NodeContext, recent: RecentWrites, from: Connection
     if (changesKey(key)) auditKey(audit, recent, from, row, key.keyStart, key.keyEnd);
 }
 
-/** Logs one key of the current frame, unless it is a retry, which has the sequence number of its first attempt (R22). */
+/**
+ * Logs one key of the current frame, unless it is a retry, which has the sequence number of its first attempt (R22).
+ */
 function auditKey(
   audit: AuditTrail,
   recent: RecentWrites,

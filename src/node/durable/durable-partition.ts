@@ -133,8 +133,8 @@ export class DurablePartition {
   }
 
   /**
-   * Returns the Unix time of `markTimes`, or 0 if that time is only an estimate. A snapshot from a primary that does not
-   * serve yet can lack writes that were acknowledged before the snapshot's time.
+   * Returns the Unix time of `markTimes`, or 0 if that time is only an estimate. A snapshot from a primary that does
+   * not serve yet can lack writes that were acknowledged before the snapshot's time.
    */
   confirmedUnixMs(): number {
     const { unixMs } = this.markTimes();

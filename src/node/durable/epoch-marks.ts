@@ -161,8 +161,8 @@ export class EpochWatermarks {
   }
 
   /**
-   * Returns the highest watermark that is settled. In `through` mode, no later write has been acknowledged, so losing the
-   * only store with such a write must not block the load.
+   * Returns the highest watermark that is settled. In `through` mode, no later write has been acknowledged, so losing
+   * the only store with such a write must not block the load.
    */
   #highestSettled(): Revision {
     let highest = this.#highestBefore;

@@ -131,8 +131,8 @@ export class TableBatch implements Batch {
   }
 
   /**
-   * Continues a finished walk with the keys that changed during it. Returns the part with the new watermark `to`, or null
-   * if no key has changed since the batch started.
+   * Continues a finished walk with the keys that changed during it. Returns the part with the new watermark `to`, or
+   * null if no key has changed since the batch started.
    */
   #startDifference({ partition, walk }: ComparisonCursor, to: Watermark): BatchPart | null {
     const { keys, notes, since } = walk;

@@ -57,7 +57,9 @@ export class UseOrder implements UseTracker, Victims {
   #victimIdleMs = 0;
   /** The link of the last key that was sent to other replicas. */
   #sent: number = ENDS;
-  /** The link of the last key that a primary's order has placed, the epoch of that primary, and when its order started. */
+  /**
+   * The link of the last key that a primary's order has placed, the epoch of that primary, and when its order started.
+   */
   #placed: number = ENDS;
   #placingEpoch = -1;
   #placingSince = 0;

@@ -61,7 +61,9 @@ export class LockNotices {
     if (announced !== undefined) this.#announced.set(slot, announced & modes);
   }
 
-  /** Takes over the subscriptions of this node's previous epoch. Clients see no new primary, so they do not renew them. */
+  /**
+   * Takes over the subscriptions of this node's previous epoch. Clients see no new primary, so they do not renew them.
+   */
   inherit(previous: LockNotices | undefined): void {
     if (previous === undefined || previous.#locks !== this.#locks) return;
     for (const [held, watch] of previous.#watches) if (this.#isActive(held, watch)) this.#watches.set(held, watch);

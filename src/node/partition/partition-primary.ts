@@ -353,8 +353,8 @@ export class PartitionPrimary {
   }
 
   /**
-   * Appends a session's first write after its unapplied attach entry (R31). Returns false, without replying, if the write
-   * is near a limit, because only `write` can apply the session's shares and reserves.
+   * Appends a session's first write after its unapplied attach entry (R31). Returns false, without replying, if the
+   * write is near a limit, because only `write` can apply the session's shares and reserves.
    */
   writeFirst(
     row: OperationRow,

@@ -34,7 +34,9 @@ export class PartitionSessions {
   /** True if the primary was accepting renewals when the session clock was last advanced. */
   #wasRenewing = false;
   #nextCheckMs = 0;
-  /** The sessions whose first write follows an unapplied attach entry, and whether their client has closed them (R31). */
+  /**
+   * The sessions whose first write follows an unapplied attach entry, and whether their client has closed them (R31).
+   */
   readonly #opening: Map<string, boolean> = new Map();
 
   constructor(partition: PartitionPrimary) {

@@ -85,7 +85,9 @@ export const OTHER_DATABASE: ComparedOption = {
 
 export const NO_STORE = 'none';
 
-/** Returns the values of this node's compared options, except the credentials. A witness omits those that concern keys. */
+/**
+ * Returns the values of this node's compared options, except the credentials. A witness omits those that concern keys.
+ */
 export function plainOptionsOf({ settings, ports, audit }: NodeContext): AnnouncedOptions {
   const common = {
     'audit-prefix': audit.fingerprint,

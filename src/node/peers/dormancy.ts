@@ -18,7 +18,9 @@ import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
 const LATE_MS = 250;
 /** A silence of this length means that one heartbeat is missing. */
 const MISSED_MS: number = 1.5 * HEARTBEAT_MS;
-/** The least time that a peer gets to reply on a woken link, beyond the round trip. A reporter's own link may be faulty. */
+/**
+ * The least time that a peer gets to reply on a woken link, beyond the round trip. A reporter's own link may be faulty.
+ */
 const REPLY_MS: number = 2.5 * HEARTBEAT_MS;
 /** A link stays awake for this long after a forwarded request, so that later ones are rejected if it has failed. */
 const FORWARDING_MS = 60_000;

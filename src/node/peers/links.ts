@@ -400,7 +400,8 @@ export class Links {
 
   /**
    * Reconnects if a peer accepts a new login while its connections stay silent, which means that a firewall or NAT has
-   * forgotten them. The probe logs in as a client, because a peer login would also replace connections that are only slow.
+   * forgotten them. The probe logs in as a client, because a peer login would also replace connections that are only
+   * slow.
    */
   async #replaceIfForgotten(peer: Peer): Promise<void> {
     const context = this.#context;

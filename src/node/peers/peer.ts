@@ -175,8 +175,8 @@ export class Peer {
 }
 
 /**
- * Returns the time to add to the timeout of a query of all nodes. Connecting with TLS, logging in and the query take five
- * round trips, of which each counts as at most a second.
+ * Returns the time to add to the timeout of a query of all nodes. Connecting with TLS, logging in and the query take
+ * five round trips, of which each counts as at most a second.
  */
 export function queryAllowanceMs(peers: readonly Peer[]): number {
   const longestMs = peers.reduce((ms, peer) => (peer.healthy ? Math.max(ms, peer.roundTrips.typicalMs) : ms), 0);

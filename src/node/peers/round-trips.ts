@@ -54,7 +54,9 @@ export class RoundTrips {
   readonly #samples: Float64Array = new Float64Array(SAMPLES);
   readonly #sorted: Float64Array = new Float64Array(SAMPLES);
   #count = 0;
-  /** `typicalMs` at the last tick. The heartbeats that a long stall has delayed arrive together and raise the median. */
+  /**
+   * `typicalMs` at the last tick. The heartbeats that a long stall has delayed arrive together and raise the median.
+   */
   #earlierTypicalMs = 0;
   /** The number of samples since the peer last had a backlog. */
   #unsaturatedCount = 0;

@@ -60,8 +60,8 @@ export class CatchUpUploads {
   }
 
   /**
-   * Starts to upload the next value that the follower lacks from position `from` on, if the window allows it. A follower
-   * is sent one value at a time, because interleaved values would all arrive late.
+   * Starts to upload the next value that the follower lacks from position `from` on, if the window allows it. A
+   * follower is sent one value at a time, because interleaved values would all arrive late.
    */
   sendNext(partition: PartitionPrimary, follower: Follower, from: number): void {
     const peer = this.#context.members.peerOf(follower.member);

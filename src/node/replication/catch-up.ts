@@ -147,8 +147,9 @@ export class CatchUp {
   }
 
   /**
-   * True if no further snapshot may start. Small snapshots take a round trip each, so more of them may be in flight. On a
-   * long link, a snapshot that has been sent completely does not count, because it arrives before the next one starts.
+   * True if no further snapshot may start. Small snapshots take a round trip each, so more of them may be in flight. On
+   * a long link, a snapshot that has been sent completely does not count, because it arrives before the next one
+   * starts.
    */
   get #isBusy(): boolean {
     if (this.#sending.size < SENDING_MAX) return false;

@@ -15,7 +15,9 @@ const EXPECTED_BACK_MS = 30_000;
 const SHORT_LOG_BYTES: number = 256 * 1024;
 /** The share of the log's reserve for followers without a snapshot. One that returns needs space while it replays. */
 const RESERVE_SHARE = { absent: 1 / 2, connected: 3 / 4 } as const;
-/** The most large values that are retained for lagging followers: by a partition without a memory limit, and by a node. */
+/**
+ * The most large values that are retained for lagging followers: by a partition without a memory limit, and by a node.
+ */
 const LARGE_PER_PARTITION_BYTES: number = 64 * 1024 * 1024;
 const LARGE_PER_NODE_BYTES: number = 1024 * 1024 * 1024;
 /** The log size at which writes are about to outrun a follower that is catching up. */

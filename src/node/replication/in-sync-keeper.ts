@@ -45,7 +45,9 @@ export class InSyncKeeper {
   readonly #slow: SlowFollowers = new SlowFollowers();
   /** The pending proposals, by partition ID. */
   readonly #proposals: Map<number, Proposal> = new Map();
-  /** For each follower that trails the commit point, the position that it must reach and the time at which it is due. */
+  /**
+   * For each follower that trails the commit point, the position that it must reach and the time at which it is due.
+   */
   readonly #goals: WeakMap<Follower, { readonly position: number; readonly dueMs: number }> = new WeakMap();
   #reportedAtMs = 0;
   /** True if the current sweep over the partitions reports unreachable followers. */

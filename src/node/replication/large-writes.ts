@@ -326,8 +326,8 @@ export interface LargeRequest {
 }
 
 /**
- * Delays large writes while a follower that is catching up needs the bandwidth, or their primary retains too many values
- * for it (H7). Rejecting them would fail a streamed value, which its client cannot send again.
+ * Delays large writes while a follower that is catching up needs the bandwidth, or their primary retains too many
+ * values for it (H7). Rejecting them would fail a streamed value, which its client cannot send again.
  */
 class DelayedLargeWrites {
   /** The total size of the delayed values. */

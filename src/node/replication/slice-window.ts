@@ -3,8 +3,8 @@
  *
  * Slices share the network and both nodes' event loops with client requests. The amount by which a slice's round trip
  * exceeds the fastest one therefore approximates the delay that the snapshot adds to requests (as in
- * node/bulk/row-window.ts). The window shrinks while this delay is above a target and grows otherwise. A window of less than
- * one slice becomes a pause between slices.
+ * node/bulk/row-window.ts). The window shrinks while this delay is above a target and grows otherwise. A window of less
+ * than one slice becomes a pause between slices.
  *
  * A long link needs a larger window, and its jitter exceeds the target. There, the window changes once per round trip,
  * according to the fastest slice of that round, which is late only if a queue persists.

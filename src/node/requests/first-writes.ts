@@ -2,9 +2,9 @@
  * Lets a client send its first write directly after its ATCH request, so that both entries commit together (R31).
  *
  * A delayed ATCH must not revive an ended session for that write, and a retry must not move the write to a second
- * attachment. Until the client knows its attachment, each ATCH therefore has a *ticket*, which is a log time from before
- * the first attempt. A primary attaches the session only if it cannot have ended since. All attempts thus share one
- * attachment, where R22 deduplicates them.
+ * attachment. Until the client knows its attachment, each ATCH therefore has a *ticket*, which is a log time from
+ * before the first attempt. A primary attaches the session only if it cannot have ended since. All attempts thus share
+ * one attachment, where R22 deduplicates them.
  *
  * The client adds the time since its login to the ticket, so that a retry does not depend on what happened before the
  * write. Safety relies on no clock, because the issuer rejects a pipelined attempt whose ticket is in its future.
@@ -56,8 +56,8 @@ export function acceptsTicket(
 }
 
 /**
- * If the write at `bytes[start]` refers to the connection's pending attachment, stores that attachment's revision in the
- * write and returns it. From then on, R22 protects the write like any other.
+ * If the write at `bytes[start]` refers to the connection's pending attachment, stores that attachment's revision in
+ * the write and returns it. From then on, R22 protects the write like any other.
  */
 export function bindFirstWrite(
   from: Connection,

@@ -94,11 +94,11 @@ type Primaries = readonly (PartitionPrimary | null)[];
 
 /**
  * Renews a session's lease in each requested partition (L3). The reply lists the partitions that were renewed and those
- * that this node does not serve. A primary renews sessions only under its own lease or after a confirmation, because its
- * successor restarts every session's lease.
+ * that this node does not serve. A primary renews sessions only under its own lease or after a confirmation, because
+ * its successor restarts every session's lease.
  *
- * An unknown session is reported as such only where a client could attach it now. Clients use this to find out whether a
- * partition accepts requests (R28).
+ * An unknown session is reported as such only where a client could attach it now. Clients use this to find out whether
+ * a partition accepts requests (R28).
  */
 export function keepAlive(
   { primaries, members, stopping }: Pick<NodeContext, 'primaries' | 'members' | 'stopping'>,

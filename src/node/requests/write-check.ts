@@ -92,8 +92,8 @@ function featureOf(lockFlags: number): string {
 
 /**
  * Rejects a valid request and returns true if its fence (L9) or one of its `keys` (R26, C5) is not in the partition of
- * `slot`, because replicas could not apply it. If only their hash slots differ, it counts the request. `shift` maps hash
- * slots to partitions. Each key is charged to the connection's share of the event loop.
+ * `slot`, because replicas could not apply it. If only their hash slots differ, it counts the request. `shift` maps
+ * hash slots to partitions. Each key is charged to the connection's share of the event loop.
  */
 export function rejectIfKeysElsewhere(
   { transactions }: Pick<NodeContext, 'transactions'>,

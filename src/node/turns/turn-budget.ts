@@ -54,8 +54,8 @@ export class TurnBudget {
 }
 
 /**
- * Returns how long a turn in a partition may last. On long links, it also waits for the previous commit and then for its
- * client, which is assumed to be at least as far away as the backups.
+ * Returns how long a turn in a partition may last. On long links, it also waits for the previous commit and then for
+ * its client, which is assumed to be at least as far away as the backups.
  */
 export function turnMsOf({ primaries, members }: NodeContext, partition: number, clientRoundTripMs: number): number {
   let roundTripMs = 0;

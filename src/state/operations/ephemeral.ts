@@ -44,8 +44,8 @@ export function selfContainedKey(
 }
 
 /**
- * Returns whether the transaction's writes and removals of ephemeral keys count as changes for the store. They do unless
- * it is self-contained, because such a key would otherwise reveal the transaction's other keys too early (S11).
+ * Returns whether the transaction's writes and removals of ephemeral keys count as changes for the store. They do
+ * unless it is self-contained, because such a key would otherwise reveal the transaction's other keys too early (S11).
  */
 export function hasDependentChanges({ keys, entry }: PartitionState): boolean {
   return keys.notes !== null && selfContainedKey(entry.data, entry.keyEnd, entry.end) === null;

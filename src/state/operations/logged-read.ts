@@ -1,6 +1,6 @@
 /**
- * Applies GETL and MGTL, the reads with a log entry (R30). Every replica retains the reply, so that a retry gets the value
- * from before the writes that were pipelined behind the read.
+ * Applies GETL and MGTL, the reads with a log entry (R30). Every replica retains the reply, so that a retry gets the
+ * value from before the writes that were pipelined behind the read.
  */
 import { writeU32, writeU48 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';

@@ -22,8 +22,8 @@ const LARGE_PAGE_BYTES: number = ATOMIC_LIMITS.bytes + 128 * 1024;
 const cursor = new AtomicReader();
 
 /**
- * Appends the result of the valid operations in `bytes[start, end)` to the current frame. If the values exceed the size of
- * a page, it has only the first ones, and the client requests the rest. `nowMs` is the log time.
+ * Appends the result of the valid operations in `bytes[start, end)` to the current frame. If the values exceed the size
+ * of a page, it has only the first ones, and the client requests the rest. `nowMs` is the log time.
  *
  * Returns null, or the get whose value is too large for a transaction. The caller must then discard the frame.
  */

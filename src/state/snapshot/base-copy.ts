@@ -150,7 +150,8 @@ export class BasePatch {
   }
 
   /**
-   * Returns all changes to the base copy, or null if there were too many. `position` is the log position of the snapshot.
+   * Returns all changes to the base copy, or null if there were too many. `position` is the log position of the
+   * snapshot.
    * @throws KeyvalError KV_BAD_FRAME if the result is not the primary's state.
    */
   finish(position: number): StoredDifference | null {

@@ -43,7 +43,8 @@
  *     17 earlyLocks    Empty. Present if every lock request so far has skipped the grace period (C22).
  *     18 feed          `RangeKind` u8 | revision of the latest change u32 u32 | [owner u32] | key, channel or prefix
  *     20 unsettled     From cluster version 6 on, if the cluster has a store (S37): settled position u48 |
- *                      age of the oldest later change in ms u48 | position after which all changed keys are listed u48 |
+ *                      age of the oldest later change in ms u48 |
+ *                      position after which all changed keys are listed u48 |
  *                      position of the last change u48
  *     21 changedKeys   Follows part 20 in `through` mode. For each key: `hashBytes` u32 | position of its change u48
  *     22 changedNames  Follows if a key has changed, and covers the names of those keys: prefix length u8 |

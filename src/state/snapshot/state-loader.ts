@@ -112,7 +112,10 @@ export class StateLoader {
     return this.#done;
   }
 
-  /** True if all slices have arrived, but `finishStep` has yet to restore locks, or to remove keys from the base copy (S36). */
+  /**
+   * True if all slices have arrived, but `finishStep` has yet to restore locks, or to remove keys from the base copy
+   * (S36).
+   */
   get isFinishing(): boolean {
     return this.#announced !== null && this.#state !== null && !this.#done;
   }

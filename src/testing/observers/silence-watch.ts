@@ -145,8 +145,8 @@ function advanceServingStats(before: ServingStats, { seat, partition }: PrimaryE
 }
 
 /**
- * Returns true if a primary has been replaced and no longer serves. An isolated one can outlast its successor, and still
- * has the sessions that the successor expired.
+ * Returns true if a primary has been replaced and no longer serves. An isolated one can outlast its successor, and
+ * still has the sessions that the successor expired.
  */
 function isDeposed({ seat, partition }: PrimaryEpoch, { epoch }: ServingStats): boolean {
   return partition.epoch < epoch && !isServed(seat, partition);

@@ -159,7 +159,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Stops a client as if its process was killed. Its calls never settle, and its locks remain until their leases expire.
+   * Stops a client as if its process was killed. Its calls never settle, and its locks remain until their leases
+   * expire.
    * @throws KeyvalError KV_USAGE if the client does not belong to this cluster.
    */
   async crash<V>(client: Client<V>): Promise<void> {

@@ -1,4 +1,6 @@
-/** The details of one schedule with its recent runs. A user who may write its keys can pause, resume and run it here. */
+/**
+ * The details of one schedule with its recent runs. A user who may write its keys can pause, resume and run it here.
+ */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ScheduleJson } from '../../documents/schedule-json.ts';

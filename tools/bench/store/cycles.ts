@@ -18,7 +18,9 @@ interface Cycle {
   readonly peakLogBytes: number;
 }
 
-/** Resolves after one cycle, after `limitMs`, or when the logs have reached `bytesMax`. The caller provides the load. */
+/**
+ * Resolves after one cycle, after `limitMs`, or when the logs have reached `bytesMax`. The caller provides the load.
+ */
 export async function watchCycle(cluster: KeyvalCluster, limitMs: number, bytesMax: number = Infinity): Promise<Cycle> {
   const lastIds = new Map<number, number>();
   const merged = new Set<number>();
@@ -38,7 +40,10 @@ export async function watchCycle(cluster: KeyvalCluster, limitMs: number, bytesM
   return { cycles: 0, peakLogBytes };
 }
 
-/** Measures puts at full load for one cycle. The first cycle of a cluster only serves to bring its logs to their usual size. */
+/**
+ * Measures puts at full load for one cycle. The first cycle of a cluster only serves to bring its logs to their usual
+ * size.
+ */
 export async function measureCycle(
   { cluster, put }: FilledCluster,
   { warmUpMs, cycleLimitMs }: WriteSettings,

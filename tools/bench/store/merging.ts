@@ -1,4 +1,6 @@
-/** Measures the recommended configuration, which merges by size, against the default merge setting and against itself. */
+/**
+ * Measures the recommended configuration, which merges by size, against the default merge setting and against itself.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import { runLoops } from '../../load.ts';

@@ -1,6 +1,6 @@
 /**
- * Measures gets, puts and locks on three configurations of keyval, on etcd and on Redis, at full load and at fixed rates.
- * Every system has three servers and the same keys, and they take turns.
+ * Measures gets, puts and locks on three configurations of keyval, on etcd and on Redis, at full load and at fixed
+ * rates. Every system has three servers and the same keys, and they take turns.
  */
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** The chaos scenario for full disks. It runs in private mount and network namespaces, and fills only its own tmpfs mounts. */
+/**
+ * The chaos scenario for full disks. It runs in private mount and network namespaces, and fills only its own tmpfs
+ * mounts.
+ */
 import { spawnSync } from 'node:child_process';
 import { loopbackAddresses } from '../../cluster/addresses.ts';
 import { buildEntry } from '../../cluster/checkout.ts';

@@ -186,8 +186,8 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
 
 /**
  * Simulates a deployment: restarts the service instances in turn with a different semaphore limit. A long-running
- * request holds a permit under the old limit throughout, so the limit changes while the semaphore is in use. A leader is
- * stopped just after it has started a run of its job. The first instance is a bad canary, which is rolled back last.
+ * request holds a permit under the old limit throughout, so the limit changes while the semaphore is in use. A leader
+ * is stopped just after it has started a run of its job. The first instance is a bad canary, which is rolled back last.
  */
 async function deploy(site: Site): Promise<Deployment> {
   const { copies, cluster } = site;
@@ -230,7 +230,10 @@ async function deploy(site: Site): Promise<Deployment> {
   return { runs: [...runs, ...copies.flatMap(runsOf)], occurrences, interruptions, writes, billing };
 }
 
-/** Stops an instance while the network delays the writes that it has accepted. Returns their keys and the time of SIGTERM. */
+/**
+ * Stops an instance while the network delays the writes that it has accepted. Returns their keys and the time of
+ * SIGTERM.
+ */
 async function stopWithPendingWrites(
   { relays, cluster }: Site,
   copy: Copy,

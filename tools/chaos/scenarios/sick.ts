@@ -1,6 +1,6 @@
 /**
- * `npm run chaos -- sick`: applies lasting faults to nodes on simulated hosts, and checks that the cluster keeps serving
- * while they last. sick/faults.ts has the faults and their targets, and sick/trial.ts the steps of a case.
+ * `npm run chaos -- sick`: applies lasting faults to nodes on simulated hosts, and checks that the cluster keeps
+ * serving while they last. sick/faults.ts has the faults and their targets, and sick/trial.ts the steps of a case.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -61,7 +61,9 @@ export class AgedRun implements Disposable {
     Object.assign(origins, aged);
   }
 
-  /** Returns the Node.js options that age a process. A service has the true date, which the checks compare with theirs. */
+  /**
+   * Returns the Node.js options that age a process. A service has the true date, which the checks compare with theirs.
+   */
   execArgv(kind: 'node' | 'service'): string[] {
     const shiftsMs = { ...this.#settings.shiftsMs, ...(kind === 'service' && { wall: 0 }) };
     const url = new URL('aged-preload.ts', import.meta.url);

@@ -1,6 +1,7 @@
 /**
- * Makes one instance in a deployment a bad canary, whose billing job always throws. The canary shares that schedule with
- * its healthy peer until it is rolled back, and with a client of version 0.3.0 until the deployment reaches the next pair.
+ * Makes one instance in a deployment a bad canary, whose billing job always throws. The canary shares that schedule
+ * with its healthy peer until it is rolled back, and with a client of version 0.3.0 until the deployment reaches the
+ * next pair.
  */
 import type { Client } from '../../../src/index.ts';
 import { poll } from '../../until.ts';
@@ -32,7 +33,9 @@ export class Canary implements AsyncDisposable {
     this.#released = released;
   }
 
-  /** Prepares the next start of an instance that the deployment has stopped. The canary's second start is the rollback. */
+  /**
+   * Prepares the next start of an instance that the deployment has stopped. The canary's second start is the rollback.
+   */
   async onStopped(copy: Copy): Promise<void> {
     if (copy === this.copy) {
       copy.isBroken = !copy.isBroken;

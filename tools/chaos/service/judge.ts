@@ -96,7 +96,9 @@ function judgeSchedule(deployments: readonly Deployment[]): Verdict {
   return { text, failures, delays: [] };
 }
 
-/** Checks that each occurrence of the billing job succeeds exactly once, from before a bad canary until its rollback. */
+/**
+ * Checks that each occurrence of the billing job succeeds exactly once, from before a bad canary until its rollback.
+ */
 function judgeBilling(deployments: readonly Deployment[]): Verdict {
   const failures: string[] = [];
   const totals = { due: 0, lost: 0, failed: 0, released: 0 };

@@ -1,6 +1,7 @@
 /**
  * The load of the sick scenario: 200 calls a second, whether or not earlier calls have returned, and one held lock in
- * each partition. Half of the calls are puts of new keys, a quarter read them, and a quarter acquire and release a lock.
+ * each partition. Half of the calls are puts of new keys, a quarter read them, and a quarter acquire and release a
+ * lock.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { forEachItem, runLoops } from '../../load.ts';

@@ -102,7 +102,9 @@ async function killPartner(system: System, sick: number, role: 'primary' | 'back
   await system.kill(await system.partnerOf(sick, role));
 }
 
-/** Returns the seconds from the restart of a distant node until it holds all keys that were written while it was down. */
+/**
+ * Returns the seconds from the restart of a distant node until it holds all keys that were written while it was down.
+ */
 async function measureCatchUp(trial: CatchUpTrial, folder: string): Promise<number> {
   const hosts = await Hosts.start(trial.nodes, folder);
   const system = await startSystem(hosts, trial, folder);

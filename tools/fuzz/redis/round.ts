@@ -11,7 +11,9 @@ export interface Step {
   readonly commands: readonly Args[];
   /** How long to wait afterwards, so that a key expires. */
   readonly pauseMs?: number;
-  /** With `scan`, the only command is repeated until its cursor is 0. With `blocked`, the next step causes its reply. */
+  /**
+   * With `scan`, the only command is repeated until its cursor is 0. With `blocked`, the next step causes its reply.
+   */
   readonly mode?: 'scan' | 'blocked';
 }
 

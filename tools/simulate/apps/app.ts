@@ -1,4 +1,6 @@
-/** One process of an application that calls `schedule` and `distribute`. It has one of two versions, and may be sick. */
+/**
+ * One process of an application that calls `schedule` and `distribute`. It has one of two versions, and may be sick.
+ */
 import type { Ownership } from '../../../src/client/recipes/distribute.ts';
 import type { ScheduledRun, ScheduleOptions } from '../../../src/client/recipes/schedule.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';

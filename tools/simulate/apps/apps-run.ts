@@ -58,7 +58,9 @@ export class AppsRun extends RunPart {
     app.start(this.#schedules);
   }
 
-  /** Replaces the processes that have ended, and injects faults into the others. A crash loop ends with the workload. */
+  /**
+   * Replaces the processes that have ended, and injects faults into the others. A crash loop ends with the workload.
+   */
   #supervise(): void {
     if (this.#isFinished) return;
     const { running } = this.load;

@@ -1,6 +1,6 @@
 /**
- * Checks the committed writes of one schedule, and that each call of its callback belongs to a stored start. A partition
- * that restarts may have lost its successes and its pause, so the model then forgets them too.
+ * Checks the committed writes of one schedule, and that each call of its callback belongs to a stored start. A
+ * partition that restarts may have lost its successes and its pause, so the model then forgets them too.
  */
 import type { ScheduledRun } from '../../../src/client/recipes/schedule.ts';
 import {

@@ -1,4 +1,6 @@
-/** Formats the results of a campaign: the seeds for each dimension, the lines that no seed reached, and the failures. */
+/**
+ * Formats the results of a campaign: the seeds for each dimension, the lines that no seed reached, and the failures.
+ */
 import { counted } from '../../../src/base/counted.ts';
 import { tableText } from '../../figures.ts';
 import type { ByFile } from './coverage.ts';

@@ -125,7 +125,9 @@ export class CombinedRun extends RunPart {
     });
   }
 
-  /** Deletes keys, as the status advises, if a partition still does not fit after the commander could have rebalanced. */
+  /**
+   * Deletes keys, as the status advises, if a partition still does not fit after the commander could have rebalanced.
+   */
   async #freeMemoryUnless(isDone: () => boolean): Promise<void> {
     if (!this.#lacksMemory) return;
     let lackedAtMs = this.world.nowMs;

@@ -49,7 +49,9 @@ export class ProgressChecks extends RunPart {
     this.world.fail('progress', `not serving ${withinMs} ms after everything healed: ${obstacles.join('; ')}`);
   }
 
-  /** Upgrades the nodes without which the cluster was upgraded, as their log advises (H19). Returns true if any were. */
+  /**
+   * Upgrades the nodes without which the cluster was upgraded, as their log advises (H19). Returns true if any were.
+   */
   #upgradeSkippedNodes(): boolean {
     const skipped = this.cluster.seats.filter((seat) => seat.node !== null && this.isOutdated(seat));
     for (const seat of skipped) {

@@ -1,4 +1,6 @@
-/** The age of a seed's world: each counter and clock may start so close to a limit that it crosses it during the run. */
+/**
+ * The age of a seed's world: each counter and clock may start so close to a limit that it crosses it during the run.
+ */
 import { setImmediate } from 'node:timers/promises';
 import { origins } from '../../../src/base/origins.ts';
 import type { WorldOptions } from '../../../src/testing/world/world.ts';
@@ -33,8 +35,8 @@ export function drawAge(draws: Draws): Age {
 }
 
 /**
- * Runs a simulation with aged counters. A simulation never yields to the event loop, so starting it in a callback of its
- * own hides the origins from all other work in this thread.
+ * Runs a simulation with aged counters. A simulation never yields to the event loop, so starting it in a callback of
+ * its own hides the origins from all other work in this thread.
  */
 export async function withOrigins<T>(aged: Origins, simulate: () => Promise<T>): Promise<T> {
   await setImmediate();

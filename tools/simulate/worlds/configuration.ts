@@ -71,7 +71,8 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
   const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, ['peers']), 'majority', 'all']) : 'peers';
   const isCareful = mayDiscover && !options.ingredients && draws.pick('operator', [false, false, true]);
   // A relayed request crosses two links, which together must stay within the supported round trip.
-  const delayMs = Math.min(drawRoundTripMs(draws), ROUND_TRIP_MS_MAX / (viaBalancer ? 2 : 1)) / 3; // See `SimCluster.roundTripMs`.
+  // A round trip averages three times the delay (see `SimCluster.roundTripMs`).
+  const delayMs = Math.min(drawRoundTripMs(draws), ROUND_TRIP_MS_MAX / (viaBalancer ? 2 : 1)) / 3;
   return {
     ...chosen,
     ...layout,

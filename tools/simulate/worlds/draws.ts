@@ -6,7 +6,9 @@ import { Prng } from '../../../src/base/prng.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { usage } from '../../options.ts';
 
-/** Seeds from this one draw their entire configuration. Lower seeds retain the meaning that regression tests rely on. */
+/**
+ * Seeds from this one draw their entire configuration. Lower seeds retain the meaning that regression tests rely on.
+ */
 export const FIRST_WORLD_SEED = 100_000_000;
 
 /** A value for each of some dimensions, as text. */

@@ -132,7 +132,9 @@ async function scanKeys(client: Client, prefix: string): Promise<string[]> {
   return (await Array.fromAsync(client.scan({ prefix }), ({ key }) => key)).sort();
 }
 
-/** Returns true if a transaction has exceeded a limit. After an attempt without a reply, the code is KV_AMBIGUOUS (R24). */
+/**
+ * Returns true if a transaction has exceeded a limit. After an attempt without a reply, the code is KV_AMBIGUOUS (R24).
+ */
 function isRejectedForSize(error: unknown): boolean {
   if (!(error instanceof KeyvalError)) return false;
   if (error.code === 'KV_AMBIGUOUS') return error.message.includes('but the limit is');

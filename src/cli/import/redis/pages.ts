@@ -20,7 +20,9 @@ export interface Paged {
   readonly pages: number;
 }
 
-/** Returns how many entries to request next, after a request for `count` returned `items` with `width` for each entry. */
+/**
+ * Returns how many entries to request next, after a request for `count` returned `items` with `width` for each entry.
+ */
 export function nextCount(count: number, items: readonly string[], pageBytes: number, width = 1): number {
   if (items.length === 0) return count;
   const bytes = items.reduce((sum, { length }) => sum + length + FRAMING_BYTES, 0);

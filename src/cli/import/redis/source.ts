@@ -111,8 +111,8 @@ export class RedisSource {
   }
 
   /**
-   * Yields pages of keys. When its table shrinks, Redis repeats recent keys. Those of the previous page are dropped, and
-   * any others are stored twice, which is harmless.
+   * Yields pages of keys. When its table shrinks, Redis repeats recent keys. Those of the previous page are dropped,
+   * and any others are stored twice, which is harmless.
    */
   async *#scan(redis: RedisClient, memory: SourceMemory, countMax: number): AsyncGenerator<string[]> {
     let previous = new Set<string>();
