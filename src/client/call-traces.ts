@@ -130,7 +130,9 @@ function publish({ settings, name, key }: Call, run: () => Promise<unknown>, ter
   return channel.tracePromise(() => run().catch(hideStop), span).then((value) => (stop ? Promise.reject(stop) : value));
 }
 
-/** Returns true if `error` only reports a close or an abort, which for a callback must have come through its `signal`. */
+/**
+ * Returns true if `error` only reports a close or an abort, which for a callback must have come through its `signal`.
+ */
 function isStop(error: unknown, signal: AbortSignal | undefined): boolean {
   if (signal !== undefined && unwrapAbort(error, signal) !== signal.reason) return false;
   const reason = signal?.reason ?? error;
@@ -242,7 +244,9 @@ function wrapLoop(loop: object, call: Call): object {
   return loop;
 }
 
-/** With `traceCalls`, captures the call site, and returns a function that prepends it to the stack of an error's copy. */
+/**
+ * With `traceCalls`, captures the call site, and returns a function that prepends it to the stack of an error's copy.
+ */
 function annotator({ settings }: Call, callee: Method): (error: unknown) => unknown {
   const site = settings.traceCalls ? captureStack({ stack: '' }, callee) : null;
   return (error) => {

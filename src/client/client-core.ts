@@ -286,8 +286,8 @@ export class ClientCore<V> {
   }
 
   /**
-   * Reserves a position on keys for a call that reads before it writes (R29). A release of the lock in `fence` waits for
-   * the call, but no longer than for a write that the store holds.
+   * Reserves a position on keys for a call that reads before it writes (R29). A release of the lock in `fence` waits
+   * for the call, but no longer than for a write that the store holds.
    */
   reserve(fence: Fence | undefined, written: readonly Key[], read?: readonly Key[]): Reservation {
     const { order, links, ports } = this.dispatcher;

@@ -518,13 +518,14 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   // Transactions and channels
 
   /**
-   * Evaluates up to 4,096 checks and gets, and applies up to 4,096 writes and messages, all or none. All keys and channels
-   * must share a `{tag}`. Checks and gets see the keys as they are before the writes, and each key may be written once.
+   * Evaluates up to 4,096 checks and gets, and applies up to 4,096 writes and messages, all or none. All keys and
+   * channels must share a `{tag}`. Checks and gets see the keys as they are before the writes, and each key may be
+   * written once.
    * @throws KeyvalError KV_CONFLICT if a check fails or an `incr` leaves its range, with the operation's position in
-   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1.75 MiB or 1 MiB per value;
-   *   KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were applied or
-   *   none. A call with both gets and writes is retried while the keys that it gets change, and fails at the timeout
-   *   with a KV_CONFLICT that has no index.
+   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1.75 MiB or 1 MiB per
+   *   value; KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were
+   *   applied or none. A call with both gets and writes is retried while the keys that it gets change, and fails at the
+   *   timeout with a KV_CONFLICT that has no index.
    * @example
    * ```ts
    * const { revision, sum } = await kv.atomic([
@@ -562,8 +563,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * `timeoutMs`, a transaction waits for its turn for as long as those before it keep committing.
    * `timeoutMs` limits each request, and also the time in which further runs may start. It does not interrupt `body`,
    * but `signal` does end the call while `body` runs. If `body` throws, nothing is written and the error is rethrown.
-   * @throws KeyvalError KV_CONFLICT if no run succeeded before the timeout; KV_USAGE if three runs in a row change a key
-   *   that they have read through the client instead of `tx`; otherwise the errors of `atomic`.
+   * @throws KeyvalError KV_CONFLICT if no run succeeded before the timeout; KV_USAGE if three runs in a row change a
+   *   key that they have read through the client instead of `tx`; otherwise the errors of `atomic`.
    * @example
    * ```ts
    * const shop = kv.namespace('{shop}/');
@@ -1124,9 +1125,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   }
 
   /**
-   * Divides `items` evenly among the callers with this name, and runs `body` for each item that this caller owns. An item
-   * moves only after its body has ended or its lease has expired. A body that throws is reported and restarted, and its
-   * item moves to another caller if it keeps failing.
+   * Divides `items` evenly among the callers with this name, and runs `body` for each item that this caller owns. An
+   * item moves only after its body has ended or its lease has expired. A body that throws is reported and restarted,
+   * and its item moves to another caller if it keeps failing.
    * @throws KeyvalError KV_ABORTED or KV_CLOSED, once all bodies have ended; KV_USAGE if an item is invalid or listed
    *   twice; KV_FORBIDDEN; any error of an iterable of lists.
    * @example
@@ -1228,8 +1229,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
 
   /**
    * Runs `body` on a schedule until the signal aborts or the client closes. Every process makes this call, and one runs
-   * each occurrence under the lock `name`. Of the occurrences that were missed, only the latest runs. An error of `body`
-   * goes to `onError` or the `warning` event, and does not end the call.
+   * each occurrence under the lock `name`. Of the occurrences that were missed, only the latest runs. An error of
+   * `body` goes to `onError` or the `warning` event, and does not end the call.
    * @throws KeyvalError KV_USAGE if an option is invalid; KV_ABORTED, KV_CLOSED or KV_FORBIDDEN.
    * @example
    * ```ts
@@ -1433,13 +1434,13 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   }
 
   /**
-   * Closes the client. It ends lock waits and watches, aborts the signals of running callbacks, and lets those callbacks
-   * and the earlier requests finish. Until then, leases are renewed and calls still work, but new locks need
+   * Closes the client. It ends lock waits and watches, aborts the signals of running callbacks, and lets those
+   * callbacks and the earlier requests finish. Until then, leases are renewed and calls still work, but new locks need
    * `allowNestedLocks`. It then releases the locks, which report a loss, and later calls fail with KV_CLOSED.
    *
-   * It takes at most `timeoutMs`, by default that of the client, and does not wait for an outage to end. A callback that
-   * is still running by then loses its lock with its lock-delay. A callback that awaits this call continues when all
-   * other work has finished. Calling it again returns the same promise, and can shorten the timeout.
+   * It takes at most `timeoutMs`, by default that of the client, and does not wait for an outage to end. A callback
+   * that is still running by then loses its lock with its lock-delay. A callback that awaits this call continues when
+   * all other work has finished. Calling it again returns the same promise, and can shorten the timeout.
    * @throws KeyvalError KV_USAGE if an option is invalid.
    * @example
    * ```ts

@@ -268,7 +268,10 @@ class MajorityWatch {
     this.#quietMs.clear();
   }
 
-  /** Probes the quiet members, and returns true if most have failed and no other serves a partition. Call it every `CHECK_MS`. */
+  /**
+   * Probes the quiet members, and returns true if most have failed and no other serves a partition. Call it every
+   * `CHECK_MS`.
+   */
   checkIfLost(uploadMs: number): boolean {
     const { router, ports, availability } = this.#dispatcher;
     const failed = router.links.filter((link) => this.#checkLink(link, uploadMs));

@@ -58,7 +58,10 @@ export function storedHeader(node: Node, key: Uint8Array): { value: Uint8Array; 
   return value ? { value: new Uint8Array(value.subarray(0, VALUE_PREFIX_BYTES)), size: value.length } : null;
 }
 
-/** Looks up the key `bytes[0, length)`. The value may be outdated, and is a view that the replica's next write can change. */
+/**
+ * Looks up the key `bytes[0, length)`. The value may be outdated, and is a view that the replica's next write can
+ * change.
+ */
 export type ReplicaReader = (bytes: Uint8Array, length: number) => { value: Uint8Array; revision: bigint } | null;
 
 /** Returns a reader of this node's replica of the partition of `key`, or null if it has no complete one. */

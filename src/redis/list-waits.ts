@@ -1,4 +1,6 @@
-/** Serves BLPOP (Y12). A node has one queue and one watch for each awaited key, and tries to pop when the key changes. */
+/**
+ * Serves BLPOP (Y12). A node has one queue and one watch for each awaited key, and tries to pop when the key changes.
+ */
 import { onAbort } from '../base/abort-listeners.ts';
 import type { TimerHandle } from '../base/ports.ts';
 import { Shares } from '../base/shares.ts';

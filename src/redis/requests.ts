@@ -53,7 +53,9 @@ export interface Request {
   merge(replies: readonly Reply[]): Reply;
 }
 
-/** @throws TooLargeError or KeyvalError if a key or channel is too long or empty, or the user lacks a permission for it. */
+/**
+ * @throws TooLargeError or KeyvalError if a key or channel is too long or empty, or the user lacks a permission for it.
+ */
 export function checkKey(user: User, rights: readonly Right[], key: string, noun?: 'channel'): void {
   if (key.length === 0 || key.length > KEY_BYTES_MAX) {
     const prefix = key.startsWith(RELAY_PREFIX) ? RELAY_PREFIX : databasePrefixOf(key);

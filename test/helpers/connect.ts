@@ -1,4 +1,6 @@
-/** Connects the clients of tests. Only tests of timeouts and of `connect` itself use the library's function directly. */
+/**
+ * Connects the clients of tests. Only tests of timeouts and of `connect` itself use the library's function directly.
+ */
 import { type ConnectOptions, type ConnectTarget, resolveConnectArguments } from '../../src/client/input/options.ts';
 import { connect as connectWithDefaults } from '../../src/client.ts';
 

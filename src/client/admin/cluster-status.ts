@@ -79,8 +79,8 @@ export interface NodeFacts {
   /** Present if the node has written a Redis collection above half of its size limit in the last hour. */
   readonly hasLargeCollection?: boolean;
   /**
-   * The free space on the node's disks, except those where it is unknown. Absent if that leaves none, and on nodes before
-   * protocol version 7.
+   * The free space on the node's disks, except those where it is unknown. Absent if that leaves none, and on nodes
+   * before protocol version 7.
    */
   readonly disks?: readonly DiskFacts[];
   /** Present if the node's state directory was deleted or replaced. Nodes before protocol version 8 omit it. */
@@ -155,7 +155,10 @@ export interface ClusterStatus {
 export interface NodeConnections {
   /** The address of the node. */
   readonly endpoint: string;
-  /** Up to 100 of the busiest and largest connections, sorted by memory with the largest first. Empty if the node did not reply. */
+  /**
+   * Up to 100 of the busiest and largest connections, sorted by memory with the largest first. Empty if the node did
+   * not reply.
+   */
   readonly connections: readonly ConnectionFacts[];
   /** The number of further connections. Absent if there are none, or if the node is too old to count them. */
   readonly omitted?: number;

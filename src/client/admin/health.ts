@@ -15,8 +15,8 @@ import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
 export const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
 /**
- * Nodes with a protocol version below SNAPSHOT_MEMORY_VERSION do not send snapshots while their memory use is above this
- * fraction of `--max-memory`.
+ * Nodes with a protocol version below SNAPSHOT_MEMORY_VERSION do not send snapshots while their memory use is above
+ * this fraction of `--max-memory`.
  */
 const LEGACY_SNAPSHOT_MEMORY_FRACTION = 0.9;
 

@@ -1,4 +1,6 @@
-/** Pauses, resumes, runs and removes a schedule by writing its keys (C50). The processes of the schedule do the rest. */
+/**
+ * Pauses, resumes, runs and removes a schedule by writing its keys (C50). The processes of the schedule do the rest.
+ */
 import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type { AnnouncedAction } from '../../protocol/announcement.ts';
@@ -13,7 +15,10 @@ import { type AdminView, missingScheduleError } from './schedules.ts';
 
 /** The options of `ClusterAdmin.runSchedule`. */
 export interface RunScheduleOptions {
-  /** The Unix time of the failed or missed occurrence to run, in milliseconds. By default, the run is for the current time. */
+  /**
+   * The Unix time of the failed or missed occurrence to run, in milliseconds. By default, the run is for the current
+   * time.
+   */
   readonly scheduledAtMs?: number | undefined;
   /** Runs the occurrence even if no record shows whether it has already succeeded. The default is false. */
   readonly force?: boolean | undefined;

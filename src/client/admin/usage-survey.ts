@@ -1,6 +1,6 @@
 /**
- * Collects the pages of the CLUS command `usage` from all primaries concurrently. A partition's cursor advances together
- * with the totals, so a new primary continues where the previous one stopped, and no key counts twice.
+ * Collects the pages of the CLUS command `usage` from all primaries concurrently. A partition's cursor advances
+ * together with the totals, so a new primary continues where the previous one stopped, and no key counts twice.
  */
 import { USAGE_VERSION } from '../../base/versions.ts';
 import { KeyvalError, usage } from '../../errors.ts';

@@ -1,6 +1,6 @@
 /**
- * The values that `cached` serves during an outage if a call has `fallbackMs`. A value is discarded when a write of this
- * client to its key ends, even in failure, and when a read or a watch finds the key changed.
+ * The values that `cached` serves during an outage if a call has `fallbackMs`. A value is discarded when a write of
+ * this client to its key ends, even in failure, and when a read or a watch finds the key changed.
  */
 import type { Clock } from '../../base/ports.ts';
 import { LOAD } from '../../protocol/opcode.ts';

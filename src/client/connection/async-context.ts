@@ -1,6 +1,7 @@
 /**
  * Separates a client's shared resources from the async context of its callers. A socket or timer inherits the
- * `AsyncLocalStorage` stores of the request that creates it. It would retain them, and show them to unrelated callbacks.
+ * `AsyncLocalStorage` stores of the request that creates it. It would retain them, and show them to unrelated
+ * callbacks.
  */
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks';
 import type { Codec } from '../input/codecs.ts';

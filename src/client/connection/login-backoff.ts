@@ -1,7 +1,7 @@
 /**
  * Holds back credentials that a node has just rejected. Otherwise, a program with an outdated password would use up the
- * logins that the node allows for its address. All clients of a process share this, because a program may call `connect`
- * in a loop or for every request.
+ * logins that the node allows for its address. All clients of a process share this, because a program may call
+ * `connect` in a loop or for every request.
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';

@@ -64,7 +64,9 @@ export class NodeConnection implements ChannelHandler {
   readonly route: Route;
   /** The receiver of incoming frames. Null until the login has succeeded. */
   reader: ConnectionReader | null = null;
-  /** The duration of the fastest step of connecting and logging in. Any one step may include a pause of either process. */
+  /**
+   * The duration of the fastest step of connecting and logging in. Any one step may include a pause of either process.
+   */
   roundTripMs: number = Number.POSITIVE_INFINITY;
   #stepStartedMs = 0;
   readonly #parts: ConnectionParts;

@@ -302,7 +302,9 @@ export class NodeLink implements ConnectionReader {
     return this.#isPaused ? 0 : this.#silence.silentMs(this.lastReceivedAtMs);
   }
 
-  /** Returns the last time at which the node counted as alive, which is `nowMs` while this client delays its replies. */
+  /**
+   * Returns the last time at which the node counted as alive, which is `nowMs` while this client delays its replies.
+   */
   aliveAtMs(nowMs: number): number {
     return this.#isPaused || (this.isSilent && this.silentMs === 0) ? nowMs : this.lastReceivedAtMs;
   }

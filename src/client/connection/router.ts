@@ -95,9 +95,9 @@ export class Router {
   }
 
   /**
-   * Returns a connected member other than `except` for a stale read, or null if there is none. It picks two at random and
-   * takes the one with fewer pending requests, which steers reads away from a frozen node. A slow node is replaced, except
-   * when it is time to measure it again.
+   * Returns a connected member other than `except` for a stale read, or null if there is none. It picks two at random
+   * and takes the one with fewer pending requests, which steers reads away from a frozen node. A slow node is replaced,
+   * except when it is time to measure it again.
    */
   pickConnected(random: Random, except: NodeLink | null, nowMs: number): NodeLink | null {
     const one = this.#randomConnected(random, except);

@@ -88,7 +88,9 @@ export class SilenceWatch {
     return this.#backlogTimeoutMs;
   }
 
-  /** Records that a search ended without a replacement. If the silence continues, the link probes and searches again. */
+  /**
+   * Records that a search ended without a replacement. If the silence continues, the link probes and searches again.
+   */
   onSearchEnded(): void {
     this.#replaceAfterMs = null;
   }
@@ -98,7 +100,9 @@ export class SilenceWatch {
   }
 }
 
-/** The timer that checks a client's links for silence: all links while it has a listener, and otherwise the suspects. */
+/**
+ * The timer that checks a client's links for silence: all links while it has a listener, and otherwise the suspects.
+ */
 export class SilenceChecks {
   readonly #ports: ClientPorts;
   readonly #links: Iterable<NodeLink>;

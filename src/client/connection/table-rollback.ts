@@ -73,8 +73,8 @@ export class TableRollback {
   }
 
   /**
-   * Returns the report of a connected node. A node that has ignored a probe cannot vouch for the client's table, because
-   * a machine that has vanished leaves its connection open.
+   * Returns the report of a connected node. A node that has ignored a probe cannot vouch for the client's table,
+   * because a machine that has vanished leaves its connection open.
    */
   #credibleReportOf(link: NodeLink): Reported | null {
     const reported = this.#reported.get(link);

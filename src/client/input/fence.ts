@@ -48,7 +48,8 @@ export function locksOf(fence: Fence): readonly Fence[] {
 /**
  * Makes the write conditional on the lock of `fence` still being held with its token. Does nothing if `fence` is
  * undefined.
- * @throws KeyvalError KV_USAGE if `fence` is invalid, or KV_TOO_LARGE if it is a group that does not fit into a request.
+ * @throws KeyvalError KV_USAGE if `fence` is invalid, or KV_TOO_LARGE if it is a group that does not fit into a
+ *   request.
  */
 export function applyFence(operation: Operation, fence: Fence | undefined): void {
   if (fence === undefined) return;

@@ -108,8 +108,9 @@ export interface LockOptions extends ConvertOptions {
    */
   readonly label?: string;
   /**
-   * A `Lock` or `LockGroup` that the caller holds on the key. The call re-enters it, in the same or a weaker mode, instead of
-   * waiting for it. If the call names several keys, this must hold at least one of them. The call acquires the others.
+   * A `Lock` or `LockGroup` that the caller holds on the key. The call re-enters it, in the same or a weaker mode,
+   * instead of waiting for it. If the call names several keys, this must hold at least one of them. The call acquires
+   * the others.
    */
   readonly within?:
     | { readonly mode: FullLockModeName; readonly held: boolean }

@@ -147,7 +147,9 @@ export class Body implements Disposable {
 export const contexts: AsyncLocalStorage<{ body: Body | undefined; call: RunningCall | undefined }> =
   new AsyncLocalStorage();
 
-/** Runs background work outside the current lock callback, so that it neither re-enters nor deadlocks with its locks. */
+/**
+ * Runs background work outside the current lock callback, so that it neither re-enters nor deadlocks with its locks.
+ */
 export function runDetached<T>(work: () => T): T {
   return contexts.run({ body: undefined, call: contexts.getStore()?.call }, work);
 }

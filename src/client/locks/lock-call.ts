@@ -1,6 +1,6 @@
 /**
- * Decides how a call of `lock`, `tryLock` or `withLock` relates to the locks that its caller holds (L22, L23). Pools and
- * queues run one request's callback in the async context of another, so that context is only a hint.
+ * Decides how a call of `lock`, `tryLock` or `withLock` relates to the locks that its caller holds (L22, L23). Pools
+ * and queues run one request's callback in the async context of another, so that context is only a hint.
  */
 
 import { onAbort } from '../../base/abort-listeners.ts';
@@ -215,7 +215,9 @@ export class LockCall<V> {
   }
 }
 
-/** Returns true if the caller seems to hold a turn that does not enclose `outer`, so that its wait may be a deadlock. */
+/**
+ * Returns true if the caller seems to hold a turn that does not enclose `outer`, so that its wait may be a deadlock.
+ */
 function isInOtherTurn(outer: Lock<unknown>): boolean {
   const isOther = (lock: object): boolean =>
     lock instanceof Lock && lock.hasTurn && lock !== outer && !outer.isInside(lock);

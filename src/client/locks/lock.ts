@@ -161,9 +161,9 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   }
 
   /**
-   * @internal Waits for this handle's turn among those that re-enter `parent`. A turn lasts until its handle is released,
-   * but at most `limit.ms`. Without a limit, it also includes the turns that started inside it. Resolves with true unless
-   * the previous turn has reached the limit.
+   * @internal Waits for this handle's turn among those that re-enter `parent`. A turn lasts until its handle is
+   * released, but at most `limit.ms`. Without a limit, it also includes the turns that started inside it. Resolves with
+   * true unless the previous turn has reached the limit.
    */
   awaitTurn(
     parent: Lock<unknown>,
@@ -187,7 +187,9 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     return inner;
   }
 
-  /** @internal The handle at which re-entries take strict turns: the innermost with a running turn, or else the first. */
+  /**
+   * @internal The handle at which re-entries take strict turns: the innermost with a running turn, or else the first.
+   */
   get turnOwner(): Lock<unknown> {
     let owner = this as Lock<unknown>;
     while (owner.#reentry !== null && (owner.#turn === null || owner.#released)) owner = owner.#reentry.outer;
@@ -270,8 +272,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
   }
 
   /**
-   * A signal that aborts with KV_LOCK_LOST when the lock is lost or reaches `maxHoldMs`, and with KV_CLOSED when `close`
-   * starts to wait for the lock's callback. Pass it to any work that must stop then.
+   * A signal that aborts with KV_LOCK_LOST when the lock is lost or reaches `maxHoldMs`, and with KV_CLOSED when
+   * `close` starts to wait for the lock's callback. Pass it to any work that must stop then.
    *
    * Reading this property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */

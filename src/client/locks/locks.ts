@@ -357,7 +357,9 @@ export class Locks<V> implements LockHost<V> {
     if (atMs < this.#wakesAtMs) this.#wakeBy(atMs);
   }
 
-  /** Signals a holder that has reached `maxHoldMs`, and gives its lock up one lease later. Returns whether it is held. */
+  /**
+   * Signals a holder that has reached `maxHoldMs`, and gives its lock up one lease later. Returns whether it is held.
+   */
   #enforceLimits(held: HeldLock, nowMs: number): boolean {
     if (held.state === 'released' || held.state === 'lost') return false;
     if (held.exceededMs === 0) {
@@ -632,8 +634,8 @@ export class Locks<V> implements LockHost<V> {
 
   /**
    * Marks all held locks as lost. The end-of-session message that follows frees them without a lock-delay, so the locks
-   * of `running` callbacks are first reported as lost. Where that takes longer than `ms`, the session is left to expire.
-   * The same applies if the drain `isInterrupted`, because a brief outage must not hand over those locks.
+   * of `running` callbacks are first reported as lost. Where that takes longer than `ms`, the session is left to
+   * expire. The same applies if the drain `isInterrupted`, because a brief outage must not hand over those locks.
    */
   async close(running: readonly HeldLock[], ms: number, isInterrupted: boolean): Promise<void> {
     const own = running.filter((held) => held.owner === this && held.state === 'held');

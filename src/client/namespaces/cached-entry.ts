@@ -101,7 +101,9 @@ export class CachedEntry {
     }
   }
 
-  /** Returns a new copy of the value, as a promise only if the schema is asynchronous. Throws if the value is invalid. */
+  /**
+   * Returns a new copy of the value, as a promise only if the schema is asynchronous. Throws if the value is invalid.
+   */
   decode(result: Result, signal: AbortSignal | undefined): unknown {
     const value = result && this.#scope.parse(this.key, result);
     return limitValidation(this.#host, this.key, value, this.#optionsWith(signal));
@@ -148,8 +150,8 @@ export class CachedEntry {
   }
 
   /**
-   * Replaces `revision` if it is current. Returns false without a request if that is 0n, because the key was not claimed,
-   * or if readers would mistake the value for a marker.
+   * Replaces `revision` if it is current. Returns false without a request if that is 0n, because the key was not
+   * claimed, or if readers would mistake the value for a marker.
    */
   async store(revision: bigint, result: Result, ttlMs: number, start: Observation | undefined): Promise<boolean> {
     if (result !== null && isMarker(result)) return false;

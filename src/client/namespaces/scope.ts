@@ -202,8 +202,8 @@ export class Scope<V> {
   }
 
   /**
-   * Decides whether to list an entry, given its full key and its bytes. It omits the state of this namespace's jobs, and
-   * any other state of a recipe that the codec or schema rejects.
+   * Decides whether to list an entry, given its full key and its bytes. It omits the state of this namespace's jobs,
+   * and any other state of a recipe that the codec or schema rejects.
    */
   lists({ key, keyBytes, value }: Listed<unknown>): Inclusion {
     const state = matchStateKey(key);

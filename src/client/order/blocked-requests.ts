@@ -1,10 +1,10 @@
 /**
  * Tracks the requests that wait for an earlier request of the same client, and resumes them.
  *
- * A lock request, a release or a message stays behind the blocked writes with its hash tag, as it stays behind writes that
- * have been sent. Otherwise a release could overtake a write that its lock fences, and a message the write that it announces.
- * A write that was sent behind a logged read still counts, because it must be repeated if the primary declines that read.
- * So does a write behind several requests, which must be repeated if one of them is forbidden.
+ * A lock request, a release or a message stays behind the blocked writes with its hash tag, as it stays behind writes
+ * that have been sent. Otherwise a release could overtake a write that its lock fences, and a message the write that it
+ * announces. A write that was sent behind a logged read still counts, because it must be repeated if the primary
+ * declines that read. So does a write behind several requests, which must be repeated if one of them is forbidden.
  *
  * If the cluster has one partition, a release or a message stays behind the blocked writes to any key.
  */
@@ -43,13 +43,17 @@ interface Blocked {
   later: Blocked | null;
   /** True if the request's delay also covers the writes of the other slots. */
   readonly followsAll: boolean;
-  /** The writes whose progress prolongs the delay. Behind a request that follows all slots, they are those of all slots. */
+  /**
+   * The writes whose progress prolongs the delay. Behind a request that follows all slots, they are those of all slots.
+   */
   readonly awaited: Pick<Slot, 'progress'>;
   /** The number of further deadline checks for which the request stays behind the earlier ones in its slot. */
   checksLeft: number;
   /** The `progress` of `awaited` at the last deadline check. */
   progress: number;
-  /** The request whose failure would make the client repeat this write in flight, or null while the request is parked. */
+  /**
+   * The request whose failure would make the client repeat this write in flight, or null while the request is parked.
+   */
   sentBehind: Operation | null;
   /** Called when the request is no longer blocked. */
   onUnblocked: (() => void) | null;

@@ -1,8 +1,9 @@
 /**
- * Makes a client's operations on one key take effect in the order of the calls (R29). All sessions of a client share it.
+ * Makes a client's operations on one key take effect in the order of the calls (R29). All sessions of a client share
+ * it.
  *
- * It lists the unfinished requests of each key, blocks those that pipelining.ts does not allow to be sent yet, and resumes
- * them when an earlier request is sent or ends.
+ * It lists the unfinished requests of each key, blocks those that pipelining.ts does not allow to be sent yet, and
+ * resumes them when an earlier request is sent or ends.
  */
 
 import type { Timers } from '../../base/ports.ts';
@@ -99,7 +100,9 @@ export class CallOrder {
     if (use.previous !== null) this.#markAwaited(use);
   }
 
-  /** Delays a request behind blocked writes. A lock request follows only its tag, so that a busy key cannot delay it. */
+  /**
+   * Delays a request behind blocked writes. A lock request follows only its tag, so that a busy key cannot delay it.
+   */
   #delay(operation: Operation, waiting: Waiting): void {
     this.#blocked.delay(operation, waiting, this.router?.partitions === 1 && operation.row.callOrder !== 'lock');
   }

@@ -1,6 +1,6 @@
 /**
- * Keeps the release or conversion of a lock behind the unfinished writes that the lock fences (R29). Sending it after them
- * is not enough, because a node that has to evict keys first rejects a write, and the client then repeats it.
+ * Keeps the release or conversion of a lock behind the unfinished writes that the lock fences (R29). Sending it after
+ * them is not enough, because a node that has to evict keys first rejects a write, and the client then repeats it.
  */
 import { lowU32 } from '../../base/bytes.ts';
 import { hasReason } from '../../errors.ts';

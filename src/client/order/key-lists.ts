@@ -15,8 +15,8 @@ export const Access = {
 } as const;
 
 /**
- * How far a read may be pipelined with the writes of its key (R30). A positive number marks a *trial*, behind which nothing
- * is sent, and is its distance in reads from the previous trial or declined read.
+ * How far a read may be pipelined with the writes of its key (R30). A positive number marks a *trial*, behind which
+ * nothing is sent, and is its distance in reads from the previous trial or declined read.
  */
 export const Pipelining = { full: 0, declined: -1 } as const;
 

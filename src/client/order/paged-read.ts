@@ -1,6 +1,7 @@
 /**
- * Orders a read-only `atomic` call, which needs further requests only if its values exceed one page (R29). A reservation
- * would keep later writes from being pipelined. Instead, the first request retains its position after a large reply.
+ * Orders a read-only `atomic` call, which needs further requests only if its values exceed one page (R29). A
+ * reservation would keep later writes from being pipelined. Instead, the first request retains its position after a
+ * large reply.
  */
 import type { Operation } from '../requests/operation.ts';
 

@@ -1,9 +1,9 @@
 /**
  * Decides whether a request may be sent while earlier requests on its keys are unfinished (R29).
  *
- * A pipelined write names its predecessor, and the primary appends it only after that one. A read among writes is *logged*,
- * which orders it in the same way (R30). Any other read waits for the earlier writes, and makes the later ones wait. It is
- * pipelined behind a read, and is repeated if that read may have been served after it.
+ * A pipelined write names its predecessor, and the primary appends it only after that one. A read among writes is
+ * *logged*, which orders it in the same way (R30). Any other read waits for the earlier writes, and makes the later
+ * ones wait. It is pipelined behind a read, and is repeated if that read may have been served after it.
  */
 import { FURTHER_PREDECESSORS_VERSION, LOGGED_READS_VERSION, PIPELINING_VERSION } from '../../base/versions.ts';
 import { LISTING_FLAG, OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
@@ -34,7 +34,9 @@ export function predecessorsOf(request: Operation): readonly Operation[] {
   return found;
 }
 
-/** Returns true if the reply to a read must be discarded, because an earlier read of its key may return a newer value. */
+/**
+ * Returns true if the reply to a read must be discarded, because an earlier read of its key may return a newer value.
+ */
 export function isEarlyRead(operation: Operation): boolean {
   const use = operation.keyUse;
   if (use === null || use.access !== Access.read || operation.isLogged) return false;
@@ -90,8 +92,8 @@ function mayPipeline(request: Operation, link: NodeLink | null, session: Session
 }
 
 /**
- * Returns true for a read that directly follows a write or delays one. The others wait, so that a rare write does not turn
- * all reads of a hot key into log entries.
+ * Returns true for a read that directly follows a write or delays one. The others wait, so that a rare write does not
+ * turn all reads of a hot key into log entries.
  */
 function shouldLog(read: Operation, link: NodeLink | null): boolean {
   if (link === null || link.version < LOGGED_READS_VERSION || read.sink !== null || read.body !== null) return false;

@@ -78,7 +78,8 @@ export class CachedComputations {
       }
     } catch (error) {
       lock = release(lock);
-      // A closing client computes without the lock. A wait for another process ends, unless a callback may need the value.
+      // A closing client computes without the lock. A wait for another process ends, unless a callback may need the
+      // value.
       const { state, awaitsCallback } = this.#core.drain;
       const isClosing = (error as KeyvalError | null)?.code === 'KV_CLOSED' && state === 'draining';
       const isNeeded = isClosing && (revision !== awaited || awaitsCallback);

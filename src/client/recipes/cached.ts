@@ -133,7 +133,8 @@ export class CachedCalls {
       return await withTimeout(this.#obtain(call, read), limit);
     } catch (error) {
       if (sourceErrors.has(error as KeyvalError)) throw error;
-      // `waitMs` can end before the client recognizes an outage. A read that had succeeded would have discarded the value.
+      // `waitMs` can end before the client recognizes an outage. A read that had succeeded would have discarded the
+      // value.
       const isLate = settings.fallbackMs > 0 && (error as KeyvalError | null)?.code === 'KV_LOCK_BUSY';
       const last = isLate ? await entry.readLast(settings.fallbackMs, signal) : undefined;
       if (last?.hit) return last.hit.value;

@@ -1,7 +1,7 @@
 /**
- * The rules of `distribute` that supplement the plan, which must remain that of version 0.3.0 (C48). A member that follows
- * them is called cooperative, and the end of its ID shows that. It announces its failing items as the share of an ID
- * without a list, which the plan ignores and the namespaces of 0.3.0 hide.
+ * The rules of `distribute` that supplement the plan, which must remain that of version 0.3.0 (C48). A member that
+ * follows them is called cooperative, and the end of its ID shows that. It announces its failing items as the share of
+ * an ID without a list, which the plan ignores and the namespaces of 0.3.0 hide.
  */
 import { largestOf, pushAll } from '../../base/arrays.ts';
 import { finish } from '../../base/mix.ts';
@@ -79,7 +79,10 @@ export function listMembers(keys: GroupKeys): string[] {
   );
 }
 
-/** Returns true if a newcomer must not wait for the `silent` members, because no other is alive or lists one of its items. */
+/**
+ * Returns true if a newcomer must not wait for the `silent` members, because no other is alive or lists one of its
+ * items.
+ */
 export function isNeeded(keys: GroupKeys, silent: ReadonlySet<string>, hashes: Iterable<number>): boolean {
   const members = listMembers(keys);
   const unlisted = new Set(hashes);

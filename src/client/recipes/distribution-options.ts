@@ -13,8 +13,8 @@ export interface DistributeOptions<I = string> extends Pick<LockOptions, 'leaseM
   /** Receives the errors of the callback, instead of the client's `warning` event. */
   readonly onError?: (error: unknown, item: I) => unknown;
   /**
-   * How long a callback may continue after its signal has aborted, in milliseconds. It then loses its item, and the call
-   * no longer waits for it. By default, there is no limit.
+   * How long a callback may continue after its signal has aborted, in milliseconds. It then loses its item, and the
+   * call no longer waits for it. By default, there is no limit.
    */
   readonly stopTimeoutMs?: number;
   /** The pause between the calls of a function that returns the items, in milliseconds. The default is 30,000. */

@@ -1,7 +1,7 @@
 /**
- * Assigns the items of `distribute` to its members. Each member has two ephemeral keys: `items/ID` has the items that it
- * can work on, and `share/ID` those that it was last assigned. A value is a sequence of 48-bit hashes, the first of which
- * is that of its key. Members of different releases must compute the same plan from the same keys.
+ * Assigns the items of `distribute` to its members. Each member has two ephemeral keys: `items/ID` has the items that
+ * it can work on, and `share/ID` those that it was last assigned. A value is a sequence of 48-bit hashes, the first of
+ * which is that of its key. Members of different releases must compute the same plan from the same keys.
  */
 
 import { absorbText, finish } from '../../base/mix.ts';

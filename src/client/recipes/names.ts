@@ -165,7 +165,10 @@ export function matchStateKey(key: string): StateMatch | null {
   return null;
 }
 
-/** Returns what follows `name` in the key of an item's lock. Its tag is the name's, or else the item's, or else the item. */
+/**
+ * Returns what follows `name` in the key of an item's lock. Its tag is the name's, or else the item's, or else the
+ * item.
+ */
 export function itemSuffix(name: string, item: string): string {
   const tag = /^[^{]*\{([^}]+)\}/.exec(item)?.[1] ?? item;
   return `/item/${escapeId(item)}${hasTag(name) ? '' : `{${tag.toWellFormed()}}`}`;

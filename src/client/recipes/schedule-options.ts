@@ -21,7 +21,9 @@ export type ScheduleOptions = Pick<LockOptions, 'leaseMs' | 'maxHoldMs' | 'delay
   readonly attempts?: number;
   /** The delay before each retry in milliseconds. The last delay repeats. The default is `[10_000, 60_000]`. */
   readonly retryDelaysMs?: readonly number[];
-  /** How long after its occurrence an attempt may still start, from 1000 milliseconds. By default, there is no limit. */
+  /**
+   * How long after its occurrence an attempt may still start, from 1000 milliseconds. By default, there is no limit.
+   */
   readonly maxLateMs?: number;
   /** Whether an occurrence is never retried, even if a shutdown has interrupted it. The default is false. */
   readonly atMostOnce?: boolean;
@@ -67,7 +69,9 @@ const ATTEMPTS_MAX = 1000;
 /** The smallest valid `maxLateMs`. Even a punctual run starts a few round trips after its time. */
 const LATE_MS_MIN = 1000;
 
-/** @internal Validates the options, except for the times and those of the lock. It throws KV_USAGE if one is invalid. */
+/**
+ * @internal Validates the options, except for the times and those of the lock. It throws KV_USAGE if one is invalid.
+ */
 export function parsePolicy(subject: string, options: ScheduleOptions | undefined): Policy {
   validateOptions(table, options);
   const { attempts = DEFAULT_POLICY.attempts, retryDelaysMs = DEFAULT_POLICY.retryDelaysMs } = options ?? {};

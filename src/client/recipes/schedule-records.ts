@@ -1,4 +1,6 @@
-/** Changes the keys of a schedule without its lock. Each change is derived from a read, and repeated after a conflict. */
+/**
+ * Changes the keys of a schedule without its lock. Each change is derived from a read, and repeated after a conflict.
+ */
 import type { KeyvalError } from '../../errors.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
 import type { RequestOptions } from '../input/request-options.ts';

@@ -80,7 +80,9 @@ export function hasOccurrence(spec: string, timeMs: number): boolean {
   return findOccurrenceAfter(spec, timeMs - 1) === timeMs;
 }
 
-/** @internal Returns the first occurrence of a stored `spec` after `afterMs`, or Infinity if it has none or is invalid. */
+/**
+ * @internal Returns the first occurrence of a stored `spec` after `afterMs`, or Infinity if it has none or is invalid.
+ */
 export function findOccurrenceAfter(spec: string, afterMs: number): number {
   const [, everyMs, cron = '', timeZone = ''] = /^every (\d+) ms$|^(.*) (\S+)$/.exec(spec) ?? [];
   try {

@@ -1,7 +1,7 @@
 /**
  * Decides how long a process lets the others go first when a run is due (C49). The delay grows with the number of
- * schedules that the client runs, so that schedules spread, and it is longest after a failure, so that failing work moves.
- * The processes exchange nothing for this, and only the lock prevents overlaps.
+ * schedules that the client runs, so that schedules spread, and it is longest after a failure, so that failing work
+ * moves. The processes exchange nothing for this, and only the lock prevents overlaps.
  */
 import { delay } from '../../waiting.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -30,7 +30,9 @@ const RECHECK_MS_MIN = 5;
 /** The calls of `schedule` on one client. */
 interface Calls {
   readonly signalsByName: Map<string, Set<AbortSignal>>;
-  /** The calls that had their schedule's last run, have failed in it, or have a turn. The last one is the first to move. */
+  /**
+   * The calls that had their schedule's last run, have failed in it, or have a turn. The last one is the first to move.
+   */
   readonly load: Turns[];
 }
 
@@ -127,7 +129,10 @@ export class Turns implements Disposable {
       : LOAD_MS_MAX * fraction;
   }
 
-  /** Ends the call's turn, if it has one. A failed schedule remains a load, or a broken process would attract all others. */
+  /**
+   * Ends the call's turn, if it has one. A failed schedule remains a load, or a broken process would attract all
+   * others.
+   */
   end(): void {
     this.hasTurn = false;
     this.#setCounted(this.#role === 'runner' || this.#role === 'failed');

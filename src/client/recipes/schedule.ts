@@ -348,7 +348,9 @@ class Scheduler {
     await writeBoth().catch(() => this.#job.call.retry(writeBoth, Infinity, this.#isTemporary));
   }
 
-  /** Releases the lock and rewrites the control key, so that a healthy process is awake when the next attempt is due. */
+  /**
+   * Releases the lock and rewrites the control key, so that a healthy process is awake when the next attempt is due.
+   */
   async #wakeOthers(lock: Lock<unknown>): Promise<void> {
     await lock[Symbol.asyncDispose]();
     await this.#tryWrite(this.#records.changeControl((control) => control));

@@ -173,8 +173,8 @@ export class Semaphore {
   }
 
   /**
-   * Acquires a permit, runs `body`, and releases the permit when `body` returns or throws. Returns the result of `body`.
-   * Losing the permit does not interrupt `body`, so fence its writes and pass on `permit.signal`.
+   * Acquires a permit, runs `body`, and releases the permit when `body` returns or throws. Returns the result of
+   * `body`. Losing the permit does not interrupt `body`, so fence its writes and pass on `permit.signal`.
    * @throws KeyvalError KV_LOCK_LOST if the permit was lost before `body` finished, or if `body` read `permit.signal`
    *   and `close` aborted it; the errors of {@link Semaphore.acquire}. An error thrown by `body` is rethrown.
    * @example

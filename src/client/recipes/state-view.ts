@@ -10,7 +10,9 @@ import type { AtomicOperation, AtomicResult } from '../transactions/operations.t
 import type { WatchOptions } from '../watch/updates.ts';
 import type { Watch } from '../watch/watch.ts';
 
-/** @internal A view with string values and fresh reads, whatever the application chose. `Client` documents each method. */
+/**
+ * @internal A view with string values and fresh reads, whatever the application chose. `Client` documents each method.
+ */
 export interface StateView extends KeyAccess<string> {
   readonly dispatcher: Dispatcher;
   getEntryUnordered(key: Key, options?: RequestOptions): Promise<Entry<string> | null>;

@@ -136,7 +136,9 @@ export class Availability {
     return (this.#probes.get(link)?.currentAsOfMs ?? link.lastReceivedAtMs) >= this.#resumedAtMs;
   }
 
-  /** Returns the end of the last pause. The checks miss one before their start, or one that stops the monotonic clock. */
+  /**
+   * Returns the end of the last pause. The checks miss one before their start, or one that stops the monotonic clock.
+   */
   #findEndOfPause(nowMs: number): number {
     const { silence, session } = this.#parts;
     return Math.max(silence.resumedAtMs(nowMs), this.#stopChecks === null ? -NEVER : session.pauses.resumedAtMs);

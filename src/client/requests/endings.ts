@@ -89,8 +89,8 @@ export class Endings {
   }
 
   /**
-   * Occasionally cancels a write that has already failed. Errors get no log entry, so 2^31 of them in a row would make the
-   * next write look like an old one (R22). A cancellation is logged, and advances the session's window on the node.
+   * Occasionally cancels a write that has already failed. Errors get no log entry, so 2^31 of them in a row would make
+   * the next write look like an old one (R22). A cancellation is logged, and advances the session's window on the node.
    */
   #countFailure(failed: Operation, { outcome, code }: KeyvalError): void {
     const attachment = this.#attachmentOf(failed);

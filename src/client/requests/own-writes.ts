@@ -1,6 +1,7 @@
 /**
  * Notices that a transaction's callback changes a key that it has read, through the client instead of `tx` (C45). The
- * async context attributes a write to a callback. It is only a hint, because pools and queues pass it on to other requests.
+ * async context attributes a write to a callback. It is only a hint, because pools and queues pass it on to other
+ * requests.
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { DONE_OUTCOME, DoneOutcome } from '../../protocol/client-codec.ts';

@@ -1,6 +1,6 @@
 /**
- * Lets the replicas discard the replies to logged reads (R30). Only a later log entry of the session tells them that the
- * client has received those replies, so an idle client would otherwise occupy their memory until it closes.
+ * Lets the replicas discard the replies to logged reads (R30). Only a later log entry of the session tells them that
+ * the client has received those replies, so an idle client would otherwise occupy their memory until it closes.
  */
 import { encodeExistenceCheck } from '../../protocol/atomic-codec.ts';
 import { ATOM } from '../../protocol/opcode.ts';

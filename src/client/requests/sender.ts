@@ -404,7 +404,9 @@ export class Sender {
     if (write.done || write.sequence !== sequence) attachment.acknowledge(sequence);
   }
 
-  /** Attaches the session to the partition (R22). The write follows immediately if it may (R31), and otherwise waits. */
+  /**
+   * Attaches the session to the partition (R22). The write follows immediately if it may (R31), and otherwise waits.
+   */
   #attachFirst(operation: Operation, link: NodeLink): void {
     const { partition } = operation;
     const attachment = this.#session.at(partition);
@@ -505,8 +507,8 @@ function withdrawUnsentWrites(link: NodeLink): Operation[] {
 }
 
 /**
- * Returns true for a write or logged read that can be resent on any connection. A write that refers to an uploaded value
- * cannot, because the upload is tied to its connection.
+ * Returns true for a write or logged read that can be resent on any connection. A write that refers to an uploaded
+ * value cannot, because the upload is tied to its connection.
  */
 function isWithdrawable({ row, body, flags, isLogged }: Operation): boolean {
   return isLogged || (body === null && row.mutates && (flags & WriteFlag.uploaded) === 0);

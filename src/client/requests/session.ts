@@ -344,7 +344,9 @@ export class Session {
     return earliestMs;
   }
 
-  /** Returns the partitions to which the session is attached, and optionally those where a first write may attach it. */
+  /**
+   * Returns the partitions to which the session is attached, and optionally those where a first write may attach it.
+   */
   attached(includesPending = false): number[] {
     const partitions: number[] = [];
     this.#attachments.forEach((attachment, partition) => {

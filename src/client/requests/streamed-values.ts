@@ -142,8 +142,8 @@ interface ChunkSource {
 export type StreamedOptions = Pick<PutOptions, 'ttlMs' | 'fence' | 'ifRevision'>;
 
 /**
- * Like `put`, but streams the value. With a `ChunkSource`, `timeoutMs` applies to each chunk, and to the write after the
- * last chunk. A `ValueSource` sends its own chunks within one timeout, and may allow retries.
+ * Like `put`, but streams the value. With a `ChunkSource`, `timeoutMs` applies to each chunk, and to the write after
+ * the last chunk. A `ValueSource` sends its own chunks within one timeout, and may allow retries.
  */
 export function putStreamed(
   dispatcher: Dispatcher,

@@ -119,7 +119,10 @@ export type AtomicOperation<V, Output = V> =
 
 /** The result of an `atomic` call. */
 export interface AtomicResult<V> {
-  /** The new revision of every key whose value was written. Without writes, it is the revision of the state that was read. */
+  /**
+   * The new revision of every key whose value was written. Without writes, it is the revision of the state that was
+   * read.
+   */
   readonly revision: bigint;
   /** The new value of the key of the first `incr`, or null if there is no `incr`. */
   readonly sum: bigint | null;

@@ -233,8 +233,8 @@ export class Transaction<V = string, Input = V> {
 
   /**
    * Sets the value of a key when the transaction commits. It removes the key's TTL, unless `ttlMs` or `keepTtl` is set.
-   * @throws KeyvalError KV_TOO_LARGE if the value exceeds 1 MiB or the transaction writes more than 4,096 keys; KV_USAGE
-   *   if the callback has already returned.
+   * @throws KeyvalError KV_TOO_LARGE if the value exceeds 1 MiB or the transaction writes more than 4,096 keys;
+   *   KV_USAGE if the callback has already returned.
    * @example
    * ```ts
    * await kv.transaction((tx) => {
@@ -253,8 +253,8 @@ export class Transaction<V = string, Input = V> {
   /**
    * Sets a key's TTL when the transaction commits, or removes it if `ttlMs` is Infinity. The key retains its value and
    * its revision. It has no effect if the key does not exist.
-   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if `ttlMs` is invalid or the
-   *   callback has already returned.
+   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if `ttlMs` is invalid or
+   *   the callback has already returned.
    * @example
    * ```ts
    * await kv.transaction((tx) => {
@@ -272,8 +272,8 @@ export class Transaction<V = string, Input = V> {
 
   /**
    * Deletes a key when the transaction commits.
-   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if the callback has already
-   *   returned.
+   * @throws KeyvalError KV_TOO_LARGE if the transaction writes more than 4,096 keys; KV_USAGE if the callback has
+   *   already returned.
    * @example
    * ```ts
    * await kv.transaction(async (tx) => {

@@ -1,4 +1,6 @@
-/** Follows the removals of the keys with a prefix, for the Redis gateway. It lists no keys and fetches no values (N5). */
+/**
+ * Follows the removals of the keys with a prefix, for the Redis gateway. It lists no keys and fetches no values (N5).
+ */
 import { BATCH_EVENTS, EVENT_KEY } from '../../protocol/poll-codec.ts';
 import { delay } from '../../waiting.ts';
 import { FeedStream, type StreamParts } from './feed-stream.ts';

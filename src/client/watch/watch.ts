@@ -70,7 +70,10 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
  * ```
  */
 export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
-  /** @internal Selects the events to deliver among those whose keys end with `KEEP_SUFFIX`. Set it before the first read. */
+  /**
+   * @internal Selects the events to deliver among those whose keys end with `KEEP_SUFFIX`. Set it before the first
+   * read.
+   */
   includes: ((event: WatchEvent<unknown>) => Inclusion) | null = null;
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
@@ -164,7 +167,9 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     }
   }
 
-  /** Adds the large values. While one is newer than the feed, it holds the updates back until the feed has caught up. */
+  /**
+   * Adds the large values. While one is newer than the feed, it holds the updates back until the feed has caught up.
+   */
   async *#completeUpdates(largeValues: LargeValues<V>): Updates<V, never> {
     let synced: WatchUpdate<V> | null = null;
     for (const updates = this.#updates(); ; ) {
@@ -220,7 +225,9 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     }
   }
 
-  /** Reads the key of an event. The timeout can be long, so the read fails once it has lacked a primary for `STALE_MS`. */
+  /**
+   * Reads the key of an event. The timeout can be long, so the read fails once it has lacked a primary for `STALE_MS`.
+   */
   #readLargeValue({ keyBytes, size }: WatchEvent<V>): Promise<Download> {
     const { dispatcher, routes, readFlags } = this.parts;
     const deadlineMs = this.nowMs + this.#requestTimeoutMs + (size ?? 0) / DOWNLOAD_BYTES_PER_MS_MIN;

@@ -1,4 +1,6 @@
-/** Detects, while a MULTI block is queued, that its commands cannot form one transaction whatever its keys hold (X22). */
+/**
+ * Detects, while a MULTI block is queued, that its commands cannot form one transaction whatever its keys hold (X22).
+ */
 import { tooManyError } from '../../client/transactions/operations.ts';
 import type { Connection } from '../connection.ts';
 import { TooLargeError } from '../errors.ts';

@@ -133,7 +133,9 @@ function exec(connection: Connection, args: Args, onReply?: (reply: Reply) => vo
   return runSlices(connection, submitRequest(connection, request));
 }
 
-/** Runs a block between the connection's earlier and later commands. Its reply decides the database of the later ones. */
+/**
+ * Runs a block between the connection's earlier and later commands. Its reply decides the database of the later ones.
+ */
 async function execAsBarrier(connection: Connection, { database }: Block, args: Args): Promise<undefined> {
   const { prefix, hasInvalidDatabase } = connection;
   const { promise, resolve } = Promise.withResolvers<Reply>();

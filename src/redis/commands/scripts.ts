@@ -87,8 +87,8 @@ function scriptOf(source: string): Script {
 }
 
 /**
- * Adds a script to the cache if it compiles, and otherwise returns the error. It returns a promise only if it must wait,
- * because that separates an EVAL from the batch of the commands behind it.
+ * Adds a script to the cache if it compiles, and otherwise returns the error. It returns a promise only if it must
+ * wait, because that separates an EVAL from the batch of the commands behind it.
  */
 function load(
   connection: Connection,

@@ -104,7 +104,9 @@ function combine(
   return scores;
 }
 
-/** Combines inputs whose scores do not matter, so that repeating one has no effect unless it is subtracted from itself. */
+/**
+ * Combines inputs whose scores do not matter, so that repeating one has no effect unless it is subtracted from itself.
+ */
 function combineMembers(operation: Operation, sets: readonly Collection[]): string[] {
   if (operation === subtract && sets.includes(sets[0] as Collection, 1)) return [];
   return [...combine(operation, [...new Set(sets)], DEFAULTS, INPUT_MEMBERS_MAX).keys()];

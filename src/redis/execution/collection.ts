@@ -167,7 +167,9 @@ export class Collection {
     return removed.size;
   }
 
-  /** Adds or replaces elements of a hash, set or sorted set, and returns how many are new. A member's last one counts. */
+  /**
+   * Adds or replaces elements of a hash, set or sorted set, and returns how many are new. A member's last one counts.
+   */
   put(elements: readonly Element[]): number {
     const { length, type } = this;
     if (type === 'set' && elements.length > WALKS_MAX) return this.#merge(elements) - length;

@@ -13,7 +13,9 @@ const RESERVED_BYTES_MAX: number = 16 * 1024 * 1024;
 export class LargeValues {
   readonly #node: Node;
   readonly #keys: NativeKeys;
-  /** The values that this node has committed or fetched, oldest first. A backup applies a commit only after its reply. */
+  /**
+   * The values that this node has committed or fetched, oldest first. A backup applies a commit only after its reply.
+   */
   readonly #cache: Map<string, { readonly revision: bigint; readonly value: Uint8Array }> = new Map();
   #cacheBytes = 0;
   /** The memory of each transaction, oldest first. */
@@ -58,7 +60,8 @@ export class LargeValues {
   }
 
   /**
-   * Resolves when `owner` may use a total of `bytes` until `release`. The oldest owner never waits, so none can deadlock.
+   * Resolves when `owner` may use a total of `bytes` until `release`. The oldest owner never waits, so none can
+   * deadlock.
    * @throws KeyvalError KV_OVERLOADED if the wait has outlasted the timeout of a command.
    */
   async reserve(owner: object, bytes: number): Promise<void> {

@@ -151,7 +151,9 @@ export class NativeKeys {
     return (await this.client.cas(keyOf(key), 0n, value, ttlMs === 0 ? undefined : { ttlMs })).ok;
   }
 
-  /** Commits a result of `plainChangeOf`, and returns the new revision, or null if the key does not have `ifRevision`. */
+  /**
+   * Commits a result of `plainChangeOf`, and returns the new revision, or null if the key does not have `ifRevision`.
+   */
   async commit(key: string, change: Change, ifRevision: bigint): Promise<bigint | null> {
     const { client } = this;
     const { value, ttlMs, patched } = change;

@@ -297,7 +297,9 @@ export class Overlay {
   }
 }
 
-/** Returns a patch even if it retains nothing, because a full node accepts only a patch that does not grow the value. */
+/**
+ * Returns a patch even if it retains nothing, because a full node accepts only a patch that does not grow the value.
+ */
 function patchOf(collection: Collection, { revision, size, value }: ReadEntry): Uint8Array {
   const patch = collection.base?.bytes === value ? encodePatch(revision, size, collection.pieces()) : null;
   // The ranges between many short elements can exceed the size of any value.

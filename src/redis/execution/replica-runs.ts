@@ -24,7 +24,9 @@ import type { Outcome, Unit } from './unit.ts';
 const READ_BYTES_MAX: number = INLINE_VALUE_BYTES_MAX;
 const SKIPPED_BATCHES_MAX = 256;
 
-/** The keys of a replica, without their TTLs. The values are not copied, so they are valid only until the next write. */
+/**
+ * The keys of a replica, without their TTLs. The values are not copied, so they are valid only until the next write.
+ */
 class ReplicaSource implements Source {
   readonly keys: readonly string[];
   readonly entries: Map<string, ReadEntry> = new Map();

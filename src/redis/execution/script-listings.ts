@@ -55,7 +55,9 @@ export class ScriptListings {
     return listing;
   }
 
-  /** Makes the next `fetch` repeat short searches, so that the scripts see the writes with which they have conflicted. */
+  /**
+   * Makes the next `fetch` repeat short searches, so that the scripts see the writes with which they have conflicted.
+   */
   onConflict(): void {
     if (this.#totals.visits > REPEATED_VISITS_MAX) return;
     this.#totals = { matches: 0, bytes: 0, visits: 0 };

@@ -147,8 +147,8 @@ export class Snapshot implements Source {
   }
 
   /**
-   * Reads what the units need and `attempt` still lacks. Returns the leading units that can run together, which are none
-   * if the first must wait for its client.
+   * Reads what the units need and `attempt` still lacks. Returns the leading units that can run together, which are
+   * none if the first must wait for its client.
    * @throws KeyvalError KV_CONFLICT if an earlier read is outdated, or KV_TOO_LARGE if the units need too much.
    */
   async read(attempt: Attempt, units: readonly Unit[], declared: readonly string[]): Promise<readonly Unit[]> {

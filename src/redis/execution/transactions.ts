@@ -132,7 +132,9 @@ export class Transactions {
     return parts;
   }
 
-  /** Delays a commit that exceeds the native limits (X14). A repeated one does not wait, or it would outlast its turn. */
+  /**
+   * Delays a commit that exceeds the native limits (X14). A repeated one does not wait, or it would outlast its turn.
+   */
   #paceBulkCommits(parts: TransactionParts<string>): void {
     const { send } = parts;
     let hasWaited = false;
@@ -150,7 +152,8 @@ export class Transactions {
 
   /**
    * Reads the keys and runs the units, again after each conflict.
-   * @throws KeyvalError KV_TOO_LARGE if the units may run in parts, and their keys keep changing between the pages of a read.
+   * @throws KeyvalError KV_TOO_LARGE if the units may run in parts, and their keys keep changing between the pages of a
+   *   read.
    */
   async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
     const snapshot = new Snapshot(this.#large, this.limits);

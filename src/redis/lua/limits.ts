@@ -28,8 +28,8 @@ export function outOfTime(): ScriptLimitError {
 
 /**
  * The time limit that the runs of a script, or all scripts of a MULTI block, share. It counts CPU time between `start`
- * and `stop`, because a quota or a busy machine can pause a node. The pause of a virtual machine can look like CPU time,
- * so the longest interval between two checks does not count either.
+ * and `stop`, because a quota or a busy machine can pause a node. The pause of a virtual machine can look like CPU
+ * time, so the longest interval between two checks does not count either.
  */
 export class TimeLimit {
   readonly #limitMs: number;

@@ -106,8 +106,8 @@ export class Sandbox {
   }
 
   /**
-   * Returns an image with the compiled script, which is valid in every sandbox. Returns null instead if the script exceeds
-   * the small heap, or its syntax error. The caller must provide a watchdog.
+   * Returns an image with the compiled script, which is valid in every sandbox. Returns null instead if the script
+   * exceeds the small heap, or its syntax error. The caller must provide a watchdog.
    */
   compile(source: string): Image | null | ReplyError {
     const lua = this.#lua;

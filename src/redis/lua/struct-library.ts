@@ -1,4 +1,6 @@
-/** The functions of the `struct` table, with the sizes, byte order and error texts that they have in Redis on x86-64. */
+/**
+ * The functions of the `struct` table, with the sizes, byte order and error texts that they have in Redis on x86-64.
+ */
 import type { Attempt, CurrentAttempt, Library } from './attempt.ts';
 import { MEMORY_BYTES_MAX, outOfMemory } from './limits.ts';
 import type { Machine } from './machine.ts';

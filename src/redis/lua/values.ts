@@ -141,7 +141,9 @@ function itemsOf(lua: Machine, attempt: Attempt, table: number, depth: number): 
   return items;
 }
 
-/** Converts a table that stands for a type of RESP3, and returns undefined for another. It leaves values on the stack. */
+/**
+ * Converts a table that stands for a type of RESP3, and returns undefined for another. It leaves values on the stack.
+ */
 function typedReplyOf(lua: Machine, attempt: Attempt, table: number, depth: number): Reply | undefined {
   const { c, L } = lua;
   const has = (field: string, type: number): boolean => {

@@ -84,7 +84,9 @@ export const GLOBALS_INDEX: number = -10002;
 /** Emscripten implements `longjmp`, and thereby Lua's errors, as an exception of the host. */
 const LONG_JUMP: symbol = Symbol('longjmp');
 
-/** The instructions with which `luaS_newlstr` computes `length >> 5`, the number of bytes that its hash skips per step. */
+/**
+ * The instructions with which `luaS_newlstr` computes `length >> 5`, the number of bytes that its hash skips per step.
+ */
 const HASH_STEP_CODE = '41057622054b';
 const HASH_STEP_SHIFT = 10;
 

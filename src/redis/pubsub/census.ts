@@ -73,7 +73,9 @@ export class Census {
     return reply;
   }
 
-  /** Returns the distinct channels or patterns that match. As for KEYS, the user needs `read` for the literal prefix. */
+  /**
+   * Returns the distinct channels or patterns that match. As for KEYS, the user needs `read` for the literal prefix.
+   */
   list(connection: Connection, kind: Kind, glob: Glob): Promise<string[]> {
     const walk = { connection, right: 'read', prefix: glob.prefix, noun: 'channel' } as const;
     return connection.gateway.listings.run(walk, async () => {

@@ -1,4 +1,6 @@
-/** Records in the cluster map that numbered databases publish messages. Until then, no subscriber can miss one (X21). */
+/**
+ * Records in the cluster map that numbered databases publish messages. Until then, no subscriber can miss one (X21).
+ */
 import { PUBLISH_RELAY_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
