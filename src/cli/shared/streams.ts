@@ -3,7 +3,7 @@
  * ends quietly with exit code 0. Commands whose exit code reports an outcome use `unlessReaderGone` to preserve that
  * code.
  *
- * Commands write only through this file, `Progress` and lock/notes.ts. They all escape control characters, so a command
+ * Commands write only through this file, `Progress` and cli/lock/notes.ts. They all escape control characters, so a command
  * cannot forget to.
  */
 import { printable } from '../../base/printable.ts';
