@@ -1,0 +1,147 @@
+/** Runs the functions that the guide prints for webhooks, OAuth tokens and busy locks, with several clients and failures. */
+import { stripTypeScriptTypes } from 'node:module';
+import test, { type ExecutionContext } from 'ava';
+import { type Client, KeyvalError } from '../../src/index.ts';
+import { type TestCluster, testCluster } from '../../src/testing/index.ts';
+import { codeBlocks, readText } from '../helpers/manual.ts';
+
+const EVENT = { id: 'evt_1', orderId: '41' };
+const DAY_MS = 86_400_000;
+
+type Task = (input: unknown) => Promise<unknown>;
+
+/**
+ * Returns the function `name` of a guide page, which uses `kv` as its client. `services` replaces the example's functions
+ * that stand for other services. The demonstration after the example's last function does not run.
+ */
+function load(page: string, name: string, kv: Client, services: object = {}): Task {
+  const code = codeBlocks(`docs/guide/${page}`).find((block) => block.code.includes(`function ${name}(`))?.code ?? '';
+  const declarations = /^await using kv [^\n]*(.*^\}$)/ms.exec(code)?.[1];
+  if (declarations === undefined) throw new Error(`${page} has no example that declares ${name}`);
+  const body = `${stripTypeScriptTypes(declarations)}\n({ ${Object.keys(services)} } = services);\nreturn ${name};`;
+  return new Function('kv', 'KeyvalError', 'services', body)(kv, KeyvalError, services);
+}
+
+async function setUp(t: ExecutionContext): Promise<{ cluster: TestCluster; first: Client; second: Client }> {
+  const cluster = await testCluster();
+  t.teardown(() => cluster.close());
+  return { cluster, first: await cluster.client(), second: await cluster.client() };
+}
+
+/** Stands for another service. Each call stays pending until the test settles it. */
+class Service {
+  readonly calls: (PromiseWithResolvers<unknown> & { input: unknown })[] = [];
+  readonly call: Task = (input) => {
+    const reply = Promise.withResolvers<unknown>();
+    this.calls.push({ ...reply, input });
+    return reply.promise;
+  };
+}
+
+function deliver(kv: Client, warehouse: Service, event: object = EVENT): Promise<unknown> {
+  return load('idempotency.md', 'handleWebhook', kv, { shipOrder: warehouse.call })(event);
+}
+
+test('the webhook example ships once for concurrent and late duplicates, and does not delay other events', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  const warehouse = new Service();
+  const duplicates = Promise.all([first, second, first, second].map((kv) => deliver(kv, warehouse)));
+  const other = deliver(first, warehouse, { ...EVENT, id: 'evt_2' });
+  await cluster.advance(1000);
+  t.is(warehouse.calls.length, 2);
+  for (const call of warehouse.calls) call.resolve(undefined);
+  t.deepEqual((await duplicates).sort(), ['duplicate', 'duplicate', 'duplicate', 'processed']);
+  t.is(await other, 'processed');
+  await cluster.advance(6 * DAY_MS);
+  t.is(await deliver(second, warehouse), 'duplicate');
+  t.is(warehouse.calls.length, 2);
+});
+
+test('the webhook example reports a failed handler, and a waiting duplicate does the work', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  const warehouse = new Service();
+  const failed = deliver(first, warehouse);
+  await cluster.advance(0);
+  const duplicate = deliver(second, warehouse);
+  await cluster.advance(0);
+  warehouse.calls[0]?.reject(new Error('the warehouse is down'));
+  await t.throwsAsync(failed, { message: 'the warehouse is down' });
+  await cluster.advance(0);
+  warehouse.calls[1]?.resolve(undefined);
+  t.is(await duplicate, 'processed');
+  t.is(await deliver(first, warehouse), 'duplicate');
+});
+
+test('the webhook example acknowledges no duplicate of unfinished work, and repeats that work after a crash', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  const warehouse = new Service();
+  void deliver(first, warehouse);
+  await cluster.advance(0);
+  await Promise.all([t.throwsAsync(deliver(second, warehouse), { code: 'KV_LOCK_BUSY' }), cluster.advance(11_000)]);
+  cluster.crash(first);
+  await cluster.advance(13_000);
+  const retry = deliver(second, warehouse);
+  await cluster.advance(0);
+  warehouse.calls[1]?.resolve(undefined);
+  t.is(await retry, 'processed');
+});
+
+const EXPIRED = JSON.stringify({ access: 'a1', refresh: 'r1', expiresAt: 0 });
+const FRESH = { access: 'a2', refresh: 'r2', expiresAt: Number.MAX_SAFE_INTEGER };
+
+function getToken(kv: Client, provider: Service): Promise<unknown> {
+  return load('locks.md', 'getAccessToken', kv, { requestTokens: provider.call })('ada');
+}
+
+test('the token example sends the refresh token once for concurrent callers, and stores the new one', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  const provider = new Service();
+  await first.put('oauth/ada', EXPIRED);
+  const tokens = Promise.all([first, second, first, second].map((kv) => getToken(kv, provider)));
+  await cluster.advance(1000);
+  provider.calls[0]?.resolve(FRESH);
+  await cluster.advance(0);
+  t.deepEqual(
+    provider.calls.map(({ input }) => input),
+    ['r1'],
+  );
+  t.deepEqual(await tokens, ['a2', 'a2', 'a2', 'a2']);
+  t.is(await second.get('oauth/ada'), JSON.stringify(FRESH));
+});
+
+test('the token example retains the refresh token if the provider fails', async (t) => {
+  const { cluster, first } = await setUp(t);
+  const provider = new Service();
+  await first.put('oauth/ada', EXPIRED);
+  const token = getToken(first, provider);
+  await cluster.advance(0);
+  provider.calls[0]?.reject(new Error('the provider is down'));
+  await t.throwsAsync(token, { message: 'the provider is down' });
+  t.is(await first.get('oauth/ada'), EXPIRED);
+});
+
+test('the token example stores tokens that arrive while the client closes', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  const provider = new Service();
+  await first.put('oauth/ada', EXPIRED);
+  const token = getToken(first, provider);
+  await cluster.advance(0);
+  const closed = first.close();
+  provider.calls[0]?.resolve(FRESH);
+  t.is(await token, 'a2');
+  await closed;
+  t.is(await second.get('oauth/ada'), JSON.stringify(FRESH));
+});
+
+test('the checkout example responds with 409 if the cart stays locked', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  await first.lock('carts/ada');
+  const response = load('locks.md', 'checkOut', second)('ada');
+  await cluster.advance(6000);
+  t.is(((await response) as Response).status, 409);
+});
+
+test('the SQL statement in the fencing guide is the one that examples/fenced-rows.ts runs', (t) => {
+  const statement = codeBlocks('docs/guide/fencing.md').find(({ language }) => language === 'sql');
+  t.true(readText('examples/fenced-rows.ts').includes(`'${statement?.code.trim()}'`));
+});
