@@ -64,7 +64,7 @@ export const lock: Command = {
       'time after which the cluster releases the lock if its holder stops responding: 100ms to 60s',
       '10s',
     ),
-    mode: valueOption(`the lock mode: ${MODE_NAMES.join(', ')} (see docs/guide/locks.md)`, 'exclusive', MODE_NAMES),
+    mode: valueOption(`the lock mode: ${MODE_NAMES.join(', ')} (see docs/reference/locks.md)`, 'exclusive', MODE_NAMES),
     limit: valueOption(
       `let up to this many commands run at a time, from 1 to ${PERMITS_MAX}: KEY is a semaphore, and the command receives the number of its slot, counted from 0, in KEYVAL_SLOT`,
     ),
