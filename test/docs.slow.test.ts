@@ -1,6 +1,6 @@
 /**
  * Runs the programs and commands of the README and of docs/ in a folder where the package is installed as users install
- * it.
+ * it. A program that listens for SIGTERM receives that signal, and must then exit without an error.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -14,6 +14,7 @@ import { brokenLinks, type CodeBlock, codeBlocks } from './helpers/manual.ts';
 const PORT = 26_400;
 /** The programs of these pages need credentials or a signal, so they have their own tests in test/examples/. */
 const SEPARATELY_RUN_PAGES = ['docs/operations/production.md', 'docs/guide/service.md'];
+const STOP_EXAMPLE = import.meta.resolve('./helpers/stop-example.ts');
 const run = promisify(execFile);
 const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT}`);
 /** Returns the paths of the files in `folder` that end with `ending`, relative to the repository root. */
@@ -80,7 +81,8 @@ for (const [path, text] of pages) {
         join(app, `program.${language}`),
         code.replaceAll(/127\.0\.0\.\d/g, (host) => `${host}:${PORT}`),
       );
-      const { stderr } = await run(process.execPath, [`program.${language}`], { cwd: app, timeout: 20_000 });
+      const args = [...(code.includes("'SIGTERM'") ? ['--import', STOP_EXAMPLE] : []), `program.${language}`];
+      const { stderr } = await run(process.execPath, args, { cwd: app, timeout: 20_000, killSignal: 'SIGKILL' });
       t.is(stderr, '');
     });
   }

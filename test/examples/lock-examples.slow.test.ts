@@ -97,6 +97,11 @@ async function assertCompletes(
   run: ExampleRun,
   rival: Client,
 ): Promise<void> {
+  const { stopAfter } = example;
+  if (stopAfter !== undefined) {
+    await whileRunning(run, () => stopAfter.test(run.output));
+    run.kill('SIGTERM');
+  }
   if (example.keepsLock) await whileRunning(run, async () => Object.keys(await contents(rival)).length > 0);
   else t.is(await run.ended, 0, run.output);
   const entries = Object.entries(await contents(rival));

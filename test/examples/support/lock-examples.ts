@@ -23,6 +23,8 @@ export interface LockExample {
   readonly campaignsAgain?: true;
   /** It holds the lock long after its work is done. */
   readonly keepsLock?: true;
+  /** It runs until SIGTERM, which the test sends when its output matches this pattern. */
+  readonly stopAfter?: RegExp;
 }
 
 const CURL_HTTP_ERROR = 22;
