@@ -166,15 +166,15 @@ for (const example of LOCK_EXAMPLES) {
   }
 }
 
-function endlessLeader(): PrintedExample {
+function leaderWithShortRounds(): PrintedExample {
   const source = printed(LEADER);
-  return { ...source, code: source.code.replace('round < 3', 'true') };
+  return { ...source, code: source.code.replace('sleep(600_000,', 'sleep(200,') };
 }
 
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   test.serial(`the leader election example releases its lock on ${signal}`, async (t) => {
     const { rival, start } = await setUp(t);
-    const run = start(endlessLeader());
+    const run = start(leaderWithShortRounds());
     await whileRunning(run, () => run.output.includes('round 4'));
     const next = rival.lock(LEADER.locks[0]);
     run.kill(signal);
@@ -187,7 +187,7 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
 test.serial('the leader election example leaves the lock queue on SIGTERM while it is a candidate', async (t) => {
   const { rival, start } = await setUp(t);
   await rival.lock(LEADER.locks[0]);
-  const run = start(endlessLeader());
+  const run = start(leaderWithShortRounds());
   await untilQueued(run, rival, LEADER.locks[0]);
   run.kill('SIGTERM');
   t.is(await run.ended, 0);
@@ -197,8 +197,7 @@ test.serial('the leader election example leaves the lock queue on SIGTERM while 
 
 test.serial('the leader election example becomes leader again after its lock is forcibly released', async (t) => {
   const { rival, start } = await setUp(t);
-  const source = endlessLeader();
-  const run = start({ ...source, code: source.code.replace('sleep(200, undefined', 'sleep(600_000, undefined') });
+  const run = start(printed(LEADER));
   await whileRunning(run, () => run.output.includes('round 0'));
   await rival.admin().breakLock(LEADER.locks[0]);
   await whileRunning(run, () => run.output.split('round 0').length === 3);

@@ -34,9 +34,10 @@ export const LEADER: LockExample = {
   page: 'docs/guide/recipes.md',
   marker: 'shop.lead(',
   locks: ['{shop}/indexer'],
-  writes: 4,
+  writes: 2,
   writeRequest: /ATOM|PUTK/,
-  result: { '{shop}/indexer/round': /^2$/ },
+  result: { '{shop}/indexer/round': /^0$/ },
+  stopAfter: /round 0/,
   campaignsAgain: true,
 };
 

@@ -18,9 +18,9 @@ export class Relay {
   #traffic = '';
   #trap: Trap | null = null;
 
-  /** Listens on a free port and returns the address. */
-  async listen(): Promise<string> {
-    await once(this.#server.listen(0, '127.0.0.1'), 'listening');
+  /** Listens on `port`, or else on a free port, and returns the address. */
+  async listen(port = 0): Promise<string> {
+    await once(this.#server.listen(port, '127.0.0.1'), 'listening');
     return `127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
   }
 
