@@ -1,0 +1,122 @@
+/** Checks the results of the guide's examples that share data between processes, such as adapters, watches and pub/sub. */
+import { rmSync } from 'node:fs';
+import test, { type ExecutionContext } from 'ava';
+import { Redis } from 'ioredis';
+import { type Client, type RunningNode, startNode } from '../../src/index.ts';
+import { until } from '../../tools/until.ts';
+import { connect } from '../helpers/connect.ts';
+import { addAdapterLibraries, install, publishedFiles } from '../helpers/installed-package.ts';
+import { codeBlocks } from '../helpers/manual.ts';
+import { ExampleRun } from './support/example-run.ts';
+
+let installation = '';
+let node: RunningNode;
+let kv: Client;
+
+test.before('install the package and start a node', async () => {
+  installation = install(await publishedFiles());
+  addAdapterLibraries(installation);
+  node = await startNode({ listen: '127.0.0.1:0', partitions: 4, logLevel: 'silent' });
+  await node.ready();
+  kv = await connect(`keyval://${node.address}`);
+});
+
+test.after.always('stop the node and remove the package', async () => {
+  await kv.close();
+  await node.close();
+  rmSync(installation, { recursive: true });
+});
+
+/** Starts the example that contains `marker` on the guide page `name`. */
+function start(t: ExecutionContext, name: string, marker: string): ExampleRun {
+  const page = `docs/guide/${name}`;
+  const block = codeBlocks(page).find(({ code }) => code.includes(marker));
+  if (block === undefined) throw new Error(`${page} has no example that contains ${marker}`);
+  const run = new ExampleRun({ page, ...block }, installation, node.address);
+  t.teardown(() => run.kill('SIGKILL'));
+  return run;
+}
+
+/** Asserts that the example exits successfully, and returns its output. */
+async function finish(t: ExecutionContext, run: ExampleRun): Promise<string> {
+  t.is(await run.ended, 0, run.output);
+  return run.output;
+}
+
+function stop(t: ExecutionContext, run: ExampleRun): Promise<string> {
+  run.kill('SIGTERM');
+  return finish(t, run);
+}
+
+function untilPrinted(run: ExampleRun, text: string): Promise<void> {
+  return until(() => run.output.includes(text), { goal: `the example prints "${text}"` });
+}
+
+/** Waits until an example's HTTP server has printed its port, and returns its URL. */
+async function urlOf(run: ExampleRun): Promise<string> {
+  await untilPrinted(run, 'port ');
+  return `http://localhost:${/port (\d+)/.exec(run.output)?.[1]}`;
+}
+
+test.serial('the express-session example counts the visits of a session', async (t) => {
+  const run = start(t, 'adapters.md', 'session.visits');
+  const url = await urlOf(run);
+  const first = await fetch(url);
+  t.is(await first.text(), 'visit 1');
+  const second = await fetch(url, { headers: { cookie: first.headers.get('set-cookie') ?? '' } });
+  t.is(await second.text(), 'visit 2');
+  t.regex(await stop(t, run), /^port \d+\n$/);
+});
+
+test.serial('the express-rate-limit example rejects the third request', async (t) => {
+  const run = start(t, 'adapters.md', 'rateLimit(');
+  const url = await urlOf(run);
+  for (const status of [200, 200, 429]) t.is((await fetch(url)).status, status);
+  t.regex(await stop(t, run), /^port \d+\n$/);
+});
+
+test.serial('the example of an adapter with a prefix writes into the namespace', async (t) => {
+  await finish(t, start(t, 'adapters.md', '{shop}/cache/'));
+  t.regex((await kv.get('{shop}/cache/keyv:keyv:banner')) ?? '', /closed on Monday/);
+});
+
+test.serial('the watch example reports an existing job and its deletion', async (t) => {
+  await kv.put('{shop}/job/1', 'queued');
+  const run = start(t, 'watches.md', 'watch.close()');
+  await untilPrinted(run, 'following');
+  await kv.delete('{shop}/job/1');
+  await untilPrinted(run, 'delete');
+  t.is(await stop(t, run), 'put job/1\nfollowing 1 jobs\ndelete job/1\n');
+});
+
+test.serial('the subscriber example skips an invalid message and receives those of the publisher', async (t) => {
+  const run = start(t, 'pubsub.md', '.subscribe(');
+  await untilPrinted(run, 'subscribed');
+  await kv.publish('{shop}/orders/7/events', 'not JSON');
+  await finish(t, start(t, 'pubsub.md', '.publish('));
+  await untilPrinted(run, 'paid');
+  t.is(await stop(t, run), 'subscribed\norders/7/events placed\norders/7/events paid\n');
+});
+
+test.serial('the discovery example finds the address of the registered example, which serves requests', async (t) => {
+  await untilPrinted(start(t, 'ephemeral-keys.md', '.register('), 'registered');
+  const [, address] = (await finish(t, start(t, 'ephemeral-keys.md', '.mirror('))).split("'");
+  t.is(await (await fetch(`http://${address}`)).text(), 'hello');
+});
+
+test.serial('a Redis client reads the key that the namespace example writes to database 1', async (t) => {
+  await finish(t, start(t, 'redis.md', 'kv.namespace('));
+  const redis = new Redis(`redis://${node.address}/1`);
+  t.teardown(() => redis.disconnect());
+  t.is(await redis.get('greeting'), 'hello');
+});
+
+test.serial('the example of migrating from Redis counts an attempt and consumes the login code', async (t) => {
+  t.is(await finish(t, start(t, 'migrating.md', 'getAndDelete')), '1\n4711\n');
+  t.is(await kv.get('login-code/ada'), null);
+});
+
+test.serial('the example of a cached read prints the value', async (t) => {
+  await kv.put('banner', 'open');
+  t.is(await finish(t, start(t, 'hot-keys.md', "reads: 'cached'")), 'open\n');
+});
