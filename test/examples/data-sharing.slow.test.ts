@@ -112,7 +112,7 @@ test.serial('a Redis client reads the key that the namespace example writes to d
 });
 
 test.serial('the example of migrating from Redis counts an attempt and consumes the login code', async (t) => {
-  t.is(await finish(t, start(t, 'migrating.md', 'getAndDelete')), '1\n4711\n');
+  t.is(await finish(t, start(t, 'migrating.md', 'getAndDelete')), '1n\n4711\n');
   t.is(await kv.get('login-code/ada'), null);
 });
 
