@@ -1,4 +1,4 @@
-/** Runs the program of docs/guide/service.md, and sends it SIGTERM while a relay delays one of its requests. */
+/** Runs the programs of docs/guide/service.md, and stops them with SIGTERM or a hot reload. */
 import { once } from 'node:events';
 import { rmSync } from 'node:fs';
 import { Agent, get } from 'node:http';
@@ -30,7 +30,17 @@ interface Service {
   readonly observer: Client;
 }
 
-async function startService(t: ExecutionContext): Promise<Service> {
+interface Scene extends Pick<Service, 'relay' | 'observer'> {
+  start(code: string): ExampleRun;
+}
+
+function programWith(marker: string): string {
+  const block = codeBlocks(PAGE).find(({ code }) => code.includes(marker));
+  if (block === undefined) throw new Error(`${PAGE} has no program that contains ${marker}`);
+  return block.code;
+}
+
+async function setUp(t: ExecutionContext): Promise<Scene> {
   const relay = new Relay();
   t.teardown(() => relay.close());
   const address = await relay.listen();
@@ -41,12 +51,18 @@ async function startService(t: ExecutionContext): Promise<Service> {
   await node.ready();
   const observer = await node.client({ renewal: 'main' });
   t.teardown(() => observer.close());
+  const start = (code: string): ExampleRun => {
+    const run = new ExampleRun({ page: PAGE, language: 'ts', code }, installation, address);
+    t.teardown(() => run.kill('SIGKILL'));
+    return run;
+  };
+  return { relay, observer, start };
+}
 
+async function startService(t: ExecutionContext): Promise<Service> {
+  const { relay, observer, start } = await setUp(t);
   const port = await reservePort();
-  const program = codeBlocks(PAGE).find(({ language }) => language === 'ts')?.code ?? '';
-  const code = program.replace('listen(3000', `listen(${port}`);
-  const run = new ExampleRun({ page: PAGE, language: 'ts', code }, installation, address);
-  t.teardown(() => run.kill('SIGKILL'));
+  const run = start(programWith('createServer').replace('listen(3000', `listen(${port}`));
   await until(() => run.hasEnded || run.output.includes('listening\n'));
   t.false(run.hasEnded, run.output);
   return { run, port, relay, observer };
@@ -96,4 +112,47 @@ test.serial('on SIGTERM during an outage, the service of the guide exits with 0'
   service.relay.close();
   await terminate(service);
   t.is(await service.run.ended, 0, service.run.output);
+});
+
+test.serial('the long job of the guide waits for its busy lock, and stops between two steps on SIGTERM', async (t) => {
+  const { relay, observer, start } = await setUp(t);
+  const busy = await observer.lock('{shop}/reminders');
+  const reportSignal = "process.once('SIGTERM', () => setImmediate(console.log, 'closing'));";
+  const run = start(reportSignal + programWith("'reminders'"));
+  await until(() => relay.count(/LCKK/) >= 2);
+  t.is(relay.count(/reminded/), 0);
+
+  const terminated = relay.before(/reminded\/ada/, 1, async () => {
+    run.kill('SIGTERM');
+    await until(() => run.output.includes('closing'));
+  });
+  await Promise.all([busy.release(), terminated]);
+  t.is(await run.ended, 0, run.output);
+  const written = await Array.fromAsync(observer.scan({ prefix: '{shop}/reminded/' }), ({ key }) => key);
+  t.deepEqual(written, ['{shop}/reminded/ada']);
+  const { lock, losses } = await observer.admin().lock('{shop}/reminders');
+  t.deepEqual({ lock, losses }, { lock: null, losses: [] });
+});
+
+test.serial('after hot reloads, the module of the guide has one client and runs only its newest job', async (t) => {
+  const { observer, start } = await setUp(t);
+  // A duplicate schedule would add a warning to the output.
+  const run = start(`
+    import { writeFileSync } from 'node:fs';
+    import { setTimeout as sleep } from 'node:timers/promises';
+    const clients = new Set();
+    async function load(version, text) {
+      writeFileSync(version + '.ts', ${JSON.stringify(programWith('globalThis'))}.replace('first draft', text));
+      const { kv } = await import('./' + version + '.ts');
+      clients.add(kv);
+      while ((await kv.get('{shop}/summary')) !== text) await sleep(20);
+    }
+    await Promise.all([load(1, 'old'), load(2, 'old')]);
+    await load(3, 'new');
+    console.log('clients: ' + clients.size);
+    for (const kv of clients) await kv.close();
+  `);
+  t.is(await run.ended, 0, run.output);
+  t.is(run.output, 'clients: 1\n');
+  t.is(await observer.get('{shop}/summary'), 'new');
 });

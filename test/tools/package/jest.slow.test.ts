@@ -1,9 +1,9 @@
 /**
  * The packed library under Jest and ts-jest, in the NestJS project in nest/. This test installs the packages of that
- * project's lock file from the registry into a temporary directory.
+ * project's lock file from the registry into a temporary directory, and adds the NestJS files of the guide.
  */
 import { execFile } from 'node:child_process';
-import { cpSync, globSync, mkdtempSync, rmSync } from 'node:fs';
+import { cpSync, globSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
@@ -11,6 +11,7 @@ import test from 'ava';
 import { buildIfChanged } from '../../../tools/build/build.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 import { commandEnvironment, root } from '../../helpers/installed-package.ts';
+import { codeBlocks } from '../../helpers/manual.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 const TIMEOUT_MS = 600_000;
@@ -23,6 +24,10 @@ test.before('install NestJS, Jest and the tarball', async (t) => {
   // The registry may be behind a proxy.
   const env = { ...commandEnvironment(app), no_proxy: process.env.no_proxy ?? process.env.NO_PROXY };
   cpSync(join(import.meta.dirname, 'nest'), app, { recursive: true });
+  for (const { code } of codeBlocks('docs/guide/testing.md').filter(({ language }) => language === 'typescript')) {
+    const fileName = code.slice('// '.length, code.indexOf('\n'));
+    writeFileSync(join(app, 'src', fileName), code);
+  }
   t.is((await buildIfChanged(root)).exitCode, 0);
   await run('npm', ['pack', '--ignore-scripts', '--pack-destination', app], { cwd: root, env });
   const args = ['install', '--ignore-scripts', '--no-audit', ...globSync(join(app, '*.tgz'))];
@@ -45,8 +50,9 @@ for (const flag of ['', '--experimental-vm-modules'])
       CA_FILE: certificates.options.tlsCa,
     };
     // Jest would kill a worker process that has open handles. Without workers, they prevent it from exiting.
-    const { stdout } = await run('jest', ['--runInBand', '--json'], { cwd: app, env, timeout: TIMEOUT_MS / 2 });
-    t.like(JSON.parse(stdout), { success: true, numPassedTests: 9 });
+    const args = ['--runInBand', '--json', '--testTimeout=100000'];
+    const { stdout } = await run('jest', args, { cwd: app, env, timeout: TIMEOUT_MS / 2 });
+    t.like(JSON.parse(stdout), { success: true, numPassedTests: 10 });
     await using kv = await node.client();
     t.is(await kv.get('{report}.text'), 'from Jest');
   });
