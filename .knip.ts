@@ -17,6 +17,7 @@ const root = {
   entry: [
     ...programs,
     'tools/build/strip-types.mjs',
+    'tools/docs/plain-search.js',
     'src/{index,client,vine}.ts',
     'src/testing/index.ts',
     'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',

@@ -37,6 +37,23 @@ jobs:
       - run: git config --system --add safe.directory '*'
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
 
+  docs:
+    if: github.event_name != 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: npm run docs -- "$RUNNER_TEMP/site"
+      - uses: actions/upload-artifact@v4
+        with:
+          name: site
+          path: ${{ runner.temp }}/site
+          # The site mirrors the repository's paths, which may start with a dot.
+          include-hidden-files: true
+          if-no-files-found: error
+
   weekly:
     if: github.event.schedule == '17 3 * * 0' || github.event_name == 'workflow_dispatch'
     name: ${{ matrix.command }}
