@@ -4,6 +4,8 @@ import { join } from 'node:path';
 import {
   Application,
   Comment,
+  type Context,
+  Converter,
   DefaultTheme,
   type DocumentReflection,
   IndexEvent,
@@ -34,6 +36,8 @@ const OPTIONS: TypeDocOptions = {
   disableSources: true,
   // `npm run typecheck` already reports type errors.
   skipErrorChecking: true,
+  // The summary omits some of the types that link to it.
+  includeHierarchySummary: false,
   router: 'manual',
   theme: 'manual',
   customCss: join(import.meta.dirname, 'site.css'),
@@ -62,6 +66,13 @@ function keepCodeInHeadings(parser: Parser): void {
       if (token.type === 'code_inline') token.children = [{ ...token, type: 'text' }];
     }
   });
+}
+
+/** Removes the accessors that the plugin mistakes for missing exports. Outside a class, their links lead nowhere. */
+function removeStrayAccessors({ project }: Context): void {
+  for (const accessor of project.getReflectionsByKind(ReflectionKind.Accessor)) {
+    if (accessor.parent?.kindOf(ReflectionKind.SomeModule)) project.removeReflection(accessor);
+  }
 }
 
 /** Gives each page the path that its file has in the repository, and makes the README the home page. */
@@ -97,7 +108,8 @@ function themeFor({ start, sections }: Outline, pages: ReadonlyMap<string, Docum
 
 /** Ranks the guide above other pages, and a word in a heading above a word in the text. */
 function rankPages({ searchResults, searchFields, searchFieldWeights }: IndexEvent): void {
-  searchFieldWeights.headings = 10;
+  // The weights are high because lunr penalizes a field for exceeding its average length, which API entries keep near 0.
+  Object.assign(searchFieldWeights, { document: 15, headings: 100 });
   for (const [index, page] of searchResults.entries()) {
     if (!page.isDocument()) continue;
     const headings = Comment.combineDisplayParts(page.content).match(/^##+ .*/gm) ?? [];
@@ -111,6 +123,7 @@ function rankPages({ searchResults, searchFields, searchFieldWeights }: IndexEve
 export async function buildSite(output: string): Promise<boolean> {
   const application = await Application.bootstrapWithPlugins(OPTIONS);
   const { converter, renderer, logger } = application;
+  converter.on(Converter.EVENT_RESOLVE_BEGIN, removeStrayAccessors);
   const project = await application.convert();
   if (project === undefined) return false;
 
