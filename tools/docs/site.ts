@@ -11,6 +11,7 @@ import {
   IndexEvent,
   KindRouter,
   type NavigationElement,
+  PageEvent,
   type ProjectReflection,
   type Reflection,
   ReflectionKind,
@@ -119,6 +120,11 @@ function rankPages({ searchResults, searchFields, searchFieldWeights }: IndexEve
   }
 }
 
+/** Points icons at the copies that typedoc's script adds to the page, because Chromium blocks icons.svg under file://. */
+function useInlineIcons(page: PageEvent): void {
+  if (page.contents) page.contents = page.contents.replace(/(<use href=")[^"#]*/g, '$1');
+}
+
 /** Writes the site to `output`. Returns false if typedoc has printed an error or a warning, such as a broken link. */
 export async function buildSite(output: string): Promise<boolean> {
   const application = await Application.bootstrapWithPlugins(OPTIONS);
@@ -132,6 +138,7 @@ export async function buildSite(output: string): Promise<boolean> {
   renderer.defineRouter('manual', ManualRouter);
   renderer.defineTheme('manual', themeFor(outline, pages));
   renderer.on(IndexEvent.PREPARE_INDEX, rankPages);
+  renderer.on(PageEvent.END, useInlineIcons);
   // Outside the navigation, a page's name includes its section, because two sections may have pages of the same title.
   for (const [section, paths] of outline.sections) {
     for (const path of paths) (pages.get(path) as DocumentReflection).name += ` (${section})`;
