@@ -1,7 +1,7 @@
 /**
  * A reusable view of the log entry that a partition is applying, with accessors for the fields that entry kinds share.
  */
-import { viewOf, viewU48 } from '../base/bytes.ts';
+import { readU48, viewOf, viewU48 } from '../base/bytes.ts';
 import * as write from '../protocol/write.ts';
 import { ENTRY_REQUEST } from '../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../replication/replication-log.ts';
@@ -53,7 +53,7 @@ export class EntryView {
   }
 
   get span(): number {
-    return viewU48(this.view, this.request + write.WRITE_SPAN);
+    return readU48(this.data, this.request + write.WRITE_SPAN);
   }
 
   /** The epoch part of the request's expected revision or fencing token. */
@@ -70,6 +70,6 @@ export class EntryView {
   }
 
   get keyEnd(): number {
-    return this.request + write.WRITE_KEY + this.view.getUint16(this.request + write.WRITE_KEY_LENGTH);
+    return write.keyEndOf(this.data, this.request);
   }
 }
