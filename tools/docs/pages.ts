@@ -3,7 +3,7 @@ import { readdirSync, readFileSync, statSync } from 'node:fs';
 import { extname, join, relative } from 'node:path';
 import { type Converter, DocumentReflection, MinimalSourceFile, normalizePath, type ProjectReflection } from 'typedoc';
 
-export const ROOT = join(import.meta.dirname, '../..');
+export const ROOT: string = join(import.meta.dirname, '../..');
 
 /** The highlighter's language for each file extension. Other files are shown as plain text. */
 export const LANGUAGES: Readonly<Record<string, string>> = {
