@@ -20,16 +20,17 @@ const [login = '', deleted = '', listing = '', flushed = '', overwritten = ''] =
   blocks.findIndex((code) => code.startsWith('export KEYVAL_')),
 );
 
+/** Gives each command a long timeout, because a TLS login can outlast the default on a busy machine. */
+const PATIENT = 'keyval() { action=$1; shift; command keyval "$action" --timeout 60s "$@"; }\n';
+
 /** Returns a function that runs each line as the operator, checks its exit code (0 by default) and returns the outputs. */
 function operator(t: ExecutionContext, { shell, port }: Production) {
-  // On a busy machine, a TLS login can outlast the command's default timeout.
-  const env = { ...shell.env, KEYVAL_TIMEOUT: '60s' };
   return async (script: string, exitCodes: readonly number[] = []): Promise<string[]> => {
     const outputs: string[] = [];
     for (const [index, line] of script.trim().split('\n').entries()) {
-      const command = (login + line).replaceAll(/10\.0\.0\.(\d)/g, `127.0.0.$1:${port}`);
+      const command = (PATIENT + login + line).replaceAll(/10\.0\.0\.(\d)/g, `127.0.0.$1:${port}`);
       const [code, output] = await new Promise<[unknown, string]>((resolve) => {
-        execFile('sh', ['-c', command], { ...shell, env, timeout: 120_000 }, (error, stdout, stderr) =>
+        execFile('sh', ['-c', command], { ...shell, timeout: 120_000 }, (error, stdout, stderr) =>
           resolve([error === null ? 0 : error.code, stdout + stderr]),
         );
       });
