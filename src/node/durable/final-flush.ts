@@ -114,7 +114,7 @@ export class FinalFlush {
     // Replacing a lost file shows no progress until its first batch, which can take long on a busy machine.
     if (this.#partitions().some(({ id }) => own?.session.hasLost(id)) && elapsedMs < FAILING_MS_MAX) return true;
     if (own !== null && own.session.failure !== null) {
-      if (unstored.length === 0) return false;
+      if (unstored.length === 0 && !own.session.needsLastRead) return false;
       if (unstored.some((partition) => own.writer.hasPendingWrite(partition))) return elapsedMs < FAILING_MS_MAX;
     }
     return idleMs < IDLE_MS_MAX && elapsedMs < FLUSH_MS_MAX;

@@ -29,6 +29,11 @@ const LOGGED_FAILURES_MAX = 5;
 /** The number of batches that show the speed of the store, and how long after the last one they still do. */
 const TIMED_BATCHES = 4;
 const TIMING_VALID_MS = 3000;
+/**
+ * How often a stopping node tries to check its SQLite file, and the pause after a failure. An attempt can fail with the
+ * error of an earlier background merge, which says nothing about the partitions that must be rewritten.
+ */
+const LAST_READ = { attempts: 3, retryMs: 100 } as const;
 
 interface LoggedFailure {
   readonly atMs: number;
@@ -71,7 +76,7 @@ export class StoreSession {
   readonly #inDoubt: Map<number, Watermark> = new Map();
   #openedFor = '';
   #pausedUntilMs = 0;
-  #hasReadWhileStopping = false;
+  #lastReadsLeft: number = LAST_READ.attempts;
   /** The partitions whose stored copies were lost with a corrupt file or change log and have not been rewritten yet. */
   readonly #lost: Set<number> = new Set();
   /** The start time of a failure that has been logged. It is reset to null when the recovery is logged. */
@@ -111,7 +116,10 @@ export class StoreSession {
   }
 
   get isFree(): boolean {
-    return !this.isBusy && this.#context.nowMs >= this.#pausedUntilMs;
+    if (this.isBusy) return false;
+    const { nowMs } = this.#context;
+    if (nowMs >= this.#pausedUntilMs) return true;
+    return this.needsLastRead && !this.isUnfit && nowMs >= this.failedAtMs + LAST_READ.retryMs;
   }
 
   /**
@@ -119,7 +127,7 @@ export class StoreSession {
    * deleted or its change log was damaged since the last batch (S8, S38).
    */
   get needsLastRead(): boolean {
-    return this.store.kind === 'local' && this.#context.stopping && !this.#hasReadWhileStopping;
+    return this.store.kind === 'local' && this.#context.stopping && this.#lastReadsLeft > 0;
   }
 
   /**
@@ -167,6 +175,7 @@ export class StoreSession {
     // If even the watermarks cannot be read again, the commander must stop choosing this node's copies for a load.
     if (category === 'damaged' && this.damage !== null && !this.knowsCopies) this.#forgetCopies();
     this.#recordFailure(error);
+    if (this.needsLastRead) this.#lastReadsLeft = category === 'damaged' ? 0 : this.#lastReadsLeft - 1;
     this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#pausedUntilMs = nowMs + this.#backoff.next();
     // If this cluster does not use a local store yet, an unreadable file could be any unrelated file, so stop the node
@@ -250,10 +259,9 @@ export class StoreSession {
 
   async claim(claims: readonly Claim[]): Promise<void> {
     const requestedAtMs = this.#context.nowMs;
-    const { stopping } = this.#context;
-    const found = await this.store.claim(claims, this.needsLastRead).finally(() => {
-      this.#hasReadWhileStopping = stopping;
-    });
+    const isLastRead = this.needsLastRead;
+    const found = await this.store.claim(claims, isLastRead);
+    if (isLastRead) this.#lastReadsLeft = 0;
     if (claims.length > 0) this.onWritten();
     const copies = new Map(found.map((copy) => [copy.partition, copy]));
     const before = this.copies;

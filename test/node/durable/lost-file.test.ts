@@ -36,3 +36,21 @@ scenario(
     t.deepEqual(await c.content(), { a: '1' });
   },
 );
+
+for (const [moment, beforeMs, afterMs] of [
+  ['just before', 30_000, 0],
+  ['at the start of', 0, 50],
+] as const)
+  scenario(
+    `S8: a node rebuilds its unreadable store file although another error hides the damage ${moment} its shutdown`,
+    SETUP,
+    async (t, c) => {
+      await loseFile(c);
+      const mend = c.suffer('down');
+      await c.sleep(beforeMs);
+      await Promise.all([c.stop(), c.sleep(afterMs).then(mend)]);
+      t.is(c.logged('store is damaged: a new file is filled from memory').length, 1);
+      await c.start();
+      t.deepEqual(await c.content(), { a: '1' });
+    },
+  );
