@@ -2,6 +2,8 @@ import { hash } from 'node:crypto';
 import test from 'ava';
 import type { Clock } from '../../src/base/ports.ts';
 import { Scripts } from '../../src/redis/scripts.ts';
+import { scenario } from '../node/support/stored-cluster.ts';
+import { SimGateway } from './support/simulated.ts';
 
 const ANNA = { name: 'anna' };
 const SCRIPT = { sha: hash('sha1', 'return 1'), source: 'return 1' };
@@ -25,4 +27,12 @@ test('a script that is in flight during a flush is not cached', async (t) => {
   scripts.forget(ANNA);
   await finding;
   t.is(scripts.get(ANNA, SCRIPT.sha), undefined);
+});
+
+scenario('SCRIPT LOAD makes a cached script the last one that a full cache evicts', {}, async (t, c) => {
+  const redis = await new SimGateway(c).connect();
+  const load = async (id: number) => `${await redis.call('SCRIPT', 'LOAD', `return ${id} --`.padEnd(65_000))}`;
+  const [first, second] = [await load(0), await load(1)];
+  for (let id = 2; id < 300; id += 1) await load(id === 200 ? 0 : id);
+  t.deepEqual(await redis.call('SCRIPT', 'EXISTS', first, second), [1, 0]);
 });

@@ -276,6 +276,9 @@ async function serveScript(connection: Connection, args: Args): Promise<Reply> {
   const subcommand = optionOf(args[1]);
   if (subcommand === 'load') {
     const script = scriptOf(args[2] as string);
+    const cached = gateway.scripts.get(user, script.sha);
+    // The client expects its next EVALSHA to succeed, so a cached script becomes the newest entry.
+    if (cached !== undefined) gateway.scripts.add(user, cached);
     return (await load(connection, script)) ?? script.sha;
   }
   if (subcommand === 'exists') {
