@@ -12,6 +12,7 @@ import type { Detector } from './traits.ts';
  */
 export const SOLITARY_FILES: readonly string[] = [
   'test/hostile/attacks.slow.test.ts',
+  'test/redis/execution/runaway-scripts.slow.test.ts', // It must not mistake a starved node's failover for a stall.
   'test/redis/library-sizes.slow.test.ts', // Its scripts and blocks must finish within the gateway's time limits.
   'test/tools/chaos/full-disk.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
