@@ -88,6 +88,11 @@ class ManualRouter extends KindRouter {
   }
 }
 
+/** Returns true for a page of the manual, and for the folder that typedoc makes of a title such as "Pub/sub". */
+function isManualPage({ kind, children }: NavigationElement): boolean {
+  return kind === ReflectionKind.Document || (children?.some(isManualPage) ?? false);
+}
+
 /** Returns a theme whose navigation shows the outline, followed by the API reference. */
 function themeFor({ start, sections }: Outline, pages: ReadonlyMap<string, DocumentReflection>): typeof DefaultTheme {
   const titles = new Map(Array.from(pages, ([path, page]) => [path, page.name]));
@@ -97,7 +102,7 @@ function themeFor({ start, sections }: Outline, pages: ReadonlyMap<string, Docum
         text: titles.get(path) as string,
         path: this.router.getFullUrl(pages.get(path) as DocumentReflection),
       });
-      const modules = super.buildNavigation(project).filter(({ kind }) => kind !== ReflectionKind.Document);
+      const modules = super.buildNavigation(project).filter((element) => !isManualPage(element));
       return [
         ...start.map(entryOf),
         ...Array.from(sections, ([text, paths]) => ({ text, children: paths.map(entryOf) })),
