@@ -3,6 +3,7 @@
  * verbatim except for its leading 4-byte timeout. Its fields are therefore read with the request's own offsets
  * (protocol/write.ts, protocol/client-codec.ts), relative to where the timeout would be.
  */
+import { writeU32 } from '../base/bytes.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from './replication-log.ts';
 
 /** The offset from the start of a log entry to the base of its request's field offsets. */
@@ -43,6 +44,16 @@ export const CANCEL_TOKEN = 14;
 export const CANCEL_BY = 22;
 /** The values of `releaseGrant`. `yes` also records the request as rejected, so that a late attempt has no effect. */
 export const ReleaseGrant = { no: 0, yes: 1, unrecorded: 2 } as const;
+
+/** Returns the body of a `cancel` entry for a request of the attachment that `epoch` and `operation` identify. */
+export function encodeCancel(epoch: number, operation: number, sequence: number, releaseGrant: number): Uint8Array {
+  const body = new Uint8Array(CANCEL_BYTES);
+  writeU32(body, 0, epoch);
+  writeU32(body, 4, operation);
+  writeU32(body, CANCEL_SEQUENCE, sequence);
+  body[CANCEL_RELEASE] = releaseGrant;
+  return body;
+}
 
 /** The layout of a `feed` entry: action u8 | `RangeKind` u8 | [owner u32] | key, channel or prefix. */
 export const FeedAction = { register: 1, drop: 2 } as const;

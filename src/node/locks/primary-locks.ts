@@ -4,7 +4,7 @@
  * replicated state (`lock/lock-table.ts`).
  */
 
-import { readI32, readU32, readU48, writeU32 } from '../../base/bytes.ts';
+import { readI32, readU32, readU48 } from '../../base/bytes.ts';
 import { MIXED_LIMITS_VERSION, UNRECORDED_CANCEL_VERSION } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { LMTS, WANT } from '../../protocol/opcode.ts';
@@ -140,11 +140,7 @@ export class PrimaryLocks {
   }
 
   #appendCancel({ epoch, operation }: Attachment, sequence: number, release: keyof typeof layout.ReleaseGrant): number {
-    const body = new Uint8Array(layout.CANCEL_BYTES);
-    writeU32(body, 0, epoch);
-    writeU32(body, 4, operation);
-    writeU32(body, layout.CANCEL_SEQUENCE, sequence);
-    body[layout.CANCEL_RELEASE] = layout.ReleaseGrant[release];
+    const body = layout.encodeCancel(epoch, operation, sequence, layout.ReleaseGrant[release]);
     return this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 

@@ -16,14 +16,7 @@ import { LOSSES_MAX } from '../../lock/losses.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import type { Attachments } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
-import {
-  CANCEL_BYTES,
-  CANCEL_RELEASE,
-  CANCEL_SEQUENCE,
-  DETACH_BYTES,
-  DETACH_LOST,
-  ReleaseGrant,
-} from '../../replication/entry-layout.ts';
+import { DETACH_BYTES, DETACH_LOST, encodeCancel, ReleaseGrant } from '../../replication/entry-layout.ts';
 import { isVeryOld } from '../../replication/outcomes.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 
@@ -32,7 +25,10 @@ import type { PartitionPrimary } from './partition-primary.ts';
  * hundreds of partitions in one event-loop turn.
  */
 export const SINGLE_ENTRY_LOCKS_MAX = 32;
-/** Like `SINGLE_ENTRY_LOCKS_MAX`, for waits. They cost much less to remove than held locks. */
+/**
+ * The maximum number of waits for which an expired session is ended with a single entry. Waits cost much less to remove
+ * than held locks.
+ */
 export const SINGLE_ENTRY_WAITS_MAX = 1024;
 /**
  * The number of a large session's locks that are left for the entry that ends it. Only that entry records them as lost,
@@ -94,7 +90,7 @@ export class SessionEnds {
     this.#partition.changed();
   }
 
-  /** Releases up to about `most` locks of ending sessions. Returns the approximate number released. */
+  /** Releases up to about `limit` locks of ending sessions. Returns the approximate number released. */
   clear(limit: number): number {
     let spent = 0;
     while (spent < limit && this.isReady && !this.#partition.primary.exhausted)
@@ -171,21 +167,14 @@ export class SessionEnds {
   }
 
   #appendCancel(slot: number, sequence: number, release: number): void {
-    const body = this.#bodyFor(slot, CANCEL_BYTES);
-    writeU32(body, CANCEL_SEQUENCE, sequence);
-    body[CANCEL_RELEASE] = release;
+    const body = encodeCancel(this.#attachments.epoch(slot), this.#attachments.operation(slot), sequence, release);
     this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
-  #bodyFor(slot: number, bytes: number): Uint8Array {
-    const body = new Uint8Array(bytes);
+  #detach(slot: number, isLoss: boolean): void {
+    const body = new Uint8Array(DETACH_BYTES);
     writeU32(body, 0, this.#attachments.epoch(slot));
     writeU32(body, 4, this.#attachments.operation(slot));
-    return body;
-  }
-
-  #detach(slot: number, isLoss: boolean): void {
-    const body = this.#bodyFor(slot, DETACH_BYTES);
     body[DETACH_LOST] = isLoss ? 1 : 0;
     this.#partition.primary.append(EntryKind.detach, this.#partition.logTimeMs(), body, 0, body.length);
   }
