@@ -328,7 +328,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     const end = Math.min(backups.length, idle.sweepFrom + idle.sweepLength);
     for (let id = idle.sweepFrom; id < end; id += 1) {
       const backup = backups[id] ?? null;
-      if (backup === null || backup.heard || nowMs - backup.announcedAtMs < ANNOUNCE_AGAIN_MS) continue;
+      if (backup === null || backup.hasReceivedRecord || nowMs - backup.announcedAtMs < ANNOUNCE_AGAIN_MS) continue;
       backup.announce(nowMs);
       this.replicator.acknowledge(backup);
     }

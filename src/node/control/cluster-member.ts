@@ -436,7 +436,10 @@ export class CommandQueue {
     return this.#commands.size;
   }
 
-  /** Queues a command. Of several commands for one version of a partition, only the first could take effect (R1). */
+  /**
+   * Queues a command, unless one for the same or a later version of its partition is queued. Each command changes that
+   * version, so a second one for the same version would have no effect (R1).
+   */
   add(command: PartitionCommand): void {
     const queued = this.#commands.get(command.partition);
     if (queued === undefined || queued.version < command.version) this.#commands.set(command.partition, command);

@@ -30,7 +30,7 @@ export class PartitionBackup {
   /**
    * True once the primary has sent a record since the last `announce`, which shows that it knows where this log ends.
    */
-  heard = false;
+  hasReceivedRecord = false;
   /** The monotonic time at which this backup last reported the end of its log to the primary. */
   announcedAtMs: number = Number.NEGATIVE_INFINITY;
   /** True once this node has taken another role for the partition or follows another primary. */
@@ -47,13 +47,16 @@ export class PartitionBackup {
 
   /** True if the replica has the log up to an entry of the current primary. */
   get isFollowing(): boolean {
-    return this.replica.core.epochs.lastEpoch === this.epoch && !(this.heard && this.ackStatus !== AcceptStatus.held);
+    return (
+      this.replica.core.epochs.lastEpoch === this.epoch &&
+      !(this.hasReceivedRecord && this.ackStatus !== AcceptStatus.held)
+    );
   }
 
   /** Prepares an acknowledgement that reports where this backup's log ends, so that the primary resumes from there. */
   announce(nowMs: number): void {
     this.announcedAtMs = nowMs;
-    this.heard = false;
+    this.hasReceivedRecord = false;
     this.backup.lacking = this.replica.core.last;
     this.ackStatus = AcceptStatus.mismatch;
   }
@@ -88,7 +91,7 @@ export class PartitionBackup {
    */
   record(bytes: Uint8Array, at: number, end: number, nowMs: number): boolean {
     const { backup } = this;
-    this.heard = true;
+    this.hasReceivedRecord = true;
     const view = sharedViewOf(bytes);
     const epoch = view.getUint32(at + codec.RECORD_EPOCH);
     const isEntry = bytes[at + codec.RECORD_KIND] !== EntryKind.commitOnly;

@@ -1,4 +1,4 @@
-/** What the commands of hashes, lists, sets and sorted sets share. */
+/** Helper functions for the commands on hashes, lists, sets and sorted sets. */
 import { INT64_MIN } from '../../base/int64.ts';
 import { COLLECTION_BYTES_MAX, type CollectionType, type Element } from '../../base/packed.ts';
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';

@@ -29,8 +29,9 @@ export interface TestClusterOptions {
   /** The time at which the clock starts, from 1971 to 2099. Defaults to `Date.now()`. */
   readonly now?: Date | number;
   /**
-   * For how many real milliseconds the clock stands still for a run of a schedule, a refresh of `cached`, or the
-   * callbacks of a closing client. Set it to 0 to test runs that hang. Defaults to 2000.
+   * The longest real time, in milliseconds, for which the test clock waits for a callback before it advances. It
+   * applies to a run of a schedule, a refresh of `cached`, and the callbacks of a closing client. Set it to 0 to test
+   * runs that hang. Defaults to 2000.
    */
   readonly callbackWaitMs?: number;
 }

@@ -78,9 +78,9 @@ function newKept(): PartitionReplica {
 
 test('a backup acknowledges log entries, but not messages that only advance the commit point', (t) => {
   const partition = newBackup();
-  t.false(partition.heard);
+  t.false(partition.hasReceivedRecord);
   t.deepEqual(take(partition, [barrier(), attached]), [true, true]);
-  t.true(partition.heard);
+  t.true(partition.hasReceivedRecord);
   t.is(partition.ackStatus, AckStatus.held);
   t.deepEqual(take(partition, [{ operation: 2, commit: 2, kind: EntryKind.commitOnly }]), [false]);
   t.deepEqual(partition.replica.core.last, { epoch: 5, operation: 2 });
@@ -120,7 +120,7 @@ test('R15: a backup reports the end of its log to a new primary', (t) => {
   next.announce(700);
   t.is(next.ackStatus, AckStatus.mismatch);
   t.deepEqual(next.backup.lacking, { epoch: 5, operation: 3 });
-  t.deepEqual([next.heard, next.announcedAtMs], [false, 700]);
+  t.deepEqual([next.hasReceivedRecord, next.announcedAtMs], [false, 700]);
 });
 
 test('R16: under a new primary, a backup truncates only the entries that diverge', (t) => {
