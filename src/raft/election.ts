@@ -16,6 +16,8 @@ export interface RandomSource {
 const TWO_TO_32 = 0x1_0000_0000;
 /** The random part of the timeout grows by two round trips with each split vote, up to this many. */
 const BACKOFF_ROUND_TRIPS_MAX = 6;
+/** The round-trip time that the backoff assumes if none has been measured, as on links to older releases. */
+const ASSUMED_ROUND_TRIP_MS = 100;
 
 /**
  * Returns the number of voters that should try to become leader before `self`. Voters are ranked in `seniority` order
@@ -114,7 +116,8 @@ export class ElectionClock {
     this.#rank = rank;
     this.#timeoutMs = electionTimeoutMs(this.#settings, rank, this.#random);
     // Pauses can cancel the distance between two ranks, and on a long link the jitter is too short to separate them.
-    const spreadMs = Math.min(2 * (this.candidacies - 1), BACKOFF_ROUND_TRIPS_MAX) * this.roundTripMs;
+    const roundTrips = Math.min(2 * (this.candidacies - 1), BACKOFF_ROUND_TRIPS_MAX);
+    const spreadMs = roundTrips * (this.roundTripMs || ASSUMED_ROUND_TRIP_MS);
     this.#backoffMs = spreadMs > 0 ? (this.#random.u32() / TWO_TO_32) * spreadMs : 0;
   }
 

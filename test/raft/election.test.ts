@@ -63,3 +63,13 @@ test('each split vote widens the random part of the timeout by two round trips, 
   clock.onLeaderContact();
   t.deepEqual([clock.dueMs, clock.candidacies], [600, 0]);
 });
+
+test('split votes also widen the timeout if the round-trip time is unknown', (t) => {
+  const clock = new ElectionClock({ ...defaultRaftSettings, jitterMs: 0 }, { u32: () => 2 ** 31 }, 0);
+  const timeouts = [1, 2, 3, 4, 5].map((candidacies) => {
+    clock.candidacies = candidacies;
+    clock.restart(0);
+    return clock.dueMs;
+  });
+  t.deepEqual(timeouts, [600, 700, 800, 900, 900]);
+});
