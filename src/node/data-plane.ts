@@ -259,7 +259,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     return bytes + this.durability.bytes + this.hotKeys.bytes + this.polls.bytes + this.#context.feedBudget.bytes;
   }
 
-  /** The part of `inFlightBytes` that large values and snapshots use on their way between nodes. */
+  /** The part of `inFlightBytes` that large values and snapshots use in transit between nodes. */
   get transferBytes(): number {
     let bytes = this.largeWrites.bytes + this.catchUp.bytes;
     for (const { uploads } of this.#context.peers) bytes += uploads.bytes;

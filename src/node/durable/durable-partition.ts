@@ -4,6 +4,7 @@
  * depend on unsettled changes. A new instance is created whenever the partition's log restarts.
  */
 
+import { CLOCK_DRIFT } from '../../base/clock-drift.ts';
 import { UNTRACKED_EPHEMERAL_VERSION } from '../../base/versions.ts';
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
@@ -70,6 +71,8 @@ export class DurablePartition {
   readonly #node: { readonly heldBytes: number };
   /** The last time at which this replica was known to be up to date, or null if it never was. */
   #upToDateAtMs: number | null = null;
+  /** The same moment on the wall clock. */
+  #upToDateUnixMs: number = Number.POSITIVE_INFINITY;
 
   constructor(context: NodeContext, replica: PartitionReplica, ages: StaleReads, node: { readonly heldBytes: number }) {
     this.#node = node;
@@ -123,12 +126,20 @@ export class DurablePartition {
   markTimes(): Pick<Watermark, 'logMs' | 'unixMs'> {
     const ageMs = this.#ages.ageMs(this.id);
     const { nowMs } = this.#context;
-    if (ageMs !== AGE_UNKNOWN) this.#upToDateAtMs = nowMs - ageMs;
+    const unixMs = this.#context.ports.clock.unixMs();
+    if (ageMs !== AGE_UNKNOWN) {
+      // The age is rounded, so a difference below one millisecond is not a new confirmation.
+      if (this.#upToDateAtMs === null || nowMs - ageMs >= this.#upToDateAtMs + 1) this.#upToDateUnixMs = unixMs - ageMs;
+      this.#upToDateAtMs = nowMs - ageMs;
+    }
     const agoMs =
       this.#upToDateAtMs === null ? this.logTimeMs() - this.replica.state.appliedTimeMs : nowMs - this.#upToDateAtMs;
+    // A slow monotonic clock understates the time that has passed. A difference beyond the allowed drift means that the
+    // wall clock has been set, and must not count as downtime.
+    const wallAgoMs = Math.max(agoMs, Math.min(unixMs - this.#upToDateUnixMs, agoMs * (1 + CLOCK_DRIFT)));
     return {
       logMs: Math.max(1, Math.floor(this.logTimeMs() - agoMs)),
-      unixMs: Math.max(0, Math.floor(this.#context.ports.clock.unixMs() - agoMs)),
+      unixMs: Math.max(0, Math.floor(unixMs - wallAgoMs)),
     };
   }
 

@@ -317,6 +317,34 @@ scenario(
 );
 
 scenario(
+  'S21: the watermark time of an isolated backup ignores a slow monotonic clock, but follows a corrected wall clock',
+  {
+    store: LOCAL_BEHIND,
+    prepare: ({ seats }) => {
+      for (const { machine } of seats) Object.assign(machine, { rate: 0.92 });
+    },
+  },
+  async (t, c) => {
+    const late = c.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
+    const markedAtMs = (): number => Number(late.node?.context.replicas[0]?.durable?.markTimes().unixMs);
+    await c.client.put('kept', '1');
+    const keptAtMs = late.machine.unixMs;
+    await c.sleep(1000);
+    c.cutOff(late);
+    await c.client.put('missed', '1');
+    const missedAtMs = late.machine.unixMs;
+    await c.sleep(25_000);
+    t.true(markedAtMs() >= keptAtMs);
+    t.true(markedAtMs() <= missedAtMs);
+
+    const dayMs = 86_400_000;
+    late.machine.jump(dayMs);
+    t.true(markedAtMs() >= keptAtMs + dayMs - 5000);
+    t.true(markedAtMs() <= missedAtMs + dayMs);
+  },
+);
+
+scenario(
   'S21: when a node restarts twice while its disk is full, the second restart reports that the writes made in between were lost',
   { store: LOCAL_BEHIND, nodes: 1 },
   async (t, c) => {
