@@ -14,6 +14,7 @@ import { partitionWithoutPrimary } from '../../node/admin/readiness.ts';
 import type { Node } from '../../node/node.ts';
 import { defaultSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
+import { appliedMapOf } from '../observers/newest-state.ts';
 import { MachineStore } from '../store/machine-store.ts';
 import { SimDatabase } from '../store/sim-database.ts';
 import { MachineClock } from '../world/sim-clock.ts';
@@ -64,7 +65,7 @@ export class Seat {
   isRetired = false;
   /** True if the operator will switch the machine off once its node has been removed. */
   isLeaving = false;
-  /** The cluster map that the machine's node had when it last ended. */
+  /** The newest cluster map that the machine had applied when its node last ended. */
   lastMap: Node['clusterMap'] = null;
 
   constructor({ world, settings, database }: SimCluster, index: number, zone: string, machine: MachineClock) {
@@ -329,7 +330,7 @@ export class SimCluster {
     if (seat.incarnation === null) return;
     this.world.trace.line(seat.incarnation.process.name, silently ? 'loses power' : 'is killed');
     this.#events.ended(seat.incarnation.node);
-    seat.lastMap = seat.incarnation.node.clusterMap;
+    seat.lastMap = appliedMapOf(seat);
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;
     seat.disk.crash(silently);

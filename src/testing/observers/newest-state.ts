@@ -1,11 +1,12 @@
 /** Gives the checks access to the partition states and cluster maps of a simulated cluster's nodes. */
+import { hexOf } from '../../base/bytes.ts';
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
-import type { SimCluster } from '../cluster/sim-cluster.ts';
+import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 
 /**
  * Returns the state of the partition's replica that has applied the most log entries, or null if there is no replica.
@@ -47,9 +48,20 @@ export function newestMapOf({ seats }: SimCluster): ClusterMap | null {
   return newestOf(seats.flatMap(({ node }) => node?.clusterMap ?? []));
 }
 
-/** Like `newestMapOf`, but includes the nodes that have ended and have not started again. */
+/** Like `newestMapOf`, but includes the maps that nodes had applied before they ended. */
 export function committedMapOf({ seats }: SimCluster): ClusterMap | null {
-  return newestOf(seats.flatMap(({ node, lastMap }) => (node === null ? lastMap : node.clusterMap) ?? []));
+  return newestOf(seats.flatMap((seat) => appliedMapOf(seat) ?? []));
+}
+
+/**
+ * Returns the newest cluster map that a machine has applied. Until a restarted node has rejoined, its map can be older
+ * than that of its previous run, because it does not know yet how much of its Raft log is committed.
+ */
+export function appliedMapOf({ node, lastMap }: Seat): ClusterMap | null {
+  if (!node?.clusterMap) return lastMap;
+  const incarnation = hexOf(node.context.incarnation);
+  const hasRejoined = node.clusterMap.members.some((member) => member?.incarnation === incarnation);
+  return hasRejoined || lastMap === null ? node.clusterMap : newestOf([node.clusterMap, lastMap]);
 }
 
 function newestOf(maps: ClusterMap[]): ClusterMap | null {

@@ -95,6 +95,7 @@ export class Restarts extends RunPart {
       for (const seat of cluster.seats) {
         if (seats.includes(seat)) cluster.crashNode(seat, true);
         else cluster.removeSeat(seat);
+        seat.lastMap = null;
       }
       for (const putBack of restores) putBack();
       this.counters.count('disksRestored');
