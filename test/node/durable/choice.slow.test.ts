@@ -137,3 +137,19 @@ scenario(
     );
   },
 );
+
+scenario(
+  'S16: a store that is enabled after a partition was lost does not load its copy from an earlier epoch without an operator',
+  { store: SHARED_THROUGH },
+  async (t, c) => {
+    await c.client.put('key', 'outdated');
+    await c.stored();
+    await c.roll(null);
+    await c.client.put('key', 'current');
+    c.kill();
+    for (const { store } of c.seats) store.choice = SHARED_THROUGH;
+    c.boot();
+    const { why } = await c.untilLogged('partitions are not loaded');
+    t.regex(String(why), /the best copy is older than what the cluster has stored.*--accept-loss/);
+  },
+);

@@ -4,8 +4,8 @@
  */
 
 import { compareRevisions } from '../../../src/base/revision.ts';
-import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
-import type { StoreChoice } from '../../../src/cluster/map-store.ts';
+import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
+import { type StoreChoice, wasStored } from '../../../src/cluster/map-store.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
@@ -79,22 +79,37 @@ export class StoreRun extends RunPart {
 
   /**
    * Simulates an operator who confirms that a blocked partition may be loaded despite data loss. The operator does so
-   * only after a fault has damaged a store or disk. In any other case, a partition that waits for confirmation fails
-   * the run.
+   * only after a fault has damaged a store or disk, or has restored state directories that predate the store. In any
+   * other case, a partition that waits for confirmation fails the run.
    */
   #poll(): void {
     const { cluster } = this;
     cluster.world.schedule(null, POLL_MS, () => this.#poll());
     const { node, process } = commanderOf(cluster) ?? {};
-    if (!node?.clusterMap || process?.state !== 'running' || !(this.#wasHarmed || cluster.disksReplaced > 0)) return;
-    const changes = node.clusterMap.partitions.flatMap(({ primary, epoch }, partition) =>
-      primary === NO_MEMBER && node.dataPlane.durability.loadBlockerOf(partition)?.needsOperator
+    if (!node?.clusterMap || process?.state !== 'running') return;
+    const { clusterMap } = node;
+    const isDamaged = this.#wasHarmed || cluster.disksReplaced > 0;
+    const changes = clusterMap.partitions.flatMap(({ primary, epoch }, partition) =>
+      primary === NO_MEMBER &&
+      node.dataPlane.durability.loadBlockerOf(partition)?.needsOperator &&
+      (isDamaged || this.#predatesStore(clusterMap, partition))
         ? [{ partition, epoch }]
         : [],
     );
     for (const { partition } of changes) this.#loads.lossAccepted(partition);
     this.counters.count('lossesAccepted', changes.length);
     if (changes.length > 0) node.propose({ kind: 'ask-load', changes, acceptsLoss: true });
+  }
+
+  /**
+   * Returns true if a restored cluster has enabled its shared store again, in a later epoch than that of the partition's
+   * copy. The cluster cannot distinguish this copy from an outdated one that an earlier use of the store has left (S16).
+   */
+  #predatesStore({ store }: ClusterMap, partition: number): boolean {
+    const stored = store?.partitions[partition];
+    const { mark } = this.cluster.database.copyOf(partition);
+    if (this.counters.happened.disksRestored === 0 || stored === undefined || mark === null) return false;
+    return !wasStored(stored) && mark.epoch < stored.floor.epoch;
   }
 
   /** Checks that the store catches up after the faults, while the clients are still writing. */

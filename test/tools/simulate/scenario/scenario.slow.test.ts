@@ -74,6 +74,9 @@ for (const [seed, title] of [
   [100_012_512, 'S8: a commit that ends after its primary has changed is not reported as an outside change'],
   [100_013_905, 'S21: a new replica of a partition that is not serving does not raise completeUntil'],
   [100_020_265, 'H19: a node that was isolated during an upgrade rejoins after its own upgrade'],
+  [100_025_711, 'S21: a slow clock on an outdated replica does not raise completeUntil'],
+  [100_025_825, 'S16: an operator can load a shared store after restoring state directories that predate it'],
+  [100_026_090, 'S12: a late reply is not checked against the outdated map of a restarted node'],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, drawsRun: true })).breach, null);
