@@ -1,4 +1,5 @@
 /** What the phases that put a load of drawn sizes on a healed cluster have in common. */
+import { DEFAULT_LEASE_MS } from '../../../src/client/input/options.ts';
 import type { ClusterMap, MapPartition } from '../../../src/cluster/cluster-map.ts';
 import { minOf } from '../../../src/cluster/electorate.ts';
 import { hasReason, KeyvalError } from '../../../src/errors.ts';
@@ -17,6 +18,10 @@ export const WIDE_LINK = { bytesPerMs: 125_000, roomBytes: 4_194_304 } as const;
 export const TIMEOUT_MS = 60_000;
 /** A node that is absent for this long leaves the in-sync sets. */
 const ABSENCE_MS = 2000;
+/** The round trips that a restarted node may need to connect, elect a commander and receive a snapshot. */
+const RETURN_ROUND_TRIPS = 40;
+/** A client renews its lease after a third of it, so an outage of this length can end the lease. */
+const LEASE_OUTAGE_MS: number = (2 * DEFAULT_LEASE_MS) / 3;
 
 /** Returns the sizes just below, at and just above each threshold. */
 export function around(...thresholds: readonly number[]): number[] {
@@ -36,6 +41,8 @@ export abstract class LoadPhase extends RunPart {
   readonly #sides: SideClient[] = [];
   /** The end of the last interruption that left the partition with fewer than `min` stores. */
   #storeReturnsAtMs: number = Number.NEGATIVE_INFINITY;
+  /** True if the partition has waited for a required replica for so long that leases may have expired. */
+  #hasOutlastedLeases = false;
 
   /** @param rule The name of the invariant that a failure reports. */
   constructor(load: Workload, draws: Draws, rule: string) {
@@ -94,8 +101,7 @@ export abstract class LoadPhase extends RunPart {
     const isKilled = how === 'restart' && this.map.partitions.every(({ isr }) => isr.some((other) => other !== slot));
     this.world.trace.line('fault', `${this.#rule}: ${seat.host} is absent for ${ABSENCE_MS} ms`);
     const entry = this.map.partitions[this.partition] as MapPartition;
-    if (this.map.store?.kind === 'local' && entry.isr.length <= minOf(this.map, entry))
-      this.#storeReturnsAtMs = this.world.nowMs + ABSENCE_MS;
+    if (entry.isr.length <= minOf(this.map, entry)) this.#expectOutage();
     if (isKilled) this.cluster.crashNode(seat, false);
     else seat.process?.pause();
     await this.world.run(ABSENCE_MS);
@@ -105,7 +111,19 @@ export abstract class LoadPhase extends RunPart {
     else seat.process?.resume();
   }
 
-  /** Fails the run, unless the error only says that a cluster with a memory limit is full, or its store is blocked. */
+  /** Records that the partition has fewer than `min` replicas from now on, until the absent node has returned. */
+  #expectOutage(): void {
+    if (this.map.store?.kind === 'local') this.#storeReturnsAtMs = this.world.nowMs + ABSENCE_MS;
+    if (ABSENCE_MS + RETURN_ROUND_TRIPS * this.cluster.roundTripMs < LEASE_OUTAGE_MS) return;
+    this.world.schedule(null, LEASE_OUTAGE_MS, () => {
+      this.#hasOutlastedLeases ||= !this.primary?.writable;
+    });
+  }
+
+  /**
+   * Fails the run, unless the error only says that a cluster with a memory limit is full, that its store is blocked, or
+   * that a lease has expired in an outage that the layout cannot avoid.
+   */
   protected onError(what: string, error: unknown): void {
     const code = error instanceof KeyvalError ? error.code : '';
     // A retry that is rejected after a failover leaves the outcome of the first attempt unknown.
@@ -115,7 +133,8 @@ export abstract class LoadPhase extends RunPart {
     const hasWaited = this.cluster.seats.some(({ store }) => this.world.nowMs - store.waitedAtMs < STALL_MS);
     const lackedStore = this.world.nowMs - this.#storeReturnsAtMs < STALL_MS;
     const isStalled = (hasWaited || lackedStore) && [error, last].some((one) => hasReason(one, 'store-stall'));
-    if (isStalled || (isFull && this.cluster.settings.memoryBytesMax > 0)) this.counters.error(code);
+    const isExpired = this.#hasOutlastedLeases && code === 'KV_LOCK_LOST' && /lease expired/.test(String(error));
+    if (isStalled || isExpired || (isFull && this.cluster.settings.memoryBytesMax > 0)) this.counters.error(code);
     else this.world.fail(this.#rule, `${what}: ${code} ${String(error)}`);
   }
 
