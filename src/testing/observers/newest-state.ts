@@ -1,7 +1,6 @@
 /** Gives the checks access to the partition states and cluster maps of a simulated cluster's nodes. */
-import { hexOf } from '../../base/bytes.ts';
 import { compareRevisions, type Revision } from '../../base/revision.ts';
-import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
@@ -59,8 +58,7 @@ export function committedMapOf({ seats }: SimCluster): ClusterMap | null {
  */
 export function appliedMapOf({ node, lastMap }: Seat): ClusterMap | null {
   if (!node?.clusterMap) return lastMap;
-  const incarnation = hexOf(node.context.incarnation);
-  const hasRejoined = node.clusterMap.members.some((member) => member?.incarnation === incarnation);
+  const hasRejoined = node.context.members.self !== NO_MEMBER;
   return hasRejoined || lastMap === null ? node.clusterMap : newestOf([node.clusterMap, lastMap]);
 }
 
