@@ -20,7 +20,16 @@ import { Slices } from '../execution/slices.ts';
 import type { ScriptRuns, Unit } from '../execution/unit.ts';
 import type { ScriptRun } from '../lua/attempt.ts';
 import type { LuaEngine, Script } from '../lua/engine.ts';
-import { SCRIPT_BYTES_MAX, SCRIPT_MS_MAX, ScriptLimitError, STARVED, SUSPENDED, TimeLimit } from '../lua/limits.ts';
+import type { CommandSteps } from '../lua/journal.ts';
+import {
+  SCRIPT_BYTES_MAX,
+  SCRIPT_MS_MAX,
+  ScriptLimitError,
+  STARVED,
+  SUSPENDED,
+  TimeLimit,
+  TimeLimitError,
+} from '../lua/limits.ts';
 import { bytesOfText, OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { callOf, slotOf } from '../requests.ts';
 import { sampleUndeclared } from '../sampling.ts';
@@ -32,6 +41,7 @@ import {
   type ConnectionCommand,
   type DataCommand,
   findWrongArity,
+  type MultiKeyCommand,
   mergeOrFail,
   READ,
   READ_WRITE,
@@ -54,8 +64,11 @@ interface Caller {
   readonly table: Table;
   readonly time: Reply;
   readonly declared: ReadonlySet<string>;
+  readonly slices: Slices;
 }
 
+/** The number of keys after which a multi-key command checks whether its slice has ended. */
+const KEYS_PER_STEP = 64;
 /** Matches every mention of `call` or `pcall`, and captures the name of its command if that is a literal. */
 const CALL = /\bp?call\b(?:\s*\(\s*['"](\w+)['"]\s*[,)])?/g;
 const valueUses: WeakMap<Script, ValueUse> = new WeakMap();
@@ -144,9 +157,9 @@ function runScript(run: Run, call: Call, table: Table): Reply {
     time: (table.commandOf('time') as ConnectionCommand).serve(connection, ['time']) as Reply,
   };
   shared.inputs.set(call, inputs);
-  const caller = { run, script: call, table, time: inputs.time, declared: new Set(keys) };
-  if (node.context.audit.hasPrefixes) onScriptStart(call);
   const slices = new Slices(run, node.context.ports.clock);
+  const caller = { run, script: call, table, time: inputs.time, declared: new Set(keys), slices };
+  if (node.context.audit.hasPrefixes) onScriptStart(call);
   return runSlice(run, scripts.engine as LuaEngine, slices, {
     user: connection.user.name,
     script,
@@ -166,13 +179,15 @@ function runScript(run: Run, call: Call, table: Table): Reply {
 /** Runs a script until it ends, or until it suspends the run (X24). */
 function runSlice(run: Run, engine: LuaEngine, slices: Slices, script: Required<ScriptRun>): Reply {
   const shared = run.unit?.scripts as ScriptRuns;
-  const isResumed = script.journal.replies.length > 0;
+  const { journal } = script;
+  const isResumed = journal.replies.length > 0 || journal.unfinished !== null;
   try {
     return engine.run(script);
   } catch (error) {
-    if (error === SUSPENDED || (error === STARVED && isResumed && script.journal.canResume)) {
-      const renewsLimit = error === SUSPENDED || slices.excuseStarvation();
-      shared.limit = renewsLimit ? new TimeLimit() : shared.limit.forNextRun(true);
+    const isOutOfTime = error === STARVED || error instanceof TimeLimitError;
+    const hasProgressed = error === SUSPENDED || (isOutOfTime && slices.endAfterProgress());
+    if (hasProgressed || (error === STARVED && isResumed && journal.canResume)) {
+      shared.limit = hasProgressed || journal.isReplaying ? new TimeLimit() : shared.limit.forNextRun(true);
       run.suspend(() => runSlice(run, engine, slices, { ...script, limit: shared.limit }));
     }
     script.restart();
@@ -186,7 +201,7 @@ function runSlice(run: Run, engine: LuaEngine, slices: Slices, script: Required<
 
 /** Runs a command for `redis.call`. It throws only errors that the script must not catch. */
 function callFromScript(caller: Caller, args: Args): Reply {
-  const { run, script, table, time } = caller;
+  const { script, table, time } = caller;
   const command = table.commandOf(args[0] ?? '');
   if (command === undefined) {
     const start = `ERR Unknown Redis command called from script: '${shortened(args[0] ?? '')}'`;
@@ -212,27 +227,40 @@ function callFromScript(caller: Caller, args: Args): Reply {
   try {
     if (command.name === 'time') return time;
     if (command.name === 'scan') return scanFromScript(caller, args);
-    if (command.name === 'keys') return listKeys(run, script, args[1] as string, '0', Number.POSITIVE_INFINITY).names;
+    if (command.name === 'keys') return listFromScript(caller, args[1] as string, '0', Number.POSITIVE_INFINITY).names;
     if (command.form === 'connection') return command.serve(script.connection, args) as Reply;
-    if (command.form === 'data') return executeCall(checkedCall(caller, command, args), run);
+    if (command.form === 'data') return executeInScript(caller, permittedCall(script, command, args));
     if (args.length === 2 && command.part.effect === 'delete')
-      return executeCall(checkedCall(caller, command.part, args), run);
-    const calls = command.split(args).map((part) => checkedCall(caller, command.part, part));
-    return mergeOrFail(
-      command,
-      calls.map((call) => executeCall(call, run)),
-    );
+      return executeInScript(caller, permittedCall(script, command.part, args));
+    return caller.slices.runSteps(executeParts(caller, command, args));
   } catch (error) {
-    if (error === STARVED || error instanceof ScriptLimitError) throw error;
+    if (error === SUSPENDED || error === STARVED || error instanceof ScriptLimitError) throw error;
     if (error instanceof RestrictionError || (error instanceof KeyvalError && error.code === 'KV_TOO_LARGE'))
       throw error;
     return script.connection.gateway.toReply(error);
   }
 }
 
+/** Runs a command for each of its keys, unless one of them is forbidden. It yields wherever a slice may end. */
+function* executeParts(caller: Caller, command: MultiKeyCommand, args: Args): CommandSteps {
+  const calls = command.split(args).map((part) => permittedCall(caller.script, command.part, part));
+  const replies: Reply[] = [];
+  for (const call of calls) {
+    replies.push(executeInScript(caller, call));
+    if (replies.length % KEYS_PER_STEP === 0) yield;
+  }
+  return mergeOrFail(command, replies);
+}
+
+function listFromScript(caller: Caller, pattern: string, cursor: string, count: number): ReturnType<typeof listKeys> {
+  const page = listKeys(caller.run, caller.script, pattern, cursor, count);
+  caller.slices.journal.listedKeys += page.names.length;
+  return page;
+}
+
 function scanFromScript(caller: Caller, args: Args): Reply {
   const { pattern, count, type } = scanOptionsOf(args);
-  const { cursor, names } = listKeys(caller.run, caller.script, pattern, args[1] as string, count);
+  const { cursor, names } = listFromScript(caller, pattern, args[1] as string, count);
   const hasType = (name: string): boolean => {
     caller.run.checkScriptTime();
     const reply = callFromScript(caller, ['type', name]);
@@ -253,12 +281,18 @@ function checkSlot({ run, script: { connection, prefix, keys } }: Caller, key: s
     connection.gateway.node.context.transactions.crossTag.redis += 1;
 }
 
-/** Checks the permissions and the slot of a command's keys, and records how it uses them (Y11). */
-function checkedCall(caller: Caller, command: DataCommand, args: Args): Call {
-  const { run, script, declared } = caller;
-  const { connection, prefix } = script;
+/**
+ * Returns the call of a script's command.
+ * @throws KeyvalError if a key is invalid or forbidden.
+ */
+function permittedCall({ connection, prefix }: Call, command: DataCommand, args: Args): Call {
   // A script can run several times, so its keys are sampled only when they are declared or first used.
-  const call = callOf(connection, command, args, prefix, null);
+  return callOf(connection, command, args, prefix, null);
+}
+
+/** Checks the slot of a call's keys, records how the script uses them (Y11), and runs the call. */
+function executeInScript(caller: Caller, call: Call): Reply {
+  const { run, script, declared } = caller;
   for (const key of call.keys) {
     const isDeclared = declared.has(key);
     if (!isDeclared) {
@@ -267,8 +301,8 @@ function checkedCall(caller: Caller, command: DataCommand, args: Args): Call {
     }
     run.use(key, call, isDeclared);
   }
-  if (connection.gateway.node.context.audit.hasPrefixes) onScriptCall(script, call);
-  return call;
+  if (script.connection.gateway.node.context.audit.hasPrefixes) onScriptCall(script, call);
+  return executeCall(call, run);
 }
 
 async function serveScript(connection: Connection, args: Args): Promise<Reply> {

@@ -1,6 +1,6 @@
 /** Decides when a script with many keys lets the node do other work (X24). */
 import type { Clock } from '../../base/ports.ts';
-import { Journal } from '../lua/journal.ts';
+import { type CommandSteps, Journal } from '../lua/journal.ts';
 import { SUSPENDED } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
@@ -8,9 +8,10 @@ import type { Overlay } from './overlay.ts';
 
 /**
  * The length of a slice. It ends at `progressMax`, or after `ms` if it has reached `progressMin`. Progress counts the
- * keys that were newly used or changed, so an endless loop makes none.
+ * keys that were newly used or changed, and the first keys that were listed, so an endless loop makes none. A running
+ * command gets `graceMs` more to finish, because each further slice costs a replay.
  */
-const SLICE = { ms: 25, progressMin: 512, progressMax: 8192 } as const;
+const SLICE = { ms: 25, graceMs: 25, progressMin: 512, progressMax: 8192 } as const;
 const JOURNAL_BYTES_MAX: number = 10 * 1024 * 1024;
 
 export class Slices {
@@ -44,15 +45,34 @@ export class Slices {
     this.journal.isInCommand = true;
   }
 
-  /** Ends a slice that got too little CPU time. Returns false if its time must count against the next slice. */
-  excuseStarvation(): boolean {
-    if (this.#totalProgress - this.#startProgress < SLICE.progressMin) return this.journal.isReplaying;
+  /**
+   * Runs the current command and returns its reply. If an earlier slice has started the command, it continues that
+   * slice's steps instead of starting `steps`.
+   * @throws SUSPENDED if the remaining steps must wait for the next slice.
+   */
+  runSteps(steps: CommandSteps): Reply {
+    const { journal } = this;
+    const remaining = journal.unfinished ?? steps;
+    for (;;) {
+      journal.unfinished = null;
+      const step = remaining.next();
+      if (step.done) return step.value;
+      if (this.#clock.monotonicMs() < this.#endMs + SLICE.graceMs) continue;
+      journal.unfinished = remaining;
+      journal.isInCommand = false;
+      this.beforeCommand();
+    }
+  }
+
+  /** Ends a slice that has run out of time. Returns false if it has made too little progress, or cannot be resumed. */
+  endAfterProgress(): boolean {
+    if (!this.journal.canResume || this.#totalProgress - this.#startProgress < SLICE.progressMin) return false;
     this.#startProgress = Number.POSITIVE_INFINITY;
     return true;
   }
 
   get #totalProgress(): number {
-    return this.#overlay.used.size + this.#overlay.changes.size;
+    return this.#overlay.used.size + this.#overlay.changes.size + Math.min(this.journal.listedKeys, SLICE.progressMin);
   }
 
   #isDue(progress: number): boolean {

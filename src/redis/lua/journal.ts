@@ -4,8 +4,13 @@
  */
 import type { Reply } from '../reply.ts';
 
+/** A command that can be suspended after each step. */
+export type CommandSteps = Iterator<void, Reply>;
+
 export class Journal {
   readonly replies: Reply[] = [];
+  /** The remaining steps of the command that follows the recorded ones, if it was suspended halfway. */
+  unfinished: CommandSteps | null = null;
   /**
    * True if the script runs under a watchdog. The heap differs under a watchdog, and with it the order of a table whose
    * keys are tables.
@@ -13,9 +18,11 @@ export class Journal {
   hasWatchdog = false;
   /** The size of the recorded commands, which counts against the script's memory. */
   exportedBytes = 0;
+  /** The number of keys that SCAN and KEYS have found. */
+  listedKeys = 0;
   /** False once the journal has stopped recording. */
   isComplete = true;
-  /** True while a command may have effects whose reply is not recorded. */
+  /** True while a command may have effects that neither `replies` nor `unfinished` accounts for. */
   isInCommand = false;
   /** The number of commands that the current attempt has reached. */
   position = 0;
@@ -37,8 +44,10 @@ export class Journal {
   /** Empties the journal for a script that starts again under a watchdog. */
   restart(): void {
     this.replies.length = 0;
+    this.unfinished = null;
     this.hasWatchdog = true;
     this.exportedBytes = 0;
+    this.listedKeys = 0;
     this.isComplete = true;
     this.isInCommand = false;
   }

@@ -14,14 +14,20 @@ export const MEMORY_BYTES_MAX: number = 16 * 1024 * 1024;
 /** A script was stopped. The caller must discard its writes. */
 export class ScriptLimitError extends TooLargeError {}
 
-export function stopped(problem: string, remedy: string, reason = 'its script exceeds a limit'): ScriptLimitError {
-  return new ScriptLimitError(`the script ${problem}, so it was stopped and had no effect; ${remedy}`, reason);
+/** A script has used up its time. If it has made progress, it may continue in another slice (X24). */
+export class TimeLimitError extends ScriptLimitError {}
+
+function stoppedText(problem: string, remedy: string): string {
+  return `the script ${problem}, so it was stopped and had no effect; ${remedy}`;
 }
 
-export function outOfTime(): ScriptLimitError {
-  return stopped(
-    `exceeded the time limit of ${SCRIPT_MS_MAX} ms`,
-    'do less work in one script',
+export function stopped(problem: string, remedy: string): ScriptLimitError {
+  return new ScriptLimitError(stoppedText(problem, remedy), 'its script exceeds a limit');
+}
+
+export function outOfTime(): TimeLimitError {
+  return new TimeLimitError(
+    stoppedText(`exceeded the time limit of ${SCRIPT_MS_MAX} ms`, 'do less work in one script'),
     'its script exceeds the time limit',
   );
 }
