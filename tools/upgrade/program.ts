@@ -70,7 +70,7 @@ async function manyAtOnce(kv: Client): Promise<void> {
   for await (const { text } of kv.export({ prefix: `${own}seat` })) exported += Buffer.from(text).toString();
   assert.equal(exported, `{"key":"${own}seat","value":"ada"}\n`);
   assert.match(`${(await kv.digest(`${own}seat`))?.sha256}`, /^[0-9a-f]{64}$/);
-  for await (const { verdict } of kv.check()) assert.notEqual(verdict, 'different');
+  for await (const { verdict } of kv.check()) assert.notEqual(verdict, 'differs');
 }
 
 async function locks(kv: Client): Promise<void> {

@@ -4,6 +4,7 @@
  */
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
+import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { HASH, XPRT } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
@@ -70,6 +71,13 @@ export class ExportRequests {
     const partition = ofKey ? hashSlot(bytes, keyStart, end) >>> partitionShift(partitionCount) : named;
     const primary = primaries[partition] ?? null;
     const replica = (primary ?? (ofKey ? null : (backups[partition] ?? null)))?.replica ?? null;
+    if (replica === null && !ofKey && this.#isReplicaPending(partition))
+      return replyFail(
+        from,
+        messageId,
+        'KV_NO_QUORUM',
+        `partition ${partition}: this replica is starting, so try again`,
+      );
     if (replica === null) return this.#redirect(from, messageId, partition);
     if (!ofKey) {
       if (primary !== null && !primary.serving)
@@ -84,6 +92,15 @@ export class ExportRequests {
   closed(connection: Connection): void {
     this.#exports.closed(connection);
     this.#digests.closed(connection);
+  }
+
+  /**
+   * Returns true if this node is about to become the primary, or has not joined yet. A redirect would report that it
+   * hosts no replica, so a check would succeed without it.
+   */
+  #isReplicaPending(partition: number): boolean {
+    const { elected, members } = this.#context;
+    return elected.has(partition) || members.self === NO_MEMBER;
   }
 
   #redirect(from: Connection, messageId: number, partition: number): void {
