@@ -12,6 +12,7 @@ import type { Detector } from './traits.ts';
  */
 export const SOLITARY_FILES: readonly string[] = [
   'test/hostile/attacks.slow.test.ts',
+  'test/redis/differential.slow.test.ts', // A node waits only one second for a script that another node has loaded.
   'test/redis/execution/runaway-scripts.slow.test.ts', // It must not mistake a starved node's failover for a stall.
   'test/redis/library-sizes.slow.test.ts', // Its scripts and blocks must finish within the gateway's time limits.
   'test/tools/chaos/full-disk.slow.test.ts',
@@ -20,6 +21,10 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/compatibility/run.slow.test.ts', // The released tests also use the same ports as the current ones.
   'test/tools/package/deb.slow.test.ts', // Beside other files, lintian can exceed its time limit.
   'test/tools/package/node-versions.slow.test.ts',
+  'test/tools/upgrade-from-newest-release.slow.test.ts',
+  'test/tools/upgrade-from-recent-releases.slow.test.ts',
+  'test/tools/upgrade-from-version-4.slow.test.ts',
+  'test/tools/upgrade.slow.test.ts',
 ];
 /** The slow real-time files whose tests start together, because they mostly wait. In all others, tests run serially. */
 export const CONCURRENT_FILES: readonly string[] = [
