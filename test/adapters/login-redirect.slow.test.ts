@@ -8,9 +8,9 @@ import session, { type SessionData, type Store } from 'express-session';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import type { Client } from '../../src/client/client.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from '../../tools/until.ts';
 import { needs } from '../helpers/needs.ts';
 import { servingCluster } from '../helpers/process-cluster.ts';
+import { untilThreeInSync } from '../helpers/replicas.ts';
 import { openPage } from '../ui/support/browser.ts';
 
 const LOGINS = 500;
@@ -40,7 +40,7 @@ async function countLogins(
   const cluster = await servingCluster(t, await reservePort());
   await using kv = await cluster.connect();
   await using other = await cluster.connect();
-  await until(async () => (await kv.admin().partitions()).every(({ inSync }) => inSync.length === 3));
+  await untilThreeInSync(kv.admin());
   const app = express();
   app.get(['/', '/favicon.ico'], (_, response) => response.send('<title>Log in</title>'));
   const sessions = (store: Store): RequestHandler =>

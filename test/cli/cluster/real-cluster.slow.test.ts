@@ -5,11 +5,11 @@ import { join } from 'node:path';
 import test from 'ava';
 import { statusText } from '../../../src/cli/cluster/status.ts';
 import { handOver, handOversText } from '../../../src/cli/cluster/transfer.ts';
-import { until } from '../../../tools/until.ts';
 import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
+import { untilThreeInSync } from '../../helpers/replicas.ts';
 
 test('a single-node cluster reports that it tolerates no node failure', async (t) => {
   const { address } = await readyNode(t, { partitions: 4 });
@@ -30,9 +30,7 @@ test('R17: no write fails while the primary role of a partition moves to another
   t.teardown(() => cluster.close());
   await using client = await connect(cluster.addresses);
   const admin = client.admin();
-  await until(async () => (await admin.partitions()).every(({ inSync }) => inSync.length === 3), {
-    goal: 'every partition has three in-sync replicas',
-  });
+  await untilThreeInSync(admin);
   const { members } = await admin.members();
   t.deepEqual(
     members.map(({ health, role, replicas }) => [health, role, replicas]),

@@ -3,7 +3,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, type ClusterStatus, KeyvalError } from '../../../src/index.ts';
-import { until } from '../../../tools/until.ts';
+import { untilThreeInSync } from '../../helpers/replicas.ts';
 
 const WRITERS = 12;
 /** The pause between two increments of one writer, which leaves the nodes time for other work. */
@@ -97,9 +97,7 @@ export async function spreadPrimaries(kv: Client, addresses: readonly string[]):
  */
 export async function replicasOf(kv: Client): Promise<string[]> {
   const admin = kv.admin({ timeoutMs: 20_000 });
-  await until(async () => (await admin.partitions()).every(({ inSync }) => inSync.length === 3), {
-    goal: 'every partition has three in-sync replicas',
-  });
+  await untilThreeInSync(admin);
   for (let tries = 1; ; tries += 1) {
     const verdicts = new Set<string>();
     for await (const { verdict, replicas, reason } of kv.check({ timeoutMs: 10_000 })) {
