@@ -2,6 +2,7 @@
 import test from 'ava';
 import { type Client, type ExportedPage, KeyvalError, type RunningNode } from '../../src/index.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
+import { untilThreeInSync } from '../helpers/replicas.ts';
 
 let cluster: LocalCluster;
 let client: Client<Uint8Array>;
@@ -9,6 +10,7 @@ let client: Client<Uint8Array>;
 test.before(async () => {
   cluster = await LocalCluster.on(26850, { partitions: 8 });
   client = await (cluster.nodes[0] as RunningNode).client({ codec: 'buffer', timeoutMs: 20_000 });
+  await untilThreeInSync(client.admin());
 });
 
 test.after.always(async () => {

@@ -6,6 +6,7 @@ import type { Client, RunningNode } from '../../../src/index.ts';
 import { KeyTable } from '../../../src/keyspace/key-table.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { type Ended, keyval } from '../../helpers/processes.ts';
+import { untilThreeInSync } from '../../helpers/replicas.ts';
 
 let cluster: LocalCluster;
 let client: Client<Uint8Array>;
@@ -13,6 +14,7 @@ let client: Client<Uint8Array>;
 test.before(async () => {
   cluster = await LocalCluster.on(26860, { partitions: 8 });
   client = await (cluster.nodes[0] as RunningNode).client({ codec: 'buffer' });
+  await untilThreeInSync(client.admin());
   for (let index = 0; index < 100; index += 1) await client.put(`key-${index}`, Buffer.from(`${index}`));
 });
 
