@@ -133,7 +133,10 @@ async function runRange(options: Options): Promise<number> {
     options.coordination !== 'none' &&
     seeds >= SEEDS_FOR_ALL;
   if (!isComplete || counters.missing.length === 0) return ExitCode.passed;
-  process.stdout.write(`\nnever happened: ${counters.missing.join(', ')}\n`);
+  process.stdout.write(
+    `\nnever happened: ${counters.missing.join(', ')}\n` +
+      'Every seed passed, but none tested these events. Run more seeds, because some events occur only once in several hundred.\n',
+  );
   return ExitCode.untried;
 }
 
