@@ -254,7 +254,7 @@ function* executeParts(caller: Caller, command: MultiKeyCommand, args: Args): Co
 
 function listFromScript(caller: Caller, pattern: string, cursor: string, count: number): ReturnType<typeof listKeys> {
   const page = listKeys(caller.run, caller.script, pattern, cursor, count);
-  caller.slices.journal.listedKeys += page.names.length;
+  caller.slices.onListed(page.names.length);
   return page;
 }
 

@@ -47,6 +47,8 @@ export class Run extends Overlay {
   readonly outcomes: Outcome[] = [];
   /** The unit that is running. */
   unit: Unit | null = null;
+  /** The number of keys that SCAN and KEYS have found for the scripts of that unit. */
+  listedKeys = 0;
   readonly source: Source;
   readonly #clock: Clock;
   readonly #startMs: number;
@@ -173,6 +175,7 @@ export class Run extends Overlay {
     if (watched !== null)
       for (const [key, state] of watched) if (state === null || !this.isUnchanged(key, state)) return null;
     this.unit = unit;
+    this.listedKeys = 0;
     // A run that was discarded because of another unit does not count against this one.
     if (unit.scripts !== null) unit.scripts.limit = unit.scripts.limit.forNextRun(unit.undeclared !== null);
     unit.forgetUsedKeys();

@@ -4,7 +4,7 @@ import { type CommandSteps, Journal } from '../lua/journal.ts';
 import { SUSPENDED } from '../lua/limits.ts';
 import { type Reply, ReplyError } from '../reply.ts';
 import { sizeOfReply } from '../requests.ts';
-import type { Overlay } from './overlay.ts';
+import type { Run } from './run.ts';
 
 /**
  * The length of a slice. It ends at `progressMax`, or after `ms` if it has reached `progressMin`. Progress counts the
@@ -16,16 +16,25 @@ const JOURNAL_BYTES_MAX: number = 10 * 1024 * 1024;
 
 export class Slices {
   readonly journal: Journal = new Journal();
-  readonly #overlay: Overlay;
+  readonly #run: Run;
   readonly #clock: Clock;
+  /** How many listed keys count as progress. None do if earlier scripts of the MULTI block have listed as many. */
+  readonly #listedKeysMax: number;
   #replyBytes = 0;
   /** The progress before the slice's first command. */
   #startProgress: number = Number.POSITIVE_INFINITY;
   #endMs = 0;
 
-  constructor(overlay: Overlay, clock: Clock) {
-    this.#overlay = overlay;
+  constructor(run: Run, clock: Clock) {
+    this.#run = run;
     this.#clock = clock;
+    this.#listedKeysMax = run.listedKeys < SLICE.progressMin ? SLICE.progressMin : 0;
+  }
+
+  /** Records that SCAN or KEYS has found `count` keys. */
+  onListed(count: number): void {
+    this.journal.listedKeys += count;
+    this.#run.listedKeys += count;
   }
 
   /**
@@ -72,7 +81,7 @@ export class Slices {
   }
 
   get #totalProgress(): number {
-    return this.#overlay.used.size + this.#overlay.changes.size + Math.min(this.journal.listedKeys, SLICE.progressMin);
+    return this.#run.used.size + this.#run.changes.size + Math.min(this.journal.listedKeys, this.#listedKeysMax);
   }
 
   #isDue(progress: number): boolean {

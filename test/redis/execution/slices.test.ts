@@ -107,3 +107,12 @@ scenario('a slow listing renews the time limit, but not in an endless loop', {},
   const script = "local keys = redis.call('keys', '*') table.sort(keys) return redis.call('del', unpack(keys))";
   t.is(await redis.call('EVAL', script, 0), KEYS.length);
 });
+
+scenario('the scripts of a MULTI block cannot renew its time limit by listing the same keys', {}, async (t, c) => {
+  const { redis } = await openSlow(t, c, { listingMs: 30 });
+  await redis.call('MSET', ...PAIRS);
+  const script = "redis.call('keys', '*') return redis.call('incr', KEYS[1])";
+  await redis.call('MULTI');
+  for (let count = 0; count < 20; count += 1) await redis.call('EVAL', script, 1, 'runs');
+  t.regex(`${await redis.call('EXEC')}`, /^-TOOLARGE a MULTI block may run for at most 250 ms/);
+});
