@@ -12,6 +12,7 @@ import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.t
 import { ClusterAdmin } from '../admin/cluster-admin.ts';
 import type { AdminView } from '../admin/schedules.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import type { Router } from '../connection/router.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { digestOfReplica, type ReplicaDigest } from './digest.ts';
@@ -53,6 +54,7 @@ const AHEAD_MIN = 16;
 /** A node that has not replied within this time is skipped for the remaining partitions. */
 const SILENT_MS = 1000;
 const TOO_FAST = 'the write rate is too high to compare all replicas at the same revision';
+const REPLICA_MOVED = 'a replica has moved since the check started, so run the check again';
 
 type Reply = { readonly link: NodeLink } & (
   | { readonly kind: 'digest'; readonly digest: ReplicaDigest }
@@ -159,9 +161,10 @@ class PartitionChecker {
     const replicas = this.#replicas(replies);
     const [first] = replicas;
     const same = replicas.every(({ digest, keys }) => digest === first?.digest && keys === first.keys);
-    const failed = replies.filter((reply) => reply.kind === 'failed');
-    const verdict = !same ? 'differs' : failed.length > 0 ? 'unknown' : 'same';
-    return { partition: this.#partition, verdict, revision, replicas, reason: reasonOf(replies) };
+    const isIncomplete = replicas.length < this.#scope.replicaCountOf(this.#partition);
+    const reason = reasonOf(replies) ?? (isIncomplete ? REPLICA_MOVED : null);
+    const verdict = !same ? 'differs' : reason !== null ? 'unknown' : 'same';
+    return { partition: this.#partition, verdict, revision, replicas, reason };
   }
 
   #unknown(replies: readonly Reply[], why: string | null = null): PartitionCheck {
@@ -204,13 +207,17 @@ function describeLag(replies: readonly Reply[]): string | null {
   if (digestsOf(replies).some(({ state }) => state === 'passed')) return null;
   const late = replies.filter((reply) => reply.kind === 'digest' && reply.digest.state === 'notReached');
   if (late.length === 0) return null;
-  return `${late.map(({ link }) => link.endpoint).join(', ')} did not reach the requested revision in time`;
+  // If writes have paused, even healthy replicas do not reach a future revision.
+  const furthest = furthestRevision(replies);
+  const lagging = late.filter((reply) => reply.kind === 'digest' && reply.digest.revision < furthest);
+  const nodes = (lagging.length > 0 ? lagging : late).map(({ link }) => link.endpoint);
+  return `${nodes.join(', ')} did not reach the requested revision in time`;
 }
 
 /** @internal Checks all partitions, several concurrently, and yields the results in partition order. */
 export async function* checkReplicas(view: AdminView, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
   const { dispatcher } = view;
-  const scope = await CheckScope.load(new ClusterAdmin(view, boundsOf));
+  const scope = await CheckScope.load(new ClusterAdmin(view, boundsOf), dispatcher.router);
   const { partitions } = dispatcher.router;
   const silent: Silent = new Map();
   const running: Promise<PartitionCheck>[] = [];
@@ -240,16 +247,25 @@ class CheckScope {
 
   /**
    * Reads the cluster map and creates the scope. If the map is unavailable, every node is required for every partition.
+   * A map that is older than the table of `router` may come from an isolated node, so it is read again from a primary.
    * @throws KeyvalError KV_ABORTED or KV_USAGE.
    */
-  static async load(admin: ClusterAdmin): Promise<CheckScope> {
+  static async load(admin: ClusterAdmin, router?: Router): Promise<CheckScope> {
     try {
-      const [partitions, { members }] = await Promise.all([admin.partitions(), admin.members()]);
+      const [partitions, { members, bookVersion }] = await Promise.all([admin.partitions(), admin.members()]);
+      const primary = router !== undefined && bookVersion < router.version ? router.linkOf(0) : null;
+      if (primary?.up) return await CheckScope.load(admin.at(primary.endpoint));
       return new CheckScope(partitions, members);
     } catch (error) {
       if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED' || error.code === 'KV_USAGE') throw error;
       return new CheckScope([], []);
     }
+  }
+
+  /** Returns how many replicas a complete check compares, even if they have moved to nodes that are not required. */
+  replicaCountOf(partition: number): number {
+    const entry = this.#partitions[partition];
+    return entry === undefined ? 0 : Math.min(entry.inSync.length, entry.target.length);
   }
 
   /**

@@ -44,3 +44,42 @@ scenario(
     t.deepEqual([...results].sort(), ['same 3', 'unknown']);
   },
 );
+
+scenario(
+  "check() reports 'unknown' for a replica that has moved to a failed node since the check started",
+  { partitions: 16 },
+  async (t, c) => {
+    await c.client.put('key', 'value');
+    const check = c.client.check()[Symbol.asyncIterator]();
+    await check.next();
+    await c.sleep(500);
+    const added = c.sim.addSeat('');
+    await c.sleep(30_000);
+    c.kill([added]);
+    const results = await Array.fromAsync({ [Symbol.asyncIterator]: () => check });
+    const incomplete = results.filter(({ replicas }) => replicas.length < 3);
+    t.deepEqual([...new Set(incomplete.map(({ verdict }) => verdict))], ['unknown']);
+    t.true(incomplete.some(({ reason }) => reason?.includes('a replica has moved')));
+  },
+);
+
+scenario(
+  'check() names only the node that is cut off from its peers, and ignores it once it is replaced',
+  { ...ROUND_TRIP_10_MS, nodes: 5, partitions: 4 },
+  async (t, c) => {
+    const { client } = c;
+    const [isolated] = c.seats as [(typeof c.seats)[0]];
+    const outcomes = async (): Promise<string[]> => {
+      for (let at = 0; at < 20; at += 1) await client.put(`key-${at}`, 'value');
+      const results = await Array.fromAsync(client.check());
+      return [
+        ...new Set(results.map(({ verdict, replicas, reason }) => reason ?? `${verdict} ${replicas.length}`)),
+      ].sort();
+    };
+    t.deepEqual(await outcomes(), ['same 3']);
+    c.cutOff(isolated);
+    t.deepEqual(await outcomes(), [`${isolated.address} did not reach the requested revision in time`, 'same 3']);
+    await c.sleep(120_000);
+    t.deepEqual(await outcomes(), ['same 3']);
+  },
+);
