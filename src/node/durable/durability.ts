@@ -298,7 +298,8 @@ export class Durability implements Flushable {
       case 'settled':
         for (const [id, firstEpoch, position] of message.rows) {
           const partition = this.#partitions.get(id);
-          if (partition?.firstEpoch === firstEpoch && partition.entry.primary === slot) partition.settle(position);
+          if (partition?.firstEpoch === firstEpoch && partition.entry.primary === slot)
+            partition.settle(position, message.incomplete?.includes(id));
         }
     }
   }

@@ -64,6 +64,8 @@ export class DurablePartition {
   comparingAt: number | null = null;
   /** In write-through mode, the log position of the latest change for which a batch has been planned. */
   plannedChange = 0;
+  /** True if the copy at the settled position lacks rejected rows. Unlike `refused`, backups know this too (S31). */
+  lacksSettledRows = false;
   #refused: readonly RejectedRow[] = [];
   readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;
@@ -176,7 +178,9 @@ export class DurablePartition {
     this.notes.forgetRemovedNames(position);
   }
 
-  settle(position: number): void {
+  /** Records that the changes up to `position` are stored. `lacksRows` is true if the database has rejected some. */
+  settle(position: number, lacksRows: boolean = this.#refused.length > 0): void {
+    if (position > this.settled || lacksRows) this.lacksSettledRows = lacksRows;
     if (position > this.settled) this.settled = position;
     this.held.release(this.settled, this.#rejectionTexts);
   }

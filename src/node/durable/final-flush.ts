@@ -174,6 +174,11 @@ export class FinalFlush {
     return Math.max(notes.lastChange, lastUnappliedWrite(replica, end));
   }
 
+  /** Returns true if the stored copy lacks rows that the database has rejected, whichever node wrote them (S13). */
+  lacksRows({ id, lacksSettledRows, refused }: DurablePartition): boolean {
+    return lacksSettledRows || refused.length > 0 || (this.#activeStore?.session.markOf(id)?.refused ?? 0) > 0;
+  }
+
   /** Returns a log position up to which the partition is known to be in this node's store. */
   basePosition(partition: DurablePartition): number {
     const own = this.#activeStore;

@@ -53,8 +53,11 @@ export type StoreMessage =
    * copy (S12).
    */
   | { readonly kind: 'marks'; readonly rows: readonly MarkRow[] }
-  /** Tells a follower up to which log position each partition is durably stored (S5). */
-  | { readonly kind: 'settled'; readonly rows: readonly SettledRow[] }
+  /**
+   * Tells a follower up to which log position each partition is durably stored (S5). `incomplete` lists those whose
+   * copies lack rejected rows (S31). Nodes before protocol version 8 neither send nor read it.
+   */
+  | { readonly kind: 'settled'; readonly rows: readonly SettledRow[]; readonly incomplete?: readonly number[] }
   /** Tells a primary that the sender can write to the shared store (S12). */
   | { readonly kind: 'reachable' }
   /**
@@ -116,7 +119,11 @@ const roster = v.object({
 const schema = v.variant('kind', [
   v.object({ kind: v.literal('offer'), choice, adopts: flag, isUnused: flag }),
   v.object({ kind: v.literal('marks'), rows: v.array(v.tuple([partition, u32, u48, u32, u32])) }),
-  v.object({ kind: v.literal('settled'), rows: v.array(v.tuple([partition, u32, u48])) }),
+  v.object({
+    kind: v.literal('settled'),
+    rows: v.array(v.tuple([partition, u32, u48])),
+    incomplete: v.exactOptional(v.array(partition)),
+  }),
   v.object({ kind: v.literal('offer-deferred') }),
   v.object({ kind: v.literal('reachable') }),
   v.object({ kind: v.literal('final-commits'), rows: v.array(v.tuple([partition, u32, u48])) }),

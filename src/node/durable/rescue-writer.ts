@@ -55,7 +55,7 @@ function preparePart(cluster: string, flush: FinalFlush, partition: DurableParti
     keys: keys.persistentSize,
     refused: 0,
   };
-  const hasDifference = base > 0 && base >= notes.since && partition.refused.length === 0;
+  const hasDifference = base > 0 && base >= notes.since && !flush.lacksRows(partition);
   return { partition: id, firstEpoch, since: hasDifference ? base : null, lastChange, mark };
 }
 

@@ -114,7 +114,11 @@ export class Settling {
         rows.get(member)?.push([id, firstEpoch, settled]);
       }
     }
-    for (const [slot, some] of rows) this.#send(slot, { kind: 'settled', rows: some });
+    const incomplete = epochs
+      .filter(({ partition }) => partition.lacksSettledRows)
+      .map(({ partition }) => partition.id);
+    for (const [slot, some] of rows)
+      this.#send(slot, { kind: 'settled', rows: some, ...(incomplete.length > 0 && { incomplete }) });
   }
 }
 

@@ -307,3 +307,41 @@ scenario(
     t.is(await c.client.get('a'), 'new');
   },
 );
+
+for (const hasFailover of [false, true])
+  scenario(
+    `S31: a backup's rescue file includes a row that the store has rejected${hasFailover ? ', even after a failover' : ''}`,
+    { store: SHARED_BEHIND },
+    async (t, c) => {
+      c.sim.database.refuses = (key) => key === 'rejected';
+      await c.client.put('rejected', '1');
+      await c.untilLogged('store refuses a row');
+      await c.until(() => c.backups.every(({ node }) => node?.context.replicas[0]?.durable?.isUnsettled === false));
+      const mend = c.suffer('down');
+      await c.client.put('a', 'new');
+      const { backups } = c;
+      c.kill([c.primary]);
+      if (hasFailover) await c.sleep(5000);
+      await c.stop(backups);
+      mend();
+      await c.start();
+      t.deepEqual(await c.content(), { a: 'new', rejected: '1' });
+    },
+  );
+
+scenario(
+  'S31: a rescue file contains only the changes again once a rejected row is stored',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    const large = 'large'.repeat(60_000);
+    c.sim.database.refuses = () => true;
+    await c.client.put('rejected', '1');
+    await c.untilLogged('store refuses a row');
+    await c.sleep(FLOOR_MS);
+    c.sim.database.refuses = () => false;
+    await c.client.put('rejected', large);
+    await c.sleep(FLOOR_MS);
+    await stopDuringOutage(c);
+    for (const seat of c.seats) t.true(onlyFileOf(seat)[1].length < large.length);
+  },
+);
