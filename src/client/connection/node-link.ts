@@ -101,6 +101,8 @@ export class NodeLink implements ConnectionReader {
   #isPaused = false;
   /** The monotonic time of the latest PING from `watchSilence`. */
   #probedAtMs = 0;
+  /** True if the endpoint may be a load balancer, and has led to a node that knows no members yet. */
+  #awaitsMembers = false;
 
   constructor(endpoint: string, ports: ClientPorts, options: LinkOptions, owner: LinkOwner) {
     this.endpoint = endpoint;
@@ -242,6 +244,7 @@ export class NodeLink implements ConnectionReader {
     this.roundTripMs = connection.roundTripMs;
     this.clusterId = welcome.clusterId;
     this.commanderAtLogin = welcome.commander;
+    this.#awaitsMembers = welcome.address !== this.endpoint && welcome.table.members.length === 0;
     this.relayedBy = welcome.relayedBy ?? null;
     this.routes.onLogin(connection.route.endpoint, this.relayedBy !== null);
     this.#retryBackoff.reset();
@@ -317,10 +320,15 @@ export class NodeLink implements ConnectionReader {
   watchSilence(nowMs: number): void {
     if (!this.up || this.#isPaused) return;
     const step = this.#silence.nextStep(nowMs, this.lastReceivedAtMs);
+    const wasSilent = this.isSilent;
     if (step === 'probe') {
       this.#probedAtMs = nowMs;
       this.frames.begin(PING, PUSH_MESSAGE_ID);
       this.frames.end();
+    }
+    if (this.#awaitsMembers && !this.#owner.isMember(this)) {
+      // Either step occurs at most once per second, which limits the rate of logins.
+      if (step === (wasSilent ? 'replace' : 'probe') && this.#search === null) this.#searchForMembers();
     } else if (step === 'replace') {
       const { lastReceivedAtMs } = this;
       const nextRoute = this.routes.round();
@@ -329,12 +337,26 @@ export class NodeLink implements ConnectionReader {
         nextRoute: (failures) => (isSilent() ? nextRoute(failures) : null),
         check: (route, welcome) => this.#check(route, welcome),
         onFound: (connection, welcome) => this.#replaceIfSilent(connection, welcome, isSilent()),
-        onFailed: () => {
-          this.#silence.onSearchEnded();
-          this.#tryDirectLater();
-        },
+        onFailed: () => this.#onNotReplaced(),
       });
     }
+  }
+
+  /** Dials the endpoint again for another node's routing table, because the connected node may never join (R25). */
+  #searchForMembers(): void {
+    const { lastReceivedAtMs } = this;
+    this.#startSearch({
+      nextRoute: this.routes.seedRound(),
+      check: (route, welcome) => this.#check(route, welcome, true),
+      onFound: (connection, welcome) => {
+        if (welcome.table.members.length === 0)
+          return this.#replaceIfSilent(connection, welcome, this.lastReceivedAtMs === lastReceivedAtMs);
+        connection.abandon();
+        this.#onNotReplaced();
+        this.#owner.tablePushed(this, welcome.table);
+      },
+      onFailed: () => this.#onNotReplaced(),
+    });
   }
 
   #replaceIfSilent(connection: NodeConnection, welcome: Welcome, isSilent: boolean): void {
@@ -343,6 +365,10 @@ export class NodeLink implements ConnectionReader {
       return this.#use(connection, welcome);
     }
     connection.abandon();
+    this.#onNotReplaced();
+  }
+
+  #onNotReplaced(): void {
     this.#silence.onSearchEnded();
     this.#tryDirectLater();
   }

@@ -357,7 +357,8 @@ export class Dispatcher implements LinkOwner {
 
   /** Returns the links that may be dead. A silent link remains one after its requests have timed out. */
   #findSuspects(nowMs: number): NodeLink[] {
-    const { links } = this.router;
+    // The routing table may omit the only connected node, because a node that has not joined yet lists no members.
+    const { links } = this;
     // A request for a partition without a primary sends nothing, so only a PING can reveal that the connections on
     // which a new routing table would arrive are dead.
     const awaitsTable = this.#waiting

@@ -190,6 +190,27 @@ test('a large write succeeds on a slow network although no reply arrives for sec
   t.is((await settle(kv.get('k')))?.length, 600_000);
 });
 
+for (const failure of ['loses power', 'freezes', 'is isolated'])
+  test(`a client dials the load balancer again if its only node ${failure} before joining the cluster`, async (t) => {
+    const { cluster, add, pass, settle } = await start(t);
+    const { seats, addresses, network } = cluster;
+    const joining = cluster.addSeat('');
+    for (const { host } of seats) {
+      network.cut(host, joining.host);
+      network.cut(joining.host, host);
+    }
+    network.balance(BALANCER, () => [joining.address]);
+    const { client: kv } = add([BALANCER], { directRouting: false });
+    await settle(kv.ping());
+    t.deepEqual(kv.dispatcher.router.links, []);
+    await pass(500);
+    if (failure === 'freezes') joining.process?.pause();
+    if (failure === 'loses power') cluster.crashNode(joining, true);
+    network.balance(BALANCER, () => addresses);
+    await settle(kv.put('k', 'v'));
+    t.is(await settle(kv.get('k')), 'v');
+  });
+
 for (const seed of [2, 4]) {
   test(`a simulated cluster behind a load balancer stays consistent under random faults (seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, seconds: 10, nodes: 3, viaBalancer: true })).breach, null);
