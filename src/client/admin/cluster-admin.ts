@@ -4,7 +4,7 @@ import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { MERGE_BY_SIZE_VERSION, STORE_MERGE_VERSION } from '../../base/versions.ts';
-import { KeyvalError, rejectWithCaller, usage, withCaller } from '../../errors.ts';
+import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import type {
   ClusterRequest,
   EpochsAnswer,
@@ -24,9 +24,9 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
 import type { ManualRun, ScheduleHistoryEntry } from '../recipes/schedule-state.ts';
-import { combineSignals } from '../requests/aborts.ts';
-import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
+import { type Bounds, nodesOf } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+import { anyLink, type NodeReply, requestAny, requestCluster, requestCurrent } from './cluster-request.ts';
 import { nodeStatus } from './cluster-status.ts';
 import {
   type BreakOptions,
@@ -46,11 +46,6 @@ import { type Usage, UsageSurvey } from './usage-survey.ts';
 export type ClusterView =
   | { readonly endpoint: string; readonly answer: StatusAnswer }
   | { readonly endpoint: string; readonly error: KeyvalError };
-
-interface NodeReply<T> {
-  readonly answer: T;
-  readonly by: NodeLink;
-}
 
 /** The filters of {@link ClusterAdmin.partitions}. By default, all partitions are returned. */
 export interface PartitionsOptions {
@@ -201,7 +196,7 @@ export class ClusterAdmin {
    * ```
    */
   async members(): Promise<MembersAnswer> {
-    return (await this.#requestAny<MembersAnswer>(this.#anyLink(), { command: 'members' })).answer;
+    return (await this.#requestMap<MembersAnswer>({ command: 'members' })).answer;
   }
 
   /**
@@ -214,17 +209,12 @@ export class ClusterAdmin {
    */
   async partitions(options: PartitionsOptions = {}): Promise<PartitionFacts[]> {
     validateOptions(partitionsTable, options);
-    let link = this.#anyLink();
-    const found: PartitionFacts[] = [];
-    for (let from: number | null = 0; from !== null; ) {
-      const { answer, by }: NodeReply<PartitionsAnswer> = await this.#requestAny(link, {
-        command: 'partitions',
-        from,
-        ...options,
-      });
-      link = by;
+    const query = { command: 'partitions', ...options } as const;
+    let { answer, by } = await this.#requestMap<PartitionsAnswer>({ ...query, from: 0 });
+    const found = [...answer.partitions];
+    while (answer.next !== null) {
+      ({ answer, by } = await this.#requestAny<PartitionsAnswer>({ ...query, from: answer.next }, by));
       pushAll(found, answer.partitions);
-      from = answer.next;
     }
     return found;
   }
@@ -255,7 +245,7 @@ export class ClusterAdmin {
     do {
       pauseMs = Math.min(2 * pauseMs, POLL_MS);
       await delay(timers, pauseMs);
-      const [current] = (await this.#requestAny<PartitionsAnswer>(this.#anyLink(), query, bounds)).answer.partitions;
+      const [current] = (await this.#requestMap<PartitionsAnswer>(query, bounds)).answer.partitions;
       if (current?.primary === to) return;
       // Recording the new preferred primary cancels the first attempt, and the commander retries only after seconds.
       // A repeat is rejected if the handover is in progress or complete, which the next query shows.
@@ -380,7 +370,7 @@ export class ClusterAdmin {
    */
   async raiseEpochs(above: number): Promise<number> {
     const command = 'raise-epochs';
-    const first = await this.#requestAny<EpochsAnswer>(this.#anyLink(), { command, above, isAboveClock: true });
+    const first = await this.#requestAny<EpochsAnswer>({ command, above, isAboveClock: true });
     const { epoch } = first.answer;
     const request = { command, above: epoch - 1, isAboveClock: false } as const;
     const what = 'the new epoch was';
@@ -397,8 +387,8 @@ export class ClusterAdmin {
     const { ports } = this.#dispatcher;
     const { deadlineMs } = this.#bounds();
     for (;;) {
-      // An idle connection to a lost machine still looks healthy, so a query first finds a node that replies.
-      const link = this.#chosen ?? (await this.#requestAny(this.#anyLink(), { command: 'members' })).by;
+      // An idle connection to a lost machine still looks healthy, so a query first finds a working node.
+      const link = this.#chosen ?? (await this.#requestMap({ command: 'members' })).by;
       const answer = await this.#request<SettingsAnswer>(link, request);
       if (answer.isDone) return answer;
       if (ports.clock.monotonicMs() > deadlineMs) {
@@ -612,35 +602,22 @@ export class ClusterAdmin {
   }
 
   #anyLink(): NodeLink {
-    const links = nodesOf(this.#dispatcher);
-    return this.#chosen ?? links.find(({ up }) => up) ?? (links[0] as NodeLink);
+    return this.#chosen ?? anyLink(this.#dispatcher);
   }
 
-  /**
-   * Sends a read-only request to `first`, and also to all other nodes if `first` is slow to reply. Returns the first
-   * successful reply. Only an error from `first` fails the call.
-   */
-  async #requestAny<T>(
-    first: NodeLink,
+  /** Sends a repeatable request to the chosen node. Without one, any node may reply, starting with `first`. */
+  async #requestAny<T>(request: ClusterRequest, first: NodeLink = this.#anyLink()): Promise<NodeReply<T>> {
+    if (this.#chosen === undefined) return await requestAny(this.#dispatcher, request, this.#bounds(), { first });
+    return { by: this.#chosen, answer: await this.#request<T>(this.#chosen, request) };
+  }
+
+  /** Queries the cluster map of the chosen node. Without one, it prefers a node whose map is current. */
+  async #requestMap<T extends MembersAnswer | PartitionsAnswer>(
     request: ClusterRequest,
-    { signal, ...limits }: Bounds = this.#bounds(),
+    bounds: Bounds = this.#bounds(),
   ): Promise<NodeReply<T>> {
-    const over = new AbortController();
-    const bounds = { ...limits, signal: combineSignals(signal, over.signal) };
-    const { promise, resolve } = Promise.withResolvers<NodeReply<T>>();
-    const query = async (by: NodeLink): Promise<void> =>
-      resolve({ by, answer: await this.#request<T>(by, request, bounds) });
-    query(first).catch((error) => rejectWithCaller(resolve, error));
-    const timer = this.#dispatcher.ports.timers.after(QUERY_OTHERS_MS, () => {
-      const others = nodesOf(this.#dispatcher).filter((link) => link !== first);
-      if (this.#chosen === undefined) void Promise.allSettled(others.map(query));
-    });
-    try {
-      return await promise;
-    } finally {
-      timer.cancel();
-      over.abort();
-    }
+    if (this.#chosen === undefined) return await requestCurrent(this.#dispatcher, request, bounds);
+    return { by: this.#chosen, answer: await this.#request<T>(this.#chosen, request, bounds) };
   }
 
   async #request<T>(link: NodeLink, request: ClusterRequest, bounds?: Bounds): Promise<T> {
@@ -684,28 +661,4 @@ export function findRecoveryBlocker(node: SeenNode, all: readonly SeenNode[]): s
 
 function namesOf(nodes: readonly SeenNode[]): string {
   return nodes.map(({ address }) => address).join(', ');
-}
-
-/** A node that has not replied within this time may be frozen, so a read-only request is also sent to the others. */
-export const QUERY_OTHERS_MS = 500;
-
-/** Sends one cluster administration request (CLUS) to one node and parses the JSON reply. */
-export function requestCluster<T>(
-  dispatcher: Dispatcher,
-  link: NodeLink,
-  request: ClusterRequest,
-  bounds: Bounds,
-): Promise<T> {
-  return requestJson(dispatcher, request, {
-    partition: NO_PARTITION,
-    link,
-    ...bounds,
-    changes: changesCluster(request),
-  });
-}
-
-/** Returns true if the request may change the cluster, so that its outcome is unknown when the reply is lost. */
-function changesCluster(request: ClusterRequest): boolean {
-  if (request.command === 'reform') return !request.isTrial;
-  return request.command !== 'status' && request.command !== 'members' && request.command !== 'partitions';
 }

@@ -2,14 +2,12 @@
  * Finds the nodes that store a key. It uses the `partitions` admin request, which all node versions support and any
  * user may send.
  */
-import { KeyvalError, withCaller } from '../../errors.ts';
-import type { ClusterRequest, PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
-import type { NodeLink } from '../connection/node-link.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
 import { type Key, scratchKey } from '../input/key-buffer.ts';
-import { combineSignals } from '../requests/aborts.ts';
-import { type Bounds, nodesOf } from '../requests/body-request.ts';
+import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { QUERY_OTHERS_MS, requestCluster } from './cluster-admin.ts';
+import { requestCurrent } from './cluster-request.ts';
 
 /** Where a key is stored, or would be stored if it existed. Nodes are named by their addresses. */
 export interface KeyLocation {
@@ -37,9 +35,9 @@ export async function locateKey(dispatcher: Dispatcher, key: Key, bounds: Bounds
   const encoded = { bytes: scratchKey.bytes.slice(0, scratchKey.length), length: scratchKey.length };
   const { router } = dispatcher;
   // The number of partitions is unknown until a node that has the cluster map has replied.
-  if (router.version === 0) await requestNewest(dispatcher, 0, bounds);
+  if (router.version === 0) await requestPartition(dispatcher, 0, bounds);
   const partition = router.partitionOf(encoded);
-  const reply = await requestNewest(dispatcher, partition, bounds);
+  const reply = await requestPartition(dispatcher, partition, bounds);
   const [found] = reply.partitions;
   if (found?.partition !== partition)
     throw new KeyvalError('KV_BAD_FRAME', `the reply to CLUS does not describe partition ${partition}`);
@@ -51,40 +49,7 @@ function locationOf({ partition, state, primary, inSync, target }: PartitionFact
   return { partition, state, primary, replicas, outOfSync: target.filter((address) => !replicas.includes(address)) };
 }
 
-/**
- * Fetches the state of a partition from one node. If that node fails, is slow, has no commander or has an outdated
- * cluster map, all other nodes are queried too. Returns the first reply that is up to date, or else the newest one.
- */
-async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: Bounds): Promise<PartitionsAnswer> {
-  const { router, ports } = dispatcher;
-  const known = nodesOf(dispatcher);
-  const connected = known.filter(({ up }) => up);
-  const [first, ...others] = connected.length > 0 ? connected : known;
-  const request: ClusterRequest = { command: 'partitions', from: partition, limit: 1 };
-  const finished = new AbortController();
-  const shared = { ...bounds, signal: combineSignals(bounds.signal, finished.signal) };
-  const knownVersion = router.version;
-  const outdated: PartitionsAnswer[] = [];
-  const query = async (link: NodeLink): Promise<PartitionsAnswer> => {
-    const reply = await requestCluster<PartitionsAnswer>(dispatcher, link, request, shared);
-    if (reply.bookVersion >= knownVersion && !reply.stale) return reply;
-    outdated.push(reply);
-    throw new KeyvalError('KV_NO_QUORUM', `${link.endpoint} has an outdated cluster map`);
-  };
-  const fallback = Promise.withResolvers<void>();
-  const timer = ports.timers.after(QUERY_OTHERS_MS, fallback.resolve);
-  const firstReply = query(first as NodeLink);
-  firstReply.catch(() => fallback.resolve());
-  try {
-    return await Promise.any([firstReply, ...others.map((link) => fallback.promise.then(() => query(link)))]);
-  } catch (error) {
-    const [newest] = outdated.sort((one, other) => other.bookVersion - one.bookVersion);
-    if (bounds.signal?.aborted)
-      throw new KeyvalError('KV_ABORTED', 'locate was aborted', { cause: bounds.signal.reason });
-    if (newest === undefined) throw withCaller((error as AggregateError).errors[0]);
-    return newest;
-  } finally {
-    timer.cancel();
-    finished.abort();
-  }
+async function requestPartition(dispatcher: Dispatcher, partition: number, bounds: Bounds): Promise<PartitionsAnswer> {
+  const request = { command: 'partitions', from: partition, limit: 1 } as const;
+  return (await requestCurrent<PartitionsAnswer>(dispatcher, request, bounds)).answer;
 }

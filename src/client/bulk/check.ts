@@ -12,7 +12,6 @@ import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.t
 import { ClusterAdmin } from '../admin/cluster-admin.ts';
 import type { AdminView } from '../admin/schedules.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import type { Router } from '../connection/router.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { digestOfReplica, type ReplicaDigest } from './digest.ts';
@@ -217,7 +216,7 @@ function describeLag(replies: readonly Reply[]): string | null {
 /** @internal Checks all partitions, several concurrently, and yields the results in partition order. */
 export async function* checkReplicas(view: AdminView, boundsOf: () => Bounds): AsyncGenerator<PartitionCheck> {
   const { dispatcher } = view;
-  const scope = await CheckScope.load(new ClusterAdmin(view, boundsOf), dispatcher.router);
+  const scope = await CheckScope.load(new ClusterAdmin(view, boundsOf));
   const { partitions } = dispatcher.router;
   const silent: Silent = new Map();
   const running: Promise<PartitionCheck>[] = [];
@@ -247,14 +246,11 @@ class CheckScope {
 
   /**
    * Reads the cluster map and creates the scope. If the map is unavailable, every node is required for every partition.
-   * A map that is older than the table of `router` may come from an isolated node, so it is read again from a primary.
    * @throws KeyvalError KV_ABORTED or KV_USAGE.
    */
-  static async load(admin: ClusterAdmin, router?: Router): Promise<CheckScope> {
+  static async load(admin: ClusterAdmin): Promise<CheckScope> {
     try {
-      const [partitions, { members, bookVersion }] = await Promise.all([admin.partitions(), admin.members()]);
-      const primary = router !== undefined && bookVersion < router.version ? router.linkOf(0) : null;
-      if (primary?.up) return await CheckScope.load(admin.at(primary.endpoint));
+      const [partitions, { members }] = await Promise.all([admin.partitions(), admin.members()]);
       return new CheckScope(partitions, members);
     } catch (error) {
       if (!(error instanceof KeyvalError) || error.code === 'KV_ABORTED' || error.code === 'KV_USAGE') throw error;
