@@ -64,8 +64,11 @@ export class DurablePartition {
   comparingAt: number | null = null;
   /** In write-through mode, the log position of the latest change for which a batch has been planned. */
   plannedChange = 0;
-  /** True if the copy at the settled position lacks rejected rows. Unlike `refused`, backups know this too (S31). */
-  lacksSettledRows = false;
+  /**
+   * True if the copy at the settled position lacks rejected rows. Unlike `refused`, backups know this too (S31). A
+   * snapshot does not contain it, so it is null from a snapshot until the primary's next report.
+   */
+  lacksSettledRows: boolean | null = false;
   #refused: readonly RejectedRow[] = [];
   readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;
@@ -180,7 +183,8 @@ export class DurablePartition {
 
   /** Records that the changes up to `position` are stored. `lacksRows` is true if the database has rejected some. */
   settle(position: number, lacksRows: boolean = this.#refused.length > 0): void {
-    if (position > this.settled || lacksRows) this.lacksSettledRows = lacksRows;
+    const isFirstReport = this.lacksSettledRows === null && position === this.settled;
+    if (position > this.settled || lacksRows || isFirstReport) this.lacksSettledRows = lacksRows;
     if (position > this.settled) this.settled = position;
     this.held.release(this.settled, this.#rejectionTexts);
   }
@@ -197,6 +201,7 @@ export class DurablePartition {
     this.notes.inherit(changes);
     this.times.restart(changes.lastChange, this.#context.nowMs - changes.ageMs);
     this.settle(changes.settled);
+    this.lacksSettledRows = null;
   }
 
   // ---- Write-through mode: called by the request handlers before they reply (S11)

@@ -174,9 +174,11 @@ export class FinalFlush {
     return Math.max(notes.lastChange, lastUnappliedWrite(replica, end));
   }
 
-  /** Returns true if the stored copy lacks rows that the database has rejected, whichever node wrote them (S13). */
+  /** Returns true if the stored copy may lack rows that the database has rejected, whichever node wrote them (S13). */
   lacksRows({ id, lacksSettledRows, refused }: DurablePartition): boolean {
-    return lacksSettledRows || refused.length > 0 || (this.#activeStore?.session.markOf(id)?.refused ?? 0) > 0;
+    return (
+      lacksSettledRows !== false || refused.length > 0 || (this.#activeStore?.session.markOf(id)?.refused ?? 0) > 0
+    );
   }
 
   /** Returns a log position up to which the partition is known to be in this node's store. */

@@ -115,7 +115,7 @@ export class Settling {
       }
     }
     const incomplete = epochs
-      .filter(({ partition }) => partition.lacksSettledRows)
+      .filter(({ partition }) => partition.lacksSettledRows !== false)
       .map(({ partition }) => partition.id);
     for (const [slot, some] of rows)
       this.#send(slot, { kind: 'settled', rows: some, ...(incomplete.length > 0 && { incomplete }) });

@@ -1,6 +1,7 @@
 // The next start applies the newest rescue file, and never one that is stale or damaged.
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { partitionsIn } from '../../helpers/backups.ts';
+import { nodeOf } from '../support/coordination.ts';
 import { BEHIND, FLOOR_MS, SHARED_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const LOADED = 'partitions loaded from the store';
@@ -328,6 +329,31 @@ for (const hasFailover of [false, true])
       t.deepEqual(await c.content(), { a: 'new', rejected: '1' });
     },
   );
+
+scenario(
+  "S31: a backup's rescue file includes a rejected row even if the primary has not reported it since the snapshot",
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    c.sim.database.refuses = (key) => key === 'rejected';
+    await c.client.put('rejected', '1');
+    await c.untilLogged('store refuses a row');
+    const { primary, backups } = c;
+    const [restarted, other] = backups;
+    c.kill([restarted]);
+    await c.sleep(2000);
+    const mend = c.suffer('down');
+    c.boot([restarted]);
+    // The node misses the primary's reports, as if the primary had crashed before the next one.
+    nodeOf(restarted).dataPlane.durability.frame = () => true;
+    await c.until(() => c.map.partitions[0]?.isr.length === 3);
+    await c.client.put('a', 'new');
+    c.kill([primary, other]);
+    await c.stop([restarted]);
+    mend();
+    await c.start();
+    t.deepEqual(await c.content(), { a: 'new', rejected: '1' });
+  },
+);
 
 scenario(
   'S31: a rescue file contains only the changes again once a rejected row is stored',
