@@ -149,6 +149,27 @@ scenario(
 );
 
 scenario(
+  'S16: the copies of long-failing stores are loaded only with --accept-loss after the only current store is lost',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    const { backups } = c;
+    await c.client.put('a', 'outdated');
+    await c.stored();
+    const mend = c.suffer('full', backups);
+    await c.client.put('a', 'current');
+    await c.sleep(FLOOR_MS);
+    c.kill();
+    mend();
+    c.boot(backups);
+    await c.untilLogged('partitions are not loaded');
+    await c.sleep(100_000);
+    t.regex(c.obstacle, /older than what the cluster has stored.*--accept-loss/);
+    await c.client.admin().loadFromStore({ acceptsLoss: true });
+    t.is(await c.client.get('a'), 'outdated');
+  },
+);
+
+scenario(
   'S16: a partition is loaded without an operator after the only store with an unacknowledged write is lost',
   { store: LOCAL_THROUGH },
   async (t, c) => {

@@ -53,6 +53,11 @@ const LATECOMERS = 4;
 const LOSSES = 2;
 const IDLE_MS = 2000;
 const OUTAGES = 2;
+/**
+ * The store lag below which a copy has certainly reached the floor. The floor trails the newest copy by 10 s (S16), and
+ * the remainder allows for clock drift.
+ */
+const HEALTHY_LAG_MS = 8000;
 
 export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
   replace: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: DISTURBANCES, settings: () => ({}), run: replaceAll },
@@ -165,7 +170,9 @@ async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
       steps.clusterMap?.store?.partitions.every(
         ({ floor, source }) => floor.operation > 0 && floor.epoch > (source?.epoch ?? 0),
       ) === true;
-    await steps.until('S16: no floor', () => (isStored() ? healthProblemOf(cluster) : 'the floor has not risen'));
+    await steps.until('S16: no floor', () =>
+      isStored() ? (healthProblemOf(cluster) ?? stalledStoreOf(cluster)) : 'the floor has not risen',
+    );
     for (const seat of cluster.seats) cluster.crashNode(seat, true);
     steps.counters.count('fullRestarts');
     steps.lose(pick(random, cluster.seats));
@@ -174,6 +181,19 @@ async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
     steps.join();
   }
   await steps.untilHealthy();
+}
+
+/**
+ * Describes a store whose copies may be below the floor in `behind` mode, or returns null. Such a store has failed too,
+ * and if the only current copy is then lost, the cluster rightly waits for an operator (S16).
+ */
+function stalledStoreOf({ seats }: SimCluster): string | null {
+  for (const { host, node } of seats) {
+    const status = node?.dataPlane.durability.status();
+    if (status?.mode === 'behind' && Math.max(status.lagMs, status.backupLagMs) >= HEALTHY_LAG_MS)
+      return `the store of ${host} is stalled`;
+  }
+  return null;
 }
 
 /**

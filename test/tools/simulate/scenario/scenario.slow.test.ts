@@ -80,6 +80,7 @@ for (const [seed, title] of [
   [100_028_421, 'a lease may expire while a partition waits for a required replica on a slow network'],
   [100_032_064, "S31: a backup's rescue file includes the rows that the store has rejected"],
   [100_033_062, 'R25: a client finds the cluster after its only node has lost power before joining'],
+  [100_034_272, 'S16: the outage drill does not destroy the only current copy while the other stores are stalled'],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, drawsRun: true })).breach, null);
