@@ -68,6 +68,8 @@ export interface RaftStatus {
   readonly mayAct: boolean;
   /** The time of the last message from a leader, or -Infinity if there was none. On the leader, the current time. */
   readonly leaderHeardMs: number;
+  /** True on a follower whose election timeout has elapsed. A learner starts no election, so it retains `leader`. */
+  readonly isLeaderSilent: boolean;
 }
 
 export class Raft {
@@ -385,6 +387,7 @@ export class Raft {
       logBytes: log.bytes,
       mayAct: this.#role instanceof Leader && this.#role.mayAct,
       leaderHeardMs: isLeader ? clock.nowMs : clock.heardMs,
+      isLeaderSilent: this.#role instanceof Follower && clock.isDue,
     };
   }
 

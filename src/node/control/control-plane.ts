@@ -520,7 +520,7 @@ export class ControlPlane {
       directory: keeper.path,
       role: raft?.role ?? 'none',
       term: raft?.term ?? 0,
-      leader: member?.leaderAddress ?? '',
+      leader: raft?.isLeaderSilent ? '' : (member?.leaderAddress ?? ''),
       voters: names(member?.configuration.voters),
       learners: names(member?.configuration.learners),
       bookVersion: member?.clusterMap?.version ?? 0,
