@@ -47,7 +47,7 @@ const DOWNLOAD_BYTES_PER_MS_MIN = 32;
 const MISSED_UPDATES_MAX = 8;
 const LAGGING = new KeyvalError(
   'KV_LAGGING',
-  'its keys change faster than it reads them; read faster, watch a narrower prefix or pass values: false',
+  'its keys change faster than it reads them; read faster, use a narrower prefix, or use kv.watch with values: false',
 );
 const STILL_LISTING = new KeyvalError(
   'KV_DEADLINE',
