@@ -26,7 +26,7 @@ import { type RequestOptions, validateOptions } from '../input/request-options.t
 import type { ManualRun, ScheduleHistoryEntry } from '../recipes/schedule-state.ts';
 import { type Bounds, nodesOf } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { anyLink, type NodeReply, requestAny, requestCluster, requestCurrent } from './cluster-request.ts';
+import { anyLink, type MapAnswer, type NodeReply, requestCluster, requestMap } from './cluster-request.ts';
 import { nodeStatus } from './cluster-status.ts';
 import {
   type BreakOptions,
@@ -209,12 +209,15 @@ export class ClusterAdmin {
    */
   async partitions(options: PartitionsOptions = {}): Promise<PartitionFacts[]> {
     validateOptions(partitionsTable, options);
-    const query = { command: 'partitions', ...options } as const;
-    let { answer, by } = await this.#requestMap<PartitionsAnswer>({ ...query, from: 0 });
-    const found = [...answer.partitions];
-    while (answer.next !== null) {
-      ({ answer, by } = await this.#requestAny<PartitionsAnswer>({ ...query, from: answer.next }, by));
-      pushAll(found, answer.partitions);
+    const found: PartitionFacts[] = [];
+    let page: NodeReply<PartitionsAnswer> | undefined;
+    for (let from: number | null = 0; from !== null; from = page.answer.next) {
+      page = await this.#requestMap<PartitionsAnswer>(
+        { command: 'partitions', from, ...options },
+        this.#bounds(),
+        page,
+      );
+      pushAll(found, page.answer.partitions);
     }
     return found;
   }
@@ -370,11 +373,11 @@ export class ClusterAdmin {
    */
   async raiseEpochs(above: number): Promise<number> {
     const command = 'raise-epochs';
-    const first = await this.#requestAny<EpochsAnswer>({ command, above, isAboveClock: true });
-    const { epoch } = first.answer;
+    const link = await this.#workingLink();
+    const { epoch } = await this.#request<EpochsAnswer>(link, { command, above, isAboveClock: true });
     const request = { command, above: epoch - 1, isAboveClock: false } as const;
     const what = 'the new epoch was';
-    const node = this.at(first.by.endpoint);
+    const node = this.at(link.endpoint);
     await node.#proposeAndWait(request, what);
     const primaries = new Set((await node.partitions()).flatMap(({ primary }) => primary ?? []));
     await Promise.all(
@@ -387,9 +390,7 @@ export class ClusterAdmin {
     const { ports } = this.#dispatcher;
     const { deadlineMs } = this.#bounds();
     for (;;) {
-      // An idle connection to a lost machine still looks healthy, so a query first finds a working node.
-      const link = this.#chosen ?? (await this.#requestMap({ command: 'members' })).by;
-      const answer = await this.#request<SettingsAnswer>(link, request);
+      const answer = await this.#request<SettingsAnswer>(await this.#workingLink(), request);
       if (answer.isDone) return answer;
       if (ports.clock.monotonicMs() > deadlineMs) {
         throw new KeyvalError(
@@ -605,18 +606,18 @@ export class ClusterAdmin {
     return this.#chosen ?? anyLink(this.#dispatcher);
   }
 
-  /** Sends a repeatable request to the chosen node. Without one, any node may reply, starting with `first`. */
-  async #requestAny<T>(request: ClusterRequest, first: NodeLink = this.#anyLink()): Promise<NodeReply<T>> {
-    if (this.#chosen === undefined) return await requestAny(this.#dispatcher, request, this.#bounds(), { first });
-    return { by: this.#chosen, answer: await this.#request<T>(this.#chosen, request) };
+  /** Returns a node that can propose a change. An idle connection to a lost machine looks healthy, so this sends a query. */
+  async #workingLink(): Promise<NodeLink> {
+    return this.#chosen ?? (await this.#requestMap({ command: 'members' })).by;
   }
 
   /** Queries the cluster map of the chosen node. Without one, it prefers a node whose map is current. */
-  async #requestMap<T extends MembersAnswer | PartitionsAnswer>(
+  async #requestMap<T extends MapAnswer>(
     request: ClusterRequest,
     bounds: Bounds = this.#bounds(),
+    previous?: NodeReply<T>,
   ): Promise<NodeReply<T>> {
-    if (this.#chosen === undefined) return await requestCurrent(this.#dispatcher, request, bounds);
+    if (this.#chosen === undefined) return await requestMap(this.#dispatcher, request, bounds, previous);
     return { by: this.#chosen, answer: await this.#request<T>(this.#chosen, request, bounds) };
   }
 

@@ -1,5 +1,5 @@
-/** Sends cluster administration requests (CLUS), either to one node or to any node that can answer them. */
-import { hasTrait, type KeyvalError, rejectWithCaller } from '../../errors.ts';
+/** Sends cluster administration requests (CLUS), either to one node or to any node with a current cluster map. */
+import { type KeyvalError, rejectWithCaller } from '../../errors.ts';
 import type { ClusterRequest, MembersAnswer, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { combineSignals } from '../requests/aborts.ts';
@@ -8,19 +8,16 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 
 /** The time after which a node that has not replied counts as slow. It may be frozen, so the call continues without it. */
 const SLOW_MS = 500;
+/** The number of round trips that it may take to connect to another node, log in with TLS, and receive a reply. */
+const LOGIN_ROUND_TRIPS = 6;
+
+/** A reply that was read from a node's cluster map. */
+export type MapAnswer = MembersAnswer | PartitionsAnswer;
 
 /** The reply to a request, and the connection to the node that sent it. */
 export interface NodeReply<T> {
   readonly answer: T;
   readonly by: NodeLink;
-}
-
-/** Selects the nodes and the reply of `requestAny`. */
-interface Choice<T> {
-  /** The node that is queried first. The default is `anyLink`. */
-  readonly first?: NodeLink;
-  /** Returns the map version of a reply that may be outdated, or null for a reply that the call can use. */
-  readonly outdatedVersionOf?: (answer: T) => number | null;
 }
 
 /** Sends a request to one node and parses the JSON reply. */
@@ -51,56 +48,63 @@ export function anyLink(dispatcher: Dispatcher): NodeLink {
 }
 
 /**
- * Sends a repeatable request to one node, and returns the first usable reply. If that node is slow, unavailable or
- * outdated, all other nodes are queried too. If none of them sends a usable reply in time, the call returns the newest
- * outdated one.
- * @throws KeyvalError the error of the first node, if it is permanent or no node replies; KV_ABORTED.
+ * Queries the cluster map, and returns the first reply from a current map. The query goes to one node. If that node is
+ * slow, fails or is outdated, as a node is that has been cut off from its peers, it goes to all other nodes too. If none
+ * of them sends a current map in time, the call returns the newest one that it has received.
+ *
+ * `previous` is the reply with the previous page of a listing. Its node is queried first, and its map counts as current.
+ * @throws KeyvalError the error of the first node if no node replies; KV_ABORTED.
  */
-export async function requestAny<T>(
+export async function requestMap<T extends MapAnswer>(
   dispatcher: Dispatcher,
   request: ClusterRequest,
   { signal, ...limits }: Bounds,
-  { first = anyLink(dispatcher), outdatedVersionOf }: Choice<T> = {},
+  previous?: NodeReply<T>,
 ): Promise<NodeReply<T>> {
   const { timers } = dispatcher.ports;
+  const first = previous?.by ?? anyLink(dispatcher);
+  const knownVersion = previous?.answer.bookVersion ?? dispatcher.router.version;
   const over = new AbortController();
   const bounds = { ...limits, signal: combineSignals(signal, over.signal) };
   const { promise, resolve } = Promise.withResolvers<NodeReply<T>>();
+  const queried = new Set<NodeLink>();
   let pending = 0;
-  let hasWidened = false;
-  let newest: { readonly reply: NodeReply<T>; readonly version: number } | undefined;
+  let newest: NodeReply<T> | undefined;
   let firstError: KeyvalError | undefined;
   let lastWait: { cancel(): void } | undefined;
 
+  const isCurrent = ({ answer, by }: NodeReply<T>): boolean =>
+    answer.bookVersion >= knownVersion &&
+    (previous !== undefined || hasCommander(answer)) &&
+    // The link to a load balancer is replaced after the login, so the caller could not send further requests to it.
+    nodesOf(dispatcher).includes(by);
   const giveUp = (): void => {
     if (newest === undefined) rejectWithCaller(resolve, firstError as KeyvalError);
-    else resolve(newest.reply);
+    else resolve(newest);
   };
   const queryOthers = (): void => {
-    if (hasWidened) return;
-    hasWidened = true;
-    for (const link of nodesOf(dispatcher)) if (link !== first) void query(link);
+    for (const link of nodesOf(dispatcher)) if (!queried.has(link)) void query(link);
   };
   const query = async (by: NodeLink): Promise<void> => {
+    queried.add(by);
     pending += 1;
     try {
       const reply = { by, answer: await requestCluster<T>(dispatcher, by, request, bounds) };
-      const version = outdatedVersionOf?.(reply.answer) ?? null;
-      if (version === null) return resolve(reply);
-      if (newest === undefined || version > newest.version) newest = { reply, version };
+      if (isCurrent(reply)) return resolve(reply);
+      if (reply.answer.bookVersion >= (newest?.answer.bookVersion ?? 0)) newest = reply;
     } catch (caught) {
       const error = caught as KeyvalError;
+      if (error.code === 'KV_ABORTED') return rejectWithCaller(resolve, error);
       if (by === first) firstError = error;
-      const isFinal = by === first && newest === undefined && !hasTrait(error.code, 'retried');
-      if (isFinal || error.code === 'KV_ABORTED') return rejectWithCaller(resolve, error);
     }
     if (over.signal.aborted) return;
     queryOthers();
     pending -= 1;
-    // After an outdated reply or a rejection, the call has a result, so a frozen node must not delay it any longer.
-    const hasResult = newest !== undefined || (firstError !== undefined && !hasTrait(firstError.code, 'unanswered'));
-    if (pending === 0) giveUp();
-    else if (hasResult) lastWait ??= timers.after(SLOW_MS, giveUp);
+    if (pending === 0) return giveUp();
+    // Once the call has a result, a frozen node must not delay it until the deadline.
+    if (newest === undefined && !isRejectedRequest(firstError)) return;
+    const roundTripMs = nodesOf(dispatcher).reduce((most, link) => Math.max(most, link.roundTripMs), 0);
+    lastWait ??= timers.after(SLOW_MS + LOGIN_ROUND_TRIPS * roundTripMs, giveUp);
   };
 
   void query(first);
@@ -114,21 +118,11 @@ export async function requestAny<T>(
   }
 }
 
-/**
- * Works like `requestAny` for a query of the cluster map. A reply counts as outdated if its node has no commander, or
- * if the client has already seen a newer map. Both are true of a node that is cut off from its peers.
- */
-export function requestCurrent<T extends MembersAnswer | PartitionsAnswer>(
-  dispatcher: Dispatcher,
-  request: ClusterRequest,
-  bounds: Bounds,
-): Promise<NodeReply<T>> {
-  const knownVersion = dispatcher.router.version;
-  const outdatedVersionOf = (answer: T): number | null =>
-    answer.bookVersion >= knownVersion && hasCommander(answer) ? null : answer.bookVersion;
-  return requestAny(dispatcher, request, bounds, { outdatedVersionOf });
+function hasCommander(answer: MapAnswer): boolean {
+  return 'members' in answer ? answer.members.some(({ isCommander }) => isCommander) : !answer.stale;
 }
 
-function hasCommander(answer: MembersAnswer | PartitionsAnswer): boolean {
-  return 'members' in answer ? answer.members.some(({ isCommander }) => isCommander) : !answer.stale;
+/** Returns true if a node has rejected the request itself. Another node accepts it only if its map is newer. */
+function isRejectedRequest(error: KeyvalError | undefined): boolean {
+  return error?.code === 'KV_USAGE' || error?.code === 'KV_BAD_REQUEST' || error?.code === 'KV_FORBIDDEN';
 }

@@ -7,7 +7,7 @@ import type { PartitionFacts, PartitionState, PartitionsAnswer } from '../../pro
 import { type Key, scratchKey } from '../input/key-buffer.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { requestCurrent } from './cluster-request.ts';
+import { requestMap } from './cluster-request.ts';
 
 /** Where a key is stored, or would be stored if it existed. Nodes are named by their addresses. */
 export interface KeyLocation {
@@ -51,5 +51,5 @@ function locationOf({ partition, state, primary, inSync, target }: PartitionFact
 
 async function requestPartition(dispatcher: Dispatcher, partition: number, bounds: Bounds): Promise<PartitionsAnswer> {
   const request = { command: 'partitions', from: partition, limit: 1 } as const;
-  return (await requestCurrent<PartitionsAnswer>(dispatcher, request, bounds)).answer;
+  return (await requestMap<PartitionsAnswer>(dispatcher, request, bounds)).answer;
 }

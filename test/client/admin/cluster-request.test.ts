@@ -1,7 +1,8 @@
-/** The choice of the node that answers a query of the cluster map, in the simulator. */
+/** The choice of the node that replies to a query of the cluster map, in the simulator. */
+import { impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
-import { type Setup, scenario } from '../../node/support/stored-cluster.ts';
+import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 const LAYOUTS: Readonly<Record<string, Setup>> = {
   'three nodes': {},
@@ -33,6 +34,7 @@ for (const [layout, setup] of Object.entries(LAYOUTS))
       }
       await c.client.admin().changeSettings({ replaceAfterMs: 123_000 });
       t.is(c.map.settings.replaceAfterMs, 123_000);
+      t.true((await c.client.admin().raiseEpochs(5)) > 5);
     },
   );
 
@@ -65,9 +67,91 @@ scenario('an abort ends a query that has only received an outdated map', {}, asy
   await t.throwsAsync(c.client.admin({ signal: controller.signal }).members(), { code: 'KV_ABORTED' });
 });
 
-scenario('an invalid query fails without waiting for a frozen node', {}, async (t, c) => {
+scenario('an invalid query does not wait for a frozen node until its deadline', {}, async (t, c) => {
   await c.client.put('key', 'value');
   c.seats[2]?.process?.pause();
   const failure = t.throwsAsync(c.client.admin().partitions({ of: 'unknown:1' }), { code: 'KV_USAGE' });
+  await c.sleep(500);
   t.false(await c.waits(failure));
 });
+
+function clientOf(c: StoredCluster, ...seats: Seat[]) {
+  return c.sim.addClient(
+    {},
+    undefined,
+    seats.map(({ address }) => address),
+  );
+}
+
+async function healthOf({ client }: ReturnType<typeof clientOf>, seat: Seat): Promise<string | undefined> {
+  return (await client.admin().members()).members.find(({ address }) => address === seat.address)?.health;
+}
+
+scenario('a new client bypasses an isolated node that is not a voter', { nodes: 8 }, async (t, c) => {
+  await c.sleep(5000);
+  const learner = (await c.client.admin().members()).members.find(({ isVoter }) => !isVoter);
+  const isolated = c.seats.find(({ address }) => address === learner?.address) as Seat;
+  const commander = (): string | undefined => isolated.node?.controlStatus().leader;
+  for (let sample = 0; sample < 300; sample += 1) {
+    t.not(commander(), '');
+    await c.sleep(100);
+  }
+  const reconnect = c.cutOff(isolated);
+  await c.sleep(5000);
+  t.is(commander(), '');
+  t.is(await healthOf(clientOf(c, isolated), isolated), 'down');
+  reconnect();
+  await c.until(() => commander() !== '');
+});
+
+scenario('a new client queries the members that an isolated endpoint has named', { nodes: 5 }, async (t, c) => {
+  const [dead, isolated] = c.seats as [Seat, Seat];
+  c.kill([dead]);
+  c.cutOff(isolated);
+  await c.sleep(8000);
+  t.is(await healthOf(clientOf(c, dead, isolated), isolated), 'down');
+});
+
+scenario('a distant client has time to log in to the other nodes after an outdated reply', {}, async (t, c) => {
+  const isolated = c.seats[0] as Seat;
+  c.cutOff(isolated);
+  await c.sleep(5000);
+  const distant = clientOf(c, isolated);
+  const { name } = distant.process;
+  const pairs = c.seats.flatMap(({ host }): [string, string][] => [
+    [name, host],
+    [host, name],
+  ]);
+  impair(c.sim.network, pairs, { roundTripMs: 300 });
+  await distant.client.ping();
+  t.is(await healthOf(distant, isolated), 'down');
+});
+
+scenario('partitions() accepts the address of a member that an isolated node does not know', {}, async (t, c) => {
+  await c.client.put('key', 'value');
+  const added = c.sim.addSeat('');
+  c.cutOff(c.seats[0] as Seat);
+  await c.sleep(15_000);
+  await t.notThrowsAsync(c.client.admin().partitions({ of: added.address }));
+});
+
+scenario('locate() waits for a slow member if the first endpoint has not joined the cluster', {}, async (t, c) => {
+  const members = [...c.seats];
+  const joining = c.sim.addSeat('');
+  c.cutOff(joining);
+  await c.sleep(1000);
+  for (const { process } of members) process?.pause();
+  const location = clientOf(c, joining, members[1] as Seat).client.locate('key');
+  await c.sleep(700);
+  for (const { process } of members) process?.resume();
+  t.is((await location).partition, 0);
+});
+
+scenario(
+  'changeSettings() works as the first call of a client behind a load balancer',
+  { viaBalancer: true },
+  async (t, c) => {
+    await c.sim.addClient({}).client.admin().changeSettings({ replaceAfterMs: 123_000 });
+    t.is(c.map.settings.replaceAfterMs, 123_000);
+  },
+);
