@@ -66,7 +66,7 @@ export class DurablePartition {
   plannedChange = 0;
   /**
    * True if the copy at the settled position lacks rejected rows. Unlike `refused`, backups know this too (S31). A
-   * snapshot does not contain it, so it is null from a snapshot until the primary's next report.
+   * snapshot does not contain this flag, so the flag is null after a snapshot, until the primary's next report.
    */
   lacksSettledRows: boolean | null = false;
   #refused: readonly RejectedRow[] = [];
