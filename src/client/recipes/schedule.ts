@@ -339,11 +339,11 @@ class Scheduler {
 
   /** Stores a result. It needs no lock, so it survives an outage of any length. */
   async #record(entry: ScheduleHistoryEntry, write: () => Promise<void>): Promise<void> {
-    const writeBoth = (): Promise<unknown> =>
-      Promise.all([
-        write(),
-        this.#records.endRun(entry).catch((error) => (isOutage(error) ? Promise.reject(error) : this.#warn(error))),
-      ]);
+    const onHistoryError = (error: KeyvalError): void => {
+      if (isOutage(error)) throw error;
+      if (error.code !== 'KV_CLOSED') this.#warn(error);
+    };
+    const writeBoth = (): Promise<unknown> => Promise.all([write(), this.#records.endRun(entry).catch(onHistoryError)]);
     // The first try is made even if the call has ended.
     await writeBoth().catch(() => this.#job.call.retry(writeBoth, Infinity, this.#isTemporary));
   }

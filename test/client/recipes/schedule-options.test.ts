@@ -112,3 +112,22 @@ timed('a process with the default options respects the delay that the failed pro
   await c.advance(MINUTE);
   t.is(job.runs.length, 2);
 });
+
+timed('a run that outlasts the timeout of close() causes no warning about the history', async (t, c) => {
+  const kv = await c.client();
+  const warnings: string[] = [];
+  kv.on('warning', ({ code }) => warnings.push(code));
+  const work = Promise.withResolvers<void>();
+  const ended = t.throwsAsync(
+    kv.schedule('report', HOURLY, (run) => work.promise.then(() => kv.put('key', 'late', { fence: run }))),
+    { code: 'KV_CLOSED' },
+  );
+  await c.advance(2 * MINUTE);
+  const closed = kv.close({ timeoutMs: 1000 });
+  await c.advance(2000);
+  await closed;
+  work.resolve();
+  await c.advance(1000);
+  await ended;
+  t.deepEqual(warnings, ['KV_CALLBACK']);
+});
