@@ -121,7 +121,7 @@ async function requestRun(name: string, values: Values, format: Format): Promise
     `requested a run of ${formatKey(name)} for ${formatTime(manual.scheduledAtMs)}`,
   );
   note(
-    `a client newer than version 0.3.0 starts it when no other run is in progress; see: ${commandFor('history', name)}`,
+    `one of the schedule's processes (with keyval 0.4.0 or newer) starts it when no other run is in progress; see: ${commandFor('history', name)}`,
   );
 }
 

@@ -114,8 +114,8 @@ function Summary({ schedule, onAction }: PartProps): VNode {
       <Properties class="facts" values={values} />
       {manual?.result === 'requested' && (
         <Notice tone="info">
-          A run for {formatDate(manual.scheduledAtMs)} is requested. A client newer than version 0.3.0 starts it when no
-          other run is in progress.
+          A run for {formatDate(manual.scheduledAtMs)} is requested. One of the schedule's processes (with keyval 0.4.0
+          or newer) starts it when no other run is in progress.
         </Notice>
       )}
       {onAction && (
