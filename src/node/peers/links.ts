@@ -323,6 +323,8 @@ export class Links {
       this.#onBulkLinkLost(peer);
     }
     if (peer.control === connection) {
+      // The bulk connection has been silent for as long, and without keep-alives nothing else would replace it.
+      if (peer.state === 'silent' && peer.protocolVersion < BULK_KEEP_ALIVE_VERSION) peer.bulk?.destroy();
       peer.control = null;
       peer.resetMapVersions();
       peer.lostAtMs = this.#context.nowMs;
