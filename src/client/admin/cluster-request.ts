@@ -79,7 +79,9 @@ export async function requestMap<T extends MapAnswer>(
     // The link to a load balancer is replaced after the login, so the caller could not send further requests to it.
     nodesOf(dispatcher).includes(by);
   const giveUp = (): void => {
-    if (newest === undefined) rejectWithCaller(resolve, firstError as KeyvalError);
+    // A map that is known to be outdated cannot overrule a rejection, such as that of a removed member's address.
+    if (newest === undefined || (isRejectedRequest(firstError) && newest.answer.bookVersion < knownVersion))
+      rejectWithCaller(resolve, firstError as KeyvalError);
     else resolve(newest);
   };
   const queryOthers = (): void => {
@@ -122,7 +124,7 @@ function hasCommander(answer: MapAnswer): boolean {
   return 'members' in answer ? answer.members.some(({ isCommander }) => isCommander) : !answer.stale;
 }
 
-/** Returns true if a node has rejected the request itself. Another node accepts it only if its map is newer. */
+/** Returns true if a node has rejected the request itself. Another node accepts it only if its map differs. */
 function isRejectedRequest(error: KeyvalError | undefined): boolean {
   return error?.code === 'KV_USAGE' || error?.code === 'KV_BAD_REQUEST' || error?.code === 'KV_FORBIDDEN';
 }

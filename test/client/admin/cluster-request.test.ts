@@ -135,6 +135,21 @@ scenario('partitions() accepts the address of a member that an isolated node doe
   await t.notThrowsAsync(c.client.admin().partitions({ of: added.address }));
 });
 
+scenario(
+  'partitions() rejects the address of a removed member that an isolated node still knows',
+  { nodes: 5, partitions: 4, replicas: 2 },
+  async (t, c) => {
+    const [, isolated, , removed] = c.seats as [Seat, Seat, Seat, Seat];
+    const admin = c.client.admin();
+    await admin.changeSettings({ replaceAfterMs: 10_000 });
+    c.cutOff(isolated);
+    await c.sleep(3000);
+    await admin.removeMember(removed.address, { force: true });
+    await c.sleep(60_000);
+    await t.throwsAsync(admin.partitions({ of: removed.address }), { code: 'KV_USAGE', message: /is not a member/ });
+  },
+);
+
 scenario('locate() waits for a slow member if the first endpoint has not joined the cluster', {}, async (t, c) => {
   const members = [...c.seats];
   const joining = c.sim.addSeat('');
