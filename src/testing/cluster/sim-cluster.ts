@@ -333,8 +333,20 @@ export class SimCluster {
     seat.lastMap = appliedMapOf(seat);
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;
+    if (this.#isOneOfTwoVoters(seat)) seat.disk.cancelScheduledDamage();
     seat.disk.crash(silently);
     if (silently) seat.store.losePower();
+  }
+
+  /**
+   * Returns true if another node depends on this node's vote alone, as it does briefly while one of three voters is
+   * replaced (H14). Only a forced recovery could make up for the loss of its disk.
+   */
+  #isOneOfTwoVoters({ address }: Seat): boolean {
+    return this.seats.some(({ node }) => {
+      const voters = node?.controlStatus().voters;
+      return voters?.length === 2 && voters.includes(address);
+    });
   }
 
   /**
