@@ -19,6 +19,11 @@ const LOADED_MS = 70_000;
 /** The time within which a cluster must serve after the network heals. Detecting a dead connection alone takes 15 s. */
 const HEALED_MS = 40_000;
 /**
+ * The round trips that a recovery may take in addition. A lost partition waits for up to 32 s (R9), and the election,
+ * the joins and the snapshots come before and after that wait.
+ */
+const HEALING_ROUND_TRIPS = 30;
+/**
  * The network counts as too slow to keep sessions alive if it cannot transmit a full socket buffer this many times
  * within one lease duration.
  */
@@ -32,8 +37,9 @@ const MEDIUM_VALUE: string = 'x'.repeat(20_000);
 export class ProgressChecks extends RunPart {
   /** Waits until all nodes serve, or until `needsOperator` returns true. */
   async mustServe(needsOperator?: () => boolean): Promise<void> {
-    const { startsHeldMs, settings } = this.cluster;
-    const withinMs = startsHeldMs + HEALED_MS + (settings.store === undefined ? 0 : LOADED_MS);
+    const { startsHeldMs, settings, roundTripMs } = this.cluster;
+    const healedMs = HEALED_MS + Math.round(HEALING_ROUND_TRIPS * roundTripMs);
+    const withinMs = startsHeldMs + healedMs + (settings.store === undefined ? 0 : LOADED_MS);
     if (await this.world.run(withinMs, () => this.cluster.serving || needsOperator?.() === true)) return;
     if (this.world.breach === null && this.#upgradeSkippedNodes()) return this.mustServe(needsOperator);
     const obstacles = this.cluster.seats.flatMap(({ host, node }) => {

@@ -81,6 +81,9 @@ for (const [seed, title] of [
   [100_032_064, "S31: a backup's rescue file includes the rows that the store has rejected"],
   [100_033_062, 'R25: a client finds the cluster after its only node has lost power before joining'],
   [100_034_272, 'S16: the outage drill does not destroy the only current copy while the other stores are stalled'],
+  [100_040_598, 'H14: the simulator spares the disk of a voter while only two voters remain'],
+  [100_040_688, 'a node replaces the bulk connection to an older peer after the control connection has timed out'],
+  [100_040_690, 'R9: partitions that restart empty are replicated again on a network with a round trip of 360 ms'],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, drawsRun: true })).breach, null);
