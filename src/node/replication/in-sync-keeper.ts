@@ -24,6 +24,11 @@ import { IN_FLIGHT_PER_FOLLOWER_MAX, SlowFollowers } from './slow-followers.ts';
 const RESEND_MS = 400;
 /** A follower keeps up if it acknowledges an entry within its round trip plus this time. */
 const KEEPING_UP_MS = 250;
+/**
+ * The round trip that is assumed for a follower of an older release, whose heartbeats do not allow measuring it. It
+ * covers the longest links, and a follower that keeps up with it is still not too slow (R18).
+ */
+const UNMEASURED_ROUND_TRIP_MS = 500;
 
 /**
  * Reports unreachable followers to the commander when removing them would shrink the in-sync set below its minimum size
@@ -238,11 +243,12 @@ export class InSyncKeeper {
     const isInTime = isJoining && goal !== undefined && nowMs <= goal.dueMs;
     if ((isInTime && follower.match < goal.position) || (isJoining && follower.match >= commit)) return;
     const wasAwaited = follower.proposed;
+    const roundTripMs = members.peerOf(follower.member)?.roundTripMs ?? UNMEASURED_ROUND_TRIP_MS;
     follower.proposed = isInTime;
     if (isJoining)
       this.#goals.set(follower, {
         position: commit,
-        dueMs: nowMs + skippedMs + KEEPING_UP_MS + members.roundTripMs(follower.member),
+        dueMs: nowMs + skippedMs + KEEPING_UP_MS + roundTripMs,
       });
     if (wasAwaited) partition.changed();
   }
