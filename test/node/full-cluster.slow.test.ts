@@ -278,6 +278,27 @@ scenario(
   },
 );
 
+for (const absence of ['pause', 'restart'])
+  scenario(
+    `H6, H15: the only node of a zone gets its partitions back after a long ${absence}, even if they nearly fill it`,
+    { ...FULL, replicas: 2, zones: ['a', 'a', 'b'] },
+    async (t, c) => {
+      const single = c.seats[2] as Seat;
+      const held = (): number => c.map.partitions.filter(({ isr }) => isr.includes(2)).length;
+      await c.client.admin().changeSettings({ replaceAfterMs: 2000 });
+      const keys = await fill(c, 0.98);
+      t.is(held(), 8);
+      if (absence === 'pause') single.process?.pause();
+      else c.kill([single]);
+      await c.until(() => held() === 0 && c.map.partitions.every(({ isr }) => isr.length === 2));
+      if (absence === 'pause') single.process?.resume();
+      else c.boot([single]);
+      await c.sleep(120_000);
+      t.is(held(), 8);
+      await expectKeys(t, c, keys);
+    },
+  );
+
 scenario('H6: a new node whose memory limit is too low for its share does not stop writes', FULL, async (t, c) => {
   await fill(c, 0.8);
   const added = c.sim.addSeat('');

@@ -8,6 +8,7 @@
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
+import { addsSecondZone } from '../../cluster/zones.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 
@@ -27,6 +28,8 @@ export class CopyAllowance {
   readonly #sizes: Map<number, number> = new Map();
   /** The number of partitions that are assigned to this node. */
   #assigned = 0;
+  /** The partitions that this process has held in sync at some time. */
+  readonly #everHeld: Set<number> = new Set();
   #seen: ClusterMap | null = null;
 
   constructor(context: NodeContext) {
@@ -47,6 +50,7 @@ export class CopyAllowance {
     for (const [id, replica] of replicas.entries()) {
       if (replica === null || !isInSync[id]) this.#sizes.delete(id);
       else if (!this.#sizes.has(id)) this.#sizes.set(id, replica.state.bytes);
+      if (isInSync[id]) this.#everHeld.add(id);
     }
   }
 
@@ -77,7 +81,8 @@ export class CopyAllowance {
     if (clusterMap === null || entry === undefined) return memory.limits.takeover;
     const isNeeded = entry.isr.length < minOf(clusterMap, entry) || electorateOf(entry).includes(members.self);
     if (isNeeded) return memory.limits.emergency;
-    if (this.#isOptionalMove(clusterMap, entry)) return memory.limits.takeover;
+    if (this.#isOptionalMove(clusterMap, entry) && !this.#restoresSecondZone(clusterMap, entry, partition))
+      return memory.limits.takeover;
     const isWithinShare = this.#assigned <= this.#share && entry.target.includes(members.self);
     if (!isWithinShare && this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare)
       return memory.limits.takeover;
@@ -96,8 +101,29 @@ export class CopyAllowance {
     const isSmaller = memory.limits.writes < primary.memoryLimitBytes;
     if (!isSmaller || isRemoving(clusterMap) || replicas[partition]?.core.isEmpty === false) return false;
     if (clusterMap.members[members.self]?.former === '') return true;
-    const held = this.#countHeld(clusterMap.partitions, partition);
+    return this.#exceedsReserve(clusterMap, partition);
+  }
+
+  /** Returns true if the partitions that this node already holds suggest that its share will not fit in the reserve. */
+  #exceedsReserve({ partitions }: ClusterMap, partition: number): boolean {
+    const { memory } = this.#context;
+    const held = this.#countHeld(partitions, partition);
     return held > 0 && (memory.usedBytes / held) * this.#assigned > memory.limits.recovery;
+  }
+
+  /**
+   * Returns true if this node is back after an absence, during which the partition got all its replicas in one other
+   * zone. The partition does not survive the loss of that zone until it has moved back (H15).
+   */
+  #restoresSecondZone(clusterMap: ClusterMap, { isr, target }: MapPartition, partition: number): boolean {
+    const { self } = this.#context.members;
+    const isBack = this.#everHeld.has(partition) || clusterMap.members[self]?.former !== '';
+    return (
+      isBack &&
+      target.length > 1 &&
+      addsSecondZone(clusterMap, isr, self) &&
+      !this.#exceedsReserve(clusterMap, partition)
+    );
   }
 
   /**

@@ -84,6 +84,8 @@ for (const [seed, title] of [
   [100_040_598, 'H14: the simulator spares the disk of a voter while only two voters remain'],
   [100_040_688, 'a node replaces the bulk connection to an older peer after the control connection has timed out'],
   [100_040_690, 'R9: partitions that restart empty are replicated again on a network with a round trip of 360 ms'],
+  [100_042_168, 'H15: the only node of a zone gets its partitions back although they nearly fill its memory'],
+  [100_042_172, 'R19: a distant replica rejoins under steady writes at version 5'],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
     t.is((await runScenario({ seed, drawsRun: true })).breach, null);
