@@ -53,7 +53,7 @@ export function anyLink(dispatcher: Dispatcher): NodeLink {
  * of them sends a current map in time, the call returns the newest one that it has received.
  *
  * `previous` is the reply with the previous page of a listing. Its node is queried first, and its map counts as current.
- * @throws KeyvalError the error of the first node if no node replies; KV_ABORTED.
+ * @throws KeyvalError the error of the first node if no node replies; KV_FORBIDDEN; KV_ABORTED.
  */
 export async function requestMap<T extends MapAnswer>(
   dispatcher: Dispatcher,
@@ -96,7 +96,8 @@ export async function requestMap<T extends MapAnswer>(
       if (reply.answer.bookVersion >= (newest?.answer.bookVersion ?? 0)) newest = reply;
     } catch (caught) {
       const error = caught as KeyvalError;
-      if (error.code === 'KV_ABORTED') return rejectWithCaller(resolve, error);
+      const isDenied = by === first && error.code === 'KV_FORBIDDEN';
+      if (isDenied || error.code === 'KV_ABORTED') return rejectWithCaller(resolve, error);
       if (by === first) firstError = error;
     }
     if (over.signal.aborted) return;
@@ -126,5 +127,5 @@ function hasCommander(answer: MapAnswer): boolean {
 
 /** Returns true if a node has rejected the request itself. Another node accepts it only if its map differs. */
 function isRejectedRequest(error: KeyvalError | undefined): boolean {
-  return error?.code === 'KV_USAGE' || error?.code === 'KV_BAD_REQUEST' || error?.code === 'KV_FORBIDDEN';
+  return error?.code === 'KV_USAGE' || error?.code === 'KV_BAD_REQUEST';
 }
