@@ -210,12 +210,15 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
 export const TAKES_LOCK: RegExp =
   /(?<!\bprovider)\.(?:lock|tryLock|withLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
 
-/** Returns every lock example of the manual. In a list of independent commands, each line is an example. */
+/**
+ * Returns every lock example of the manual. In a list of independent commands, each line is an example. A unit test is
+ * not one, because no other client can reach the locks of its `testCluster`. test/docs.slow.test.ts runs those.
+ */
 export function printedLockExamples(): PrintedExample[] {
   return manualPages()
     .flatMap((page) => codeBlocks(page).map((block) => ({ page, ...block })))
     .flatMap((block) => (isCommandList(block) ? block.code.split('\n').map((code) => ({ ...block, code })) : [block]))
-    .filter(({ language, code }) => language !== 'text' && TAKES_LOCK.test(code));
+    .filter(({ language, code }) => language !== 'text' && TAKES_LOCK.test(code) && !code.includes('testCluster('));
 }
 
 function isCommandList({ language, code }: CodeBlock): boolean {
