@@ -354,7 +354,7 @@ export class LockDeadlines {
  * - `session`: the node ended the session because it received no renewal for a full lease.
  * - `hang`: the main thread was blocked for longer than `hangBudgetMs`.
  * - `max-hold`: the lock was still held one lease after `maxHoldMs`.
- * - `broken`: an operator broke the lock.
+ * - `broken`: an operator broke the lock, or another client stole it.
  * - `closed`: the client was closed.
  * - `release`: the node rejected the release of the lock.
  *

@@ -176,7 +176,7 @@ export class Releases {
     if (code === 'KV_NOT_HELD')
       return [
         'broken',
-        'an operator broke it before the release; its node reports that it is no longer held with this token',
+        'an operator broke it before the release, or another client stole it; its node reports that it is no longer held with this token',
       ];
     return [
       'release',

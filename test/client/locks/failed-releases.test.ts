@@ -231,7 +231,7 @@ test('L6: if a release is rejected with KV_NOT_HELD during a lock upgrade and ag
   await holder.fails(release, 'KV_NOT_HELD');
   await holder.world.end(A).done(cancel, TOKEN + 1n);
   await holder.fails(await holder.only(), 'KV_NOT_HELD');
-  holder.isTold(t, 'broken', /an operator broke it before the release/);
+  holder.isTold(t, 'broken', /an operator broke it before the release, or another client stole it/);
 });
 
 test('L6: an unacknowledged release emits no `lost` event if the node acknowledges close()', async (t) => {
