@@ -299,6 +299,29 @@ for (const absence of ['pause', 'restart'])
     },
   );
 
+for (const absence of ['pause', 'restart'])
+  scenario(
+    `H6, H15: the only node of a zone does not stop writes if its partitions have outgrown it during a long ${absence}`,
+    { ...FULL, nodes: 5, replicas: 2, zones: ['a', 'a', 'a', 'a', 'b'] },
+    async (t, c) => {
+      const single = c.seats[4] as Seat;
+      const held = (): number => c.map.partitions.filter(({ isr }) => isr.includes(4)).length;
+      await c.client.admin().changeSettings({ replaceAfterMs: 2000 });
+      const fitting = await fill(c, 0.9);
+      if (absence === 'pause') single.process?.pause();
+      else c.kill([single]);
+      await c.until(() => held() === 0 && c.map.partitions.every(({ isr }) => isr.length === 2));
+      const keys = Math.round((fitting / 0.9) * 1.12);
+      for (let key = fitting; key < keys; key += 1) await c.client.put(`key ${key}`, VALUE);
+      if (absence === 'pause') single.process?.resume();
+      else c.boot([single]);
+      await c.sleep(120_000);
+      t.true(held() >= 5 && held() < 8, `the node holds ${held()} partitions`);
+      for (let key = 0; key < 20; key += 1) t.true(await isAccepted(c.client.put(`small ${key}`, 'x')));
+      await expectKeys(t, c, keys);
+    },
+  );
+
 scenario('H6: a new node whose memory limit is too low for its share does not stop writes', FULL, async (t, c) => {
   await fill(c, 0.8);
   const added = c.sim.addSeat('');

@@ -81,8 +81,8 @@ export class CopyAllowance {
     if (clusterMap === null || entry === undefined) return memory.limits.takeover;
     const isNeeded = entry.isr.length < minOf(clusterMap, entry) || electorateOf(entry).includes(members.self);
     if (isNeeded) return memory.limits.emergency;
-    if (this.#isOptionalMove(clusterMap, entry) && !this.#restoresSecondZone(clusterMap, entry, partition))
-      return memory.limits.takeover;
+    if (this.#isOptionalMove(clusterMap, entry))
+      return this.#restoresSecondZone(clusterMap, entry, partition) ? memory.limits.writes : memory.limits.takeover;
     const isWithinShare = this.#assigned <= this.#share && entry.target.includes(members.self);
     if (!isWithinShare && this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare)
       return memory.limits.takeover;
@@ -101,29 +101,26 @@ export class CopyAllowance {
     const isSmaller = memory.limits.writes < primary.memoryLimitBytes;
     if (!isSmaller || isRemoving(clusterMap) || replicas[partition]?.core.isEmpty === false) return false;
     if (clusterMap.members[members.self]?.former === '') return true;
-    return this.#exceedsReserve(clusterMap, partition);
+    return this.#averageBytes(clusterMap, partition) * this.#assigned > memory.limits.recovery;
   }
 
-  /** Returns true if the partitions that this node already holds suggest that its share will not fit in the reserve. */
-  #exceedsReserve({ partitions }: ClusterMap, partition: number): boolean {
-    const { memory } = this.#context;
-    const held = this.#countHeld(partitions, partition);
-    return held > 0 && (memory.usedBytes / held) * this.#assigned > memory.limits.recovery;
+  /** Returns the memory usage per partition that this node holds, other than `except`, or 0 if it holds none. */
+  #averageBytes({ partitions }: ClusterMap, except: number): number {
+    const held = this.#countHeld(partitions, except);
+    return held === 0 ? 0 : this.#context.memory.usedBytes / held;
   }
 
   /**
    * Returns true if this node is back after an absence, during which the partition got all its replicas in one other
-   * zone. The partition does not survive the loss of that zone until it has moved back (H15).
+   * zone, and if the node's share appears to fit in its limit. The partition does not survive the loss of that zone
+   * until it has moved back (H15).
    */
   #restoresSecondZone(clusterMap: ClusterMap, { isr, target }: MapPartition, partition: number): boolean {
-    const { self } = this.#context.members;
-    const isBack = this.#everHeld.has(partition) || clusterMap.members[self]?.former !== '';
-    return (
-      isBack &&
-      target.length > 1 &&
-      addsSecondZone(clusterMap, isr, self) &&
-      !this.#exceedsReserve(clusterMap, partition)
-    );
+    const { members, memory } = this.#context;
+    const isBack = this.#everHeld.has(partition) || clusterMap.members[members.self]?.former !== '';
+    // Partitions differ in size, so the estimate allows for an error of one partition.
+    const mayFit = this.#averageBytes(clusterMap, partition) * (this.#assigned - 1) <= memory.limits.writes;
+    return isBack && mayFit && target.length > 1 && addsSecondZone(clusterMap, isr, members.self);
   }
 
   /**
