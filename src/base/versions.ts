@@ -164,3 +164,4 @@ export const BULK_TRANSACTIONS_VERSION = 8;
 export const VERSION_5 = 5;
 export const VERSION_6 = 6;
 export const VERSION_7 = 7;
+export const VERSION_8 = 8;

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { HEALING_VERSION, SETTINGS_VERSION, VERSION_7 } from '../../src/base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, VERSION_7, VERSION_8 } from '../../src/base/versions.ts';
 import { type Bootstrap, bootstrapMap } from '../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
@@ -91,8 +91,9 @@ const replaysLogs = test.macro((t, version: number) => {
   }
 });
 
-// The logs of version 7 are random commands that release 0.3.0 applied, with witnesses, zones and sick members.
-for (const version of [SETTINGS_VERSION, VERSION_7])
+// The logs of versions 7 and 8 are random commands that releases 0.3.0 and 0.4.0 applied, with witnesses, zones and
+// sick members.
+for (const version of [SETTINGS_VERSION, VERSION_7, VERSION_8])
   test(
     `H18, H20: replaying recorded protocol version ${version} commands produces the recorded cluster maps`,
     replaysLogs,
