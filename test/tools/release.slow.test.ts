@@ -9,6 +9,7 @@ import { readSections } from '../../tools/package/version.ts';
 import { release } from '../../tools/release/release.ts';
 
 const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+const PAGES = ['docs/guide/service.md', 'docs/reference/cli.md'];
 const UPGRADING = 'docs/operations/upgrading.md';
 const VERSIONS = 'tools/upgrade/versions.ts';
 
@@ -17,7 +18,7 @@ function repository(t: ExecutionContext, ciExitCode = 0, benchExitCode = 0) {
   t.teardown(() => rmSync(path, { recursive: true }));
   const git = (...args: string[]) => execFileSync('git', args, { cwd: path, encoding: 'utf8' }).trim();
   const read = (file: string) => readFileSync(join(path, file), 'utf8');
-  for (const file of ['.gitignore', 'README.md', 'CHANGELOG.md', 'docs/reference/cli.md', UPGRADING, VERSIONS])
+  for (const file of ['.gitignore', 'README.md', 'CHANGELOG.md', ...PAGES, UPGRADING, VERSIONS])
     cpSync(join(root, file), join(path, file));
   // This checkout may itself be at the tag of a release.
   writeFileSync(join(path, 'CHANGELOG.md'), read('CHANGELOG.md').replace(/^(## \S+) .*/m, '$1 (unreleased)'));

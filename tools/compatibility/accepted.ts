@@ -102,4 +102,24 @@ export const ACCEPTED: readonly Accepted[] = [
       ],
     },
   },
+  {
+    suite: '8cd1ff7/build',
+    reason: INTERNAL,
+    files: {
+      'test/adapters/held-responses.test.ts': ['38: TS2339'],
+      'test/adapters/own-stores.slow.test.ts': ['143: TS2339', '143: TS7019'],
+      'test/client/public-calls.test.ts': ['109: TS2339', '110: TS2339', '184: TS2339', '264: TS2339'],
+      'test/client/recipes/support/schedules.ts': ['25: TS2339', '36: TS2339'],
+      'test/client/transactions/atomic.test.ts': ['208: TS2339'],
+      'test/helpers/node.ts': ['30: TS2339'],
+      'test/testing/unit/calls.test.ts': ['46: TS7053'],
+    },
+  },
+  {
+    suite: '8cd1ff7/build',
+    reason: 'The test reads the TypeScript source, which is not part of the build.',
+    files: {
+      'test/client/public-calls.test.ts': ['the cases cover every asynchronous method of the exported classes'],
+    },
+  },
 ];

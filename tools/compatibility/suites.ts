@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, posix } from 'node:path';
-import { present, RELEASED_VERSION_6, RELEASED_VERSION_7 } from '../upgrade/versions.ts';
+import { present, RELEASED_VERSION_6, RELEASED_VERSION_7, RELEASED_VERSION_8 } from '../upgrade/versions.ts';
 import { findPrivateTests, redirectImports } from './public-imports.ts';
 
 export interface Suite {
@@ -12,16 +12,18 @@ export interface Suite {
   readonly patterns: readonly string[];
 }
 
-const LIBRARY_TESTS = ['test/{client,adapters,testing/unit}/**/*.test.ts'];
+// A release's record of the public types would reject every addition to them.
+const LIBRARY_TESTS = ['test/{client,adapters,testing/unit}/**/!(public-types.slow).test.ts'];
+const JOB_TESTS = [
+  'test/client/{drain*,locks/{lock-call,closing-locks,max-hold},recipes/*,namespaces/recipes}.test.ts',
+];
 
 export const SUITES: readonly Suite[] = [
   { commit: RELEASED_VERSION_6, target: 'build', patterns: LIBRARY_TESTS },
   { commit: RELEASED_VERSION_7, target: 'build', patterns: LIBRARY_TESTS },
-  {
-    commit: RELEASED_VERSION_7,
-    target: 'source',
-    patterns: ['test/client/{drain*,locks/{lock-call,closing-locks,max-hold},recipes/*,namespaces/recipes}.test.ts'],
-  },
+  { commit: RELEASED_VERSION_7, target: 'source', patterns: JOB_TESTS },
+  { commit: RELEASED_VERSION_8, target: 'build', patterns: LIBRARY_TESTS },
+  { commit: RELEASED_VERSION_8, target: 'source', patterns: JOB_TESTS },
 ];
 
 export function nameOf({ commit, target }: Suite): string {
@@ -40,6 +42,8 @@ export function prepare({ target }: Suite, root: string, tests: readonly string[
 }
 
 function useCurrentBuild(root: string, tests: readonly string[]): Map<string, string> {
+  // In release 0.4.0, this helper imports a private module, which would exclude most tests.
+  copyCurrent(root, ['test/helpers/connect.ts']);
   const original = read(root, globSync('{src,test,tools}/**/*.ts', { cwd: root }));
   const stubs = entryStubs(root, original);
   const sources = redirectImports(original, [...stubs.keys()]);

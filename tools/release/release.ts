@@ -77,7 +77,7 @@ function startVersion(root: string, previous: string, version: string): void {
   }
   const row = new RegExp(`^\\| ${previous} \\| \\w+ \\|(.*)\n`, 'gm');
   replace(root, UPGRADING, row, `$&| ${version} | not released yet |$1\n`);
-  for (const page of ['README.md', 'docs/reference/cli.md'])
+  for (const page of ['README.md', 'docs/guide/service.md', 'docs/reference/cli.md'])
     replace(root, page, `keyval-${previous}.tgz`, `keyval-${version}.tgz`);
   run(root, 'npm', 'version', version, '--no-git-tag-version', '--ignore-scripts', '--silent');
 }

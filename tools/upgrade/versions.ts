@@ -24,9 +24,12 @@ export const RELEASED_VERSION_5 = '61967e3';
 export const RELEASED_VERSION_6 = 'e92ebe0';
 /** Release 0.3.0, which speaks protocol version 7. */
 export const RELEASED_VERSION_7 = '7f7ba0b';
+/** Release 0.4.0, which speaks protocol version 8. */
+export const RELEASED_VERSION_8 = '8cd1ff7';
 /** The releases from protocol version 5 on, which `npm run release` extends. */
 export const RECENT_RELEASES: readonly [string, ...string[]] = [
   // The newest is first.
+  RELEASED_VERSION_8,
   RELEASED_VERSION_7,
   RELEASED_VERSION_6,
   RELEASED_VERSION_5,

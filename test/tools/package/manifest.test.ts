@@ -10,7 +10,7 @@ const manifest = JSON.parse(read('package.json'));
 test('the version in package.json is valid for the changelog and matches package-lock.json and the manual', (t) => {
   t.notThrows(() => checkVersion(manifest.version, read('CHANGELOG.md')));
   t.is(JSON.parse(read('package-lock.json')).version, manifest.version);
-  for (const page of ['README.md', 'docs/reference/cli.md'])
+  for (const page of ['README.md', 'docs/guide/service.md', 'docs/reference/cli.md'])
     t.deepEqual([...new Set(read(page).match(/keyval-[\d.]+\S*\.tgz/g))], [`keyval-${manifest.version}.tgz`], page);
 });
 
