@@ -1,0 +1,87 @@
+/** Plays the same stories on several sources, and finds the harm that rises repeatably. */
+import type { Harm, Outcome, Take } from './story/play.ts';
+import { drawStory, kindOf, type Story } from './story/story.ts';
+
+/**
+ * The harms that must not rise, each with the difference that chance alone often causes: an outage that ends half a
+ * second later fails two more calls, and a full cache evicts a few keys more or less.
+ */
+const NOISE = { failedCalls: 2, lostLocks: 0, lostKeys: 2 } as const;
+const NOISE_SHARE = 0.1;
+/** A rise counts if it also appears in this many repetitions in a row. */
+export const REPETITIONS = 4;
+
+export type GuardedHarm = keyof typeof NOISE;
+
+/** An accepted rise of one harm. */
+export interface Trade {
+  /** The commit of the release that did better, as `--against` names it. */
+  readonly release: string;
+  readonly harm: GuardedHarm;
+  /** Selects the stories that the trade concerns, as narrowly as possible. */
+  readonly appliesTo: (story: Story) => boolean;
+  readonly reason: string;
+}
+
+export interface Player {
+  readonly name: string;
+  play(take: Take): Promise<Outcome>;
+}
+
+export interface Rise {
+  readonly story: Story;
+  readonly release: string;
+  readonly harm: GuardedHarm;
+  /** The harm in each run of the story, on the judged source and on the release. */
+  readonly runs: readonly (readonly [judged: number, release: number])[];
+  readonly trade: Trade | null;
+}
+
+export interface Result {
+  readonly story: Story;
+  readonly kind: string;
+  /** The outcomes on the judged source and on each release, in that order. */
+  readonly outcomes: readonly [Outcome, ...Outcome[]];
+  readonly rises: readonly Rise[];
+}
+
+export interface Comparison {
+  readonly judged: Player;
+  readonly releases: readonly Player[];
+  readonly trades: readonly Trade[];
+}
+
+function hasRisen(harm: GuardedHarm, now: Harm, before: Harm): boolean {
+  return now[harm] > before[harm] * (1 + NOISE_SHARE) + NOISE[harm];
+}
+
+/** Plays a story on all sources, and repeats it with other random numbers for as long as it does more harm. */
+export async function compareStory(seed: number, { judged, releases, trades }: Comparison): Promise<Result> {
+  const story = drawStory(seed);
+  const own: [Outcome, ...Outcome[]] = [await judged.play({ seed, variant: 0 })];
+  const outcomes: [Outcome, ...Outcome[]] = [own[0]];
+  const rises: Rise[] = [];
+  for (const release of releases) {
+    let suspects = Object.keys(NOISE) as GuardedHarm[];
+    const pairs: (readonly [Harm, Harm])[] = [];
+    for (let variant = 0; variant <= REPETITIONS && suspects.length > 0; variant += 1) {
+      const now = own[variant] ?? (await judged.play({ seed, variant }));
+      own[variant] = now;
+      const before = await release.play({ seed, variant });
+      if (variant === 0) outcomes.push(before);
+      pairs.push([now.harm, before.harm]);
+      suspects = suspects.filter((harm) => hasRisen(harm, now.harm, before.harm));
+    }
+    for (const harm of suspects) {
+      const trade = trades.find((one) => one.release === release.name && one.harm === harm && one.appliesTo(story));
+      const runs = pairs.map(([now, before]) => [now[harm], before[harm]] as const);
+      rises.push({ story, release: release.name, harm, runs, trade: trade ?? null });
+    }
+  }
+  return { story, kind: kindOf(story), outcomes, rises };
+}
+
+/** Returns true if the story did not end normally on the judged source, or has a rise that is not an accepted trade. */
+export function hasFailed({ outcomes: [judged], rises }: Result): boolean {
+  return judged.problems.length > 0 || rises.some(({ trade }) => trade === null);
+}

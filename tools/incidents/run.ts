@@ -1,0 +1,79 @@
+/** `npm run incidents`: plays the same stories on this source and on earlier releases, and compares the harm. */
+import { availableParallelism } from 'node:os';
+import { count, digits } from '../figures.ts';
+import { flag, integer, runTool, text, usage } from '../options.ts';
+import { RECENT_RELEASES } from '../upgrade/versions.ts';
+import { ACCEPTED_TRADES } from './accepted.ts';
+import { compareStory, hasFailed, type Result } from './compare.ts';
+import { findingText, harmText, totalsText } from './report.ts';
+import type { Take } from './story/play.ts';
+import { describeStory, drawStory } from './story/story.ts';
+import { PRESENT, Subject } from './subject.ts';
+
+const SEED_MAX = 2 ** 31;
+const PROGRESS_EVERY = 100;
+
+async function replayStory(subject: Subject, take: Take): Promise<number> {
+  const { timeline = [], harm, problems } = await subject.play(take);
+  console.log(`Story ${take.seed} on ${subject.name}: ${describeStory(drawStory(take.seed))}`);
+  console.log(
+    "Each node has its name and zone, '!' if it is not ready, its memory, and its in-sync/assigned replicas.\n",
+  );
+  console.log(`${timeline.join('\n')}\n\n${harmText(harm)}`);
+  for (const problem of problems) console.log(`not normal (${problem.rule}): ${problem.text}`);
+  return problems.length > 0 ? 1 : 0;
+}
+
+async function compareStories(judged: Subject, releases: Subject[], seeds: number[], jobs: number): Promise<number> {
+  const subjects = [judged, ...releases];
+  const sources = subjects.map(({ name }) => name);
+  const results: Result[] = [];
+  const queue = seeds.values();
+  const work = async (): Promise<void> => {
+    for (const seed of queue) {
+      const result = await compareStory(seed, { judged, releases, trades: ACCEPTED_TRADES });
+      results.push(result);
+      const finding = findingText(result, sources);
+      if (finding !== null) console.log(`${finding}\n`);
+      if (results.length % PROGRESS_EVERY === 0)
+        console.error(`${results.length} of ${seeds.length} stories are done.`);
+    }
+  };
+  await Promise.all(Array.from({ length: jobs }, work));
+  console.log(`${totalsText(results, sources)}\n`);
+  for (const { name, played, cpuSeconds } of subjects.filter((one) => one.played > 0))
+    console.log(`${name}: ${count(played, 'run')}, with ${digits(cpuSeconds / played)} s of CPU time each.`);
+  const failed = results.filter(hasFailed).map(({ story }) => story.seed);
+  const list = failed.sort((one, other) => one - other).join(', ');
+  console.log(failed.length === 0 ? 'All stories passed.' : `${failed.length} of ${results.length} failed: ${list}.`);
+  return failed.length > 0 ? 1 : 0;
+}
+
+await runTool(
+  {
+    name: 'incidents',
+    about: 'Simulates routine incidents on this source and on earlier releases, and compares the harm that users see.',
+    options: {
+      first: integer('the seed of the first story', 1, 0, SEED_MAX),
+      count: integer('the number of stories', 100, 1, 1_000_000),
+      source: text(`the source to judge: a commit, or '${PRESENT}' for the working tree`, PRESENT),
+      against: text("the commits to compare with (comma-separated), or 'none'", RECENT_RELEASES[0]),
+      jobs: integer('the number of stories that run concurrently', availableParallelism()),
+      replay: integer('play only the story with this seed on --source, and print its timeline', null, 0, SEED_MAX),
+      variant: integer("with --replay: the number of the repetition, which selects the simulator's seed", 0, 0, 1000),
+      logs: flag("with --replay: add the nodes' logs to the timeline"),
+    },
+    notes:
+      'Exit codes: 1 if a story does not end normally on --source, or does more harm repeatably; 2 for invalid options.',
+  },
+  async ({ first, count: stories, source, against, jobs, replay, variant, logs }) => {
+    if (replay === null && (logs || variant > 0)) throw usage('--logs and --variant need --replay SEED');
+    await using stack = new AsyncDisposableStack();
+    const judged = stack.use(new Subject(source));
+    if (replay !== null)
+      return await replayStory(judged, { seed: replay, variant, detail: logs ? 'logs' : 'timeline' });
+    const releases = (against === 'none' ? [] : against.split(',')).map((name) => stack.use(new Subject(name)));
+    const seeds = Array.from({ length: stories }, (_, index) => first + index);
+    return await compareStories(judged, releases, seeds, jobs);
+  },
+);
