@@ -80,7 +80,6 @@ export class Application {
 
   async #holdLock(key: string): Promise<void> {
     const lock = await this.client.lock(key);
-    // The client reports a loss that has no listener as an error of the process.
     lock.on('lost', () => this.#stage.note(`the client loses '${key}'`));
     this.#locks.push(lock);
   }

@@ -1,5 +1,5 @@
 /** Decides whether a cluster is normal, and lists what a story is exempt from. */
-import type { Story } from './story.ts';
+import type { Story, StoryEvent } from './story.ts';
 
 export interface NodeView {
   readonly name: string;
@@ -51,6 +51,11 @@ export interface Problem {
   readonly text: string;
 }
 
+/** Logs and sessions vary by less than this share of the limit. A node with one more partition must not fail by them. */
+const MEMORY_NOISE_SHARE = 0.01;
+/** After a sixth of the default `replace-after`, the cluster may rebuild the replicas of an absent node. */
+const REBUILD_AFTER_SECONDS = 10;
+
 export function shareOf({ usedBytes, limitBytes }: Pick<NodeView, 'usedBytes' | 'limitBytes'>): number {
   return usedBytes / limitBytes;
 }
@@ -73,7 +78,9 @@ export function problemsOf(view: View, previous: View, replicas: number, baselin
     problems.push({ rule: 'movement', text: 'partitions are still being moved or copied' });
   if (baseline === null) return problems;
   const { fullestShare, partitionBytes } = baseline;
-  const fuller = view.nodes.find((node) => node.usedBytes > fullestShare * node.limitBytes + partitionBytes);
+  const fuller = view.nodes.find(
+    (node) => shareOf(node) > fullestShare + partitionBytes / node.limitBytes + MEMORY_NOISE_SHARE,
+  );
   if (fuller === undefined) return problems;
   const allowed = `${percentText(fullestShare)} before and ${percentText(partitionBytes / fuller.limitBytes)} for a partition`;
   return [
@@ -104,16 +111,21 @@ function placementProblemsOf({ nodes, partitions }: View, replicas: number): Pro
   return problems;
 }
 
+function movesReplicas(event: StoryEvent): boolean {
+  return 'outage' in event ? event.seconds >= REBUILD_AFTER_SECONDS : event.type === 'add' || event.type === 'replace';
+}
+
 /**
  * Returns true if the manual allows the story to lose keys. Those keys still count as harm, and the cluster must still
  * become normal. This is the only exemption, and it has two cases:
  *
- * - A cache may evict keys.
+ * - A cache may evict keys if it is full, or if it must hold additional replicas because the members change or an
+ *   outage lasts long enough for a rebuild.
  * - The only replica of a single node ends with its process. A store then retains all keys after a graceful stop, but
  *   after a crash only with `--store-mode through`.
  */
-export function mayLoseKeys({ layout, eviction, store, events }: Story): boolean {
-  if (eviction !== 'none') return true;
+export function mayLoseKeys({ layout, eviction, memory, store, events }: Story): boolean {
+  if (eviction !== 'none' && (memory === 'full' || events.some(movesReplicas))) return true;
   if (layout.length > 1) return false;
   const ends = events.map((event) => ('outage' in event ? event.outage : event.type));
   if (ends.includes('kill') || ends.includes('power-off')) return store?.mode !== 'through';

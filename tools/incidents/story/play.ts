@@ -8,8 +8,11 @@ import { describeEvent, drawStory, type Story } from './story.ts';
 
 /** A cluster must be normal this long after the end of an event. */
 const RECOVERY_MS_MAX = 120_000;
-/** The cluster must stay normal for this long, before the first event, between two, and at the end of a story. */
-const QUIET_MS = { before: 1000, between: 3000, after: 15_000 } as const;
+/**
+ * The cluster must stay normal for this long, before the first event, between two, and at the end of a story. The last
+ * period outlasts the 10 s after which the commander reconsiders a placement, and includes a write to every partition.
+ */
+const QUIET_MS = { before: 1000, between: 3000, after: 12_000 } as const;
 const VIEW_INTERVAL_MS = 250;
 /** A story that lasts this long waits for a call that never returns. */
 const STORY_MS_MAX = 3_600_000;
@@ -100,7 +103,8 @@ class Performance {
       problems = [{ rule: this.#baseline === null ? 'set-up' : 'event', text: (error as Error).message }];
     }
     const { lostKeys } = this.harm;
-    if (lostKeys > 0 && !mayLoseKeys(this.#story)) problems.push({ rule: 'keys', text: `${lostKeys} keys are lost` });
+    if (lostKeys > 0 && !mayLoseKeys(this.#story))
+      problems.push({ rule: 'keys', text: `${lostKeys} keys are lost or evicted` });
     return problems;
   }
 

@@ -54,12 +54,12 @@ export const LAYOUTS: Weighted<string> = [
 ];
 const PARTITIONS: Weighted<number> = [
   [1, 2],
-  [8, 4],
-  [16, 2],
-  [32, 2],
+  [8, 6],
+  [16, 1],
+  [32, 1],
 ];
 const STORES: Weighted<StoreChoice | null> = [
-  [null, 16],
+  [null, 28],
   [{ kind: 'local', mode: 'behind' }, 2],
   [{ kind: 'local', mode: 'through' }, 1],
   [{ kind: 'shared', mode: 'behind' }, 1],
