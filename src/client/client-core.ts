@@ -135,7 +135,7 @@ export class ClientCore<V> {
           this.#watchRoutes?.update();
         },
         lockWanted: (...wanted) => this.#locks.wanted(...wanted),
-        lockBroken: (partition) => this.#locks.verifyLocks([partition]),
+        lockBroken: (partition, token) => this.#locks.onLockBroken(partition, token),
       },
       cache,
       shared.order ?? new CallOrder(ports),
@@ -212,7 +212,7 @@ export class ClientCore<V> {
       hangBudgetMs,
       onHang: () => this.#locks.loseLocksIfHung(),
       onFailure: (error) => this.warn(error),
-      onDoubt: () => this.#locks.verifyAllLocks(),
+      onLockBroken: (partition, token) => this.#locks.onLockBroken(partition, token),
     });
   }
 

@@ -26,6 +26,7 @@ import type { Renewal } from '../renewal/renewal.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
+import { BreakNotices } from './break-notices.ts';
 import { Conversions, isUnstored, UNREAD } from './conversions.ts';
 import { contexts, FLOW_ADVICE, type Flows } from './flows.ts';
 import { HeldLock, HeldLocks, LockDeadlines, type LossCause } from './held-lock.ts';
@@ -63,6 +64,7 @@ export class Locks<V> implements LockHost<V> {
   readonly #conversions: Conversions;
   readonly #releases: Releases;
   readonly #held: HeldLocks = new HeldLocks();
+  readonly #breakNotices: BreakNotices = new BreakNotices(this.#held, (held) => this.#verifyHeld(held));
   readonly #expiries: LockDeadlines = new LockDeadlines();
   readonly #limits: LockDeadlines = new LockDeadlines();
   /** Once the session has started to close, this decides which callers may still acquire locks. */
@@ -151,7 +153,7 @@ export class Locks<V> implements LockHost<V> {
     const { leaseMs } = this.#dispatcher.session;
     held.leaseMs = Math.min(settings.leaseMs, leaseMs);
     if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs)) await this.#registerAfterRenewal(held, settings);
-    if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
+    if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
     const lock = new Lock(this, held, grant.content);
     if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
     return settings.fetch && grant.content === null ? this.#fetchValue(lock, settings, grant.awaitsStore) : lock;
@@ -453,11 +455,12 @@ export class Locks<V> implements LockHost<V> {
 
   /**
    * Handles a new primary or a new connection for these partitions: subscribes to `wanted` notifications again, and
-   * verifies that the locks there are still held.
+   * verifies that the locks there are still held, because the client may have missed the notice of a break (L14).
    */
   onPrimariesFound(partitions: readonly number[]): void {
     for (const partition of partitions) for (const held of this.#held.at(partition)) this.#resubscribe(held);
-    this.verifyLocks(partitions);
+    this.#breakSuspicions += 1;
+    for (const partition of partitions) for (const held of this.#held.at(partition)) void this.#verifyHeld(held);
   }
 
   /** Subscribes at the primary to the lock's `wanted` event, which reports that it blocks another request (L7). */
@@ -480,29 +483,21 @@ export class Locks<V> implements LockHost<V> {
         notifyAll(held.wanted, { key: held.key, mode: modeName(mode) });
   }
 
-  /**
-   * Verifies each lock in these partitions with its primary. It is called when an operator has broken a lock, or when
-   * the client may have missed the notification of such a break (L14).
-   */
-  verifyLocks(partitions: Iterable<number>): void {
+  /** Handles a node's notice that the lock with `token` was broken or stolen (L14). */
+  onLockBroken(partition: number, token: bigint): void {
     this.#breakSuspicions += 1;
-    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#verifyHeld(held);
-  }
-
-  /** Verifies every held lock with its primary, in case an operator has broken it. */
-  verifyAllLocks(): void {
-    this.verifyLocks(this.#held.partitions());
+    void this.#breakNotices.onNotice(partition, token);
   }
 
   /**
    * Queries the primary whether the lock is still held, and marks it as broken if not. The check is deferred during an
    * upgrade, when the current token is unknown, and during a release that stores a value.
    */
-  #verifyHeld(held: HeldLock): void {
+  async #verifyHeld(held: HeldLock): Promise<void> {
     if (held.state === 'storing') held.mayBeBroken = true;
     if (held.state !== 'held' || held.endConversion !== null) return;
     const { token } = held;
-    this.#requests.isHeld(held).then((isHeld) => {
+    await this.#requests.isHeld(held).then((isHeld) => {
       if (!isHeld && held.state === 'storing') held.mayBeBroken = true;
       if (isHeld || held.state !== 'held' || held.token !== token || held.endConversion !== null) return;
       held.lose('broken', BROKEN_TEXT);
@@ -530,7 +525,7 @@ export class Locks<V> implements LockHost<V> {
       if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#breakSuspicions += 1;
       throw error === held.loss?.error ? captureStack(error as Error) : withCaller(error);
     } finally {
-      if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
+      if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
     }
   }
 
@@ -540,7 +535,7 @@ export class Locks<V> implements LockHost<V> {
    */
   #onConversionSettled(held: HeldLock): void {
     this.#resubscribe(held);
-    this.#verifyHeld(held);
+    void this.#verifyHeld(held);
   }
 
   /**
@@ -592,7 +587,7 @@ export class Locks<V> implements LockHost<V> {
         stored.catch(() => this.#releases.releaseSilently(held));
       } else if (held.state === 'storing') {
         held.state = 'held';
-        if (held.mayBeBroken) this.#verifyHeld(held);
+        if (held.mayBeBroken) void this.#verifyHeld(held);
       }
       throw withCaller(error);
     }

@@ -9,7 +9,7 @@ import type { LinkOptions } from '../connection/node-link.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { LeaseBoard } from './lease-board.ts';
 import { Pulse } from './pulse.ts';
-import type { RenewalEnd, RenewalHost } from './work.ts';
+import type { LockBrokenListener, RenewalEnd, RenewalHost } from './work.ts';
 
 /** A hang is detected at most one interval between heartbeats after it has exceeded the budget. */
 const TICKS_PER_BUDGET = 20;
@@ -26,8 +26,7 @@ export interface RenewalParts {
   readonly onHang: () => void;
   /** Called when the renewal thread has failed and no longer renews leases. */
   readonly onFailure: (error: KeyvalError) => void;
-  /** Called when an operator may have broken some of the client's locks. */
-  readonly onDoubt: () => void;
+  readonly onLockBroken: LockBrokenListener;
 }
 
 export class Renewal {
@@ -85,7 +84,7 @@ export class Renewal {
   }
 
   #begin(): void {
-    const { host, dispatcher, login, endpoints, hangBudgetMs, onFailure, onDoubt } = this.#parts;
+    const { host, dispatcher, login, endpoints, hangBudgetMs, onFailure, onLockBroken } = this.#parts;
     const { router, session } = dispatcher;
     const board = LeaseBoard.of(router.partitions, host.originMs);
     session.share(board);
@@ -116,19 +115,27 @@ export class Renewal {
       this.#stop();
       onFailure(error);
     };
-    this.#end = host.begin(work, failed, onDoubt);
+    this.#end = host.begin(work, failed, (partition, token) => {
+      // Notices arrive as a stall ends. The work that they cause must not count towards that stall.
+      this.#onResponsive();
+      onLockBroken(partition, token);
+    });
     this.#tickLater();
   }
 
   #tickLater(): void {
     if (this.#isOver) return;
-    const { dispatcher, onHang } = this.#parts;
-    this.#timer = dispatcher.ports.timers.after(this.#tickMs(), () => {
+    this.#timer = this.#parts.dispatcher.ports.timers.after(this.#tickMs(), () => {
       this.#tickLater();
-      if (this.hungMs > 0) onHang();
-      this.#tick();
+      this.#onResponsive();
     });
     this.#timer.keepProcess?.(false);
+  }
+
+  /** Reports a hang that has just ended, and records a heartbeat. */
+  #onResponsive(): void {
+    if (this.hungMs > 0) this.#parts.onHang();
+    this.#tick();
   }
 
   #tickMs(): number {

@@ -7,7 +7,14 @@ import { Worker } from 'node:worker_threads';
 import { KeyvalError } from '../../errors.ts';
 import { runWithoutContext } from '../connection/async-context.ts';
 import { program } from './program.ts';
-import type { LockBrokenNotice, RenewalCommand, RenewalEnd, RenewalHost, RenewalWork } from './work.ts';
+import type {
+  LockBrokenListener,
+  LockBrokenNotice,
+  RenewalCommand,
+  RenewalEnd,
+  RenewalHost,
+  RenewalWork,
+} from './work.ts';
 
 /**
  * The worker's heap limit. The worker holds only a few connections, and a leak in it must not exhaust the program's
@@ -18,7 +25,7 @@ const HEAP_MEBIBYTES_MAX = 64;
 interface RenewedClient {
   /** Called when the renewal thread has failed. */
   readonly failed: (error: KeyvalError) => void;
-  readonly breakSuspected: () => void;
+  readonly breakSuspected: LockBrokenListener;
 }
 
 export class RenewalThread implements RenewalHost {
@@ -34,7 +41,7 @@ export class RenewalThread implements RenewalHost {
     this.#program = url;
   }
 
-  begin(work: RenewalWork, failed: (error: KeyvalError) => void, breakSuspected: () => void): RenewalEnd {
+  begin(work: RenewalWork, failed: (error: KeyvalError) => void, breakSuspected: LockBrokenListener): RenewalEnd {
     this.#lastClient += 1;
     const client = this.#lastClient;
     this.#clients.set(client, { failed, breakSuspected });
@@ -56,7 +63,9 @@ export class RenewalThread implements RenewalHost {
       env: { ...process.env, NODE_OPTIONS: '', WS_NO_BUFFER_UTIL: '1' },
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
-    worker.on('message', ({ client }: LockBrokenNotice) => this.#clients.get(client)?.breakSuspected());
+    worker.on('message', ({ client, partition, token }: LockBrokenNotice) =>
+      this.#clients.get(client)?.breakSuspected(partition, token),
+    );
     worker.on('error', (error) => this.#onFailure(worker, error));
     worker.on('exit', (code) => this.#onFailure(worker, `it exited with code ${code}`));
     worker.unref(); // This must come last, because adding a `message` listener would ref the worker again.

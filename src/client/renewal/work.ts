@@ -24,7 +24,12 @@ export interface RenewalCommand {
 /** A message from the renewal thread: a node has reported that an operator broke a lock of this client. */
 export interface LockBrokenNotice {
   readonly client: number;
+  readonly partition: number;
+  readonly token: bigint;
 }
+
+/** Receives the notices of broken locks that arrive on the renewal thread's connections. */
+export type LockBrokenListener = (partition: number, token: bigint) => void;
 
 /** A service that renews lock leases while the main thread is busy. */
 export interface RenewalHost {
@@ -34,7 +39,7 @@ export interface RenewalHost {
    * Starts renewing a client's leases and returns a function that stops it. `failed` is called at most once, when
    * renewal has stopped permanently. `breakSuspected` is called when an operator may have broken a lock.
    */
-  begin(work: RenewalWork, failed: (error: KeyvalError) => void, breakSuspected: () => void): RenewalEnd;
+  begin(work: RenewalWork, failed: (error: KeyvalError) => void, breakSuspected: LockBrokenListener): RenewalEnd;
 }
 
 /** Stops background renewal for a client. */

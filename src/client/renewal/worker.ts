@@ -37,7 +37,8 @@ function createRenewer(
     attachmentLost: ignore,
     primariesFound: ignore,
     lockWanted: ignore,
-    lockBroken: (): void => parentPort?.postMessage({ client } satisfies LockBrokenNotice),
+    lockBroken: (partition: number, token: bigint): void =>
+      parentPort?.postMessage({ client, partition, token } satisfies LockBrokenNotice),
   };
   const dispatcher = new Dispatcher(endpoints, ports, login, leaseMs, bufferCodec, events);
   dispatcher.session.id.set(session);

@@ -66,8 +66,8 @@ export interface DispatcherEvents {
    * Called when another session is waiting, in lock mode `mode`, for the lock identified by `partition` and `token`.
    */
   lockWanted(partition: number, token: bigint, sequence: number, mode: number): void;
-  /** Called when one of the session's locks in `partition` has been forcibly released. */
-  lockBroken(partition: number): void;
+  /** Called when one of the session's locks in `partition` has been forcibly released, with the notice's token. */
+  lockBroken(partition: number, token: bigint): void;
 }
 
 /** The dependencies shared by the objects that send, complete, retry and time out a dispatcher's requests. */
@@ -251,7 +251,7 @@ export class Dispatcher implements LinkOwner {
 
   onLockLost(bytes: Uint8Array, start: number, end: number): void {
     if (end - start < codec.LOST_BYTES || bytes[start + codec.LOST_CAUSE] !== codec.LostCause.broken) return;
-    this.#events.lockBroken(readU16(bytes, start + codec.LOST_PARTITION));
+    this.#events.lockBroken(readU16(bytes, start + codec.LOST_PARTITION), readBigU64(bytes, start + codec.LOST_TOKEN));
   }
 
   copyPushed(body: Uint8Array): void {

@@ -5,7 +5,7 @@ import type { LockLoss } from '../../../src/client/locks/held-lock.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
-import type { RenewalEnd, RenewalHost, RenewalWork } from '../../../src/client/renewal/work.ts';
+import type { LockBrokenListener, RenewalEnd, RenewalHost, RenewalWork } from '../../../src/client/renewal/work.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { leaseRejectionText } from '../../../src/protocol/error-texts.ts';
 import * as op from '../../../src/protocol/opcode.ts';
@@ -24,8 +24,10 @@ class ScriptedThread implements RenewalHost {
   readonly begun: RenewalWork[] = [];
   ended = 0;
   fail: (error: KeyvalError) => void = () => undefined;
+  notify: LockBrokenListener = () => undefined;
 
-  begin(work: RenewalWork, failed: (error: KeyvalError) => void): RenewalEnd {
+  begin(work: RenewalWork, failed: (error: KeyvalError) => void, notify: LockBrokenListener): RenewalEnd {
+    this.notify = notify;
     this.begun.push(work);
     this.fail = failed;
     return () => {
@@ -388,4 +390,17 @@ test("the renewal thread knows a re-entry's maxHoldMs only until that handle is 
   );
   await inner.release();
   t.false(thread.pulse.isPastLimit(nowMs + 6000));
+});
+
+test('a notice from the renewal thread ends a stall of the main thread, but does not excuse a hang', async (t) => {
+  const { world, thread, lock, losses } = await holder();
+  await world.pass(1);
+  thread.stall(BUDGET_MS);
+  thread.notify(0, 1n);
+  thread.stall(BUDGET_MS);
+  t.true(lock.held, 'the work that the notice causes is not added to the stall');
+  thread.stall(1);
+  thread.notify(0, 1n);
+  await world.rest();
+  t.like(losses, [{ cause: 'hang' }]);
 });
