@@ -61,8 +61,16 @@ export interface Loss {
 /** The maximum number of losses in all archives of a node. It lets one partition retain 32 buffers' worth of losses. */
 const ARCHIVED_MAX: number = 31 * LOSSES_MAX;
 
+/** Summarizes the broken locks of one session. */
+interface SessionBreaks {
+  readonly newest: Loss;
+  readonly hasEarlier: boolean;
+}
+
 interface Archive {
   readonly losses: Loss[];
+  /** Indexes the broken locks of the archive and its buffer by session. An entry ends with its newest loss. */
+  readonly breaks: Map<string, SessionBreaks>;
   /** The log time since which the archive is complete. */
   sinceMs: number;
 }
@@ -71,7 +79,7 @@ interface Archive {
 const archiveOrders: WeakMap<object, Archive[]> = new WeakMap();
 
 export class Losses {
-  readonly #archive: Archive = { losses: [], sinceMs: 0 };
+  readonly #archive: Archive = { losses: [], breaks: new Map(), sinceMs: 0 };
   readonly #archiveOrder: Archive[];
   readonly #ring: Loss[] = [];
   /** The total number of losses recorded, including those that have been evicted from the buffer. */
@@ -110,7 +118,19 @@ export class Losses {
       this.#ring[at] = truncated;
     }
     this.added += 1;
+    this.#index(truncated);
     this.listener?.(truncated);
+  }
+
+  #index(loss: Loss): void {
+    const { breaks } = this.#archive;
+    if (loss.cause === LossCause.broken)
+      breaks.set(loss.session, { newest: loss, hasEarlier: breaks.has(loss.session) });
+  }
+
+  /** Summarizes the recorded breaks of a session's locks in constant time. Returns undefined if there are none. */
+  breaksOf(session: string): SessionBreaks | undefined {
+    return this.#archive.breaks.get(session);
   }
 
   #moveToArchive(loss: Loss, newest: Loss): void {
@@ -120,7 +140,9 @@ export class Losses {
     this.#archive.losses.push(loss);
     if (this.#archiveOrder.push(this.#archive) <= ARCHIVED_MAX) return;
     const oldest = this.#archiveOrder.shift() as Archive;
-    oldest.sinceMs = Math.max(oldest.sinceMs, (oldest.losses.shift() as Loss).atMs);
+    const dropped = oldest.losses.shift() as Loss;
+    oldest.sinceMs = Math.max(oldest.sinceMs, dropped.atMs);
+    if (oldest.breaks.get(dropped.session)?.newest === dropped) oldest.breaks.delete(dropped.session);
   }
 
   /** Returns the losses of the archive and the buffer, oldest first. */
@@ -155,6 +177,7 @@ export class Losses {
     this.sinceMs = sinceMs;
     const oldest = added - remembered.length;
     for (const [at, loss] of remembered.entries()) this.#ring[(oldest + at) % LOSSES_MAX] = loss;
+    for (const loss of remembered) this.#index(loss);
   }
 }
 

@@ -83,3 +83,21 @@ test('the history is not reported as complete before the end of a session with v
   for (let count = 0; count < 2 * LOSSES_MAX; count += 1) losses.add(loss(`k${count}`, 7));
   t.is(losses.knownSinceMs, 7);
 });
+
+test('the summary of the broken locks of a session is restored from a snapshot, and ends with its newest loss', (t) => {
+  const losses = new Losses();
+  const broken = (session: string, atMs: number): Loss => loss('k', atMs, { cause: LossCause.broken, session });
+  for (const one of [broken('a', 1), broken('b', 2), broken('a', 3), loss('k', 4, { session: 'c' })]) losses.add(one);
+  const copy = new Losses();
+  copy.restore(losses.added, losses.sinceMs, [...losses.from(0)]);
+  for (const history of [losses, copy]) {
+    t.like(history.breaksOf('a'), { newest: { atMs: 3 }, hasEarlier: true });
+    t.like(history.breaksOf('b'), { newest: { atMs: 2 }, hasEarlier: false });
+    t.is(history.breaksOf('c'), undefined);
+  }
+  while (losses.all()[0]?.atMs !== 3) losses.add(loss('k', 5));
+  t.is(losses.breaksOf('b'), undefined);
+  t.like(losses.breaksOf('a'), { newest: { atMs: 3 }, hasEarlier: true });
+  losses.add(loss('k', 5));
+  t.is(losses.breaksOf('a'), undefined);
+});

@@ -9,7 +9,7 @@
 import { writeU32 } from '../../base/bytes.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
-import { type Loss, LossCause } from '../../lock/losses.ts';
+import { LOSS_KEY_BYTES_MAX, type Loss, LossCause } from '../../lock/losses.ts';
 import { LostCause } from '../../protocol/client-codec.ts';
 import { tokenText } from '../../protocol/lock-facts.ts';
 import { LOST } from '../../protocol/opcode.ts';
@@ -38,7 +38,7 @@ interface Pending {
    * The log position after the last entry of this lock break. The break is complete once the log is applied up to here.
    */
   readonly until: number;
-  readonly key: Uint8Array;
+  readonly keyId: string;
   readonly losses: Loss[];
   readonly done: BreakCallback;
 }
@@ -46,7 +46,9 @@ interface Pending {
 export class LockBreaks {
   readonly #partition: PartitionPrimary;
   readonly #listener = (loss: Loss): void => this.#onLoss(loss);
-  #pending: Pending[] = [];
+  /** The pending breaks in the order of the log, and the same breaks by key. */
+  readonly #pending: Set<Pending> = new Set();
+  readonly #pendingByKey: Map<string, Set<Pending>> = new Map();
 
   constructor(partition: PartitionPrimary) {
     this.#partition = partition;
@@ -71,7 +73,10 @@ export class LockBreaks {
     let last = NONE;
     for (const { held, grants } of named)
       for (const { sequence } of grants) last = this.#append(held, sequence, grants[0] as Conversion, name);
-    this.#pending.push({ until: last + 1, key, losses: [], done });
+    const keyId = keyIdOf(key, key.length);
+    const pending = { until: last + 1, keyId, losses: [], done };
+    this.#pending.add(pending);
+    this.#pendingByKey.set(keyId, (this.#pendingByKey.get(keyId) ?? new Set<Pending>()).add(pending));
     this.#partition.changed();
     return true;
   }
@@ -108,33 +113,41 @@ export class LockBreaks {
 
   /** Completes the break requests whose entries have been applied. */
   onApplied(): void {
-    if (this.#pending.length > 0) this.#settle();
+    if (this.#pending.size > 0) this.#settle();
   }
 
   /** Notifies the holder of a lock that the current entry breaks. */
   #onLoss(loss: Loss): void {
     if (loss.cause !== LossCause.broken && loss.cause !== LossCause.delayEnded) return;
-    for (const pending of this.#pending) if (hasKey(pending.key, loss)) pending.losses.push(loss);
+    for (const { losses } of this.#pendingByKey.get(keyIdOf(loss.key, loss.keyLength)) ?? []) losses.push(loss);
     const attachment = this.#partition.state.attachments.ofSession(loss.session);
     if (attachment !== undefined) this.#sendLost(attachment, loss);
   }
 
   #settle(): void {
-    const { applied } = this.#partition;
-    const settled = this.#pending.filter(({ until }) => until <= applied);
-    if (settled.length === 0) return;
-    this.#pending = this.#pending.filter(({ until }) => until > applied);
-    for (const { done, losses } of settled) done(losses);
+    for (const pending of this.#pending) {
+      if (pending.until > this.#partition.applied) return;
+      this.#complete(pending, pending.losses);
+    }
+  }
+
+  #complete(pending: Pending, losses: readonly Loss[] | null): void {
+    this.#pending.delete(pending);
+    const ofKey = this.#pendingByKey.get(pending.keyId);
+    if (ofKey?.delete(pending) && ofKey.size === 0) this.#pendingByKey.delete(pending.keyId);
+    pending.done(losses);
   }
 
   /**
-   * Resends the notices about a session's broken locks after the session has moved to another connection, because the
-   * earlier notices may have been lost.
+   * Resends the notice of a session's newest broken lock after the session has moved to another connection, because the
+   * earlier notices may have been lost. One repetition stands for all older breaks, because it makes every client verify
+   * all its locks in the partition.
    */
   onSessionReconnected(attachment: Attachment): void {
-    const { losses } = this.#partition.state;
-    for (const loss of losses.all())
-      if (loss.cause === LossCause.broken && loss.session === attachment.session) this.#sendLost(attachment, loss);
+    const breaks = this.#partition.state.losses.breaksOf(attachment.session);
+    if (breaks === undefined) return;
+    this.#sendLost(attachment, breaks.newest);
+    if (breaks.hasEarlier) this.#sendLost(attachment, breaks.newest);
   }
 
   #sendLost({ slot }: Attachment, { cause, epoch, operation }: Loss): void {
@@ -155,9 +168,7 @@ export class LockBreaks {
   end(): void {
     const { losses } = this.#partition.state;
     if (losses.listener === this.#listener) losses.listener = null;
-    const pending = this.#pending;
-    this.#pending = [];
-    for (const { done } of pending) done(null);
+    for (const pending of this.#pending) this.#complete(pending, null);
   }
 }
 
@@ -173,8 +184,9 @@ function breakOf({ epoch, operation }: Attachment, sequence: number, named: Conv
   return body;
 }
 
-function hasKey(key: Uint8Array, loss: Loss): boolean {
-  return loss.keyLength === key.length && loss.key.every((byte, at) => byte === key[at]);
+/** Identifies a key by the parts that the record of a loss retains: its length and its first bytes. */
+function keyIdOf(key: Uint8Array, length: number): string {
+  return `${length}/${String.fromCharCode(...key.subarray(0, LOSS_KEY_BYTES_MAX))}`;
 }
 
 /**

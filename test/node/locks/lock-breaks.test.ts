@@ -319,3 +319,26 @@ test('a log entry that cancels a lock request is rejected as malformed if it has
   };
   t.deepEqual([12, 13, 14, 21, 22, 40].map(cancel), [false, true, false, false, true, true]);
 });
+
+test('concurrent breaks report their own losses, and a loss is not compared with the key of each pending break', (t) => {
+  const world = new PartitionWorld({ backups: 2 });
+  const [anna] = sessions(world, 'a') as [TestSession];
+  const keys = Array.from({ length: 50 }, (_, index) => `job ${100 + index}`);
+  const tokens = keys.map((key) => `${revisionOf(take(world, anna, key))}`);
+  const reported: string[] = [];
+  let reads = 0;
+  for (const [index, text] of keys.entries()) {
+    const key = Buffer.from(text);
+    const length = (): number => {
+      reads += 1;
+      return text.length;
+    };
+    world.primary.locks.breaks.begin(key, new Set([tokens[index] as string]), 'ops:1', (losses) =>
+      reported.push(`${losses?.map((loss) => Buffer.from(loss.key))}`),
+    );
+    Object.defineProperty(key, 'length', { get: length });
+  }
+  world.settle();
+  t.deepEqual(reported, keys);
+  t.true(reads <= keys.length, `the keys were read ${reads} times`);
+});

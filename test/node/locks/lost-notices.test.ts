@@ -69,6 +69,22 @@ test('a client that does not route requests to primaries itself gets no LOST mes
   t.deepEqual(await unasked(holder), []);
 });
 
+test('a session that moves to another connection receives only the newest of its many LOST messages, twice', async (t) => {
+  const { node, operator, holder, session } = await holding(t, ROUTES);
+  let token = 0n;
+  for (let count = 0; count < 100; count += 1) {
+    await operator.admin().breakLock('job');
+    await unasked(holder);
+    if (count < 99) token = revisionIn(await session.write('LCKK', { key: 'job' }));
+  }
+  const again = await RawClient.login(node.address, { flags: ROUTES });
+  t.teardown(() => again.destroy());
+  await renew(again, session);
+  const frames = await unasked(again);
+  t.is(frames.length, 2);
+  for (const frame of frames) isLost(t, [frame], token);
+});
+
 test('a holder receives one LOST message when it reconnects after its lock was forcibly released', async (t) => {
   const { node, operator, holder, session, token } = await holding(t, ROUTES);
   const { lock } = await operator.admin().lock('job');
