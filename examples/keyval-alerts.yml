@@ -39,18 +39,18 @@ groups:
           summary: 'Some partitions have too few replicas and are not recovering. Repair any sick node, or add a node or memory.'
           runbook_url: docs/operations/incidents.md#a-node-is-down
       - alert: KeyvalMemoryNearlyFull
-        expr: (keyval_memory_unevictable_bytes or keyval_memory_used_bytes) / (keyval_memory_limit_bytes > 0) > 0.85
+        expr: (keyval_memory_unevictable_bytes or keyval_memory_used_bytes) / (keyval_memory_limit_bytes > 0) > 0.85 or keyval_memory_arena_ratio > 0.85
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} uses more than 85 % of --max-memory. Writes are rejected at the limit.'
+          summary: '{{ $labels.instance }} uses more than 85 % of --max-memory, or of its capacity for keys and small values. Writes are rejected at the limit.'
           runbook_url: docs/operations/incidents.md#writes-fail-for-memory
       - alert: KeyvalMemoryFull
         expr: keyval_memory_full == 1
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: '{{ $labels.instance }} has reached --max-memory. Delete keys, raise the limit, or set eviction=lru for a cache.'
+          summary: '{{ $labels.instance }} has reached --max-memory, or its capacity for keys and small values. Delete keys, add memory or nodes, or set eviction=lru for a cache.'
           runbook_url: docs/operations/incidents.md#writes-fail-for-memory
       - alert: KeyvalRequestsRejectedForMemory
         expr: increase(keyval_request_errors_total{code="KV_OUT_OF_MEMORY"}[5m]) > 0

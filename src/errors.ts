@@ -510,7 +510,7 @@ export type ErrorReason =
   | { readonly kind: 'store-stall' }
   /** The partition rejects writes because its nodes have restarted, so retrying does not help. */
   | { readonly kind: 'restarted' }
-  /** A replica has reached `--max-memory`. `problem` is the message without its advice. */
+  /** A replica has reached `--max-memory` or filled its arena. `problem` is the message without its advice. */
   | { readonly kind: 'full-replica'; readonly problem: string }
   /** An imported line has a JSON field that is not part of a row. */
   | { readonly kind: 'unknown-field'; readonly name: string }

@@ -11,7 +11,7 @@
  *
  * A chunk's free list is stored in its free blocks. The bitmap marks the start of each allocated block, so that freeing
  * a block twice or freeing an invalid ref fails an assertion instead of corrupting memory. The arena allocates memory
- * only when it needs a new chunk.
+ * only when it needs a new chunk. Its owner must stop adding blocks before the chunk numbers run out (`capacityBytes`).
  */
 
 import { copyInto } from './arrays.ts';
@@ -52,6 +52,9 @@ const CLASS_BLOCKS = Int32Array.from(
 const SWEEP_BLOCKS = 16_384;
 const ALLOCATION_SWEEP_BLOCKS = 1024;
 
+/** The values of `Arena.sparseShare`. A nearly full arena needs its free space more than it needs to save work. */
+export const SPARSE_SHARE = { default: 0.75, nearlyFull: 0.97 } as const;
+
 const NONE = -1;
 const PUBLIC_HASH_KEY: HashKey = { low: 0, high: 0 };
 const NO_MEMORY = new Uint8Array(0);
@@ -60,8 +63,14 @@ const NO_WORDS = new Int32Array(0);
 export class Arena {
   /** The per-process secret with which the hash tables stored in this arena hash their keys. */
   readonly hashKey: HashKey;
+  /** The most that the blocks can total if no chunk has free space. */
+  readonly capacityBytes: number;
+  /** The part of `capacityBytes` in chunks that hold a block, and therefore cannot serve another size class. */
+  occupiedBytes = 0;
   /** The part of `usedBytes` that holds the nodes of ordered key indexes. The indexes maintain it. */
   orderBytes = 0;
+  /** The share of its blocks below which a chunk is worth emptying. The compactor maintains it. */
+  sparseShare: number = SPARSE_SHARE.default;
   /** Called when discarded blocks remain to be freed. The owner should then call `sweep` until it returns false. */
   onSweepDue: () => void = () => undefined;
   readonly #discarded: Iterator<number>[] = [];
@@ -86,9 +95,13 @@ export class Arena {
   #usedBytes = 0;
   #reservedBytes = 0;
 
-  /** Without a secret `hashKey`, clients could choose colliding keys and slow down lookups. */
-  constructor(hashKey: HashKey = PUBLIC_HASH_KEY) {
+  /**
+   * Without a secret `hashKey`, clients could choose colliding keys and slow down lookups. Only tests lower
+   * `capacityBytes`.
+   */
+  constructor(hashKey: HashKey = PUBLIC_HASH_KEY, capacityBytes: number = CHUNKS_MAX * BLOCKS_BYTES) {
     this.hashKey = hashKey;
+    this.capacityBytes = capacityBytes;
   }
 
   /** The total size of the allocated blocks, each rounded up to its size class. */
@@ -107,13 +120,16 @@ export class Arena {
   }
 
   /**
-   * Returns whether a block is in a chunk that is less than three quarters full, and a new block of its size would be
+   * Returns whether a block is in a chunk that is less full than `sparseShare`, and a new block of its size would be
    * allocated in another chunk. Moving all such blocks fills some of these chunks and empties the others.
    */
   isWorthMoving(ref: number): boolean {
     const number = ref >>> UNIT_BITS;
     const sizeClass = this.#sizeClass[number] as number;
-    return number !== this.#open[sizeClass] && 4 * (this.#liveBlocks[number] as number) < 3 * blocksOfChunk(sizeClass);
+    return (
+      number !== this.#open[sizeClass] &&
+      (this.#liveBlocks[number] as number) < this.sparseShare * blocksOfChunk(sizeClass)
+    );
   }
 
   /**
@@ -220,6 +236,7 @@ export class Arena {
   /** Assigns an empty chunk to a size class and returns its number. Reuses a spare chunk if possible. */
   #openChunk(sizeClass: number): number {
     const number = this.#spare === NONE ? this.#newChunk() : this.#takeSpare();
+    this.occupiedBytes += BLOCKS_BYTES;
     this.#sizeClass[number] = sizeClass;
     this.#liveBlocks[number] = 0;
     this.#firstFree[number] = NONE;
@@ -230,6 +247,7 @@ export class Arena {
 
   #closeChunk(number: number, sizeClass: number): void {
     this.#unlink(number, sizeClass);
+    this.occupiedBytes -= BLOCKS_BYTES;
     if (this.#spareCount < SPARE_CHUNKS_MAX) {
       this.#next[number] = this.#spare;
       this.#spare = number;
@@ -263,7 +281,7 @@ export class Arena {
 
   #appendChunk(chunk: Uint8Array): number {
     const number = this.#chunks.length;
-    assert(number < CHUNKS_MAX, 'the memory arena has reached its limit of 32 GiB');
+    assert(number * BLOCKS_BYTES < this.capacityBytes, 'the memory arena has no chunk number left');
     if (number === this.#next.length) this.#growColumns();
     this.#chunks.push(chunk);
     this.#words.push(new Int32Array(chunk.buffer));

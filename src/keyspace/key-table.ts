@@ -79,6 +79,8 @@ export class KeyTable {
   ephemeralCount = 0;
   /** The memory that removing all evictable keys would free, at least. */
   evictableBytes = 0;
+  /** The part of `evictableBytes` that is not in large values. */
+  evictableBlockBytes = 0;
   evictableCount = 0;
   #ephemeralSlots: NumberSet = new NumberSet();
   readonly #index: KeyIndex;
@@ -264,6 +266,7 @@ export class KeyTable {
     this.#ephemeralSlots = new NumberSet();
     this.ephemeralCount = 0;
     this.evictableBytes = 0;
+    this.evictableBlockBytes = 0;
     this.evictableCount = 0;
     this.uses = null;
     this.#largeValues.clear();
@@ -438,16 +441,21 @@ export class KeyTable {
     const isProtected = deadlineMs !== 0 && this.#isProtected(slot);
     this.#expiration.set(slot, deadlineMs, isProtected);
     if (deadlineMs === 0 || isProtected) return;
-    this.evictableBytes += this.bytesOf(slot);
-    this.evictableCount += 1;
+    this.#countEvictable(slot, 1);
     this.uses?.use(slot);
   }
 
   #uncount(slot: number): void {
     if (!this.#expiration.isEvictable(slot)) return;
-    this.evictableBytes -= this.bytesOf(slot);
-    this.evictableCount -= 1;
+    this.#countEvictable(slot, -1);
     this.uses?.forget(slot);
+  }
+
+  #countEvictable(slot: number, sign: 1 | -1): void {
+    const blockBytes = this.#index.bytesOf(slot);
+    this.evictableBytes += sign * (this.#isLarge(slot) ? this.bytesOf(slot) : blockBytes);
+    this.evictableBlockBytes += sign * blockBytes;
+    this.evictableCount += sign;
   }
 
   #isProtected(slot: number): boolean {

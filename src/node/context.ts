@@ -104,7 +104,7 @@ export class NodeContext {
     this.random = ports.random;
     this.incarnation = incarnation;
     this.control = control;
-    this.arena = new Arena({ low: ports.random.u32(), high: ports.random.u32() });
+    this.arena = new Arena({ low: ports.random.u32(), high: ports.random.u32() }, settings.arenaBytes);
     this.arena.onSweepDue = (): void => ports.timers.atTurnEnd(this.#sweep);
     this.memory = new NodeMemory(this.arena, settings.memoryBytesMax);
     this.feedBudget = new FeedBudget(feedBytesFor(settings.memoryBytesMax));

@@ -80,9 +80,35 @@ export interface MemoryLimits {
   readonly buffers: number;
 }
 
-/** Returns the thresholds in bytes for a --max-memory of `maxBytes`. All are infinite for 0, which means no limit. */
-export function memoryLimitsOf(maxBytes: number): MemoryLimits {
+/**
+ * The thresholds for the arena, whose capacity is fixed whatever --max-memory is. Those that `MemoryLimits` also has
+ * mean the same here.
+ */
+export interface ArenaLimits extends Pick<MemoryLimits, 'warning' | 'eviction' | 'spare' | 'takeover' | 'full'> {
+  readonly writes: number;
+  /** Replaces every threshold that `MemoryLimits` has above `writes`. */
+  readonly recovery: number;
+  /** Locks, sessions and ephemeral keys may use their reserves up to this usage. */
+  readonly reserves: number;
+  /** The free space inside chunks that does not count as used. Any more does, because only one size class can use it. */
+  readonly fragmentation: number;
+}
+
+/** Returns the thresholds in bytes for an arena. Of its 32 GiB, client writes may fill 28. */
+export function arenaLimitsOf(capacityBytes: number): ArenaLimits {
+  const part = capacityBytes / 32;
+  const { warning, eviction, spare, takeover, full, writes } = memoryLimitsOf(28 * part);
+  const above = { recovery: 29.5 * part, reserves: 30.5 * part, fragmentation: part };
+  return { warning, eviction, spare, takeover, full, writes, ...above };
+}
+
+/**
+ * Returns the thresholds in bytes for a --max-memory of `maxBytes`. They are infinite for 0, which means no limit. The
+ * reserves for data in the arena are at most those of a limit of `arenaBytes`, because the full node may be a backup.
+ */
+export function memoryLimitsOf(maxBytes: number, arenaBytes: number = Number.POSITIVE_INFINITY): MemoryLimits {
   const limit = maxBytes === 0 ? Number.POSITIVE_INFINITY : maxBytes;
+  const inArena = Math.min(limit, arenaBytes);
   const copyReserve = Math.max(limit / 8, Math.min(32 * MIB, limit / 2));
   return {
     warning: limit * 0.85,
@@ -96,10 +122,10 @@ export function memoryLimitsOf(maxBytes: number): MemoryLimits {
     uploads: limit * 1.2,
     recovery: limit * 1.25,
     emergency: limit + Math.max(limit / 4, Math.min(64 * MIB, limit * 4)),
-    lockReserve: limit * 0.05,
-    sessionReserve: limit * 0.1,
-    smallEphemeralReserve: limit * 0.05,
-    largeEphemeralReserve: limit * 0.02,
+    lockReserve: inArena * 0.05,
+    sessionReserve: inArena * 0.1,
+    smallEphemeralReserve: inArena * 0.05,
+    largeEphemeralReserve: inArena * 0.02,
     feedReserve: limit * 0.05,
     copyReserve,
     storeReserve: copyReserve + limit / 16,

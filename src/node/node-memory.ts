@@ -6,14 +6,18 @@
  * estimate reaches a threshold the node measures again, so that a burst neither overshoots the limit nor is rejected
  * below it.
  *
+ * The arena has a fixed capacity, which a node with a high limit or none can reach first. Its usage therefore has
+ * thresholds of its own, and the node is full when it reaches either limit.
+ *
  * These counts decide which data fits. The size of the process is measured at the allocator (process-budget.ts), so it
  * does not depend on them being complete.
  */
 
 import type { Arena } from '../base/arena.ts';
 import type { Clock } from '../base/ports.ts';
+import type { FullCause } from '../protocol/error-texts.ts';
 import { SIGNAL_TTL_MS_MAX } from '../protocol/limits.ts';
-import { type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
+import { type ArenaLimits, arenaLimitsOf, type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
 import type { ProcessMemory } from './ports.ts';
 import { ProcessBudget } from './process-budget.ts';
 
@@ -29,6 +33,7 @@ const SIGNAL_SHARE = 0.01;
 
 interface Measured {
   readonly unbuiltBytes?: number;
+  readonly unappliedBytes?: number;
   readonly log: { readonly bytes: number; readonly isInReserve?: boolean };
   readonly state: {
     readonly bytes: number;
@@ -39,15 +44,18 @@ interface Measured {
 }
 
 export class NodeMemory {
-  /** True if the node had reached its memory limit at the last measurement. */
+  /** True if the node had reached its memory limit, or that of its arena, at the last measurement. */
   full = false;
-  /** The usage that eviction cannot free, or null if eviction is off or the node has no limit. */
+  /** The usage that eviction cannot free, or null if eviction is off or the node has no limit to enforce. */
   pinnedBytes: number | null = null;
+  /** The part of the arena that eviction cannot free. It is valid while `pinnedBytes` is not null. */
+  pinnedArenaBytes = 0;
   /** The part of the usage that large values and snapshots in transfer had at the last measurement. */
   transferBytes = 0;
   /** The part of the usage that logs take from the reserve for slow receivers (H7). It is not charged. */
   reservedLogBytes = 0;
   readonly limits: MemoryLimits;
+  readonly arenaLimits: ArenaLimits;
   /** Null if the node has no limit, or shares its process with a program whose memory it cannot control. */
   budget: ProcessBudget | null = null;
   /** The large values that the node's primaries have applied and retain for lagging followers. */
@@ -58,6 +66,8 @@ export class NodeMemory {
   #otherBytes = 0;
   /** An upper estimate of the bytes admitted since the last measurement. */
   #admittedBytes = 0;
+  /** The size of the log entries that had yet to reach the arena at the last measurement. */
+  #unappliedBytes = 0;
   // The parts of `usedBytes` that have their own reserve.
   #sessionBytes = 0;
   #lockBytes = 0;
@@ -68,7 +78,8 @@ export class NodeMemory {
   /** `bytesMax` is --max-memory; 0 means no limit. */
   constructor(arena: Arena, bytesMax: number) {
     this.#arena = arena;
-    this.limits = memoryLimitsOf(bytesMax);
+    this.arenaLimits = arenaLimitsOf(arena.capacityBytes);
+    this.limits = memoryLimitsOf(bytesMax, this.arenaLimits.writes);
   }
 
   /** Starts to keep `process` within the size that belongs to the limit, if the node has a limit. */
@@ -92,9 +103,47 @@ export class NodeMemory {
    * use within their reserve, so that they never cause a request to be rejected.
    */
   get chargedBytes(): number {
-    return (
-      this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve) - this.reservedLogBytes + this.withheldBytes
-    );
+    const exemptBytes = Math.min(this.#copyBytes, this.limits.storeReserve) + this.reservedLogBytes;
+    return this.#arena.usedBytes + this.#otherBytes - exemptBytes + (this.budget?.withheldBytes ?? 0);
+  }
+
+  /** The usage that is compared with `arenaLimits`. */
+  get arenaBytes(): number {
+    const { usedBytes, occupiedBytes } = this.#arena;
+    return Math.max(usedBytes, occupiedBytes - this.arenaLimits.fragmentation) + this.#unappliedBytes;
+  }
+
+  /** The part of `arenaBytes` that eviction cannot free, which is all of it while eviction is off. */
+  get unevictableArenaBytes(): number {
+    return this.pinnedBytes === null ? this.arenaBytes : this.pinnedArenaBytes;
+  }
+
+  /** True if at least half of the arena's limit is used. Until then, the arena affects no decision or report. */
+  get isArenaNear(): boolean {
+    return this.arenaBytes >= this.arenaLimits.writes * NEAR_SHARE;
+  }
+
+  /** True if the arena is closer to its limit than the node is to --max-memory, so a higher option would not help. */
+  get isLimitedByArena(): boolean {
+    return this.isArenaNear && this.arenaBytes / this.arenaLimits.writes > this.chargedBytes / this.limits.writes;
+  }
+
+  /** Returns the limit that has rejected a write: that of the full `backup`, or this node's if that is null. */
+  causeOfRejection(backup: { readonly memoryLimitBytes: number } | null = null): FullCause {
+    if (backup === null || (this.full && this.isLimitedByArena)) return this.isLimitedByArena ? 'arena' : 'memory';
+    if (!Number.isFinite(backup.memoryLimitBytes)) return 'arena';
+    return backup.memoryLimitBytes > this.arenaLimits.writes ? 'either' : 'memory';
+  }
+
+  /** True if the arena has no capacity left even for the reserves of locks, sessions and ephemeral keys. */
+  get isArenaExhausted(): boolean {
+    return this.arenaBytes + this.#admittedBytes >= this.arenaLimits.reserves;
+  }
+
+  /** The memory that is free below the `spare` thresholds. It is infinite if no limit is in sight. */
+  get spareBytes(): number {
+    const inArena = this.isArenaNear ? this.arenaLimits.spare - this.arenaBytes : Number.POSITIVE_INFINITY;
+    return Math.max(0, Math.min(this.limits.spare - this.chargedBytes, inArena));
   }
 
   /** The part of the limit that is not available for data, because the process has almost reached its size. */
@@ -109,7 +158,8 @@ export class NodeMemory {
 
   /** The memory that would be free after evicting every evictable key. It is infinite if `pinnedBytes` is null. */
   get capacityBytes(): number {
-    return this.pinnedBytes === null ? Number.POSITIVE_INFINITY : Math.max(0, this.limits.full - this.pinnedBytes);
+    if (this.pinnedBytes === null) return Number.POSITIVE_INFINITY;
+    return this.pinnedArenaBytes >= this.arenaLimits.full ? 0 : Math.max(0, this.limits.full - this.pinnedBytes);
   }
 
   /**
@@ -121,8 +171,11 @@ export class NodeMemory {
   }
 
   /**
-   * Returns whether `bytes` more fit below `limit`, and counts them until the next measurement if so.
-   * `replacedBytes` is memory in use that the new data will replace.
+   * Returns whether `bytes` more fit below `limit`, which is that of client writes by default, and counts them until the
+   * next measurement if so. `replacedBytes` is memory in use that the new data will replace.
+   *
+   * The arena must be below its corresponding threshold too. That check ignores `bytes`, which may be a large value
+   * that is stored outside the arena, and `replacedBytes`, because the arena must hold the old data and the new.
    *
    * The recovery limits do not count the ordered key indexes. Versions without the index could fill a node with more
    * keys, and those keys must still load (H9). For the same reason, they do not count withheld memory.
@@ -130,23 +183,32 @@ export class NodeMemory {
    * @example
    * if (!memory.admit(slice.length, memory.limits.recovery)) return rejected;
    */
-  admit(bytes: number, limit: number = this.limits.writes, replacedBytes = 0): boolean {
-    const exemptBytes = limit >= this.limits.recovery ? this.#arena.orderBytes + this.withheldBytes : 0;
-    const allowed = limit + replacedBytes + exemptBytes;
-    if (this.chargedBytes + this.#admittedBytes + bytes > allowed) {
+  admit(bytes: number, limit?: number, replacedBytes = 0): boolean {
+    const isRecovery = limit !== undefined && limit >= this.limits.recovery;
+    const exemptBytes = isRecovery ? this.#arena.orderBytes + this.withheldBytes : 0;
+    const allowed = (limit ?? this.limits.writes) + replacedBytes + exemptBytes;
+    const arenaAllowed = limit === undefined ? this.arenaLimits.writes : this.#arenaLimitFor(limit);
+    const mayExceedArena = this.arenaBytes + this.#admittedBytes > arenaAllowed;
+    if (mayExceedArena || this.chargedBytes + this.#admittedBytes + bytes > allowed) {
       if (this.#admittedBytes === 0) return false;
       this.#admittedBytes = 0;
       this.remeasure();
-      if (this.chargedBytes + bytes > allowed) return false;
+      if (this.chargedBytes + bytes > allowed || this.arenaBytes > arenaAllowed) return false;
     }
     this.#admittedBytes += bytes;
     this.budget?.onAllocated(bytes);
     return true;
   }
 
+  /** Returns the arena's counterpart of a threshold. Without --max-memory, they all count as recovery limits. */
+  #arenaLimitFor(limit: number): number {
+    const share = limit / this.limits.writes;
+    return share <= 1 ? share * this.arenaLimits.writes : this.arenaLimits.recovery;
+  }
+
   /** Admits signals (see `addsOnlySignals`). Their rate is limited too, because the full node may be a backup. */
   admitSignals(bytes: number, nowMs: number): boolean {
-    const share = bytes / (SIGNAL_SHARE * this.limits.writes);
+    const share = bytes / (SIGNAL_SHARE * Math.min(this.limits.writes, this.arenaLimits.writes));
     const evenAtMs = Math.max(this.#signalsEvenAtMs, nowMs) + share * SIGNAL_TTL_MS_MAX;
     if (share === 0 || evenAtMs > nowMs + SIGNAL_TTL_MS_MAX || !this.admit(bytes, this.limits.deadlines)) return false;
     this.#signalsEvenAtMs = evenAtMs;
@@ -176,7 +238,7 @@ export class NodeMemory {
 
   /** Reserves memory for a copy of a hot key. Returns false if the node is close to its memory limit. */
   reserveSpare(bytes: number): boolean {
-    if (!this.#isSpare(bytes)) return false;
+    if (!this.#isSpare(bytes) || this.arenaBytes > this.arenaLimits.spare) return false;
     this.#otherBytes += bytes;
     return true;
   }
@@ -208,7 +270,7 @@ export class NodeMemory {
   isDue(): boolean {
     this.#ticks += 1;
     const isNear = this.usedBytes + this.#admittedBytes >= this.limits.writes * NEAR_SHARE;
-    return isNear || this.#ticks <= STARTUP_TICKS || this.#ticks % TICKS_PER_MEASUREMENT === 0;
+    return isNear || this.isArenaNear || this.#ticks <= STARTUP_TICKS || this.#ticks % TICKS_PER_MEASUREMENT === 0;
   }
 
   /**
@@ -220,12 +282,14 @@ export class NodeMemory {
     let sessions = 0;
     let locks = 0;
     let logs = 0;
+    let unapplied = 0;
     let copies = exportBytes;
     for (let id = 0; id < partitions.length; id += 1) {
       const partition = partitions[id] as Measured | null;
       if (partition === null) continue;
       const { log, state } = partition;
       bytes += log.bytes + state.bytes + (partition.unbuiltBytes ?? 0);
+      unapplied += partition.unappliedBytes ?? 0;
       if (log.isInReserve) logs += log.bytes;
       sessions += state.attachments.bytes;
       locks += state.locks.liveBytes;
@@ -233,10 +297,11 @@ export class NodeMemory {
     }
     this.#otherBytes = bytes - this.#arena.usedBytes;
     this.#admittedBytes = 0;
+    this.#unappliedBytes = unapplied;
     this.#sessionBytes = sessions;
     this.#lockBytes = locks;
     this.#copyBytes = copies;
     this.reservedLogBytes = Math.min(logs, this.limits.buffers);
-    this.full = this.chargedBytes >= this.limits.full;
+    this.full = this.chargedBytes >= this.limits.full || this.arenaBytes >= this.arenaLimits.full;
   }
 }

@@ -53,6 +53,8 @@ export interface NodeSettings extends HotSettings, RotationSettings {
   readonly secret: Uint8Array | null;
   /** The memory limit in bytes, or 0 for no limit. */
   readonly memoryBytesMax: number;
+  /** Replaces the arena's capacity of 32 GiB, so that tests can fill it. */
+  readonly arenaBytes?: number | undefined;
   readonly connectionsMax: number;
   /**
    * The number of client connections that fit within the open-file limit (`ulimit -n`). If absent, there is no such

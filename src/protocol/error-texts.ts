@@ -17,6 +17,10 @@ const UNKNOWN_FIELD = /^there is no member '(.*)'/s;
 const CATCHING_UP = /^\d+ partitions? assigned to this node /;
 const MEMORY_ADVICE = '; delete keys or raise the limit';
 const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
+/** The remedy for a node whose arena is full. */
+export const ARENA_ADVICE = '; delete keys or add nodes, because a higher --max-memory does not raise that capacity';
+/** What the arena is called in messages. */
+export const ARENA_NAME = 'its fixed capacity for keys and small values';
 
 /** Returns the message for a lock request that arrives before all leases from before a restart have expired (R9). */
 export function tooEarlyText(ms: number): string {
@@ -48,8 +52,17 @@ export function isCatchingUp(obstacle: string): boolean {
 }
 
 /** Returns the `obstacle` of a primary that rejects writes because `replica` is full. */
-export function fullReplicaText(partition: number, replica: string): string {
-  return `partition ${partition}: ${replica} ${FULL_REPLICA}`;
+export function fullReplicaText(partition: number, replica: string, cause: FullCause = 'memory'): string {
+  return `partition ${partition}: ${replica} ${fullText(cause)}`;
+}
+
+/** The limit that a node has reached. Heartbeats do not name it, so for another node it may be `either`. */
+export type FullCause = 'memory' | 'arena' | 'either';
+
+/** Returns the predicate of a sentence about a full node, followed by the remedy. */
+export function fullText(cause: FullCause): string {
+  if (cause === 'memory') return FULL_REPLICA;
+  return `has reached ${cause === 'either' ? '--max-memory or ' : ''}${ARENA_NAME}${ARENA_ADVICE}`;
 }
 
 /** Returns the message for an imported line that has the unknown JSON field `name`. */
@@ -83,6 +96,7 @@ function parseNoQuorum(message: string): ErrorReason | undefined {
   if (seconds !== undefined) return { kind: 'too-early', forMs: Math.min(Number(seconds) * 1000, LEASE_MS_MAX) };
   if (message.includes(STORE_STALL)) return { kind: 'store-stall' };
   if (message.includes(RESTARTED)) return { kind: 'restarted' };
+  if (message.endsWith(ARENA_ADVICE)) return { kind: 'full-replica', problem: message.slice(0, -ARENA_ADVICE.length) };
   if (!message.endsWith(FULL_REPLICA)) return undefined;
   return { kind: 'full-replica', problem: message.slice(0, -MEMORY_ADVICE.length) };
 }

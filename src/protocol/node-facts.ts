@@ -58,6 +58,11 @@ export interface MemoryFacts {
   readonly unevictableBytes?: number;
   /** The number of partitions that are assigned to the node but do not fit in its memory. */
   readonly partitionsWithoutMemory?: number;
+  /**
+   * The used share of the node's fixed capacity for keys and small values. It is present only if it is at least a half
+   * and above the used share of --max-memory, and `state` then refers to it.
+   */
+  readonly arenaShare?: number;
 }
 
 /** The status of a node's gossip service. */

@@ -8,7 +8,7 @@ import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
 import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
-import { isCatchingUp } from '../../protocol/error-texts.ts';
+import { ARENA_NAME, isCatchingUp } from '../../protocol/error-texts.ts';
 import type { OptionMismatch, StuckLockFacts } from '../../protocol/node-facts.ts';
 import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
@@ -183,7 +183,8 @@ export function excessWritesText({ endpoint, store }: UpNode): string | null {
 export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryProblem[] {
   const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
   const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;
-  const uses = `${endpoint} uses ${Math.floor(100 * share)} % of --max-memory`;
+  const limit = memory.arenaShare === undefined ? '--max-memory' : ARENA_NAME;
+  const uses = `${endpoint} uses ${Math.floor(100 * (memory.arenaShare ?? share))} % of ${limit}`;
   const problems: MemoryProblem[] = [];
   const add = (code: MemoryProblem['code'], text: string): void => void problems.push({ code, text });
   if (state === 'high') add('memory-high', `${uses}; writes are rejected at the limit`);

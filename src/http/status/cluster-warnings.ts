@@ -35,6 +35,8 @@ const SEVERITY_ORDER: readonly Severity[] = ['critical', 'warning', 'info'];
 
 export const FREE_MEMORY =
   'Delete keys, add a node, or restart the nodes one at a time with a higher `--max-memory`. `keyval usage` shows which prefixes use the memory. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
+const FREE_ARENA =
+  'Delete keys or add nodes, because a higher `--max-memory` does not raise the capacity for keys and small values. `keyval usage` shows which prefixes use the memory. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
 const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
   'memory-high': FREE_MEMORY,
   'memory-full': FREE_MEMORY,
@@ -61,7 +63,14 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
   return sortBySeverity([
     ...nodes.flatMap(lockWarnings),
     ...nodes.flatMap((facts) => [
-      ...memoryProblems(facts).map(({ code, text }) => warning(code, facts.endpoint, `${text}.`, MEMORY_ACTIONS[code])),
+      ...memoryProblems(facts).map(({ code, text }) =>
+        warning(
+          code,
+          facts.endpoint,
+          `${text}.`,
+          facts.memory.arenaShare === undefined ? MEMORY_ACTIONS[code] : FREE_ARENA,
+        ),
+      ),
       ...directoryWarnings(facts),
       ...storeWarnings(facts),
       ...certificateWarnings(facts, unixMs),

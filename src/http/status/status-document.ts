@@ -58,7 +58,11 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
   const full = warnings.filter(({ code }) => code === 'memory-full').length;
   const nodesText = `${shareText(up, members.length, 'node')} ${members.length === 1 || up === 1 ? 'is' : 'are'} up`;
   const writesText = `${shareText(writable, total, 'partition')} ${writable === 1 ? 'accepts' : 'accept'} writes`;
-  const memoryText = full === 0 ? '' : `: ${counted(full, 'node has', 'nodes have')} reached --max-memory`;
+  const isArenaFull = members.some(
+    ({ facts }) => facts?.memory.state === 'full' && facts.memory.arenaShare !== undefined,
+  );
+  const limit = isArenaFull ? 'the capacity for keys and small values' : '--max-memory';
+  const memoryText = full === 0 ? '' : `: ${counted(full, 'node has', 'nodes have')} reached ${limit}`;
   const state = `${nodesText} and ${writesText}${memoryText}.`;
   if (control.leader === '') return { level, summary: `${state} A commander is being elected.`, ...unknown };
 

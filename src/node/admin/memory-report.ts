@@ -3,7 +3,7 @@
 import { counted } from '../../base/counted.ts';
 import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
-import { fullReplicaText } from '../../protocol/error-texts.ts';
+import { ARENA_ADVICE, ARENA_NAME, fullReplicaText, fullText } from '../../protocol/error-texts.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { MemoryState } from '../../protocol/node-facts.ts';
 import type { RequestStats } from '../connection/request-stats.ts';
@@ -44,9 +44,16 @@ export class MemoryReport {
   }
 
   get state(): MemoryState {
-    const { chargedBytes, pinnedBytes, limits } = this.#context.memory;
     if (this.#isFull) return 'full';
-    return (pinnedBytes ?? chargedBytes) >= limits.warning ? 'high' : 'ok';
+    return this.#isHigh(1) ? 'high' : 'ok';
+  }
+
+  /** Returns whether the memory or the arena that eviction cannot free has reached `share` of its warning threshold. */
+  #isHigh(share: number): boolean {
+    const { chargedBytes, pinnedBytes, limits, unevictableArenaBytes, arenaLimits } = this.#context.memory;
+    return (
+      (pinnedBytes ?? chargedBytes) >= limits.warning * share || unevictableArenaBytes >= arenaLimits.warning * share
+    );
   }
 
   /** True if the node has reached its limit, and eviction is off or cannot free enough memory for a write. */
@@ -63,22 +70,26 @@ export class MemoryReport {
   /** Returns why a partition rejects writes for lack of memory, or null if it accepts them. */
   writeObstacle(partition: PartitionPrimary): string | null {
     const { memory, members } = this.#context;
-    const isFull = this.#isFull && memory.chargedBytes + INLINE_VALUE_BYTES_MAX > memory.limits.writes;
+    const freeBytes = Math.min(
+      memory.limits.writes - memory.chargedBytes,
+      memory.arenaLimits.writes - memory.arenaBytes,
+    );
+    const isFull = this.#isFull && freeBytes < INLINE_VALUE_BYTES_MAX;
     const follower = fullFollowerOf(partition, members);
     const isEvicting = follower !== null && Number.isFinite(follower.capacityBytes) && follower.capacityBytes > 0;
     if (!isFull && (follower === null || isEvicting)) return null;
     const who = isFull ? 'this node' : `replica ${follower?.name}`;
-    return fullReplicaText(partition.id, who);
+    return fullReplicaText(partition.id, who, memory.causeOfRejection(isFull ? null : follower));
   }
 
   /** Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. */
   copyObstacles(): string[] {
     const reasons: string[] = [];
     const count = this.#receiver.partitionsWithoutMemory.size;
-    if (count > 0)
-      reasons.push(
-        `${counted(count, 'partition does', 'partitions do')} not fit into this node's memory; raise --max-memory, add a node or delete keys`,
-      );
+    const problem = this.#receiver.isLimitedByArena
+      ? `this node, which ${fullText('arena')}`
+      : "this node's memory; raise --max-memory, add a node or delete keys";
+    if (count > 0) reasons.push(`${counted(count, 'partition does', 'partitions do')} not fit into ${problem}`);
     if (this.#isStarved) {
       reasons.push(
         `primary ${this.#olderPrimary} sends no copy: it runs an older release, which sends none while it uses more than 90 % of its --max-memory; delete keys, or see "Upgrading a full cluster" in docs/operations/upgrading.md`,
@@ -97,12 +108,14 @@ export class MemoryReport {
 
   #logLevel(): void {
     const { memory, log, settings } = this.#context;
-    const { chargedBytes: usedBytes, pinnedBytes, limits } = memory;
-    const isHigh = (pinnedBytes ?? usedBytes) >= limits.warning * (this.#hasWarned ? CLEARED_SHARE : 1);
+    const isHigh = this.#isHigh(this.#hasWarned ? CLEARED_SHARE : 1);
     if (isHigh === this.#hasWarned) return;
     this.#hasWarned = isHigh;
-    const fields = { usedBytes, maxBytes: settings.memoryBytesMax };
-    if (isHigh) log.write('warn', 'memory is nearly full: writes are rejected at --max-memory', fields);
+    const fields = { usedBytes: memory.chargedBytes, maxBytes: settings.memoryBytesMax };
+    if (isHigh && memory.isLimitedByArena) {
+      const text = `memory is nearly full: the node rejects writes at ${ARENA_NAME}${ARENA_ADVICE}`;
+      log.write('warn', text, { usedBytes: memory.arenaBytes, maxBytes: memory.arenaLimits.writes });
+    } else if (isHigh) log.write('warn', 'memory is nearly full: writes are rejected at --max-memory', fields);
     else log.write('info', 'memory is no longer nearly full', fields);
   }
 
@@ -123,7 +136,9 @@ export class MemoryReport {
     if (count === 0 || nowMs - this.#rejectedLoggedAtMs < REPEAT_MS) return;
     this.#loggedRejected += count;
     this.#rejectedLoggedAtMs = nowMs;
-    log.write('warn', 'requests were rejected for lack of memory: delete keys or raise --max-memory', {
+    const cause = memory.causeOfRejection(peers.find(({ memoryFull, healthy }) => memoryFull && healthy));
+    const remedy = cause === 'memory' ? 'delete keys or raise --max-memory' : `a node ${fullText(cause)}`;
+    log.write('warn', `requests were rejected for lack of memory: ${remedy}`, {
       code: 'KV_OUT_OF_MEMORY',
       count,
       usedBytes: memory.usedBytes,

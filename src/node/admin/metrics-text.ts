@@ -87,8 +87,13 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
   );
   out.gauge(
     'keyval_memory_full',
-    'Whether the node has reached --max-memory, so that writes are rejected.',
+    'Whether the node has reached --max-memory or the capacity of its arena, so that writes are rejected.',
     memory.full,
+  );
+  out.gauge(
+    'keyval_memory_arena_ratio',
+    'The share of the fixed capacity for keys and small values that is used and that eviction cannot free.',
+    memory.unevictableArenaBytes / memory.arenaLimits.writes,
   );
   out.gauge(
     'keyval_memory_fragmented_bytes',

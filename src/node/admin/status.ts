@@ -90,6 +90,9 @@ function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes:
     evictedKeys: dataPlane.evictor.evictedKeys,
     ...(context.memory.pinnedBytes !== null && { unevictableBytes: Math.round(context.memory.pinnedBytes) }),
     partitionsWithoutMemory: dataPlane.catchUp.receiver.partitionsWithoutMemory.size,
+    ...(context.memory.isLimitedByArena && {
+      arenaShare: context.memory.arenaBytes / context.memory.arenaLimits.writes,
+    }),
   };
 }
 

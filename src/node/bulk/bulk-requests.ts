@@ -17,6 +17,7 @@ import { ROW_BATCHES_VERSION } from '../../base/versions.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import type { BatchLimits, RowBatch } from '../../bulk/row-batches.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
+import { fullText } from '../../protocol/error-texts.ts';
 import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { LOAD_FLAGS, LOAD_LINES, writeLoaded } from '../../protocol/load-codec.ts';
 import { LODD } from '../../protocol/opcode.ts';
@@ -127,7 +128,9 @@ export class BulkRequests {
     if (!this.#context.memory.admit(length))
       return [
         this.#evictor?.onRejected(length) ?? 'KV_OUT_OF_MEMORY',
-        'this node does not have enough free memory for the chunk',
+        this.#context.memory.isLimitedByArena
+          ? `this node ${fullText('arena')}`
+          : 'this node does not have enough free memory for the chunk',
       ];
     return null;
   }

@@ -7,7 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../context.ts';
 import type { Evictor } from '../eviction/evictor.ts';
 import type { Connection } from './connection.ts';
-import { evictionText } from './texts.ts';
+import { memoryText } from './texts.ts';
 import { Uploads } from './uploads.ts';
 
 /** The maximum number of concurrent uploads per connection. */
@@ -54,14 +54,17 @@ export class ClientUploads {
     return uploads;
   }
 
-  /** @throws KeyvalError KV_OVERLOADED or KV_OUT_OF_MEMORY if eviction is on and the value does not fit now. */
+  /** @throws KeyvalError KV_OVERLOADED or KV_OUT_OF_MEMORY if the value does not fit now, and eviction is on or the arena is the cause. */
   #reserve(user: number, bytes: number): boolean {
     const shares = new Shares(this.#context.access);
     for (const [{ userId }, uploads] of this.#uploads) shares.add(userId, uploads.bytes);
     if (!shares.admits(user, bytes, UPLOADED_BYTES_MAX)) return false;
     const code = this.#evictor().admitUpload(bytes);
-    if (code !== null && this.#evictor().isOn) throw new KeyvalError(code, evictionText(code));
-    return code === null;
+    if (code === null) return true;
+    const cause = this.#context.memory.causeOfRejection();
+    const { isOn } = this.#evictor();
+    if (isOn || cause === 'arena') throw new KeyvalError(code, memoryText(code, isOn, null, cause));
+    return false;
   }
 
   drop(connection: Connection, upload: number): void {

@@ -1,5 +1,6 @@
 /** Error messages that several kinds of replies share. */
 import type { Code } from '../../errors.ts';
+import { type FullCause, fullText } from '../../protocol/error-texts.ts';
 
 export const NO_COMMANDER_TEXT =
   'this node has had no contact with a commander (Raft leader) for 25 s, so it has stopped serving';
@@ -22,14 +23,16 @@ export function rejectionText(code: Code): string {
 }
 
 /** Returns the error message for a write that was rejected with `code` for lack of memory while eviction is on. */
-export function evictionText(code: Code): string {
+export function evictionText(code: Code, cause: FullCause): string {
   if (code === 'KV_OVERLOADED') return 'a replica is evicting keys to free memory for the write; retry later';
+  if (cause !== 'memory') return `too few keys have a TTL and can be evicted, so a replica ${fullText(cause)}`;
   return 'the write does not fit into the --max-memory of a replica, and not enough evictable keys are left to make room; only keys with a TTL are evicted, so delete other keys or raise the limit';
 }
 
 /** Returns the error message for a write without memory. `reserve` names the reserve that had no room for it either. */
-export function memoryText(code: Code, isEvicting: boolean, reserve: string | null): string {
-  const text = isEvicting ? evictionText(code) : rejectionText(code);
+export function memoryText(code: Code, isEvicting: boolean, reserve: string | null, cause: FullCause): string {
+  const withoutEviction = cause === 'memory' ? rejectionText(code) : `a replica of the partition ${fullText(cause)}`;
+  const text = isEvicting ? evictionText(code, cause) : withoutEviction;
   if (reserve === null) return text;
   return `${text}; the memory reserve for ${reserve}, or this user's share of it, is used up too, so having fewer ${reserve} also helps`;
 }

@@ -9,6 +9,7 @@ import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import { CHANGES_MAX, type Source } from '../../cluster/map-store.ts';
 import { StoreError, type Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
+import { fullText } from '../../protocol/error-texts.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import type { BaseCopy } from '../../state/snapshot/base-copy.ts';
 import type { NodeContext } from '../context.ts';
@@ -69,8 +70,9 @@ export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, pa
   return clusterMap?.store?.partitions[partition]?.source ?? null;
 }
 
-function outOfMemoryError(partition: number): StoreError {
-  return new StoreError('transient', `partition ${partition} does not fit into memory; raise --max-memory`);
+function outOfMemoryError(partition: number, { memory }: NodeContext): StoreError {
+  const problem = memory.isLimitedByArena ? `this node, which ${fullText('arena')}` : 'memory; raise --max-memory';
+  return new StoreError('transient', `partition ${partition} does not fit into ${problem}`);
 }
 
 export class CopyLoader {
@@ -256,7 +258,7 @@ export class CopyLoader {
   async #applyRescue(section: Section, state: PartitionState): Promise<boolean> {
     try {
       for await (const page of (this.#rescues as RescueFiles).read(section))
-        if (!this.#applyRows(page, state)) throw outOfMemoryError(section.partition);
+        if (!this.#applyRows(page, state)) throw outOfMemoryError(section.partition, this.#context);
       return true;
     } catch (error) {
       if (section.damage === null) throw error;
@@ -307,7 +309,7 @@ export class CopyLoader {
         this.#progress.onKeysRead(keys.size - before);
       })
       .finally(() => this.#progress.onPartitionRead(partition));
-    if (!fits) throw outOfMemoryError(partition);
+    if (!fits) throw outOfMemoryError(partition, this.#context);
     session.onSuccess();
     if (damage === null) return { ...NOT_READ, mark };
     session.damaged.add(partition);

@@ -3,7 +3,7 @@
  * the values changes, a few surviving keys could otherwise retain every chunk of the previous size.
  * The compactor visits all keys, a bounded number per event-loop turn, and moves those in sparse chunks.
  */
-import { CHUNK_BYTES } from '../../base/arena.ts';
+import { CHUNK_BYTES, SPARSE_SHARE } from '../../base/arena.ts';
 import type { NodeContext } from '../context.ts';
 
 /** A pass starts when this share of the memory limit has become fragmented since the previous pass. */
@@ -34,11 +34,14 @@ export class Compactor {
     const { memory, arena, ports, nowMs } = this.#context;
     const bytes = this.#fragmentedBytes;
     this.#floorBytes = Math.min(this.#floorBytes, bytes);
-    const allowed = Math.max(FRAGMENTED_BYTES_MIN, memory.limits.writes * FRAGMENTED_SHARE);
+    const isArenaHigh = memory.arenaBytes >= memory.arenaLimits.warning;
+    const inArena = isArenaHigh ? memory.arenaLimits.fragmentation / 2 : Number.POSITIVE_INFINITY;
+    const allowed = Math.max(FRAGMENTED_BYTES_MIN, Math.min(memory.limits.writes * FRAGMENTED_SHARE, inArena));
     // Keys that were removed during a pass can leave much behind, so a high floor is tried again from time to time.
     const isRetryDue =
       bytes > 2 * allowed && nowMs - this.#startedAtMs > RETRY_MS && arena.usedBytes !== this.#usedBytes;
     if (this.#isRunning || (bytes - this.#floorBytes < allowed && !isRetryDue)) return;
+    arena.sparseShare = isArenaHigh ? SPARSE_SHARE.nearlyFull : SPARSE_SHARE.default;
     this.#startedAtMs = nowMs;
     this.#usedBytes = arena.usedBytes;
     this.#isRunning = true;

@@ -30,6 +30,8 @@ const RELAXED_ROUND_MS = 25;
 const BATCH_SHARE = 0.01;
 /** How long memory is set aside for a delayed write. It is longer than a client's pause between two attempts. */
 const DEMAND_MS = 2000;
+/** Compaction alone frees enough chunks of an arena whose blocks total at most this share of its limit. */
+const COMPACTABLE_SHARE = 0.85;
 
 export class Evictor {
   /** The number of keys that this node has evicted as a primary. */
@@ -68,7 +70,7 @@ export class Evictor {
   }
 
   get #isActive(): boolean {
-    return this.#isOn && this.#context.settings.memoryBytesMax > 0;
+    return this.#isOn && (this.#context.settings.memoryBytesMax > 0 || this.#context.memory.isArenaNear);
   }
 
   // ---- admission
@@ -120,9 +122,10 @@ export class Evictor {
   rejectIfBackupFull(partition: PartitionPrimary, to: ReplyTarget, messageId: number, bytes: number): boolean {
     if (!this.#isOn) return false;
     const fits = this.#canFitOnBackups(bytes, partition);
-    if (fits && fullFollowerOf(partition, this.#context.members) === null) return false;
+    const backup = fullFollowerOf(partition, this.#context.members);
+    if (fits && backup === null) return false;
     const code = fits ? 'KV_OVERLOADED' : 'KV_OUT_OF_MEMORY';
-    replyFail(to, messageId, code, evictionText(code));
+    replyFail(to, messageId, code, evictionText(code, this.#context.memory.causeOfRejection(backup)));
     return true;
   }
 
@@ -151,15 +154,21 @@ export class Evictor {
     this.uses.sendReports();
     if (!this.#isOn) return;
     const { memory, nowMs, stopping } = this.#context;
-    const intervalMs = memory.usedBytes < memory.limits.writes / 2 ? RELAXED_ROUND_MS : ROUND_MS;
+    const intervalMs = memory.usedBytes < memory.limits.writes / 2 && !memory.isArenaNear ? RELAXED_ROUND_MS : ROUND_MS;
     if (stopping || nowMs - this.#roundAtMs < intervalMs) return;
     this.#roundAtMs = nowMs;
     // A primary without a memory limit still selects the victims for its backups.
     if (this.uses.isOn) this.uses.maintain();
-    if (!this.#isActive) return;
+    if (!this.#isActive) {
+      memory.pinnedBytes = null;
+      return;
+    }
     this.#measure();
-    const excess = this.#excessBytes();
-    if (excess > 0 && this.#requestEvictions(excess + memory.limits.writes * BATCH_SHARE)) this.#scheduleRound();
+    const bytes = Math.max(
+      withBatch(this.#excessBytes(), memory.limits.writes),
+      withBatch(this.#arenaExcessBytes(), memory.arenaLimits.writes),
+    );
+    if (bytes > 0 && this.#requestEvictions(bytes)) this.#scheduleRound();
   }
 
   /** A backup frees memory only when it learns of the commit, and no further entry may come to carry it. */
@@ -178,6 +187,10 @@ export class Evictor {
     for (const replica of replicas)
       if (replica !== null) bytes -= replica.state.keys.evictableBytes + replica.log.temporaryBytes;
     memory.pinnedBytes = Math.max(0, bytes);
+    let arenaBytes = memory.arenaBytes;
+    for (const replica of replicas)
+      if (replica !== null) arenaBytes -= replica.state.keys.evictableBlockBytes + replica.unappliedBytes;
+    memory.pinnedArenaBytes = Math.max(0, arenaBytes);
   }
 
   /** Returns by how much the usage exceeds the level at which eviction starts. */
@@ -185,9 +198,21 @@ export class Evictor {
     const { memory, nowMs } = this.#context;
     const { eviction, full } = memory.limits;
     if (nowMs > this.#demandUntilMs) this.#demandBytes = 0;
+    if (!Number.isFinite(full)) return 0;
     // On a node that is mostly filled with other data, the cache may use half of the remaining memory.
     const level = Math.max(eviction, full - memory.capacityBytes / 2);
     return memory.chargedBytes - Math.min(level, full - this.#demandBytes);
+  }
+
+  /** Like `#excessBytes`, for the arena. Returns 0 if evicting every key would leave it full. */
+  #arenaExcessBytes(): number {
+    const { memory, arena } = this.#context;
+    const { eviction, takeover, full, writes } = memory.arenaLimits;
+    if (memory.pinnedArenaBytes >= full) return 0;
+    const level = Math.max(eviction, (full + memory.pinnedArenaBytes) / 2);
+    // An eviction rarely empties a chunk, so fragmentation is a reason to evict only until compaction can take over.
+    const fragmented = memory.arenaBytes - Math.max(level, takeover);
+    return Math.max(arena.usedBytes - level, Math.min(fragmented, arena.usedBytes - writes * COMPACTABLE_SHARE));
   }
 
   /** Requests the eviction of about `bytes`. Returns false if no partition has a key that can be evicted now. */
@@ -260,4 +285,9 @@ export class Evictor {
     this.#context.touch();
     this.#context.ports.turn.wake();
   };
+}
+
+/** Returns how much a round frees if the usage is `excessBytes` above the eviction level of a limit. */
+function withBatch(excessBytes: number, limitBytes: number): number {
+  return excessBytes > 0 ? excessBytes + limitBytes * BATCH_SHARE : 0;
 }

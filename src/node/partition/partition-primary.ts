@@ -409,7 +409,8 @@ export class PartitionPrimary {
     const { evictor } = this.#host;
     const row = operationOfEntry(kind) as OperationRow;
     const code = evictor.onRejected(bytesAddedBy(row, this.state.keys, bytes, start, end), this);
-    return reject(to, id, code, memoryText(code, evictor.isOn, reserveOf(row, bytes, start, end)));
+    const cause = this.#host.followers.causeOfRejection(this);
+    return reject(to, id, code, memoryText(code, evictor.isOn, reserveOf(row, bytes, start, end), cause));
   }
 
   #rejectionText(code: Code): string {
@@ -464,6 +465,7 @@ export class PartitionPrimary {
     if (memory.chargedBytes > memory.limits.deadlines && addsDeadline(row, this.state.keys, bytes, start, end))
       return false;
     if (needed === 0 || followers.hasMemory(needed, this)) return true;
+    if (memory.isArenaExhausted) return false;
     const user = this.state.attachments.user(attachment);
     if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
     if (row.entryKind === WriteKind.atomic && addsOnlySignals(this.state.keys, bytes, start, end))

@@ -139,6 +139,11 @@ export class PartitionReplica {
     return this.core.log.builtBytesFrom(this.#applied);
   }
 
+  /** The size of the log entries that have not been applied yet, including `unbuiltBytes`. */
+  get unappliedBytes(): number {
+    return this.core.log.bytesFrom(this.#applied);
+  }
+
   get namedBytes(): number {
     return this.#pendingBytes;
   }

@@ -24,7 +24,10 @@ export const Until = {
 /** The node-wide services that a partition's primary uses. */
 export interface PrimaryHost {
   readonly replicator: Pick<Replicator, 'replicate' | 'defer'>;
-  readonly followers: Pick<Followers, 'hasMemory' | 'hasMemoryForSession' | 'blockingReason' | 'shouldRetainLogFor'>;
+  readonly followers: Pick<
+    Followers,
+    'hasMemory' | 'hasMemoryForSession' | 'causeOfRejection' | 'blockingReason' | 'shouldRetainLogFor'
+  >;
   readonly evictor: Pick<Evictor, 'isOn' | 'onRejected' | 'onApplied'>;
   readonly largeWrites: Pick<LargeWrites, 'discardUpload' | 'onAcknowledged'>;
   readonly clearance: Pick<Clearance, 'wait'>;

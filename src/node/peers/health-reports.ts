@@ -115,7 +115,8 @@ export class HealthReports {
 
   #updateSizes(): void {
     const { clusterMap, memory, replicas, nowMs } = this.#context;
-    const { writes, spare } = memory.limits;
+    const { spareBytes } = memory;
+    const writes = memory.isLimitedByArena ? memory.arenaLimits.writes : memory.limits.writes;
     this.#sizesDueMs = nowMs + SIZES_INTERVAL_MS;
     this.#own.hasSizes =
       clusterMap !== null && clusterMap.members.length >= 2 * clusterMap.settings.replicas && Number.isFinite(writes);
@@ -123,7 +124,7 @@ export class HealthReports {
     const held = replicas.filter((replica) => replica !== null).map(({ id, state }) => ({ id, bytes: state.bytes }));
     const [largest, second] = held.sort((one, other) => other.bytes - one.bytes);
     const { sizes } = this.#own;
-    writeU32(sizes, 0, Math.floor(Math.max(0, spare - memory.chargedBytes) / 1024));
+    writeU32(sizes, 0, Math.floor(spareBytes / 1024));
     writeU32(sizes, 4, Math.floor((largest?.bytes ?? 0) / 1024));
     writeU32(sizes, 8, second && second.bytes >= LARGE_SHARE * writes ? Math.floor(second.bytes / 1024) : 0);
     writeU16(sizes, 12, second?.id ?? 0);

@@ -2,6 +2,8 @@
  * Evaluates the followers of the partitions of which this node is primary: whether they are available, whether they
  * have free memory, and how much of the log to retain for them.
  */
+
+import type { FullCause } from '../../protocol/error-texts.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
 import { PENDING_BYTES_MAX } from '../partition/admission.ts';
@@ -60,12 +62,19 @@ export class Followers {
     return fullFollowerOf(partition, members) === null && memory.admit(bytes);
   }
 
+  /** Returns the limit that has made `hasMemory` return false. */
+  causeOfRejection(partition: PartitionPrimary): FullCause {
+    const { memory, members } = this.#context;
+    return memory.causeOfRejection(fullFollowerOf(partition, members));
+  }
+
   /**
    * Returns whether there is memory for another session or for more request records of a session. Sessions have their
    * own reserve, so that new clients can still delete keys on a full node.
    */
   hasMemoryForSession(bytes: number, partition: PartitionPrimary, user: number): boolean {
-    return this.hasMemory(0, partition) || this.#context.shares.admitSessionBytes(user, bytes);
+    const { memory, shares } = this.#context;
+    return this.hasMemory(0, partition) || (!memory.isArenaExhausted && shares.admitSessionBytes(user, bytes));
   }
 
   /**

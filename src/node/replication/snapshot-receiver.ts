@@ -10,6 +10,7 @@ import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import { KeyvalError } from '../../errors.ts';
+import { fullText } from '../../protocol/error-texts.ts';
 import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -49,6 +50,8 @@ export class SnapshotReceiver {
   installed = 0;
   /** When this node last received a slice of a snapshot, in monotonic milliseconds. */
   lastSliceMs: number = Number.NEGATIVE_INFINITY;
+  /** True if the arena, and not --max-memory, caused the latest rejection of a snapshot. */
+  isLimitedByArena = false;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
   /** The snapshots being received, by partition ID. */
@@ -201,7 +204,8 @@ export class SnapshotReceiver {
   #freeMemoryFor(loading: Loading): number {
     const { memory, log, nowMs, clusterMap, members } = this.#context;
     const { backup } = loading;
-    if (backup.replica.core.isEmpty || !isOutdated(loading) || memory.admit(0, memory.limits.twoStates))
+    if (backup.replica.core.isEmpty || !isOutdated(loading)) return codec.SnapStatus.more;
+    if (memory.arenaBytes < memory.arenaLimits.spare && memory.admit(0, memory.limits.twoStates))
       return codec.SnapStatus.more;
     // Stale reads and a forced recovery rely on this node's cluster map, so it must show the removal first.
     const entry = clusterMap?.partitions[backup.id];
@@ -220,9 +224,13 @@ export class SnapshotReceiver {
   /** Aborts a snapshot for lack of memory, logs a warning and returns the status to send to the primary. */
   #reject(loading: Loading): number {
     const { memory, settings, log, nowMs, clusterMap } = this.#context;
+    this.isLimitedByArena = memory.isLimitedByArena;
     if (nowMs - this.#warnedAtMs >= WARN_AGAIN_MS) {
       this.#warnedAtMs = nowMs;
-      log.write('warn', 'no room for a copy of the partition: raise --max-memory, add a node or delete keys', {
+      const remedy = this.isLimitedByArena
+        ? `this node ${fullText('arena')}`
+        : 'raise --max-memory, add a node or delete keys';
+      log.write('warn', `no room for a copy of the partition: ${remedy}`, {
         code: 'KV_OUT_OF_MEMORY',
         partition: loading.backup.id,
         usedBytes: memory.usedBytes,

@@ -57,6 +57,8 @@ export class Seat {
   isWitness: boolean;
   /** Replaces the cluster's memory limit for this machine. */
   memoryBytesMax: number | null = null;
+  /** Replaces the capacity of the arena on this machine. */
+  arenaBytes: number | undefined;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
   /** The protocol version of the build that was started last. */
@@ -291,6 +293,7 @@ export class SimCluster {
       replicas,
       secret,
       memoryBytesMax: seat.memoryBytesMax ?? memoryBytesMax,
+      arenaBytes: seat.arenaBytes,
       connectionsMax,
       version: 'simulated',
     };
