@@ -25,6 +25,7 @@ import { assert } from './assert.ts';
 import { bytesEqual, copyBytes, readU16, writeU16 } from './bytes.ts';
 import { IntColumn, powerOfTwoAbove } from './column.ts';
 import { type HashKey, keyedHash } from './keyed-hash.ts';
+import { SlotMap } from './slot-map.ts';
 
 export const KEY_BYTES_MAX = 65_535;
 
@@ -78,7 +79,7 @@ export class KeyIndex {
   #foundHash = 0; // The hash of `#foundSlot`, which its removal needs again.
   #lastSlot: number; // The most recently accessed slot, or NONE.
   #lastRef: number; // The cached block ref of `#lastSlot`.
-  readonly #longKeys: Map<number, Uint8Array>;
+  readonly #longKeys: SlotMap<Uint8Array>;
 
   constructor(arena: Arena) {
     this.#arena = arena;
@@ -95,7 +96,7 @@ export class KeyIndex {
     this.#blockBytes = 0;
     this.#lastSlot = NONE;
     this.#lastRef = NONE;
-    this.#longKeys = new Map();
+    this.#longKeys = new SlotMap();
   }
 
   /** The number of keys. */

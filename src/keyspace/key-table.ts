@@ -20,6 +20,7 @@ import { bytesEqual, copyBytes } from '../base/bytes.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
 import { NumberSet } from '../base/number-set.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
+import { SlotMap } from '../base/slot-map.ts';
 import type { ChangeTracker } from './change-tracker.ts';
 import {
   ENTRY_HEADER_BYTES,
@@ -87,7 +88,7 @@ export class KeyTable {
   readonly #order: KeyOrder;
   readonly #expiration: Expiration;
   /** The values that do not fit into an arena block, by slot. */
-  readonly #largeValues: Map<number, Uint8Array>;
+  readonly #largeValues: SlotMap<Uint8Array>;
   #largeBytes: number;
   /** Null if there are no watchers, so that a write normally costs only one null check. */
   #watchers: ChangeWatcher[] | null;
@@ -96,7 +97,7 @@ export class KeyTable {
     this.#index = new KeyIndex(arena);
     this.#order = new KeyOrder(arena, this.#index);
     this.#expiration = new Expiration();
-    this.#largeValues = new Map();
+    this.#largeValues = new SlotMap();
     this.#largeBytes = 0;
     this.#watchers = null;
   }
