@@ -57,6 +57,11 @@ const SIGNAL_BYTES_MAX = 64;
 /** The maximum number of queued lock requests in a partition, per session and in total, before `limitScaleOf`. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
+/**
+ * The maximum number of lock holders and waiters in a partition. The lock table has a `Map` for some of their fields,
+ * which throws above 2²³ entries if entries are also deleted. The difference covers the uncommitted requests.
+ */
+export const LOCK_REQUESTS_MAX = 8_000_000;
 
 /**
  * Returns the factor for a partition's limits on lock waiters and feeds. It lets one partition serve an entire

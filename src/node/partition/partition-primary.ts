@@ -53,6 +53,7 @@ import {
   hasDelay,
   isBackedUp,
   isPaced,
+  LOCK_REQUESTS_MAX,
   limitScaleOf,
   mayWait,
   reserveOf,
@@ -331,7 +332,7 @@ export class PartitionPrimary {
     }
     if (rejection === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
     if (paced !== undefined && isEarly && rejection === null) this.#paced.add(kind, attachment, bytes, start);
-    if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection));
+    if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection, kind));
     if (isEarly) return replyEarly(to, messageId);
     if (!this.expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
@@ -368,7 +369,9 @@ export class PartitionPrimary {
     if (kind === null || !row.mutates || !this.writable || this.isBackedUp || this.paces.length > 0) return false;
     const mustWait =
       kind === WriteKind.acquire
-        ? this.state.locks.waiting >= WAITS_PER_SESSION_MAX || this.#mustWaitForGrace(bytes, start, end)
+        ? this.state.locks.waiting >= WAITS_PER_SESSION_MAX ||
+          this.state.locks.requests.size >= LOCK_REQUESTS_MAX ||
+          this.#mustWaitForGrace(bytes, start, end)
         : hasFlag(bytes, start, WriteFlag.follows) || exceedsBatchBacklog(kind, end - start, this.log, this.applied);
     if (
       mustWait ||
@@ -413,7 +416,9 @@ export class PartitionPrimary {
     return reject(to, id, code, memoryText(code, evictor.isOn, reserveOf(row, bytes, start, end), cause));
   }
 
-  #rejectionText(code: Code): string {
+  #rejectionText(code: Code, kind: number): string {
+    if (code === 'KV_OVERLOADED' && kind === WriteKind.acquire && this.state.locks.requests.size >= LOCK_REQUESTS_MAX)
+      return `partition ${this.id} has reached its limit of ${LOCK_REQUESTS_MAX} held and awaited locks; release some, or spread the locks over more partitions`;
     return code === 'KV_NO_QUORUM' ? tooEarlyText(this.locksFromMs - this.#context.nowMs) : rejectionText(code);
   }
 
@@ -441,6 +446,7 @@ export class PartitionPrimary {
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
     if (kind === WriteKind.acquire && this.#mustWaitForGrace(bytes, start, end)) return 'KV_NO_QUORUM';
+    if (kind === WriteKind.acquire && this.state.locks.requests.size >= LOCK_REQUESTS_MAX) return 'KV_OVERLOADED';
     if (kind === WriteKind.acquire && !mayWait(this, attachment, this.#context.shares)) return 'KV_OVERLOADED';
     return this.#hasMemory(operationOfEntry(kind) as OperationRow, attachment, bytes, start, end)
       ? null
