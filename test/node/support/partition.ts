@@ -281,6 +281,7 @@ export class PartitionWorld {
       followers: {
         hasMemory: () => this.room,
         hasMemoryForSession: () => this.roomForSessions,
+        causeOfRejection: () => 'memory' as const,
         blockingReason: (follower) => this.#obstacle(follower),
         shouldRetainLogFor: ({ member }) => !this.given.has(member),
       },
