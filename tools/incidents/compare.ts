@@ -12,6 +12,7 @@ const NOISE_SHARE = 0.1;
 export const REPETITIONS = 4;
 
 export type GuardedHarm = keyof typeof NOISE;
+const GUARDED_HARMS = Object.keys(NOISE) as GuardedHarm[];
 
 /** An accepted rise of one harm. */
 export interface Trade {
@@ -49,6 +50,8 @@ export interface Comparison {
   readonly judged: Player;
   readonly releases: readonly Player[];
   readonly trades: readonly Trade[];
+  /** Skips the releases for a story whose harm is too small to be a rise. Its result then has only one outcome. */
+  readonly isQuick?: boolean;
 }
 
 function hasRisen(harm: GuardedHarm, now: Harm, before: Harm): boolean {
@@ -56,13 +59,14 @@ function hasRisen(harm: GuardedHarm, now: Harm, before: Harm): boolean {
 }
 
 /** Plays a story on all sources, and repeats it with other random numbers for as long as it does more harm. */
-export async function compareStory(seed: number, { judged, releases, trades }: Comparison): Promise<Result> {
+export async function compareStory(seed: number, { judged, releases, trades, isQuick }: Comparison): Promise<Result> {
   const story = drawStory(seed);
   const own: [Outcome, ...Outcome[]] = [await judged.play({ seed, variant: 0 })];
   const outcomes: [Outcome, ...Outcome[]] = [own[0]];
   const rises: Rise[] = [];
-  for (const release of releases) {
-    let suspects = Object.keys(NOISE) as GuardedHarm[];
+  const mayRise = GUARDED_HARMS.some((harm) => own[0].harm[harm] > NOISE[harm]);
+  for (const release of isQuick && !mayRise ? [] : releases) {
+    let suspects = GUARDED_HARMS;
     const pairs: (readonly [Harm, Harm])[] = [];
     for (let variant = 0; variant <= REPETITIONS && suspects.length > 0; variant += 1) {
       const now = own[variant] ?? (await judged.play({ seed, variant }));

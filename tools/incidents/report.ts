@@ -52,7 +52,7 @@ function riseText({ harm, release, runs, trade }: Rise): string {
 export function findingText({ story, outcomes, rises }: Result, sources: readonly string[]): string | null {
   const [{ problems, harm }] = outcomes;
   if (problems.length === 0 && rises.length === 0) return null;
-  const alike = sources.filter((_, source) => source > 0 && outcomes[source]?.problems.length !== 0);
+  const alike = sources.filter((_, source) => source > 0 && outcomes[source]?.problems[0] !== undefined);
   const lines = [
     ...problems.map(({ rule, text }) => `not normal (${rule}): ${text}`),
     ...(problems.length > 0 && alike.length > 0 ? [`it does not end normally on ${alike.join(', ')} either`] : []),

@@ -13,6 +13,12 @@ import { PRESENT, Subject } from './subject.ts';
 const SEED_MAX = 2 ** 31;
 const PROGRESS_EVERY = 100;
 
+interface Plan {
+  readonly seeds: readonly number[];
+  readonly jobs: number;
+  readonly isQuick: boolean;
+}
+
 async function replayStory(subject: Subject, take: Take): Promise<number> {
   const { timeline = [], harm, problems } = await subject.play(take);
   console.log(`Story ${take.seed} on ${subject.name}: ${describeStory(drawStory(take.seed))}`);
@@ -24,14 +30,14 @@ async function replayStory(subject: Subject, take: Take): Promise<number> {
   return problems.length > 0 ? 1 : 0;
 }
 
-async function compareStories(judged: Subject, releases: Subject[], seeds: number[], jobs: number): Promise<number> {
+async function compareStories(judged: Subject, releases: Subject[], { seeds, jobs, isQuick }: Plan): Promise<number> {
   const subjects = [judged, ...releases];
   const sources = subjects.map(({ name }) => name);
   const results: Result[] = [];
   const queue = seeds.values();
   const work = async (): Promise<void> => {
     for (const seed of queue) {
-      const result = await compareStory(seed, { judged, releases, trades: ACCEPTED_TRADES });
+      const result = await compareStory(seed, { judged, releases, trades: ACCEPTED_TRADES, isQuick });
       results.push(result);
       const finding = findingText(result, sources);
       if (finding !== null) console.log(`${finding}\n`);
@@ -40,7 +46,7 @@ async function compareStories(judged: Subject, releases: Subject[], seeds: numbe
     }
   };
   await Promise.all(Array.from({ length: jobs }, work));
-  console.log(`${totalsText(results, sources)}\n`);
+  console.log(`${totalsText(results, isQuick ? [judged.name] : sources)}\n`);
   for (const { name, played, cpuSeconds } of subjects.filter((one) => one.played > 0))
     console.log(`${name}: ${count(played, 'run')}, with ${digits(cpuSeconds / played)} s of CPU time each.`);
   const failed = results.filter(hasFailed).map(({ story }) => story.seed);
@@ -58,6 +64,7 @@ await runTool(
       count: integer('the number of stories', 100, 1, 1_000_000),
       source: text(`the source to judge: a commit, or '${PRESENT}' for the working tree`, PRESENT),
       against: text("the commits to compare with (comma-separated), or 'none'", RECENT_RELEASES[0]),
+      quick: flag('play a story on the releases only if its harm could be a rise, and omit their totals'),
       jobs: integer('the number of stories that run concurrently', availableParallelism()),
       replay: integer('play only the story with this seed on --source, and print its timeline', null, 0, SEED_MAX),
       variant: integer("with --replay: the number of the repetition, which selects the simulator's seed", 0, 0, 1000),
@@ -66,7 +73,7 @@ await runTool(
     notes:
       'Exit codes: 1 if a story does not end normally on --source, or does more harm repeatably; 2 for invalid options.',
   },
-  async ({ first, count: stories, source, against, jobs, replay, variant, logs }) => {
+  async ({ first, count: stories, source, against, quick, jobs, replay, variant, logs }) => {
     if (replay === null && (logs || variant > 0)) throw usage('--logs and --variant need --replay SEED');
     await using stack = new AsyncDisposableStack();
     const judged = stack.use(new Subject(source));
@@ -74,6 +81,6 @@ await runTool(
       return await replayStory(judged, { seed: replay, variant, detail: logs ? 'logs' : 'timeline' });
     const releases = (against === 'none' ? [] : against.split(',')).map((name) => stack.use(new Subject(name)));
     const seeds = Array.from({ length: stories }, (_, index) => first + index);
-    return await compareStories(judged, releases, seeds, jobs);
+    return await compareStories(judged, releases, { seeds, jobs, isQuick: quick });
   },
 );

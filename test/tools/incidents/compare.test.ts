@@ -1,0 +1,121 @@
+/** Tests how `npm run incidents` compares, reports and caches the outcomes of stories. */
+import { appendFileSync, mkdtempDisposableSync, readdirSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test from 'ava';
+import { hashStoryCode, OutcomeCache } from '../../../tools/incidents/cache.ts';
+import { compareStory, hasFailed, type Player, type Result, type Trade } from '../../../tools/incidents/compare.ts';
+import { findingText, totalsText } from '../../../tools/incidents/report.ts';
+import type { Harm, Outcome } from '../../../tools/incidents/story/play.ts';
+
+const NO_HARM: Harm = { failedCalls: 0, lostLocks: 0, lostKeys: 0, longestWaitMs: 0, copiedBytes: 0, recoveryMs: 0 };
+const HARMLESS: Outcome = { harm: NO_HARM, problems: [] };
+const STUCK: Outcome = { harm: NO_HARM, problems: [{ rule: 'writes', text: 'writes fail or hang' }] };
+const SOURCES = ['present', 'old'];
+
+/** Returns an outcome for a variant of a story. */
+type Script = (variant: number) => Outcome;
+
+function causing(harm: Partial<Harm>): Script {
+  return () => ({ harm: { ...NO_HARM, ...harm }, problems: [] });
+}
+
+function compare(now: Script, before: Script, trades: readonly Trade[] = []): Promise<Result> {
+  const playerOf = (name: string, script: Script): Player => ({ name, play: async ({ variant }) => script(variant) });
+  return compareStory(5, { judged: playerOf('present', now), releases: [playerOf('old', before)], trades });
+}
+
+for (const harm of ['failedCalls', 'lostLocks', 'lostKeys'] as const) {
+  test(`a story fails if its ${harm} rise in every repetition`, async (t) => {
+    const result = await compare(causing({ [harm]: 8 }), causing({ [harm]: 1 }));
+    t.true(hasFailed(result));
+    t.regex(findingText(result, SOURCES) ?? '', /rise since old: (1 to 8, ){4}1 to 8\n.*incidents -- --replay 5$/s);
+  });
+}
+
+test('a story passes if a repetition does not show the rise, and is not repeated further', async (t) => {
+  const variants: number[] = [];
+  const now: Script = (variant) => (variants.push(variant) < 3 ? causing({ lostLocks: 8 })(variant) : HARMLESS);
+  const result = await compare(now, () => HARMLESS);
+  t.false(hasFailed(result));
+  t.is(findingText(result, SOURCES), null);
+  t.deepEqual(variants, [0, 1, 2]);
+});
+
+test('a story passes if its harm falls, rises within the noise, or is only a longer wait', async (t) => {
+  t.false(hasFailed(await compare(() => HARMLESS, causing({ lostKeys: 50 }))));
+  t.false(hasFailed(await compare(causing({ failedCalls: 110 }), causing({ failedCalls: 100 }))));
+  t.false(hasFailed(await compare(causing({ longestWaitMs: 4000 }), () => HARMLESS)));
+});
+
+test('a story fails if it does not end normally on the judged source, whatever the release does', async (t) => {
+  t.true(
+    hasFailed(
+      await compare(
+        () => STUCK,
+        () => STUCK,
+      ),
+    ),
+  );
+  t.false(
+    hasFailed(
+      await compare(
+        () => HARMLESS,
+        () => STUCK,
+      ),
+    ),
+  );
+});
+
+test('a quick comparison plays a story on the release only if its harm could be a rise', async (t) => {
+  const releases = [{ name: 'old', play: async () => HARMLESS }];
+  const compareQuickly = (harm: Partial<Harm>): Promise<Result> =>
+    compareStory(5, {
+      judged: { name: 'present', play: async () => causing(harm)(0) },
+      releases,
+      trades: [],
+      isQuick: true,
+    });
+  t.is((await compareQuickly({ failedCalls: 2 })).outcomes.length, 1);
+  t.true(hasFailed(await compareQuickly({ failedCalls: 3 })));
+});
+
+test('a trade accepts a rise only for its release, its harm and its stories', async (t) => {
+  const trade: Trade = { release: 'old', harm: 'lostLocks', appliesTo: ({ seed }) => seed === 5, reason: 'a reason' };
+  const failsWith = async (change: Partial<Trade>): Promise<boolean> =>
+    hasFailed(await compare(causing({ lostLocks: 1 }), () => HARMLESS, [{ ...trade, ...change }]));
+  t.false(await failsWith({}));
+  t.true(await failsWith({ release: 'older' }));
+  t.true(await failsWith({ harm: 'lostKeys' }));
+  t.true(await failsWith({ appliesTo: () => false }));
+});
+
+test('the table adds up the harm of each source side by side', async (t) => {
+  const results = [
+    await compare(causing({ failedCalls: 3 }), causing({ failedCalls: 4 })),
+    await compare(() => STUCK, causing({ failedCalls: 5 })),
+  ];
+  t.regex(totalsText(results, SOURCES), /^all +2 +1 \/ 0 +3 \/ 9 /m);
+});
+
+test('the cache returns an outcome only for the same commit, code, seed and variant', (t) => {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'keyval-incidents-'));
+  const take = { seed: 1, variant: 0 };
+  new OutcomeCache(folder.path, 'commit', 'code').add(take, STUCK);
+  appendFileSync(join(folder.path, readdirSync(folder.path)[0] as string), '\n["2/0",{"ha');
+  const cache = new OutcomeCache(folder.path, 'commit', 'code');
+  t.deepEqual(cache.get(take), STUCK);
+  t.is(cache.get({ seed: 1, variant: 1 }), undefined);
+  t.is(cache.get({ seed: 2, variant: 0 }), undefined);
+  t.is(new OutcomeCache(folder.path, 'other', 'code').get(take), undefined);
+  t.is(new OutcomeCache(folder.path, 'commit', 'other').get(take), undefined);
+});
+
+test('the hash of the story code changes with the contents of a file', (t) => {
+  using folder = mkdtempDisposableSync(join(tmpdir(), 'keyval-incidents-'));
+  const hashWith = (text: string): string => {
+    writeFileSync(join(folder.path, 'story.ts'), text);
+    return hashStoryCode(folder.path);
+  };
+  t.not(hashWith('one'), hashWith('two'));
+});
