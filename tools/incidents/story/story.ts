@@ -40,24 +40,31 @@ export const LAYOUTS: Weighted<string> = [
   ['--W', 3],
   ['---', 6],
   ['----', 3],
-  ['-----', 7],
+  ['-----', 10],
   ['------', 1],
   ['aab', 1],
   ['aabb', 1],
   ['abW', 2],
-  ['aabbW', 7],
+  ['aabbW', 8],
   ['aaabbbW', 1],
   ['abc', 3],
   ['aabc', 2],
   ['aabbc', 1],
   ['aabbcc', 1],
 ];
-const PARTITIONS: Weighted<number> = [
-  [1, 2],
-  [8, 6],
-  [16, 1],
-  [32, 1],
-];
+/** Many partitions cost CPU time. They are worth it where replicas move, because a few large ones hide an imbalance. */
+const PARTITIONS: Readonly<Record<'moving' | 'fixed', Weighted<number>>> = {
+  moving: [
+    [1, 1],
+    [8, 2],
+    [32, 5],
+  ],
+  fixed: [
+    [1, 3],
+    [8, 8],
+    [32, 1],
+  ],
+};
 const STORES: Weighted<StoreChoice | null> = [
   [null, 28],
   [{ kind: 'local', mode: 'behind' }, 2],
@@ -74,7 +81,7 @@ const MEMORY: Weighted<number> = [
   [10, 1],
   [30, 1],
   [55, 2],
-  [70, 5],
+  [70, 6],
   [80, 4],
   [84, 2],
 ];
@@ -119,26 +126,35 @@ export function drawStory(seed: number): Story {
   const nodes = dataNodesOf(layout).length;
   const eviction = pick(random, EVICTION);
   const isUnequal = nodes > 1 && random.float() < 0.15;
+  const replicas = pick(random, [
+    [2, 4],
+    [3, 14],
+    [4, nodes >= 4 && dataZonesOf(layout) === 2 ? 3 : 0],
+    [5, nodes >= 5 ? 1 : 0],
+  ]);
+  const hasSpare = nodes > replicas;
+  const events = Array.from({ length: random.float() < 0.2 ? 2 : 1 }, () => drawEvent(random, layout, hasSpare));
+  const isMoving = hasSpare && events.some((event) => event.type === 'zone' || isLong(event));
   return {
     seed,
     layout,
-    replicas: pick(random, [
-      [2, 4],
-      [3, 12],
-      [4, nodes >= 4 && dataZonesOf(layout) === 2 ? 3 : 0],
-      [5, nodes >= 5 ? 1 : 0],
-    ]),
-    partitions: pick(random, PARTITIONS),
+    replicas,
+    partitions: pick(random, PARTITIONS[isMoving ? 'moving' : 'fixed']),
     store: pick(random, STORES),
     eviction,
     memory: eviction !== 'none' && random.float() < 0.35 ? 'full' : pick(random, MEMORY),
     unequal: isUnequal ? { node: random.below(nodes), factor: random.float() < 0.5 ? 0.75 : 1.5 } : null,
     roundTripMs: pick(random, ROUND_TRIPS_MS),
-    events: Array.from({ length: random.float() < 0.2 ? 2 : 1 }, () => drawEvent(random, layout)),
+    events,
   };
 }
 
-function drawEvent(random: Prng, layout: string): StoryEvent {
+function isLong(event: StoryEvent): boolean {
+  return 'outage' in event && event.seconds >= LONG_SECONDS;
+}
+
+/** Draws an event. Long outages are more frequent if there is a spare node, on which replicas can be rebuilt. */
+function drawEvent(random: Prng, layout: string, hasSpare: boolean): StoryEvent {
   const zones = dataZonesOf(layout);
   const type = pick<StoryEvent['type']>(random, [
     ['node', zones > 0 ? 5 : 12],
@@ -155,8 +171,8 @@ function drawEvent(random: Prng, layout: string): StoryEvent {
   // Wiping the only node, or a zone with the majority of the voters, destroys the cluster, which is not routine.
   const mayHoldMajority = layout.length === 1 || (type === 'zone' && zones === 2 && !layout.includes(WITNESS));
   const outages = OUTAGES.filter((outage) => outage !== 'wipe' || !mayHoldMajority);
-  const isLong = random.float() < (type === 'node' ? 0.3 : 0.1);
-  const seconds = pick(random, isLong ? LONG_OUTAGES : SHORT_OUTAGES);
+  const longShare = type === 'node' && hasSpare ? 0.45 : 0.05;
+  const seconds = pick(random, random.float() < longShare ? LONG_OUTAGES : SHORT_OUTAGES);
   return { type, victim, outage: outages[random.below(outages.length)] as Outage, seconds };
 }
 
@@ -164,7 +180,7 @@ const EVENT_NAMES = { roll: 'rolling restart', stalls: 'stalls', add: 'added nod
 
 function nameOf(event: StoryEvent): string {
   if (!('outage' in event)) return EVENT_NAMES[event.type];
-  return `${event.seconds >= LONG_SECONDS ? 'long' : 'short'} ${event.type} outage`;
+  return `${isLong(event) ? 'long' : 'short'} ${event.type} outage`;
 }
 
 /** Returns the name of the group in whose totals the story is counted, such as `short zone outage, cache`. */
