@@ -9,6 +9,7 @@ export const PRODUCT_PATHS: readonly string[] = [
   'test/tools/chaos/durability.',
   'test/tools/chaos/service-run.',
   'test/tools/counts/',
+  'test/tools/incidents/',
   'test/tools/package.',
   'test/tools/simulate/',
   'test/tools/upgrade-from-newest-release.',
