@@ -57,6 +57,7 @@ export class FaultRunner {
     for (const fault of faults) world.schedule(null, fault.atMs - world.nowMs, () => this.#inject(fault));
     for (const { kind, target } of faults)
       if (DISK_LOSS_KINDS.has(kind)) this.#cluster.forgetful.add(this.#seat(target).address);
+    if (this.#cluster.forgetful.size > 0) this.#cluster.twoVoters.watch();
   }
 
   #inject(fault: Fault): void {

@@ -26,6 +26,7 @@ import type { World } from '../world/world.ts';
 import { type NodeIncarnation, startIncarnation } from './sim-node.ts';
 import { SimOperator } from './sim-operator.ts';
 import type { ClusterSettings } from './swarm.ts';
+import { TwoVoters } from './two-voters.ts';
 
 const PORT = 7001;
 /** A round-robin load balancer in front of all nodes. */
@@ -135,6 +136,7 @@ export class SimCluster {
   disksReplaced = 0;
   /** The addresses of the nodes whose disks will be wiped or damaged by a scheduled fault. */
   readonly forgetful: Set<string> = new Set();
+  readonly twoVoters: TwoVoters = new TwoVoters(this);
   /** The number of graceful node shutdowns that have completed. */
   stopped = 0;
   #operator: SimOperator | null = null;
@@ -336,20 +338,9 @@ export class SimCluster {
     seat.lastMap = appliedMapOf(seat);
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;
-    if (this.#isOneOfTwoVoters(seat)) seat.disk.cancelScheduledDamage();
+    if (this.twoVoters.spares(seat)) seat.disk.cancelScheduledDamage();
     seat.disk.crash(silently);
     if (silently) seat.store.losePower();
-  }
-
-  /**
-   * Returns true if another node depends on this node's vote alone, as it does briefly while one of three voters is
-   * replaced (H14). Only a forced recovery could make up for the loss of its disk.
-   */
-  #isOneOfTwoVoters({ address }: Seat): boolean {
-    return this.seats.some(({ node }) => {
-      const voters = node?.controlStatus().voters;
-      return voters?.length === 2 && voters.includes(address);
-    });
   }
 
   /**

@@ -122,6 +122,11 @@ export class SimDisk {
 
   // ---- faults
 
+  /** True while the disk is slow or full. */
+  get isImpaired(): boolean {
+    return this.#slowMs > 0 || this.syncMs > 0 || this.#full > 0;
+  }
+
   /** Adds a random delay of up to `byMs` to each disk operation, until the returned function is called. */
   slowDown(byMs: number): () => void {
     this.#slowMs += byMs;
