@@ -17,6 +17,9 @@ const FILL_PAUSE_MS = 60;
 /** The interval between further writes once memory is full. They are needed because other clients free memory. */
 const TOP_UP_MS = 1500;
 const RETRY_MS = 500;
+/** The share of the memory limit that `fillTo` writes in each round, summed over all partitions. */
+const SHARE_PER_ROUND = 0.015;
+const DAY_MS = 86_400_000;
 const TIMEOUT = { timeoutMs: 30_000 } as const;
 
 /**
@@ -25,13 +28,16 @@ const TIMEOUT = { timeoutMs: 30_000 } as const;
  */
 export class Ballast {
   readonly #side: SideClient;
+  readonly #name: string;
   /** For each key whose write was acknowledged, the length of its value. */
   readonly #written: Map<string, number> = new Map();
   #count = 0;
   #isFilling = false;
 
-  constructor(side: SideClient) {
+  /** @param name The start of the keys' names. */
+  constructor(side: SideClient, name = 'ballast') {
     this.#side = side;
+    this.#name = name;
   }
 
   addResidents(): void {
@@ -65,12 +71,24 @@ export class Ballast {
     this.#isFilling = false;
   }
 
+  /** Writes evictable keys to all partitions until a node uses `share` of its memory limit, or a write fails. */
+  async fillTo(share: number): Promise<void> {
+    const { cluster } = this.#side.load;
+    const { partitions, memoryBytesMax } = cluster.settings;
+    const length = Math.ceil((SHARE_PER_ROUND * memoryBytesMax) / partitions);
+    while (cluster.seats.every(({ node }) => (node?.context.memory.chargedBytes ?? 0) < share * memoryBytesMax)) {
+      const errors = await Promise.all(Array.from({ length: partitions }, () => this.#put(length, { ttlMs: DAY_MS })));
+      if (errors.some((error) => error !== null)) return;
+      await this.#side.sleep(FILL_PAUSE_MS);
+    }
+  }
+
   /** Writes a new key with a value of `length` bytes. Returns the error code, or null if the write was acknowledged. */
-  async #put(length: number): Promise<string | null> {
+  async #put(length: number, options: { readonly ttlMs?: number } = {}): Promise<string | null> {
     const side = this.#side;
     this.#count += 1;
-    const key = side.keyIn(this.#count, `ballast${this.#count}`);
-    const result = await side.attempt('ballast', side.client.put(key, valueFor(key, length)));
+    const key = side.keyIn(this.#count, `${this.#name}${this.#count}`);
+    const result = await side.attempt('ballast', side.client.put(key, valueFor(key, length), options));
     if (result instanceof KeyvalError) return result.code;
     this.#written.set(key, length);
     return null;

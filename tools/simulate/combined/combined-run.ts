@@ -127,6 +127,7 @@ export class CombinedRun extends RunPart {
 
   /**
    * Deletes keys, as the status advises, if a partition still does not fit after the commander could have rebalanced.
+   * It deletes nothing if the data fits a balanced placement.
    */
   async #freeMemoryUnless(isDone: () => boolean): Promise<void> {
     if (!this.#lacksMemory) return;
@@ -136,7 +137,7 @@ export class CombinedRun extends RunPart {
       return isDone() || this.world.nowMs - lackedAtMs > FITS_MS;
     };
     if ((await this.world.run(COPIED_MS, isDoneOrFits)) || this.#needsRebalance) return;
-    await this.#verifyAndDeleteBallast();
+    if (!this.load.memory.fits) await this.#verifyAndDeleteBallast();
     await this.world.run(COPIED_MS, isDone);
   }
 

@@ -58,8 +58,9 @@ export class CoordinationProgress extends RunPart {
       'service discovery': (prefix) => this.#discover(prefix),
       'the subscription': (prefix) => this.#subscribe(prefix),
     };
-    // Tolerate out-of-memory errors if there is a memory limit, because the workload may already have reached it.
-    const mayFail = (error: KeyvalError): boolean => isLimited && error.code === 'KV_OUT_OF_MEMORY';
+    // The workload may already have filled the memory.
+    const startMs = this.world.nowMs;
+    const mayFail = (error: KeyvalError): boolean => this.load.memory.excuses(error, startMs);
     const transactions = (expected: typeof mayFail): Record<string, Check> => ({
       'a transaction': (prefix) => this.#transact(prefix, expected),
     });

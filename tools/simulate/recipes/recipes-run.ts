@@ -143,12 +143,12 @@ export class RecipesRun extends RunPart {
    */
   async #probe(recipe: Recipe, problems: Map<Recipe, string>): Promise<void> {
     const side = this.#sides[0] as SideClient;
-    const mayBeFull = this.cluster.settings.memoryBytesMax > 0;
     problems.set(recipe, `the ${recipe.name} does not respond`);
     for (;;) {
       await side.sleep(0);
+      const startMs = this.world.nowMs;
       const result = await recipe.probe(side, this.#sides);
-      if (!(result instanceof KeyvalError) || (mayBeFull && result.code === 'KV_OUT_OF_MEMORY')) break;
+      if (!(result instanceof KeyvalError) || this.load.memory.excuses(result, startMs)) break;
       problems.set(recipe, `the ${recipe.name} fails with ${result.code}: ${result.message}`);
       await side.sleep(RESTART_MS);
     }

@@ -101,14 +101,14 @@ export class ProgressChecks extends RunPart {
     requests: (client: Client) => Promise<unknown>[],
   ): Promise<void> {
     const clients = this.cluster.clients.filter(({ process }) => process.state !== 'dead');
+    const startMs = this.world.nowMs;
     const all = clients.flatMap(({ client }) => requests(client));
     const failures: unknown[] = [];
     let left = all.length;
     for (const request of all) {
       void request
         .catch((error: unknown) => {
-          const full = error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
-          if (!full || this.cluster.settings.memoryBytesMax === 0) failures.push(error);
+          if (!this.load.memory.excuses(error, startMs)) failures.push(error);
         })
         .finally(() => {
           left -= 1;

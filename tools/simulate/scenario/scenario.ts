@@ -257,6 +257,7 @@ class Scenario {
     this.#cluster = new SimCluster(this.#world, settings, {
       started: (seat, node) => {
         this.#observer.started(seat, node);
+        this.#load.memory.started(node);
         this.#store?.copies.started(seat, node);
         this.#combined?.started(node);
         this.#coordination?.started(seat, node);
@@ -415,6 +416,7 @@ class Scenario {
     if (await this.#coordination?.mustProgress()) await this.#store?.mustStoreEverything();
     if (this.#draws !== null && this.#sick === null && this.#apps === null) await this.#runSizes(this.#draws);
     await this.#coordination?.mustDropFeeds();
+    await this.#load.memory.mustRebalance();
     return this.#result();
   }
 
@@ -474,6 +476,7 @@ class Scenario {
     await this.#combined?.finishFaults(this.#draws !== null);
     await this.#progress.mustServe();
     this.#observer.deadlocks.healed();
+    await this.#load.memory.mustRebalance();
   }
 
   /** Deletes the recorded data and keys of a long run's earlier stages, so that the run uses bounded memory. */

@@ -14,6 +14,7 @@ import { CachedReader } from './cached-reader.ts';
 import { Flow } from './flow.ts';
 import { KeyNames } from './key-names.ts';
 import { LastingScans } from './lasting-scans.ts';
+import { MemoryWatch } from './memory-watch.ts';
 import { LockGuard, ModeGuard } from './mode-guard.ts';
 import { Recorder } from './recorder.ts';
 
@@ -25,6 +26,7 @@ export class Workload {
   readonly recorder: Recorder;
   readonly guard: LockGuard;
   readonly modes: ModeGuard;
+  readonly memory: MemoryWatch;
   readonly counters: Counters;
   readonly cluster: SimCluster;
   readonly names: KeyNames;
@@ -52,6 +54,7 @@ export class Workload {
     this.recorder = new Recorder(cluster.world, counters, this.names, hasOldNodes);
     this.guard = new LockGuard(cluster.world);
     this.modes = new ModeGuard(cluster.world);
+    this.memory = new MemoryWatch({ cluster, counters });
     this.#random = cluster.world.random('flows');
   }
 
@@ -64,8 +67,12 @@ export class Workload {
     this.recorder.forget();
   }
 
-  /** Excludes a key from the history. The observer has already checked that it may be evicted (C33). */
+  /**
+   * Checks that an eviction was necessary, and excludes its key from the history. The observer has already checked that
+   * the policy selects this key (C33).
+   */
   onEviction(key: string): void {
+    this.memory.onEviction(key);
     this.names.evicted.add(key);
     this.recorder.forget();
   }

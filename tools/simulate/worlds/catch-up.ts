@@ -92,9 +92,12 @@ class CatchUpPhase extends LoadPhase {
     this.#writes.push(write.catch((error: unknown) => this.onError(`a write of ${bytes} bytes`, error)));
   }
 
-  /** Returns the replicas that must catch up. A partition with all its replicas need not move to a full node (H6). */
+  /**
+   * Returns the replicas that must catch up. A partition with all its replicas need not move to a node that lacks memory
+   * for an acceptable reason (H6).
+   */
   #awaited({ target, isr }: MapPartition): readonly number[] {
-    if (isr.length < this.map.settings.replicas) return target;
+    if (isr.length < this.map.settings.replicas || !this.load.memory.mayLackMemory) return target;
     const full = this.cluster.seats.filter(({ node }) =>
       node?.dataPlane.catchUp.receiver.partitionsWithoutMemory.has(this.partition),
     );

@@ -4,24 +4,28 @@
  *
  * 1. The replicas and votes must spread so that they would survive every such loss.
  * 2. One node falls sick. Shortly after it is set aside, the in-sync sets must be spread again, and must serve.
- * 3. A node or a zone fails. The others must resume serving if they are enough, and no key may be lost.
+ * 3. A node or a zone fails. The others must resume serving if they are enough, no key may be lost, and held locks must
+ *    survive where that is promised (held-locks.ts).
+ * 4. The failed nodes return, and no node may stay full if the data fits (scenario/memory-watch.ts).
  *
- * A hung disk counts as the one failure, so nothing else fails after it.
+ * A hung disk counts as the one failure, so nothing else fails after it. A cluster with a memory limit is usually filled
+ * to a drawn share of it first.
  */
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { allMembers, electorateOf, memberAt } from '../../../src/cluster/electorate.ts';
 import { replaceAfterOf, URGENT_FRACTION } from '../../../src/cluster/healing.ts';
-import { KeyvalError } from '../../../src/errors.ts';
 import { delaySyncs, flap, freeze, hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import { Ballast } from '../combined/ballast.ts';
 import { SideClient } from '../combined/side-client.ts';
 import { ProgressChecks } from '../scenario/progress-checks.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf, writeProblemOf } from '../scenario/wholeness.ts';
 import { windowFor } from './configuration.ts';
 import type { Draws } from './draws.ts';
+import { HeldLocks } from './held-locks.ts';
 import { type Loss, survivableLosses } from './layouts.ts';
 
 const SICKNESSES = ['none', 'none', 'pauses', 'pauses', 'flaps', 'delay', 'stalls', 'hung-disk'] as const;
@@ -40,12 +44,17 @@ const FAILOVER_MS = 10_000;
 const ROUND_TRIPS = 30;
 /** The time for calls in a cluster that accepts writes. Locks may still wait for the leases from before a restart. */
 const CALLS_MS = 40_000;
+/** The shares of the memory limit to which a cluster is filled before the failure. */
+const MEMORY_SHARES = [0, 0.4, 0.6, 0.8, 0.8] as const;
+/** The time for writing or deleting those keys. */
+const FILL_MS = 300_000;
 
 export class LayoutPromise extends RunPart {
   readonly #random = this.world.random('layout promise');
   readonly #side: SideClient = new SideClient(this.load, { timeoutMs: CALLS_MS });
   /** The last acknowledged value of one key in each partition. */
   readonly #written: Map<string, string> = new Map();
+  readonly #ballast: Ballast = new Ballast(this.#side, 'layout');
   #roundTripMs: number = this.cluster.roundTripMs;
 
   async check(draws: Draws): Promise<void> {
@@ -58,6 +67,8 @@ export class LayoutPromise extends RunPart {
       return this.#unsettled ?? this.#exposedPartition ?? this.#exposedMajority;
     });
     if (world.breach !== null || survivableLosses(this.#map).length === 0) return;
+    const share = cluster.settings.memoryBytesMax > 0 ? draws.pick('memory-share', MEMORY_SHARES) : 0;
+    if (share > 0) await this.#mustFinish('while filling the memory', FILL_MS, this.#ballast.fillTo(share));
     const { isr } = pick(this.#random, this.#map.partitions);
     const victim = this.#seatOf(pick(this.#random, isr));
     const sickness = draws.pick('sickness', SICKNESSES);
@@ -65,9 +76,11 @@ export class LayoutPromise extends RunPart {
     if (sickness !== 'hung-disk') await this.#loseOthersThan(victim);
     else if (this.#survivesHungDisk(victim)) await this.#mustServe(`while the disk of ${victim.host} hangs`);
     cure();
+    this.load.memory.afterFailure();
     cluster.startAll();
     await new ProgressChecks(this.load).mustServe();
     await this.#mustServe('after all nodes have returned');
+    if (share > 0) await this.#mustFinish('while deleting the keys', FILL_MS, this.#ballast.verifyAndDelete());
   }
 
   get #map(): ClusterMap {
@@ -192,18 +205,29 @@ export class LayoutPromise extends RunPart {
       this.runUntil('layout: no second replica', this.#limitMs(CATCH_UP_MS), () => this.#exposedPartition);
     await mustSpread();
     await this.#mustServe(`while ${victim.host} is sick`);
+    const locks = new HeldLocks(this.#side);
+    await this.#mustFinish('while acquiring the locks', 2 * CALLS_MS, locks.acquire(CALLS_MS));
     await this.runUntil('layout: not spread', SPREAD_MS, () => this.#exposedMajority);
     await mustSpread();
     if (world.breach !== null) return;
     const loss = this.#chooseLoss(victim);
-    const healingMs = 1.2 * URGENT_FRACTION * replaceAfterOf(this.#map);
+    const urgentMs = URGENT_FRACTION * replaceAfterOf(this.#map);
     const isSilent = chance(this.#random, 0.5);
     world.trace.line('fault', `${loss.name} fails`);
     this.counters.count('layoutLosses');
+    // Only a partition that has been blocked for `urgentMs` may be copied at the cost of keys (H2). Clocks drift.
+    this.load.memory.beforeFailure(0.8 * urgentMs);
+    locks.beforeLoss(loss, this.#map, this.#roundTripMs);
     for (const seat of loss.members.map(({ slot }) => this.#seatOf(slot))) cluster.crashNode(seat, isSilent);
-    if (!loss.staysAvailable) return void (await world.run(REACTION_MS));
-    await this.runUntil('layout: unavailable', this.#limitMs(FAILOVER_MS + healingMs), () => writeProblemOf(cluster));
-    await this.#mustServe(`without ${loss.name}`);
+    if (loss.staysAvailable) {
+      const withinMs = this.#limitMs(FAILOVER_MS + 1.2 * urgentMs);
+      await this.runUntil('layout: unavailable', withinMs, () => {
+        locks.checkCapacity();
+        return writeProblemOf(cluster);
+      });
+    } else await world.run(REACTION_MS);
+    await this.#mustFinish(`without ${loss.name}`, 2 * CALLS_MS, locks.release());
+    if (loss.staysAvailable) await this.#mustServe(`without ${loss.name}`);
   }
 
   #chooseLoss({ address }: Seat): Loss {
@@ -217,17 +241,23 @@ export class LayoutPromise extends RunPart {
 
   /** Checks that the keys of the previous call are intact, and that every partition grants a lock and takes a write. */
   async #mustServe(when: string): Promise<void> {
-    const { cluster, world } = this;
-    if (world.breach !== null) return;
+    await this.load.memory.mustRebalance();
+    if (this.world.breach !== null) return;
+    const calls = Array.from({ length: this.cluster.settings.partitions }, (_, id) => this.#usePartition(id, when));
+    await this.#mustFinish(when, 2 * CALLS_MS, Promise.all(calls));
+  }
+
+  /** Runs the simulation until `calls` have ended, and fails the run unless they succeed in time. */
+  async #mustFinish(when: string, withinMs: number, calls: Promise<unknown>): Promise<void> {
+    const { world } = this;
     let isDone = false;
-    const calls = Array.from({ length: cluster.settings.partitions }, (_, id) => this.#usePartition(id, when));
-    Promise.all(calls).then(
+    calls.then(
       () => {
         isDone = true;
       },
       (error: unknown) => world.fail('layout: failed call', `${when}: ${String(error)}`),
     );
-    if (!(await world.run(2 * CALLS_MS, () => isDone))) world.fail('layout: failed call', `no reply arrived ${when}`);
+    if (!(await world.run(withinMs, () => isDone))) world.fail('layout: failed call', `no reply arrived ${when}`);
   }
 
   async #usePartition(id: number, when: string): Promise<void> {
@@ -236,13 +266,13 @@ export class LayoutPromise extends RunPart {
     const key = this.#side.keyIn(id, 'layout').replace(/\.\d+/, '');
     const [value, expected] = [await client.get(key), this.#written.get(key) ?? null];
     if (value !== expected) this.world.fail('layout: lost write', `${when}, '${key}' is ${value}, not ${expected}`);
-    const next = `${this.world.nowMs}`;
+    const startMs = this.world.nowMs;
+    const next = `${startMs}`;
     try {
       await client.withLock(key, { waitMs: CALLS_MS }, () => client.put(key, next));
       this.#written.set(key, next);
     } catch (error) {
-      const isFull = error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
-      if (!isFull || this.cluster.settings.memoryBytesMax === 0) throw error;
+      if (!this.load.memory.excuses(error, startMs)) throw error;
     }
   }
 }

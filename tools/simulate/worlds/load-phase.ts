@@ -21,7 +21,7 @@ const ABSENCE_MS = 2000;
 /** The round trips that a restarted node may need to connect, elect a commander and receive a snapshot. */
 const RETURN_ROUND_TRIPS = 40;
 /** A client renews its lease after a third of it, so an outage of this length can end the lease. */
-const LEASE_OUTAGE_MS: number = (2 * DEFAULT_LEASE_MS) / 3;
+export const LEASE_OUTAGE_MS: number = (2 * DEFAULT_LEASE_MS) / 3;
 
 /** Returns the sizes just below, at and just above each threshold. */
 export function around(...thresholds: readonly number[]): number[] {
@@ -38,6 +38,7 @@ export abstract class LoadPhase extends RunPart {
   /** The partition that receives the load. */
   protected readonly partition: number;
   readonly #rule: string;
+  readonly #startMs: number = this.world.nowMs;
   readonly #sides: SideClient[] = [];
   /** The end of the last interruption that left the partition with fewer than `min` stores. */
   #storeReturnsAtMs: number = Number.NEGATIVE_INFINITY;
@@ -60,6 +61,7 @@ export abstract class LoadPhase extends RunPart {
     await progress.mustServe();
     if (this.world.breach !== null) return;
     await this.check();
+    await this.load.memory.mustRebalance();
     const running = this.#sides.filter(({ process }) => process.state !== 'dead');
     await this.mustFinish('closing the clients', Promise.all(running.map(({ client }) => client.close())));
     for (const side of this.#sides) side.crash(false);
@@ -121,20 +123,20 @@ export abstract class LoadPhase extends RunPart {
   }
 
   /**
-   * Fails the run, unless the error only says that a cluster with a memory limit is full, that its store is blocked, or
-   * that a lease has expired in an outage that the layout cannot avoid.
+   * Fails the run, unless the error only says that the data does not fit (memory-watch.ts), that the store is blocked,
+   * or that a lease has expired in an outage that the layout cannot avoid.
    */
   protected onError(what: string, error: unknown): void {
     const code = error instanceof KeyvalError ? error.code : '';
     // A retry that is rejected after a failover leaves the outcome of the first attempt unknown.
     const last = code === 'KV_AMBIGUOUS' ? (error as KeyvalError).cause : error;
-    const isFull = last instanceof KeyvalError && last.code === 'KV_OUT_OF_MEMORY';
+    const isFull = this.load.memory.excuses(last, this.#startMs);
     // A shared store stalls until the open transaction of a failed primary has timed out (S7, S12).
     const hasWaited = this.cluster.seats.some(({ store }) => this.world.nowMs - store.waitedAtMs < STALL_MS);
     const lackedStore = this.world.nowMs - this.#storeReturnsAtMs < STALL_MS;
     const isStalled = (hasWaited || lackedStore) && [error, last].some((one) => hasReason(one, 'store-stall'));
     const isExpired = this.#hasOutlastedLeases && code === 'KV_LOCK_LOST' && /lease expired/.test(String(error));
-    if (isStalled || isExpired || (isFull && this.cluster.settings.memoryBytesMax > 0)) this.counters.error(code);
+    if (isStalled || isExpired || isFull) this.counters.error(code);
     else this.world.fail(this.#rule, `${what}: ${code} ${String(error)}`);
   }
 

@@ -33,3 +33,34 @@ for (const { store, ...set } of CASES) {
     },
   );
 }
+
+/** A healthy cluster with the default `replace-after`, which goes through the layout check and no later load. */
+const ONE_FAILURE = {
+  ...DEFAULTS,
+  partitions: '8',
+  'round-trip': '4',
+  version: '8',
+  sickness: 'none',
+  sizes: 'false',
+  'replace-after': '60000',
+};
+
+test.serial('H2: with replicas=2 and a spare node, held locks survive the crash of a node', async (t) => {
+  const set = { ...ONE_FAILURE, layout: 'three', replicas: '2' };
+  const { breach, counters } = await runScenario({ seed: 100_047_101, seconds: 3, faults: [], store: null, set });
+  t.is(breach, null);
+  t.is(counters.happened.layoutLosses, 1);
+});
+
+for (const [eviction, outcome] of [
+  ['none', 'no node stays full after a zone has returned'],
+  ['lru', 'no key is evicted in the first seconds of a zone outage'],
+] as const) {
+  test.serial(`H2: with two zones at 80 % of their memory, ${outcome}`, async (t) => {
+    const set = { ...ONE_FAILURE, layout: 'zones-2-2+witness', 'memory-share': '0.8', eviction };
+    const run = { seed: 100_047_111, seconds: 3, faults: [], store: null, ingredients: ['memory'] as const, set };
+    const { breach, counters } = await runScenario(run);
+    t.is(breach, null);
+    t.is(counters.happened.layoutLosses, 1);
+  });
+}
