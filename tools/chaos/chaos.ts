@@ -35,6 +35,7 @@ import { runService } from './scenarios/service.ts';
 import { runSick, sickTool } from './scenarios/sick.ts';
 import { runStaleReads } from './scenarios/stale-reads.ts';
 import { runTotalLoss } from './scenarios/total-loss.ts';
+import { runZoneOutages, zoneOutagesTool } from './scenarios/zone-outages.ts';
 import type { Course } from './scene.ts';
 
 const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outcome>>> = {
@@ -114,4 +115,5 @@ else if (process.argv[2] === 'full-cluster') await runAlone(fullClusterTool, run
 else if (process.argv[2] === 'full-disk') await runAlone(fullDiskTool, runFullDisk);
 else if (process.argv[2] === 'lock-jobs') await runAlone(lockJobsTool, runLockJobs);
 else if (process.argv[2] === 'sick') await runAlone(sickTool, runSick);
+else if (process.argv[2] === 'zone-outages') await runAlone(zoneOutagesTool, runZoneOutages);
 else await runTool(chaosTool, runSelected);

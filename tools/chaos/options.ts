@@ -20,7 +20,14 @@ export const scenarioNames = [
 ] as const;
 export type ScenarioName = (typeof scenarioNames)[number];
 /** These scenarios have their own options. */
-const SEPARATE_SCENARIOS: readonly string[] = ['durability', 'full-cluster', 'full-disk', 'lock-jobs', 'sick'];
+const SEPARATE_SCENARIOS: readonly string[] = [
+  'durability',
+  'full-cluster',
+  'full-disk',
+  'lock-jobs',
+  'sick',
+  'zone-outages',
+];
 
 export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly scenario: readonly ScenarioName[];
@@ -72,6 +79,7 @@ Scenarios that run alone, without proxies. Name one as the first argument, and a
   full-disk      fills the disks of the nodes under load, with a failover or a restart
   lock-jobs      interrupts jobs that run under keyval lock; two jobs must never overlap
   sick           makes a node, its disk or the network slow or unreliable; the cluster must keep serving
+  zone-outages   pauses and kills the zones of a nearly full cluster, which must return to normal each time
 
 Exit codes: 0 all checks passed; 1 a check failed; 2 invalid options.`;
 
