@@ -5,6 +5,7 @@
  *     member missing from the configuration   is added as a learner
  *     node no longer in the cluster map       is removed, the leader itself last
  *     voter that is absent or being removed   is removed if another node can replace it or three voters remain
+ *     only voter, drained for its removal     gets a second voter, to which it transfers the leadership
  *     witness that is a learner               is promoted to voter
  *     other learners that may vote            are promoted until there are three voters, or five with five or more nodes up
  *     voters spread unevenly over zones       a node in another zone is promoted, then one in the fullest zone is removed
@@ -16,6 +17,7 @@
 import { compareRanks } from '../../base/arrays.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
 import { allMembers, memberOf } from '../../cluster/electorate.ts';
+import { isDrained } from '../../cluster/removals.ts';
 import { zoneOf } from '../../cluster/zones.ts';
 import { type Change, isMember, MEMBERS_MAX } from '../../raft/configuration.ts';
 import type { Configuration, NodeId } from '../../raft/messages.ts';
@@ -45,7 +47,7 @@ export interface MembershipView {
 }
 
 export function nextChange(view: MembershipView): Change | null {
-  const change = removal(view) ?? replacement(view) ?? addition(view);
+  const change = removal(view) ?? replacement(view) ?? addition(view) ?? succession(view);
   if (change !== null) return change;
   const wanted = votersByZone(view);
   return wanted === null ? promotion(view) : stepTowards(wanted, view);
@@ -88,6 +90,15 @@ function addition({ configuration, clusterMap }: MembershipView): Change | null 
   if (configuration.voters.length + configuration.learners.length >= MEMBERS_MAX) return null;
   const member = clusterMap.members.find((one) => one !== null && !isMember(configuration, one.id));
   return member === null || member === undefined ? null : { kind: 'add-learner', id: member.id };
+}
+
+/** Returns the promotion of a learner if the only voter could otherwise never be removed. */
+function succession(view: MembershipView): Change | null {
+  const { self, configuration, clusterMap } = view;
+  const member = memberOf(clusterMap, self);
+  if (configuration.voters.length > 1 || member?.drainTo == null || !isDrained(clusterMap, member.slot)) return null;
+  const [id] = candidatesOf(view);
+  return id === undefined ? null : { kind: 'add-voter', id };
 }
 
 /** Returns true if the node is a member and is not being removed. */
