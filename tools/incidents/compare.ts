@@ -58,6 +58,11 @@ function hasRisen(harm: GuardedHarm, now: Harm, before: Harm): boolean {
   return now[harm] > before[harm] * (1 + NOISE_SHARE) + NOISE[harm];
 }
 
+/** Returns true if the outcome may lack the harm of the last event, because a story stops when it is not normal. */
+function mayBeCutShort({ events }: Story, { problems }: Outcome): boolean {
+  return events.length > 1 && problems.some(({ rule }) => rule !== 'keys');
+}
+
 /** Plays a story on all sources, and repeats it with other random numbers for as long as it does more harm. */
 export async function compareStory(seed: number, { judged, releases, trades, isQuick }: Comparison): Promise<Result> {
   const story = drawStory(seed);
@@ -74,7 +79,7 @@ export async function compareStory(seed: number, { judged, releases, trades, isQ
       const before = await release.play({ seed, variant });
       if (variant === 0) outcomes.push(before);
       pairs.push([now.harm, before.harm]);
-      suspects = suspects.filter((harm) => hasRisen(harm, now.harm, before.harm));
+      suspects = mayBeCutShort(story, before) ? [] : suspects.filter((harm) => hasRisen(harm, now.harm, before.harm));
     }
     for (const harm of suspects) {
       const trade = trades.find((one) => one.release === release.name && one.harm === harm && one.appliesTo(story));

@@ -7,6 +7,7 @@ import { hashStoryCode, OutcomeCache } from '../../../tools/incidents/cache.ts';
 import { compareStory, hasFailed, type Player, type Result, type Trade } from '../../../tools/incidents/compare.ts';
 import { findingText, totalsText } from '../../../tools/incidents/report.ts';
 import type { Harm, Outcome } from '../../../tools/incidents/story/play.ts';
+import { drawStory } from '../../../tools/incidents/story/story.ts';
 
 const NO_HARM: Harm = { failedCalls: 0, lostLocks: 0, lostKeys: 0, longestWaitMs: 0, copiedBytes: 0, recoveryMs: 0 };
 const HARMLESS: Outcome = { harm: NO_HARM, problems: [] };
@@ -46,6 +47,15 @@ test('a story passes if its harm falls, rises within the noise, or is only a lon
   t.false(hasFailed(await compare(() => HARMLESS, causing({ lostKeys: 50 }))));
   t.false(hasFailed(await compare(causing({ failedCalls: 110 }), causing({ failedCalls: 100 }))));
   t.false(hasFailed(await compare(causing({ longestWaitMs: 4000 }), () => HARMLESS)));
+});
+
+test('the harm of two events is not compared with that of a release that may have stopped after the first', async (t) => {
+  const seedWith = (events: number): number =>
+    [...Array(50).keys()].find((seed) => drawStory(seed).events.length === events) as number;
+  const judged: Player = { name: 'present', play: async () => causing({ lostLocks: 8 })(0) };
+  const comparison = { judged, releases: [{ name: 'old', play: async () => STUCK }], trades: [] };
+  t.false(hasFailed(await compareStory(seedWith(2), comparison)));
+  t.true(hasFailed(await compareStory(seedWith(1), comparison)));
 });
 
 test('a story fails if it does not end normally on the judged source, whatever the release does', async (t) => {
