@@ -65,6 +65,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} does not have enough memory for its assigned partitions. Add a node or memory.'
           runbook_url: docs/operations/incidents.md#writes-fail-for-memory
+      - alert: KeyvalZoneMissing
+        expr: min by (job) (keyval_cluster_partitions_missing_zone) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $value }} partitions span fewer zones than they could. Run keyval status to see why the cluster cannot rebalance.'
+          runbook_url: docs/operations/cluster.md#rebalancing
       - alert: KeyvalSlowWrites
         expr: histogram_quantile(0.99, rate(keyval_request_duration_seconds_bucket{kind="write"}[5m])) > 0.1
         for: 10m

@@ -138,6 +138,7 @@ export type {
   DiskFacts,
   GossipFacts,
   HotKeyFacts,
+  PlacementFacts,
   SpreadMs,
   StuckLockFacts,
   WorkerFacts,

@@ -10,6 +10,7 @@
 import { versionOfEviction } from '../base/eviction-policy.ts';
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { Absences } from './absence.ts';
+import { Rejections } from './capacity.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { Command } from './commands.ts';
 import { type CutOffReport, CutOffs } from './cut-offs.ts';
@@ -17,7 +18,7 @@ import { allMembers, lossPolicyOf } from './electorate.ts';
 import { type Observation, SILENT_MS, Silence } from './failure-detector.ts';
 import { Healing } from './healing.ts';
 import { LargePartitions } from './large-partitions.ts';
-import { placingOf } from './placing.ts';
+import { type Obstacle, Rebalancing } from './rebalancing.ts';
 import { drainedMembers } from './removals.ts';
 import { Revivals } from './revivals.ts';
 import { SickMembers } from './sick-members.ts';
@@ -53,14 +54,12 @@ export class Commander {
   readonly #cutOffs = new CutOffs();
   readonly #revivals = new Revivals();
   readonly #absences = new Absences();
-  readonly #healing = new Healing();
+  readonly #rejections = new Rejections();
+  readonly #healing = new Healing(this.#rejections);
+  readonly #rebalancing = new Rebalancing();
   readonly #largePartitions = new LargePartitions();
   readonly #transferRequests = new TransferRequests();
   readonly #proposed = new Map<string, Proposed>();
-  #placed: { readonly clusterMap: ClusterMap | null; readonly commands: Command[] } = {
-    clusterMap: null,
-    commands: [],
-  };
 
   /**
    * Records a primary's report that it cannot reach enough replicas to commit. The primary repeats the report while the
@@ -75,9 +74,15 @@ export class Commander {
     return this.#sickMembers.shouldStepDown;
   }
 
+  /** Why the placement is not balanced although nothing moves, or null. */
+  get obstacle(): Obstacle | null {
+    return this.#rebalancing.obstacle;
+  }
+
   decide(clusterMap: ClusterMap, observation: Observation): Decision {
     const { nowMs, unixMs, withoutStore = [] } = observation;
     this.#silence.observe(clusterMap, observation);
+    this.#rejections.observe(clusterMap, observation.memory ?? [], nowMs);
     for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= RETRY_MS) this.#proposed.delete(key);
     const healthCommands = this.#healthCommands(clusterMap, observation);
     const healingCommands = this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore, observation.full);
@@ -90,9 +95,9 @@ export class Commander {
       // wall clock (L2).
       ...upgradeOf(clusterMap, observation, this.#absences.update(clusterMap, nowMs, unixMs)),
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
-      ...this.#placing(clusterMap, withoutStore),
+      ...this.#rebalancing.commands(clusterMap, observation, this.#rejections),
       ...ownSettings(clusterMap, observation),
-      // A replica that left its zone just after the member's return would not be placed there again (H15).
+      // A member that is about to be marked up needs no replacement.
       ...(healthCommands.some(({ kind }) => kind === 'up') ? [] : healingCommands),
       ...this.#largePartitions.commands(clusterMap, observation),
       ...drainedMembers(clusterMap, observation),
@@ -101,16 +106,6 @@ export class Commander {
       commands: wanted.filter((command) => this.#isDue(command, clusterMap, nowMs)),
       transferRequests: this.#transferRequests.next(clusterMap, nowMs, unixMs),
     };
-  }
-
-  /**
-   * Returns the pending placement command, if any. The result is cached per cluster map because placing many partitions
-   * is expensive.
-   */
-  #placing(clusterMap: ClusterMap, withoutStore: readonly number[]): Command[] {
-    if (this.#placed.clusterMap !== clusterMap)
-      this.#placed = { clusterMap, commands: placingOf(clusterMap, withoutStore) };
-    return this.#placed.commands;
   }
 
   #healthCommands(clusterMap: ClusterMap, observation: Observation): Command[] {

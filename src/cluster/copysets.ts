@@ -10,6 +10,14 @@
  *     0 1 2 │ 3 4 5 6              012 345 456 563 634          each member replicates with two or three others
  */
 
+/** The slots of the members that are assigned to a partition. */
+export type Target = readonly number[];
+
+/** Returns a key that is the same for all targets with the same members. */
+export function setKeyOf(target: Target): string {
+  return target.toSorted((one, other) => one - other).join();
+}
+
 export interface Copyset {
   readonly members: readonly number[];
   /** The number of partitions that this set of members should host. */

@@ -6,6 +6,7 @@
 import type { EvictionPolicy } from '../base/eviction-policy.ts';
 import type { StoreMerge } from '../base/merge-delay.ts';
 import type { HealthReports } from './blame.ts';
+import type { MemoryReports } from './capacity.ts';
 import type { ClusterMap, LossPolicy, MapMember } from './cluster-map.ts';
 
 export interface ObservedMember {
@@ -54,6 +55,7 @@ export interface Observation {
   /** The slots of the members that have reached their memory limit. */
   readonly full?: readonly number[];
   readonly reports?: HealthReports;
+  readonly memory?: MemoryReports;
 }
 
 /**

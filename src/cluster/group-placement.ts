@@ -11,17 +11,15 @@ import { compareRanks, pushAll } from '../base/arrays.ts';
 import { replicaCountsByZone, zoneOf } from '../base/zone-shares.ts';
 import { balancePrimaries } from './balance.ts';
 import type { MapMember } from './cluster-map.ts';
-import { type Copyset, copysetsOf } from './copysets.ts';
+import { type Copyset, copysetsOf, type Target } from './copysets.ts';
 import { dataMembers, type Membership } from './electorate.ts';
 import { copysetsByZone, zonesIn } from './zones.ts';
-
-type Target = readonly number[];
 
 /**
  * A member's replica count may differ from its fair share by less than this, due to rounding, without triggering a
  * rebalance.
  */
-const DEFAULT_TOLERANCE = 2;
+export const DEFAULT_TOLERANCE = 2;
 
 /**
  * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no
@@ -37,11 +35,20 @@ export function placeInGroups(
   const dataNodes = dataMembers(membership);
   if (dataNodes.length === 0) return current.map(() => []);
   const copies = Math.min(membership.settings.replicas, dataNodes.length);
-  const retained = chooseMembers(membership, current, dataNodes, copies, tolerance).map(sorted);
+  return choosePrimaries(membership, chooseMembers(membership, current, dataNodes, copies, tolerance), current);
+}
+
+/** Returns `targets` with the preferred primary of each partition first. There must be a data member. */
+export function choosePrimaries(
+  membership: Membership,
+  targets: readonly Target[],
+  current: readonly Target[],
+): readonly Target[] {
+  const retained = targets.map(sorted);
   const isTogether = membership.settings.primaries === 'together';
   const primaries = isTogether
     ? concentratePrimaries(retained, current)
-    : spreadPrimaries(retained, current, dataNodes);
+    : spreadPrimaries(retained, current, dataMembers(membership));
   return retained.map((target, index) => {
     const others = target.filter((slot) => slot !== primaries[index]);
     // The order of the backups decides who takes over from a failed primary: one member with `together`, or several

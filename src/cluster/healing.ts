@@ -1,12 +1,12 @@
 /**
- * Reassigns the replicas of members that have been down for too long or that an operator is removing.
+ * Reassigns the replicas of members that have been down for too long, that an operator is removing, or that have no
+ * memory for them.
  *
  * Only the assignments (`target`) change. In-sync sets and epochs follow their own rules, so a wrong decision causes
  * unnecessary copying but no data loss (H1). The replaced replica is retained until the new one is in sync (H5). The
  * delay before a replica is reassigned depends on the situation (H2):
  *
- *     replace-after / 6    the partition has fewer than `min` replicas in sync, so its writes are blocked
- *     1 s                  the same, and the member's entire zone is down
+ *     1 s                  the partition has fewer than `min` replicas in sync, and gets a stand-in (stand-ins.ts)
  *     replace-after        the normal case
  *     10 × replace-after   a zone or a third of the members failed together, which usually means a network outage
  *     no delay             an operator is removing the member, or write-through storage now depends on a hung disk
@@ -15,61 +15,38 @@
  * assignments. The partitions with the fewest live replicas go first (H4).
  */
 
-import { compareRanks } from '../base/arrays.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
-import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
-import type { RetargetCommand } from './commands.ts';
-import {
-  dataMembers,
-  electorateOf,
-  isFlapping,
-  isUpDataMember,
-  learnersOf,
-  memberIn,
-  minOf,
-  severityOf,
-} from './electorate.ts';
-import { StalledCopies } from './placing.ts';
-import { addsSecondZone } from './zones.ts';
+import { Rejections } from './capacity.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
+import type { PlaceCommand, RetargetCommand } from './commands.ts';
+import { dataMembers, electorateOf, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
+import { balancedTargets, isCopying, ROUNDING, retargetsOf, StalledCopies } from './placing.ts';
+import { dropStandIns, regularsOf, standInsOf } from './stand-ins.ts';
+import { Assignment, type Vacancy } from './successors.ts';
 
 /** The default for `replace-after`, the time that a member may be down before its replicas are reassigned. */
 export const REPLACE_AFTER_MS = 60_000;
 /**
- * The fraction of `replace-after` that passes before an absent member is replaced as a Raft voter, and in partitions
- * whose writes are blocked.
+ * The fraction of `replace-after` that passes before an absent member is replaced as a Raft voter, and before a cache
+ * evicts keys for a stand-in.
  */
 export const URGENT_FRACTION: number = 1 / 6;
-/**
- * The delay for partitions whose writes are blocked because a zone is down. A cluster with zones is meant to survive
- * that, so the copy must finish before the leases of locks expire.
- */
-const ZONE_OUTAGE_MS = 1000;
+/** The delay for partitions whose writes are blocked. The copy must finish before the leases of locks expire. */
+const STAND_IN_MS = 1000;
 /** `replace-after` is multiplied by this factor for members that failed together. */
 const GROUP_FAILURE_FACTOR = 10;
 const GROUP_FAILURE_WINDOW_MS = 10_000;
-/**
- * The maximum number of concurrent partition copies that a member sends (`COPIES_OUT_MAX`) and receives
- * (`COPIES_IN_MAX`).
- */
-const COPIES_OUT_MAX = 2;
-const COPIES_IN_MAX = 4;
-/** Multiplies both limits for partitions that reject writes, because even an empty copy takes several round trips. */
-const BELOW_MIN_COPIES_FACTOR = 4;
-
-interface Vacancy {
-  readonly index: number;
-  readonly partition: MapPartition;
-  /** The member whose replica is being reassigned. */
-  readonly from: MapMember;
-  /** The number of live replicas that hold all committed entries. */
-  readonly alive: number;
-  readonly isBelowMin: boolean;
-}
 
 export class Healing {
   readonly #absences = new Absences();
   readonly #stalledCopies = new StalledCopies();
+  readonly #rejections: Rejections;
+  #regrouped: { readonly clusterMap: ClusterMap; readonly changes: PlaceCommand['targets'] } | null = null;
+
+  constructor(rejections: Rejections = new Rejections()) {
+    this.#rejections = rejections;
+  }
 
   commands(
     clusterMap: ClusterMap,
@@ -80,15 +57,41 @@ export class Healing {
   ): RetargetCommand[] {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
-    const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
-    const isUrgent = (one: Absentee): boolean =>
-      isAwayFor(one, clusterMap, URGENT_FRACTION) || isInZoneOutage(one, clusterMap);
-    const hasHungDisk = absentees.length > 0 && clusterMap.members.some((member) => member?.aside?.reason === 'disk');
-    const mayReassign = leavers.length > 0 || absentees.some(isUrgent) || hasHungDisk;
-    const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees) : [];
-    const commands = vacancies.length > 0 ? new Assignment(clusterMap, unixMs, withoutStore).give(vacancies) : [];
+    // After `replicas` was lowered, the pending placement chooses the replicas that remain.
+    const drops = clusterMap.unplacedSince === 0 ? dropStandIns(clusterMap, unixMs) : [];
+    if (drops.length > 0) return drops;
+    const { stuck } = this.#rejections;
+    const mayReassign = absentees.length + stuck.length > 0 || clusterMap.members.some((one) => one?.drainTo != null);
+    const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees, this.#rejections) : [];
+    const commands = vacancies.length > 0 ? this.#fill(clusterMap, vacancies, unixMs, withoutStore) : [];
     if (commands.length > 0 || absentees.length > 0) return commands;
-    return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full, vacancies.length > 0);
+    const isRemovalWaiting = vacancies.some(({ kind }) => kind === 'removed');
+    return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full, isRemovalWaiting);
+  }
+
+  /**
+   * Assigns the vacancies to members that have the memory. If none has, the remaining members regroup, provided that
+   * the data then fits. Otherwise the vacancies are assigned anyway, and the receivers take what they can (H6).
+   */
+  #fill(
+    clusterMap: ClusterMap,
+    vacancies: readonly Vacancy[],
+    unixMs: number,
+    withoutStore: readonly number[],
+  ): RetargetCommand[] {
+    const assignment = new Assignment(clusterMap, unixMs, withoutStore, this.#rejections);
+    const { commands, withoutMemory } = assignment.give(vacancies);
+    if (commands.length > 0 || withoutMemory.length === 0) return commands;
+    if (this.#regrouped?.clusterMap !== clusterMap) {
+      const without = [...new Set(withoutMemory.map(({ from }) => from.slot))];
+      this.#regrouped = {
+        clusterMap,
+        changes: balancedTargets(clusterMap, withoutStore, { without, tolerance: ROUNDING }),
+      };
+    }
+    const { changes } = this.#regrouped;
+    if (!this.#rejections.capacity(clusterMap).fitsAll(changes)) return assignment.give(withoutMemory, true).commands;
+    return isCopying(clusterMap, this.#rejections.stuck) ? [] : retargetsOf(changes);
   }
 }
 
@@ -106,43 +109,56 @@ export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterM
 }
 
 /**
- * Returns true if the member has been absent for `ZONE_OUTAGE_MS`, and its zone of two or more data members is down.
- * The time under earlier commanders counts, because every pause of a remaining voter causes an election.
+ * Returns true if the partitions that the member blocks are due for a stand-in. The time under earlier commanders
+ * counts, because every pause of a remaining voter causes an election. A node of an earlier release would evict keys
+ * for a stand-in, so a cluster with such a node waits longer, unless a zone of two or more data members is down.
  */
-function isInZoneOutage({ member, absentMs }: Absentee, clusterMap: ClusterMap): boolean {
-  if (member.zone === '' || absentMs - member.absentMs < ZONE_OUTAGE_MS) return false;
-  const zone = dataMembers(clusterMap).filter((one) => one.zone === member.zone);
-  return zone.length >= 2 && zone.every(({ health }) => health === 'down');
+function needsStandIn(absentee: Absentee, clusterMap: ClusterMap, isSupported: boolean): boolean {
+  const { member, absentMs } = absentee;
+  if (isAwayFor(absentee, clusterMap, URGENT_FRACTION)) return true;
+  if (absentMs - member.absentMs < STAND_IN_MS) return false;
+  const zone = dataMembers(clusterMap).filter((one) => one.zone !== '' && one.zone === member.zone);
+  return isSupported || (zone.length >= 2 && zone.every(({ health }) => health === 'down'));
 }
 
 /** Returns the replicas to reassign, at most one per partition, starting with the partitions that are most at risk. */
-function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Vacancy[] {
+function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[], rejections: Rejections): Vacancy[] {
   const isTogether = detectGroupFailure(clusterMap, absentees);
-  const away = new Map(absentees.map((one) => [one.member.slot, one]));
-  const withZone = absentees.filter((one) => isInZoneOutage(one, clusterMap)).map(({ member }) => member.slot);
+  const isSupported = rejections.hasAllReports(clusterMap);
+  const slotsOf = (test: (one: Absentee) => boolean): number[] =>
+    absentees.filter(test).map(({ member }) => member.slot);
+  const away = slotsOf(() => true);
+  const blocking = slotsOf((one) => needsStandIn(one, clusterMap, isSupported));
+  const overdue = slotsOf((one) => isAwayFor(one, clusterMap, isTogether(one.member.slot) ? GROUP_FAILURE_FACTOR : 1));
+  const isUp = (slot: number): boolean => isUpDataMember(clusterMap, slot);
+  const isRemoved = (slot: number): boolean => memberIn(clusterMap, slot)?.drainTo != null;
+  const vacancyIn = (partition: MapPartition): readonly [Vacancy['kind'], number | undefined] => {
+    const learners = learnersOf(clusterMap, partition);
+    // A partition is copied to one new replica at a time.
+    if (learners.length > 0) {
+      const stuck = learners.find((slot) => rejections.stuck.includes(slot) && partition.target.includes(slot));
+      return stuck === undefined ? ['removed', partition.target.find(isRemoved)] : ['stuck', stuck];
+    }
+    const regulars = regularsOf(clusterMap, partition);
+    const absent = regulars.filter((slot) => away.includes(slot));
+    if (absent.length > 0 && dependsOnHungDisk(clusterMap, partition)) return ['hung-disk', absent[0]];
+    if (absent.some(isRemoved)) return ['removed', absent.find(isRemoved)];
+    const blockers = hasTooFewInSync(clusterMap, partition) ? absent.filter((slot) => blocking.includes(slot)) : [];
+    if (blockers.length > standInsOf(clusterMap, partition).filter(isUp).length) return ['stand-in', blockers[0]];
+    // Members that are down are replaced before members that are only being removed.
+    const lost = absent.find((slot) => overdue.includes(slot));
+    return lost === undefined ? ['removed', regulars.find(isRemoved)] : ['absent', lost];
+  };
   const vacancies: Vacancy[] = [];
   for (const [index, partition] of clusterMap.partitions.entries()) {
-    const isBelowMin = hasTooFewInSync(clusterMap, partition);
-    const isFree = (slot: number): boolean => {
-      const absentee = away.get(slot);
-      if (absentee === undefined) return memberIn(clusterMap, slot)?.drainTo != null;
-      if (absentee.member.drainTo !== null || dependsOnHungDisk(clusterMap, partition)) return true;
-      if (isBelowMin && withZone.includes(slot)) return true;
-      return isAwayFor(
-        absentee,
-        clusterMap,
-        isBelowMin ? URGENT_FRACTION : isTogether(slot) ? GROUP_FAILURE_FACTOR : 1,
-      );
-    };
-    // Replace members that are down before members that are only being removed.
-    const free = partition.target.filter(isFree).sort((one, other) => Number(away.has(other)) - Number(away.has(one)));
-    const from = memberIn(clusterMap, free[0] ?? NO_MEMBER);
+    const [kind, slot = NO_MEMBER] = vacancyIn(partition);
+    const from = memberIn(clusterMap, slot);
     // A partition without a primary has no source to copy from, so it waits for its members or for an operator (R9).
     if (from === null || partition.lost !== null || partition.primary === NO_MEMBER) continue;
-    const alive = electorateOf(partition).filter((slot) => isUpDataMember(clusterMap, slot)).length;
-    vacancies.push({ index, partition, from, alive, isBelowMin });
+    const alive = electorateOf(partition).filter(isUp).length;
+    vacancies.push({ kind, index, partition, from, alive, isBelowMin: hasTooFewInSync(clusterMap, partition) });
   }
-  const rank = ({ alive, from }: Vacancy): number => alive + (away.has(from.slot) ? 0 : NO_MEMBER);
+  const rank = ({ alive, from }: Vacancy): number => alive + (away.includes(from.slot) ? 0 : NO_MEMBER);
   return vacancies.sort((one, other) => rank(one) - rank(other) || one.index - other.index);
 }
 
@@ -175,115 +191,4 @@ function detectGroupFailure(clusterMap: ClusterMap, absentees: readonly Absentee
     if (isZone || (near.length >= 3 && near.length * 3 >= dataNodes.length)) together.add(member.slot);
   }
   return (slot) => together.has(slot);
-}
-
-/** Picks new members for the replicas that need reassigning, within the limits on concurrent copies. */
-class Assignment {
-  readonly #clusterMap: ClusterMap;
-  readonly #candidates: readonly MapMember[];
-  /** The slots of the candidates that are flapping. */
-  readonly #flapping: readonly number[];
-  readonly #withoutStore: readonly number[];
-  /** The number of replicas assigned to each member, by slot. */
-  readonly #replicaCounts = new Map<number, number>();
-  readonly #copiesOut = new Map<number, number>();
-  readonly #copiesIn = new Map<number, number>();
-  /** The distinct sets of members that host partitions together. */
-  readonly #sets = new Set<string>();
-  /**
-   * The successor chosen for each combination of member set and departing member. All partitions of a set get the same
-   * successor, so that the set does not split (H24).
-   */
-  readonly #successors = new Map<string, number>();
-
-  constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[]) {
-    this.#clusterMap = clusterMap;
-    this.#withoutStore = withoutStore;
-    const isCandidate = ({ slot, drainTo }: MapMember): boolean => isUpDataMember(clusterMap, slot) && drainTo === null;
-    this.#candidates = dataMembers(clusterMap).filter(isCandidate);
-    this.#flapping = this.#candidates.filter((member) => isFlapping(member, unixMs)).map(({ slot }) => slot);
-    for (const partition of clusterMap.partitions) {
-      this.#sets.add(setKeyOf(partition.target));
-      for (const slot of partition.target) add(this.#replicaCounts, slot);
-      for (const slot of learnersOf(clusterMap, partition)) this.#countCopy(partition.primary, slot);
-    }
-  }
-
-  #countCopy(from: number, to: number): void {
-    add(this.#copiesOut, from);
-    add(this.#copiesIn, to);
-  }
-
-  give(vacancies: readonly Vacancy[]): RetargetCommand[] {
-    const commands: RetargetCommand[] = [];
-    const outMax = scaledLimit(this.#clusterMap, COPIES_OUT_MAX);
-    const inMax = scaledLimit(this.#clusterMap, COPIES_IN_MAX);
-    for (const { index, partition, from, isBelowMin } of vacancies) {
-      const { primary, target, version } = partition;
-      if (learnersOf(this.#clusterMap, partition).length > 0) continue; // Copy to one new replica at a time.
-      const to = this.#successor(partition, from);
-      if (to === NO_MEMBER) continue;
-      if (!partition.isr.includes(to) && !dependsOnHungDisk(this.#clusterMap, partition)) {
-        const factor = isBelowMin ? BELOW_MIN_COPIES_FACTOR : 1;
-        if ((this.#copiesOut.get(primary) ?? 0) >= factor * outMax || (this.#copiesIn.get(to) ?? 0) >= factor * inMax)
-          continue;
-        this.#countCopy(primary, to);
-      }
-      // The new member goes last, which makes it the least preferred primary.
-      const next = [...target.filter((slot) => slot !== from.slot), to];
-      commands.push({ kind: 'retarget', partition: index, version, target: next });
-    }
-    return commands;
-  }
-
-  /**
-   * Returns the slot of the best member to take over the replica of `from`, or NO_MEMBER if there is none (H6). In
-   * order of priority, it prefers the successor that the operator named, a member with the cluster's store (S27), one
-   * that adds a second zone, one that is neither flapping nor set aside, one that already holds the partition, one in a
-   * different zone, one that completes an existing member set, and the one with the fewest replicas.
-   */
-  #successor(partition: MapPartition, from: MapMember): number {
-    const { target } = partition;
-    const rest = target.filter((slot) => slot !== from.slot);
-    const key = `${setKeyOf(target)} ${from.slot}`;
-    const known = this.#successors.get(key);
-    if (known !== undefined) return known;
-    const zones = new Set(rest.map((slot) => memberIn(this.#clusterMap, slot)?.zone ?? ''));
-    const holders = electorateOf(partition);
-    const addsZone = (slot: number): boolean => addsSecondZone(this.#clusterMap, rest, slot);
-    const isBelowMin = hasTooFewInSync(this.#clusterMap, partition);
-    // A flapping member is better than rejecting writes, or than having them on one node or in one zone (H3).
-    const isAcceptable = (slot: number): boolean => !this.#flapping.includes(slot) || isBelowMin || addsZone(slot);
-    const rank = ({ slot, zone }: MapMember): readonly number[] => [
-      slot === from.drainTo ? 0 : 1,
-      this.#withoutStore.includes(slot) ? 1 : 0,
-      addsZone(slot) ? 0 : 1,
-      this.#flapping.includes(slot) ? 1 : 0,
-      severityOf(this.#clusterMap, slot),
-      holders.includes(slot) ? 0 : 1,
-      zone !== '' && zones.has(zone) ? 1 : 0,
-      this.#sets.has(setKeyOf([...rest, slot])) ? 0 : 1,
-      this.#replicaCounts.get(slot) ?? 0,
-      slot,
-    ];
-    const [best] = this.#candidates
-      .filter(({ slot }) => !target.includes(slot) && isAcceptable(slot))
-      .map((member) => ({ slot: member.slot, rank: rank(member) }))
-      .sort((one, other) => compareRanks(one.rank, other.rank));
-    if (best === undefined) return NO_MEMBER;
-    this.#successors.set(key, best.slot);
-    this.#sets.add(setKeyOf([...rest, best.slot]));
-    for (const { target: same } of this.#clusterMap.partitions) {
-      if (setKeyOf(same) === setKeyOf(target)) add(this.#replicaCounts, best.slot);
-    }
-    return best.slot;
-  }
-}
-
-function setKeyOf(target: readonly number[]): string {
-  return [...target].sort((one, other) => one - other).join();
-}
-
-function add(counts: Map<number, number>, slot: number): void {
-  counts.set(slot, (counts.get(slot) ?? 0) + 1);
 }

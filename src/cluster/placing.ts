@@ -1,67 +1,93 @@
 /**
- * Rebalances the replicas after members or placement settings have changed, and when a copy stalls.
+ * Regroups the replicas on the members that are available, and does so by itself when a copy stalls.
  *
  * The commander computes the placement, because in the reducer every improvement would need a new cluster version (H18,
- * H23). Replicas that an operator has moved stay where they are until the next placement.
+ * H23). rebalancing.ts decides when it does.
  */
 import { haveSameItems } from '../base/arrays.ts';
-import type { ClusterMap, MapMember } from './cluster-map.ts';
+import { STALLED_MS } from './capacity.ts';
+import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
 import type { PlaceCommand, RetargetCommand } from './commands.ts';
 import { dataMembers, learnersOf } from './electorate.ts';
 import { placeInGroups } from './group-placement.ts';
-
-/**
- * Returns the commander's new placement as a single command, if one is pending. The cluster map records that it is
- * pending, so the next commander finishes the job if this one fails. Replicas that an operator moved manually stay where
- * they are until the next placement.
- */
-export function placingOf(clusterMap: ClusterMap, withoutStore: readonly number[] = []): PlaceCommand[] {
-  const since = clusterMap.unplacedSince;
-  return since === 0 ? [] : [{ kind: 'place', since, targets: balancedTargets(clusterMap, withoutStore) }];
-}
+import { regularsOf, standInsOf } from './stand-ins.ts';
 
 /**
  * Returns the assignment changes that spread the partitions evenly over the remaining members. A partition that has all
- * its replicas is not moved to a member in `withoutStore` (S27).
+ * its replicas is not moved to a member in `withoutStore` (S27). Stand-ins stay while their partitions need them.
+ * @param without the slots of further members that lose their assignments
  */
 export function balancedTargets(
   clusterMap: ClusterMap,
   withoutStore: readonly number[],
-  tolerance?: number,
+  { tolerance, without = [] }: { readonly tolerance?: number; readonly without?: readonly number[] } = {},
 ): PlaceCommand['targets'] {
   const { partitions } = clusterMap;
-  const members = clusterMap.members.map((member) => (isAssignable(clusterMap, member) ? member : null));
+  const members = clusterMap.members.map((member) =>
+    member !== null && isAssignable(clusterMap, member) && !without.includes(member.slot) ? member : null,
+  );
+  const neededStandIns = (partition: MapPartition): readonly number[] => {
+    const regulars = regularsOf(clusterMap, partition);
+    const isNeeded = regulars.every((slot) => members[slot]) && regulars.some((slot) => !partition.isr.includes(slot));
+    return isNeeded ? standInsOf(clusterMap, partition).filter((slot) => members[slot]) : [];
+  };
+  const standIns = partitions.map(neededStandIns);
   const wanted = placeInGroups(
     { ...clusterMap, members },
-    partitions.map(({ target }) => target.filter((slot) => members[slot])),
+    partitions.map(({ target }, id) => target.filter((slot) => members[slot] && !standIns[id]?.includes(slot))),
     tolerance,
   );
   return partitions.flatMap(({ version, target: present }, partition) => {
-    const target = wanted[partition] as readonly number[];
+    const target = [...new Set([...(wanted[partition] ?? []), ...(standIns[partition] ?? [])])];
     const addsStoreless = target.some((slot) => withoutStore.includes(slot) && !present.includes(slot));
     if (addsStoreless && present.length === target.length) return [];
     return target.join() === present.join() ? [] : [{ partition, version, target }];
   });
 }
 
+export function retargetsOf(changes: PlaceCommand['targets']): RetargetCommand[] {
+  return changes.map((change) => ({ kind: 'retarget', ...change }));
+}
+
 /**
  * Returns true if the member should be assigned replicas. This excludes members that are being removed, and members
  * that are down and have already been replaced (healing.ts).
  */
-function isAssignable({ partitions }: ClusterMap, member: MapMember | null): boolean {
-  if (member === null || member.drainTo !== null) return false;
+export function isAssignable({ partitions }: ClusterMap, member: MapMember): boolean {
+  if (member.drainTo !== null) return false;
   return member.health !== 'down' || partitions.some(({ target }) => target.includes(member.slot));
 }
 
-/** A removal has stalled when no replica has been assigned or has caught up for this long. */
-export const STALLED_MS = 10_000;
+/** Returns true if a replica is catching up on a member other than those in `stuck`. */
+export function isCopying(clusterMap: ClusterMap, stuck: readonly number[]): boolean {
+  return clusterMap.partitions.some(
+    (partition) => partition.lost === null && learnersOf(clusterMap, partition).some((slot) => !stuck.includes(slot)),
+  );
+}
+
+/** Measures for how long the assignments and the in-sync sets have been unchanged. */
+export class ReplicaChanges {
+  #partitions: ClusterMap['partitions'] = [];
+  #changedAtMs = 0;
+
+  quietMs({ partitions }: ClusterMap, nowMs: number): number {
+    if (!haveSameReplicas(partitions, this.#partitions)) this.restart(nowMs);
+    this.#partitions = partitions;
+    return nowMs - this.#changedAtMs;
+  }
+
+  restart(nowMs: number): void {
+    this.#changedAtMs = nowMs;
+  }
+}
+
 /**
  * The time without progress after which a copy to a full member has stalled. It is longer than `STALLED_MS`, because a
  * rebalance undoes the operator's moves.
  */
 export const FULL_STALLED_MS = 60_000;
 /** The tolerance for the rebalance. Members may differ from an even share only by rounding. */
-const ROUNDING = 1;
+export const ROUNDING = 1;
 
 /**
  * Rebalances the partitions if a member lacks the memory for replicas above its even share (H10). That happens to a
@@ -69,8 +95,7 @@ const ROUNDING = 1;
  * normal placement.
  */
 export class StalledCopies {
-  #partitions: ClusterMap['partitions'] = [];
-  #changedAtMs = 0;
+  readonly #changes = new ReplicaChanges();
   #overloaded: { readonly clusterMap: ClusterMap; readonly slots: readonly number[] } | null = null;
 
   /**
@@ -86,17 +111,15 @@ export class StalledCopies {
     full: readonly number[],
     hasVacancies: boolean,
   ): RetargetCommand[] {
-    if (!haveSameReplicas(clusterMap.partitions, this.#partitions)) this.#changedAtMs = nowMs;
-    this.#partitions = clusterMap.partitions;
     const isRemoving = clusterMap.members.some((member) => member?.drainTo != null);
-    if (nowMs - this.#changedAtMs < (isRemoving ? STALLED_MS : FULL_STALLED_MS)) return [];
+    if (this.#changes.quietMs(clusterMap, nowMs) < (isRemoving ? STALLED_MS : FULL_STALLED_MS)) return [];
     const isFinishingRemoval = isRemoving && !hasVacancies;
     if (!isFinishingRemoval && full.length === 0) return [];
     if (this.#overloaded?.clusterMap !== clusterMap)
       this.#overloaded = { clusterMap, slots: overloadedLearners(clusterMap) };
     if (!this.#overloaded.slots.some((slot) => isFinishingRemoval || full.includes(slot))) return [];
-    this.#changedAtMs = nowMs;
-    return balancedTargets(clusterMap, withoutStore, ROUNDING).map((change) => ({ kind: 'retarget', ...change }));
+    this.#changes.restart(nowMs);
+    return retargetsOf(balancedTargets(clusterMap, withoutStore, { tolerance: ROUNDING }));
   }
 }
 

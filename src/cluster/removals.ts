@@ -99,6 +99,11 @@ function hasLastDurableCopy(clusterMap: ClusterMap, { id }: MapMember): boolean 
   );
 }
 
+/** Returns true if an operator is removing a data member. */
+export function isRemoving(clusterMap: ClusterMap): boolean {
+  return dataMembers(clusterMap).some(({ drainTo }) => drainTo !== null);
+}
+
 export function isDrained(clusterMap: ClusterMap, slot: number): boolean {
   const member = memberIn(clusterMap, slot);
   // The member's stored copies are needed until other members have stored the same data (S12).

@@ -31,6 +31,8 @@ export interface MemoryLimits {
   readonly warning: number;
   /** With eviction, keys are evicted above this usage. It is below `spare`, so that hot keys are still copied. */
   readonly eviction: number;
+  /** With eviction, this replaces `spare` and `takeover` for the replicas that must not cause an eviction. */
+  readonly unevicted: number;
   /** Copies of hot keys are created only below this usage, so that they never cause a write to be rejected. */
   readonly spare: number;
   /**
@@ -84,7 +86,8 @@ export interface MemoryLimits {
  * The thresholds for the arena, whose capacity is fixed whatever --max-memory is. Those that `MemoryLimits` also has
  * mean the same here.
  */
-export interface ArenaLimits extends Pick<MemoryLimits, 'warning' | 'eviction' | 'spare' | 'takeover' | 'full'> {
+export interface ArenaLimits
+  extends Pick<MemoryLimits, 'warning' | 'eviction' | 'unevicted' | 'spare' | 'takeover' | 'full'> {
   readonly writes: number;
   /** Replaces every threshold that `MemoryLimits` has above `writes`. */
   readonly recovery: number;
@@ -97,9 +100,9 @@ export interface ArenaLimits extends Pick<MemoryLimits, 'warning' | 'eviction' |
 /** Returns the thresholds in bytes for an arena. Of its 32 GiB, client writes may fill 28. */
 export function arenaLimitsOf(capacityBytes: number): ArenaLimits {
   const part = capacityBytes / 32;
-  const { warning, eviction, spare, takeover, full, writes } = memoryLimitsOf(28 * part);
+  const { warning, eviction, unevicted, spare, takeover, full, writes } = memoryLimitsOf(28 * part);
   const above = { recovery: 29.5 * part, reserves: 30.5 * part, fragmentation: part };
-  return { warning, eviction, spare, takeover, full, writes, ...above };
+  return { warning, eviction, unevicted, spare, takeover, full, writes, ...above };
 }
 
 /**
@@ -113,6 +116,7 @@ export function memoryLimitsOf(maxBytes: number, arenaBytes: number = Number.POS
   return {
     warning: limit * 0.85,
     eviction: limit * 0.88,
+    unevicted: limit * 0.87,
     spare: limit * 0.9,
     takeover: limit * 0.95,
     full: limit * 0.99,

@@ -30,6 +30,8 @@ const STARTUP_TICKS = 50;
 const NEAR_SHARE = 0.5;
 /** The share of the limit that signals may add within their longest TTL. */
 const SIGNAL_SHARE = 0.01;
+/** The share of the limit that temporary replicas may use. A cache has more, because it stays below its limit. */
+const TEMPORARY_SHARE = { default: 1 / 4, cache: 1 / 3 } as const;
 
 interface Measured {
   readonly unbuiltBytes?: number;
@@ -54,6 +56,8 @@ export class NodeMemory {
   transferBytes = 0;
   /** The part of the usage that logs take from the reserve for slow receivers (H7). It is not charged. */
   reservedLogBytes = 0;
+  /** The part of the usage that temporary replicas take from the recovery reserve (H33). It is not charged. */
+  temporaryBytes = 0;
   readonly limits: MemoryLimits;
   readonly arenaLimits: ArenaLimits;
   /** Null if the node has no limit, or shares its process with a program whose memory it cannot control. */
@@ -99,11 +103,12 @@ export class NodeMemory {
   }
 
   /**
-   * The usage that is compared with the thresholds. It excludes the memory that snapshots, exports and store batches
-   * use within their reserve, so that they never cause a request to be rejected.
+   * The usage that is compared with the thresholds. It excludes the memory that snapshots, exports, store batches and
+   * temporary replicas use within their reserves, so that they never cause a request to be rejected.
    */
   get chargedBytes(): number {
-    const exemptBytes = Math.min(this.#copyBytes, this.limits.storeReserve) + this.reservedLogBytes;
+    const exemptBytes =
+      Math.min(this.#copyBytes, this.limits.storeReserve) + this.reservedLogBytes + this.temporaryBytes;
     return this.#arena.usedBytes + this.#otherBytes - exemptBytes + (this.budget?.withheldBytes ?? 0);
   }
 
@@ -140,10 +145,22 @@ export class NodeMemory {
     return this.arenaBytes + this.#admittedBytes >= this.arenaLimits.reserves;
   }
 
-  /** The memory that is free below the `spare` thresholds. It is infinite if no limit is in sight. */
+  /** The memory that the node offers for further replicas. It is infinite if no limit is in sight. */
   get spareBytes(): number {
-    const inArena = this.isArenaNear ? this.arenaLimits.spare - this.arenaBytes : Number.POSITIVE_INFINITY;
-    return Math.max(0, Math.min(this.limits.spare - this.chargedBytes, inArena));
+    const { limits, arenaLimits, isEvicting } = this;
+    const inArena = (isEvicting ? arenaLimits.unevicted : arenaLimits.spare) - this.arenaBytes;
+    const inMemory = (isEvicting ? limits.unevicted : limits.spare) - this.chargedBytes - this.temporaryBytes;
+    return Math.max(0, this.isArenaNear ? Math.min(inMemory, inArena) : inMemory);
+  }
+
+  /** True if the node evicts keys near its limit. */
+  get isEvicting(): boolean {
+    return this.pinnedBytes !== null;
+  }
+
+  /** The most that `temporaryBytes` can be. */
+  get temporaryBytesMax(): number {
+    return this.limits.writes * (this.isEvicting ? TEMPORARY_SHARE.cache : TEMPORARY_SHARE.default);
   }
 
   /** The part of the limit that is not available for data, because the process has almost reached its size. */
@@ -198,6 +215,14 @@ export class NodeMemory {
     this.#admittedBytes += bytes;
     this.budget?.onAllocated(bytes);
     return true;
+  }
+
+  /** Like `admit`, for a snapshot or a load. Their limits include the reserve that temporary replicas use. */
+  admitReplica(bytes: number, limit: number, replacedBytes = 0): boolean {
+    // The admitted slices of a temporary replica move from the charged memory to the reserve when they are measured.
+    const reservedBytes = this.temporaryBytes;
+    if (!this.admit(bytes, limit, replacedBytes - reservedBytes)) return false;
+    return this.temporaryBytes === reservedBytes || this.admit(0, limit, replacedBytes - this.temporaryBytes);
   }
 
   /** Returns the arena's counterpart of a threshold. Without --max-memory, they all count as recovery limits. */

@@ -12,10 +12,11 @@ import type { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
-import type { CounterFacts } from '../protocol/node-facts.ts';
+import type { CounterFacts, PlacementFacts } from '../protocol/node-facts.ts';
 import { delay } from '../waiting.ts';
 import type { User } from './access/user.ts';
 import { MemoryReport } from './admin/memory-report.ts';
+import { placementFacts } from './admin/placement-facts.ts';
 import { noPartitionServed, readiness } from './admin/readiness.ts';
 import type { RedisQueryHandler } from './admin/redis-queries.ts';
 import { counterFacts, nodeStatus } from './admin/status.ts';
@@ -110,6 +111,8 @@ export class Node implements ControlHost, PeerHost {
         replica?.log.releaseSpareBytes();
       }
       context.memory.transferBytes = uploadedBytes - exportBytes + this.dataPlane.transferBytes;
+      const { bytes: temporaryBytes } = this.dataPlane.catchUp.receiver.temporary;
+      context.memory.temporaryBytes = Math.min(temporaryBytes, context.memory.temporaryBytesMax);
       context.memory.measure(context.replicas, uploadedBytes + this.dataPlane.inFlightBytes, exportBytes);
     };
     this.memoryReport = new MemoryReport(context, this.dataPlane.catchUp.receiver, this.requestStats);
@@ -153,6 +156,12 @@ export class Node implements ControlHost, PeerHost {
 
   get isServing(): boolean {
     return !this.context.stopping && this.obstacles().length === 0;
+  }
+
+  /** Returns the report on the placement, or null if there is nothing to report or this node is not the commander. */
+  placementFacts(): PlacementFacts | null {
+    const { clusterMap, control } = this.context;
+    return control.isCommander && clusterMap !== null ? placementFacts(clusterMap, this.#duties.obstacle) : null;
   }
 
   /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
@@ -335,7 +344,10 @@ export class Node implements ControlHost, PeerHost {
     if (isMaintenanceDue) this.memoryReport.tick();
     if (isMaintenanceDue) context.agreement.tick();
     dataPlane.staleReads.vouch();
-    dataPlane.leases.health.tick(dataPlane.durability.fastestBatchMs);
+    dataPlane.leases.health.tick(
+      dataPlane.durability.fastestBatchMs,
+      dataPlane.catchUp.receiver.partitionsWithoutMemory.size > 0,
+    );
     this.#links.tick();
     dataPlane.tick();
     if (isMaintenanceDue && context.clusterMap !== null) context.epochGuard.tick(context.clusterMap);

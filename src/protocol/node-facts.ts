@@ -10,6 +10,25 @@ export interface SpreadMs {
   readonly max: number;
 }
 
+/** The commander's report on replicas that are moving, temporary or unevenly placed. */
+export interface PlacementFacts {
+  /** The number of partitions that are moving to other nodes. */
+  readonly moving: number;
+  /** The number of partitions that have a temporary replica in place of an absent node. */
+  readonly withStandIns: number;
+  /** The addresses of the nodes that hold more than their share until a move ends or another node returns. */
+  readonly overloaded: readonly string[];
+  /** Present if the placement is not balanced, and the cluster cannot improve it. */
+  readonly obstacle?: {
+    /** With `members`, the `nodes` are down or unreliable. With `memory`, they cannot hold further replicas. */
+    readonly reason: 'members' | 'memory';
+    /** The addresses of the nodes that prevent the rebalancing. */
+    readonly nodes: readonly string[];
+    /** The number of partitions that span fewer zones than they could. */
+    readonly missingZones: number;
+  };
+}
+
 /** Statistics of a node's worker threads since the node started. */
 export interface WorkerFacts {
   /** The number of worker threads that are running. */

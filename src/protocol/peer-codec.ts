@@ -33,7 +33,7 @@
  * `storeMs` is the duration of its fastest recent write-through batch, or 0 if that is unknown.
  * The links are those of the sender that have a fault (`LinkFault` in cluster/blame.ts), or whose peer has missed a
  * heartbeat. `silentMs` is then the length of that silence (H32), and otherwise 0. `sizes` (`HealthReport`) is
- * present if the sender has a memory limit and the cluster has enough members to separate two partitions (H31).
+ * optional. `freeKib` is 0 while the sender rejects a partition for lack of memory (H34).
  *
  * `capacity` is the memory that the sender would have free after evicting every evictable key (C35). Without eviction
  * or a memory limit, it is omitted, or has its highest value if `health` follows.

@@ -1,10 +1,21 @@
 import test from 'ava';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { copysetsOf } from '../../src/cluster/copysets.ts';
-import { placingOf } from '../../src/cluster/placing.ts';
 import { defaultPartitionCount } from '../../src/node/settings.ts';
 import fc from '../helpers/fast-check.ts';
-import { after, down, founderOf, join, mapOf, placed, remove, restart, retarget, up } from './support/cluster-maps.ts';
+import {
+  after,
+  down,
+  founderOf,
+  join,
+  mapOf,
+  placed,
+  placingOf,
+  remove,
+  restart,
+  retarget,
+  up,
+} from './support/cluster-maps.ts';
 
 /** Returns a newly bootstrapped map with members 1 to `count` and the default placement. */
 function founded(count: number, options: Parameters<typeof mapOf>[1] = {}): ClusterMap {

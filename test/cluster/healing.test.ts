@@ -286,7 +286,7 @@ function targetAfterLoss(zones: string, lastMember: object, lost: number[]): rea
 const FLAPPING = { failuresMs: [NOW_MS, NOW_MS, NOW_MS] };
 
 test('H3: a flapping member gets a replica if the partition would otherwise reject writes', (t) => {
-  t.deepEqual(targetAfterLoss('abba', FLAPPING, [1, 2]), [0, 2, 3]);
+  t.deepEqual(targetAfterLoss('abba', FLAPPING, [1, 2]), [0, 1, 2, 3]);
   t.deepEqual(targetAfterLoss('abba', FLAPPING, [2]), [0, 1, 2]);
 });
 

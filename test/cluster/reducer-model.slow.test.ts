@@ -3,10 +3,9 @@ import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import { decodeMap, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { electorateOf } from '../../src/cluster/electorate.ts';
-import { placingOf } from '../../src/cluster/placing.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import fc from '../helpers/fast-check.ts';
-import { founderOf, incarnationOf, mapOf, NOW_MS } from './support/cluster-maps.ts';
+import { founderOf, incarnationOf, mapOf, NOW_MS, placingOf } from './support/cluster-maps.ts';
 import { Model, type ModelNode } from './support/model.ts';
 
 const NODES = 5;

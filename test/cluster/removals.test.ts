@@ -1,10 +1,11 @@
 /** Tests the removal of members by an operator: which removals are rejected, and that none loses data (H10, H11). */
 
 import test from 'ava';
+import { STALLED_MS } from '../../src/cluster/capacity.ts';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { Healing } from '../../src/cluster/healing.ts';
-import { FULL_STALLED_MS, placingOf, STALLED_MS } from '../../src/cluster/placing.ts';
+import { FULL_STALLED_MS } from '../../src/cluster/placing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { drainedMembers } from '../../src/cluster/removals.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
@@ -19,6 +20,7 @@ import {
   NOW_MS,
   partitionOf,
   placed,
+  placingOf,
   remove,
   restart,
 } from './support/cluster-maps.ts';

@@ -1,4 +1,16 @@
 /** Lists the rises of harm that were accepted in exchange for something else, each with its reason. */
 import type { Trade } from './compare.ts';
+import type { Story } from './story/story.ts';
 
-export const ACCEPTED_TRADES: readonly Trade[] = [];
+/** Returns true if a cache with two replicas loses a zone of several nodes, so that the other zone must hold it all. */
+function doublesCache({ eviction, replicas, events }: Story): boolean {
+  return eviction !== 'none' && replicas === 2 && events.some(({ type }) => type === 'zone');
+}
+
+export const ACCEPTED_TRADES: readonly Trade[] = (['lostLocks', 'failedCalls'] as const).map((harm) => ({
+  release: '8cd1ff7',
+  harm,
+  appliesTo: doublesCache,
+  reason:
+    'If the remaining zone cannot hold all partitions, 0.4.0 evicts keys after 1 s to save the locks. Lost keys are worse, so a cache now evicts only after a sixth of replace-after.',
+}));

@@ -71,7 +71,7 @@ export function statusText(views: readonly ClusterView[], found: ClusterStatus |
   const isBlocked = found !== null && serving !== null && serving < ok + incomplete;
   const nodes = found === null ? [] : upNodes(found);
   const versions = views.flatMap((view) => ('answer' in view ? [view.answer.node] : []));
-  const obstacles = isBlocked ? nodes.flatMap((node) => obstacleText(node) ?? []) : [];
+  const obstacles = isBlocked ? nodes.flatMap((node) => obstacleText(node, nodes) ?? []) : [];
   return joinParagraphs([
     headline(best, isBlocked ? serving : null),
     fittedTable([HEADINGS, ...views.map(rowOf)], OPTIONAL_COLUMNS),

@@ -55,7 +55,7 @@ export const status: Command = {
     if (values.flag('hot')) {
       const hot = hotGroups(found).flat();
       const width = reportWidth();
-      const problems = found.nodes.flatMap((node) => problemOf(node) ?? []);
+      const problems = found.nodes.flatMap((node) => problemOf(node, found) ?? []);
       const text = wrapLines([hotText(hot, width), ...problems].join('\n'), width);
       await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
     } else {
@@ -97,7 +97,7 @@ export function statusText(
   const count = counted(found.nodes.length, 'node');
   const first = `cluster ${found.cluster}: ${count}, ${up.length} up; ${serving} of ${counted(total, 'partition accepts', 'partitions accept')} writes`;
   const headline = `${first}${faultToleranceText(best)}`;
-  const problems = found.nodes.map(problemOf).filter((line) => line !== null);
+  const problems = found.nodes.map((node) => problemOf(node, found)).filter((line) => line !== null);
   const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
   const paragraphs = [
     headline,
@@ -197,9 +197,9 @@ function spreadText({ p50, p99, max }: SpreadMs): string {
 }
 
 /** Returns why a node is down or rejects writes, or null if the node is healthy. */
-function problemOf(node: NodeStatus): string | null {
+function problemOf(node: NodeStatus, found: ClusterStatus): string | null {
   if (node.state === 'down') return `${node.endpoint} is down: ${node.error.code}: ${node.error.message}`;
-  return obstacleText(node);
+  return obstacleText(node, upNodes(found));
 }
 
 /** Formats the hot (most frequently read) keys of all nodes for `--hot`. */

@@ -13,6 +13,7 @@ import type {
   ListedConnection,
   MemoryFacts,
   OptionMismatch,
+  PlacementFacts,
   StoreFacts,
   StuckLockFacts,
   WorkerFacts,
@@ -85,6 +86,8 @@ export interface NodeFacts {
   readonly disks?: readonly DiskFacts[];
   /** Present if the node's state directory was deleted or replaced. Nodes before protocol version 8 omit it. */
   readonly isStateDirectoryMissing?: boolean;
+  /** Present on the commander while replicas are moving, temporary or unevenly placed. Nodes before 0.5.0 omit it. */
+  readonly placement?: PlacementFacts;
   /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;
   /** The number of keys in the partitions of which this node is the primary. */

@@ -8,7 +8,7 @@ import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
 import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
-import { ARENA_NAME, isCatchingUp } from '../../protocol/error-texts.ts';
+import { ARENA_NAME, isCatchingUp, parseObstacle } from '../../protocol/error-texts.ts';
 import type { OptionMismatch, StuckLockFacts } from '../../protocol/node-facts.ts';
 import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
@@ -41,10 +41,18 @@ export function countPartitions(found: ClusterStatus): { total: number; serving:
   return { total, serving: up.reduce((sum, { partitions }) => sum + partitions.serving, 0) };
 }
 
-/** Returns why a node rejects some writes or is not ready, or null if neither is the case. */
-export function obstacleText({ endpoint, obstacle }: Pick<UpNode, 'endpoint' | 'obstacle'>): string | null {
+/**
+ * Returns why a node rejects some writes or is not ready, or null if neither is the case. It omits the advice for a full
+ * replica if one of `nodes` reports an uneven placement, because the warnings then name the remedy.
+ */
+export function obstacleText(
+  { endpoint, obstacle }: Pick<UpNode, 'endpoint' | 'obstacle'>,
+  nodes: readonly UpNode[] = [],
+): string | null {
   if (obstacle === null) return null;
-  return `${endpoint} ${isCatchingUp(obstacle) ? 'is catching up' : 'rejects some writes'}: ${obstacle}`;
+  const reason = nodes.some(({ placement }) => placement?.overloaded.length) ? parseObstacle(obstacle) : undefined;
+  const text = reason?.kind === 'full-replica' ? reason.problem : obstacle;
+  return `${endpoint} ${isCatchingUp(obstacle) ? 'is catching up' : 'rejects some writes'}: ${text}`;
 }
 
 export interface OptionProblem {

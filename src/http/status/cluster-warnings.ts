@@ -28,6 +28,7 @@ import {
   type WarningDocument,
 } from '../../documents/status-json.ts';
 import type { ClusterSummary, NodeInCluster } from '../../protocol/cluster-facts.ts';
+import { placementFindings, reliefFor } from './placement-warnings.ts';
 
 /** A store whose oldest unwritten change is older than this is reported as lagging. */
 const STORE_LAG_MS = 10_000;
@@ -37,10 +38,12 @@ export const FREE_MEMORY =
   'Delete keys, add a node, or restart the nodes one at a time with a higher `--max-memory`. `keyval usage` shows which prefixes use the memory. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
 const FREE_ARENA =
   'Delete keys or add nodes, because a higher `--max-memory` does not raise the capacity for keys and small values. `keyval usage` shows which prefixes use the memory. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
+const RESTART_DOWN_NODES = 'Restart the nodes that are down, or add a node in their place.';
 const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
   'memory-high': FREE_MEMORY,
   'memory-full': FREE_MEMORY,
-  'memory-lacking': FREE_MEMORY,
+  'memory-lacking':
+    'The cluster moves these partitions to a node that has the memory. If the warning stays, no node has: add a node, raise `--max-memory` or delete keys.',
   'memory-blocks-upgrade': 'Delete keys until the node uses less than 90 % of its limit, then continue the upgrade.',
   'memory-rejections': 'If the number keeps growing, delete keys or raise `--max-memory`.',
 };
@@ -63,14 +66,7 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
   return sortBySeverity([
     ...nodes.flatMap(lockWarnings),
     ...nodes.flatMap((facts) => [
-      ...memoryProblems(facts).map(({ code, text }) =>
-        warning(
-          code,
-          facts.endpoint,
-          `${text}.`,
-          facts.memory.arenaShare === undefined ? MEMORY_ACTIONS[code] : FREE_ARENA,
-        ),
-      ),
+      ...memoryWarnings(facts, reports),
       ...directoryWarnings(facts),
       ...storeWarnings(facts),
       ...certificateWarnings(facts, unixMs),
@@ -86,6 +82,9 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
       warning('option-mismatch', node, `The option ${text}.`, toSentence(fix)),
     ),
     ...(summary === null ? [] : partitionWarnings(summary)),
+    ...nodes
+      .flatMap(({ placement }) => (placement ? placementFindings(placement) : []))
+      .map(([code, message, action]) => warning(code, null, message, action)),
     ...setupWarnings(reports),
   ]);
 }
@@ -100,6 +99,19 @@ export function warning(code: WarningCode, node: string | null, message: string,
 
 export function toSentence(text: string): string {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
+}
+
+function memoryWarnings(facts: UpNode, { summary, nodes }: ClusterReports): WarningDocument[] {
+  const { endpoint, address, memory } = facts;
+  const isAnyDown = (summary?.members.down ?? 0) > 0;
+  const relief = reliefFor(nodes.find(({ placement }) => placement)?.placement, address, isAnyDown);
+  const actionFor = (code: MemoryProblem['code']): string => {
+    if (code === 'memory-lacking' && isAnyDown) return RESTART_DOWN_NODES;
+    if (relief !== null && (code === 'memory-high' || code === 'memory-full' || code === 'memory-lacking'))
+      return relief;
+    return memory.arenaShare === undefined ? MEMORY_ACTIONS[code] : FREE_ARENA;
+  };
+  return memoryProblems(facts).map(({ code, text }) => warning(code, endpoint, `${text}.`, actionFor(code)));
 }
 
 function partitionWarnings(summary: ClusterSummary): WarningDocument[] {

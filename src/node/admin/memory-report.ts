@@ -86,9 +86,12 @@ export class MemoryReport {
   copyObstacles(): string[] {
     const reasons: string[] = [];
     const count = this.#receiver.partitionsWithoutMemory.size;
+    const remedy = this.#context.clusterMap?.members.some((member) => member?.health === 'down')
+      ? 'restart the nodes that are down, or add a node'
+      : 'unless the cluster moves them elsewhere, raise --max-memory, add a node or delete keys';
     const problem = this.#receiver.isLimitedByArena
       ? `this node, which ${fullText('arena')}`
-      : "this node's memory; raise --max-memory, add a node or delete keys";
+      : `this node's memory; ${remedy}`;
     if (count > 0) reasons.push(`${counted(count, 'partition does', 'partitions do')} not fit into ${problem}`);
     if (this.#isStarved) {
       reasons.push(

@@ -2,6 +2,7 @@
 
 import { printable } from '../../base/printable.ts';
 import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
+import { imbalanceOf } from '../../cluster/imbalance.ts';
 import { type Code, codes } from '../../errors.ts';
 import { METRIC_KINDS } from '../../protocol/operation-row.ts';
 import type { User } from '../access/user.ts';
@@ -403,6 +404,11 @@ function writeClusterMetrics(out: Exposition, { context }: Node): void {
       { member: address, reason, action: isAside ? 'set-aside' : 'warn' },
       roundTripMs / 1000,
     ]),
+  );
+  out.gauge(
+    'keyval_cluster_partitions_missing_zone',
+    'Partitions that are assigned to fewer zones than they could be.',
+    (clusterMap && imbalanceOf(clusterMap)?.missingZones) ?? 0,
   );
   const states = { ok, incomplete, 'below-min': belowMin, 'no-primary': withoutPrimary, lost };
   out.gauge(

@@ -6,6 +6,7 @@
 
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, lossPolicyOf } from '../../cluster/electorate.ts';
+import { regularsOf } from '../../cluster/stand-ins.ts';
 import { catchingUpText } from '../../protocol/error-texts.ts';
 import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import type { NodeContext } from '../context.ts';
@@ -34,7 +35,7 @@ export function waitsForLostBackup(context: NodeContext, partition: number): boo
 
 interface Roles {
   readonly self: number;
-  /** The partitions that are assigned to the member but do not have it in sync. */
+  /** The partitions that are assigned to the member, other than as a stand-in, but do not have it in sync. */
   readonly outOfSync: number[];
   /** The partitions of which the member is primary. */
   readonly own: number[];
@@ -43,11 +44,14 @@ interface Roles {
 /** Readiness is checked far more often than the cluster map changes. */
 const knownRoles: WeakMap<ClusterMap['partitions'], Roles> = new WeakMap();
 
-function rolesOf({ partitions }: ClusterMap, self: number): Roles {
+function rolesOf(clusterMap: ClusterMap, self: number): Roles {
+  const { partitions } = clusterMap;
   const known = knownRoles.get(partitions);
   if (known?.self === self) return known;
   const roles: Roles = { self, outOfSync: [], own: [] };
-  partitions.forEach(({ target, isr, primary }, partition) => {
+  partitions.forEach((entry, partition) => {
+    const { isr, primary } = entry;
+    const target = regularsOf(clusterMap, entry);
     if (primary === self) roles.own.push(partition);
     else if (primary !== NO_MEMBER && target.includes(self) && !isr.includes(self)) roles.outOfSync.push(partition);
   });

@@ -272,10 +272,10 @@ export class CopyLoader {
    */
   #applyRows(bytes: Uint8Array, { keys }: PartitionState): boolean {
     const { memory } = this.#context;
-    if (!memory.admit(bytes.length, memory.limits.emergency)) {
+    if (!memory.admitReplica(bytes.length, memory.limits.emergency)) {
       this.#preloader?.discardAll();
       memory.remeasure();
-      if (!memory.admit(bytes.length, memory.limits.emergency)) return false;
+      if (!memory.admitReplica(bytes.length, memory.limits.emergency)) return false;
     }
     for (const row = new RowReader(bytes); row.next(); ) {
       const { keyStart, keyEnd } = row;

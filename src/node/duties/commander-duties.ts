@@ -8,6 +8,7 @@ import { hexOf } from '../../base/bytes.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { Commander, type ObservedMember } from '../../cluster/commander.ts';
 import { STALLED_MS } from '../../cluster/failure-detector.ts';
+import type { Obstacle } from '../../cluster/rebalancing.ts';
 import { isDrained } from '../../cluster/removals.ts';
 import { REPT, WISH } from '../../protocol/opcode.ts';
 import { beginNamed } from '../../protocol/peer-codec.ts';
@@ -71,6 +72,7 @@ export class CommanderDuties {
     const members = clusterMap.members.map((member) =>
       this.#heartbeatState(member?.slot ?? -1, member?.health === 'down'),
     );
+    const reports = clusterMap.members.map((_, slot) => this.#health.of(slot));
     const { commands, transferRequests } = this.#policy.decide(clusterMap, {
       nowMs,
       unixMs: Math.floor(ports.clock.unixMs()),
@@ -79,13 +81,19 @@ export class CommanderDuties {
       members,
       withoutStore,
       full: [...members.keys()].filter((slot) => (slot === known.self ? memory.full : known.peerOf(slot)?.memoryFull)),
-      reports: clusterMap.members.map((_, slot) => this.#health.of(slot)),
+      reports,
+      memory: reports.map((report, slot) => this.#health.memoryOf(slot, report)),
     });
     for (const command of commands) this.#context.control.propose(command);
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);
     // The next commander completes the removal of this node once it holds no more data (H10).
     const isRemovable = clusterMap.members[known.self]?.drainTo != null && isDrained(clusterMap, known.self);
     if (isRemovable || this.#policy.shouldStepDown) this.#stepDown();
+  }
+
+  /** Why the placement is not balanced although nothing moves. It is null unless this node is the commander. */
+  get obstacle(): Obstacle | null {
+    return this.#policy?.obstacle ?? null;
   }
 
   #stepDown(): void {

@@ -183,10 +183,11 @@ export class Evictor {
   #measure(): void {
     const { memory, replicas } = this.#context;
     memory.remeasure();
-    let bytes = memory.chargedBytes + memory.reservedLogBytes - memory.transferBytes;
+    let bytes = memory.chargedBytes + memory.reservedLogBytes + memory.temporaryBytes - memory.transferBytes;
     for (const replica of replicas)
       if (replica !== null) bytes -= replica.state.keys.evictableBytes + replica.log.temporaryBytes;
-    memory.pinnedBytes = Math.max(0, bytes);
+    // The keys of temporary replicas were subtracted too, but those that remain are not charged.
+    memory.pinnedBytes = Math.max(0, Math.min(bytes, memory.chargedBytes + memory.reservedLogBytes));
     let arenaBytes = memory.arenaBytes;
     for (const replica of replicas)
       if (replica !== null) arenaBytes -= replica.state.keys.evictableBlockBytes + replica.unappliedBytes;

@@ -4,11 +4,16 @@
  */
 import { ByteReader } from '../../base/byte-reader.ts';
 import { copyBytes, readU16, writeU16, writeU32 } from '../../base/bytes.ts';
+import { evictsKeys } from '../../base/eviction-policy.ts';
 import { ALWAYS, type HealthReport, type LinkFault } from '../../cluster/blame.ts';
+import type { MemberMemory } from '../../cluster/capacity.ts';
+import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { LARGE_SHARE } from '../../cluster/large-partitions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
+import { memoryLimitsOf } from '../memory-limits.ts';
+import type { PartitionReplica } from '../partition/partition-replica.ts';
 import { onSilenceReported, silenceToReportMs } from './dormancy.ts';
 import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
 
@@ -24,6 +29,17 @@ const SYNC_MEMORY_MS = 10_000;
 const STARVED = { ms: 85, memoryMs: 3000 } as const;
 const SIZES_INTERVAL_MS = 2000;
 const U16_MAX = 0xffff;
+/** The free memory that a node reports while it rejects a partition, and the least that it reports otherwise. */
+const REJECTING_KIB = 0;
+const NONE_FREE_KIB = 1;
+
+function toKib(bytes: number): number {
+  return Math.min(2 ** 32 - 1, Math.floor(bytes / 1024));
+}
+
+function bytesOf(replica: PartitionReplica | null): number {
+  return replica?.state.bytes ?? 0;
+}
 
 /** The latest report of one node. Its links stay encoded, because only the commander reads them. */
 class Report {
@@ -73,6 +89,7 @@ export class HealthReports {
   #previousBusyMs = 0;
   #previousPauseMs = 0;
   #sizesDueMs = 0;
+  #sizedMap: ClusterMap | null = null;
   #starvedUntilMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext) {
@@ -82,8 +99,9 @@ export class HealthReports {
   /**
    * Evaluates the links and updates this node's report. Call it on every tick, before the heartbeats are sent.
    * @param storeMs see `HealthReport`
+   * @param isRejecting true if this node has rejected a partition that is still assigned to it
    */
-  tick(storeMs: number): void {
+  tick(storeMs: number, isRejecting = false): void {
     const { peers, ports, control, nowMs } = this.#context;
     const busyMs = ports.takeBusyMs?.() ?? 0;
     const pauseMs = nowMs - this.#own.atMs - HEARTBEAT_MS;
@@ -110,23 +128,29 @@ export class HealthReports {
     // A batch also waits for the event loop.
     this.#own.storeMs = this.#busyMs < HEARTBEAT_MS / 2 ? Math.min(U16_MAX, Math.ceil(storeMs)) : 0;
     this.#own.update(count, Math.min(U16_MAX, Math.round(control.syncWaitMs)), nowMs);
-    if (nowMs >= this.#sizesDueMs) this.#updateSizes();
+    this.#updateSizes(isRejecting);
   }
 
-  #updateSizes(): void {
+  /** Updates the free memory, and the partitions' sizes if the cluster map has changed or they are due. */
+  #updateSizes(isRejecting: boolean): void {
     const { clusterMap, memory, replicas, nowMs } = this.#context;
-    const { spareBytes } = memory;
-    const writes = memory.isLimitedByArena ? memory.arenaLimits.writes : memory.limits.writes;
-    this.#sizesDueMs = nowMs + SIZES_INTERVAL_MS;
-    this.#own.hasSizes =
-      clusterMap !== null && clusterMap.members.length >= 2 * clusterMap.settings.replicas && Number.isFinite(writes);
-    if (!this.#own.hasSizes) return;
-    const held = replicas.filter((replica) => replica !== null).map(({ id, state }) => ({ id, bytes: state.bytes }));
-    const [largest, second] = held.sort((one, other) => other.bytes - one.bytes);
     const { sizes } = this.#own;
-    writeU32(sizes, 0, Math.floor(spareBytes / 1024));
-    writeU32(sizes, 4, Math.floor((largest?.bytes ?? 0) / 1024));
-    writeU32(sizes, 8, second && second.bytes >= LARGE_SHARE * writes ? Math.floor(second.bytes / 1024) : 0);
+    this.#own.hasSizes = clusterMap !== null;
+    writeU32(sizes, 0, isRejecting ? REJECTING_KIB : Math.max(NONE_FREE_KIB, toKib(memory.spareBytes)));
+    if (clusterMap === null || (nowMs < this.#sizesDueMs && clusterMap === this.#sizedMap)) return;
+    this.#sizesDueMs = nowMs + SIZES_INTERVAL_MS;
+    this.#sizedMap = clusterMap;
+    let largest: PartitionReplica | null = null;
+    let second: PartitionReplica | null = null;
+    for (const replica of replicas) {
+      if (replica === null || bytesOf(replica) <= bytesOf(second)) continue;
+      second = bytesOf(replica) > bytesOf(largest) ? largest : replica;
+      if (second !== replica) largest = replica;
+    }
+    const writes = memory.isLimitedByArena ? memory.arenaLimits.writes : memory.limits.writes;
+    const isSeparable = clusterMap.members.length >= 2 * clusterMap.settings.replicas;
+    writeU32(sizes, 4, toKib(bytesOf(largest)));
+    writeU32(sizes, 8, isSeparable && bytesOf(second) >= LARGE_SHARE * writes ? toKib(bytesOf(second)) : 0);
     writeU16(sizes, 12, second?.id ?? 0);
   }
 
@@ -195,5 +219,27 @@ export class HealthReports {
     const peer = members.peerOf(slot);
     const report = slot === members.self ? this.#own : peer && this.#received.get(peer);
     return report && nowMs - report.atMs < SILENCE_MS ? report.decode() : null;
+  }
+
+  /** Describes the memory of the member in `slot`, or returns null if it has not announced that it reports it. */
+  memoryOf(slot: number, report: HealthReport | null): MemberMemory | null {
+    const { members, memory } = this.#context;
+    const peer = members.peerOf(slot);
+    if (slot !== members.self && !peer?.supportsStandIns) return null;
+    const { writes: limitBytes, spare, unevicted } = peer ? memoryLimitsOf(peer.memoryLimitBytes) : memory.limits;
+    const offeredBytes = evictsKeys(this.#context.clusterMap?.settings.eviction) ? unevicted : spare;
+    // A member that has just joined has reported nothing, and holds nothing.
+    if (!report?.sizes)
+      return { limitBytes, freeBytes: offeredBytes, usedBytes: 0, largestBytes: null, isRejecting: false };
+    const { freeKib, largestKib } = report.sizes;
+    const freeBytes = freeKib > NONE_FREE_KIB ? freeKib * 1024 : 0;
+    const usedBytes = freeBytes > 0 ? Math.max(0, offeredBytes - freeBytes) : Number.POSITIVE_INFINITY;
+    return {
+      limitBytes,
+      freeBytes,
+      usedBytes,
+      largestBytes: largestKib * 1024,
+      isRejecting: freeKib === REJECTING_KIB,
+    };
   }
 }

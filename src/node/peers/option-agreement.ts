@@ -55,6 +55,7 @@ export class OptionAgreement {
       ...access.fingerprints(incarnation),
       ...heartbeat,
       'max-memory': `${this.#context.memory.limits.writes}`,
+      'stand-ins': 'yes',
     });
     control.frames.end();
   }
@@ -65,6 +66,7 @@ export class OptionAgreement {
     const { incarnation } = peer;
     if (options === null || incarnation === null) return false;
     peer.memoryLimitBytes = Number(options['max-memory'] ?? 0);
+    peer.supportsStandIns = options['stand-ins'] === 'yes';
     const logAtMs = this.#announcementOf(peer)?.logAtMs ?? new Map();
     const differing = this.#compare(options, incarnation);
     this.#announcements.set(peer, { incarnation, options, receivedAtMs: this.#context.nowMs, differing, logAtMs });

@@ -8,18 +8,28 @@
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
-import { addsSecondZone } from '../../cluster/zones.ts';
+import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
+import { imbalanceOf } from '../../cluster/imbalance.ts';
+import { isRemoving } from '../../cluster/removals.ts';
+import { isStandIn, regularsOf } from '../../cluster/stand-ins.ts';
+import { zonesIn } from '../../cluster/zones.ts';
 import type { NodeContext } from '../context.ts';
+import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { Peer } from '../peers/peer.ts';
 
 /**
  * The node's partitions count as having grown once their total size has increased by this fraction of the memory limit.
  */
 const GROWTH_SHARE = 0.05;
+/** A node that was full needs up to this share of its limit to hold the same data again. */
+const SAME_DATA_SHARE = 1.02;
+
+/** The name of a threshold in `MemoryLimits`. */
+export type CopyLimit = 'unevicted' | 'takeover' | 'full' | 'recovery' | 'emergency';
 
 export class CopyAllowance {
   readonly #context: NodeContext;
-  /** The largest number of partitions that one member was assigned while no member was down. */
+  /** The largest number of partitions that one member was assigned in a balanced placement with no member down. */
   #share = 0;
   /**
    * The share before nodes were added, and the sizes of this node's partitions at that time or when it received them.
@@ -28,8 +38,7 @@ export class CopyAllowance {
   readonly #sizes: Map<number, number> = new Map();
   /** The number of partitions that are assigned to this node. */
   #assigned = 0;
-  /** The partitions that this process has held in sync at some time. */
-  readonly #everHeld: Set<number> = new Set();
+  #dataMembers = 0;
   #seen: ClusterMap | null = null;
 
   constructor(context: NodeContext) {
@@ -41,25 +50,24 @@ export class CopyAllowance {
     const { clusterMap, members, replicas } = this.#context;
     if (clusterMap === null || clusterMap === this.#seen || members.self === NO_MEMBER) return;
     this.#seen = clusterMap;
-    const isInSync = clusterMap.partitions.map(({ isr }) => isr.includes(members.self));
-    this.#assigned = clusterMap.partitions.filter(({ target }) => target.includes(members.self)).length;
-    const largest = largestShareOf(clusterMap);
-    if (dataMembers(clusterMap).every(({ health }) => health !== 'down')) this.#setShare(largest);
-    // A node that has just started may never have seen the cluster with all members up.
-    else if (!isInSync.includes(true)) this.#setShare(Math.max(this.#share, largest));
-    for (const [id, replica] of replicas.entries()) {
-      if (replica === null || !isInSync[id]) this.#sizes.delete(id);
-      else if (!this.#sizes.has(id)) this.#sizes.set(id, replica.state.bytes);
-      if (isInSync[id]) this.#everHeld.add(id);
-    }
-  }
-
-  #setShare(share: number): void {
-    if (share < this.#share && this.#provenShare === this.#share) {
-      this.#previousShare = this.#share;
+    const { assigned, held } = countReplicas(clusterMap);
+    const dataNodes = dataMembers(clusterMap);
+    if (dataNodes.length > this.#dataMembers && this.#provenShare === this.#share) {
+      this.#previousShare = largestOf(held);
       this.#sizes.clear();
     }
-    this.#share = share;
+    this.#dataMembers = dataNodes.length;
+    this.#assigned = assigned[members.self] ?? 0;
+    const largest = largestOf(assigned);
+    const isNormal = (): boolean =>
+      dataNodes.every(({ health }) => health !== 'down') && (isRemoving(clusterMap) || !imbalanceOf(clusterMap));
+    // A node that has just started may never have seen a balanced placement.
+    if (held[members.self] === 0) this.#share = Math.max(this.#share, largest);
+    else if (largest !== this.#share && isNormal()) this.#share = largest;
+    for (const [id, replica] of replicas.entries()) {
+      if (replica === null || !clusterMap.partitions[id]?.isr.includes(members.self)) this.#sizes.delete(id);
+      else if (!this.#sizes.has(id)) this.#sizes.set(id, replica.state.bytes);
+    }
   }
 
   /**
@@ -73,91 +81,97 @@ export class CopyAllowance {
     return growth > memory.limits.writes * GROWTH_SHARE ? this.#share : Math.max(this.#share, this.#previousShare);
   }
 
-  /** Returns the memory usage in bytes up to which this node may receive a snapshot of `partition`. */
-  limitFor(partition: number, primary: Peer): number {
+  /** Returns the threshold up to which this node may receive a snapshot of `partition`. */
+  limitFor(partition: number, primary: Peer): CopyLimit {
     this.observe();
-    const { clusterMap, members, memory } = this.#context;
+    const { clusterMap, members, memory, replicas } = this.#context;
     const entry = clusterMap?.partitions[partition];
-    if (clusterMap === null || entry === undefined) return memory.limits.takeover;
-    const isNeeded = entry.isr.length < minOf(clusterMap, entry) || electorateOf(entry).includes(members.self);
-    if (isNeeded) return memory.limits.emergency;
-    if (this.#isOptionalMove(clusterMap, entry))
-      return this.#restoresSecondZone(clusterMap, entry, partition) ? memory.limits.writes : memory.limits.takeover;
-    const isWithinShare = this.#assigned <= this.#share && entry.target.includes(members.self);
-    if (!isWithinShare && this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare)
-      return memory.limits.takeover;
-    if (primary.memoryFull) return memory.limits.emergency;
-    if (!this.#isUndersized(clusterMap, partition, primary)) return memory.limits.recovery;
-    const evictableBytes = Math.max(0, memory.usedBytes - (memory.pinnedBytes ?? memory.usedBytes));
-    return Math.min(memory.limits.recovery, memory.limits.takeover + evictableBytes);
+    if (clusterMap === null || entry === undefined) return 'takeover';
+    if (electorateOf(entry).includes(members.self)) return 'emergency';
+    if (isStandIn(clusterMap, entry, members.self)) {
+      if (!memory.isEvicting) return 'emergency';
+      return this.#isLongOutage(clusterMap, entry) ? 'takeover' : 'unevicted';
+    }
+    if (entry.isr.length < minOf(clusterMap, entry)) return 'emergency';
+    const regular = entry.isr.filter((slot) => !isStandIn(clusterMap, entry, slot));
+    // The partition has all its replicas, and moves only for balance. That must neither reject a write nor evict a key.
+    if (regular.length >= clusterMap.settings.replicas && !isRemoving(clusterMap)) {
+      if (this.#restoresZone(clusterMap, partition)) return 'full';
+      return memory.isEvicting ? 'unevicted' : 'takeover';
+    }
+    const isOwn = this.#assigned <= this.#share || replicas[partition]?.core.isEmpty === false;
+    if (!isOwn && this.#held(clusterMap).length >= this.#provenShare) return 'takeover';
+    if (primary.memoryFull) return 'emergency';
+    const evictableBytes = memory.usedBytes - (memory.pinnedBytes ?? memory.usedBytes);
+    const canFreeReserve = evictableBytes >= memory.limits.recovery - memory.limits.takeover;
+    return canFreeReserve || !this.#isTooSmall(clusterMap, partition, primary) ? 'recovery' : 'takeover';
   }
 
-  /**
-   * Returns true if this node has a lower limit than the primary, and no reason to assume that its share fits. A
-   * restarted node assumes that until its partitions prove too large. A removal has checked the memory itself (H10).
-   */
-  #isUndersized(clusterMap: ClusterMap, partition: number, primary: Peer): boolean {
-    const { members, memory, replicas } = this.#context;
-    const isSmaller = memory.limits.writes < primary.memoryLimitBytes;
-    if (!isSmaller || isRemoving(clusterMap) || replicas[partition]?.core.isEmpty === false) return false;
-    if (clusterMap.members[members.self]?.former === '') return true;
-    return this.#averageBytes(clusterMap, partition) * this.#assigned > memory.limits.recovery;
-  }
-
-  /** Returns the memory usage per partition that this node holds, other than `except`, or 0 if it holds none. */
-  #averageBytes({ partitions }: ClusterMap, except: number): number {
-    const held = this.#countHeld(partitions, except);
-    return held === 0 ? 0 : this.#context.memory.usedBytes / held;
-  }
-
-  /**
-   * Returns true if this node is back after an absence, during which the partition got all its replicas in one other
-   * zone, and if the node's share appears to fit in its limit. The partition does not survive the loss of that zone
-   * until it has moved back (H15).
-   */
-  #restoresSecondZone(clusterMap: ClusterMap, { isr, target }: MapPartition, partition: number): boolean {
-    const { members, memory } = this.#context;
-    const isBack = this.#everHeld.has(partition) || clusterMap.members[members.self]?.former !== '';
-    // Partitions differ in size, so the estimate allows for an error of one partition.
-    const mayFit = this.#averageBytes(clusterMap, partition) * (this.#assigned - 1) <= memory.limits.writes;
-    return isBack && mayFit && target.length > 1 && addsSecondZone(clusterMap, isr, members.self);
-  }
-
-  /**
-   * Returns true if the partition moves here only to balance a healthy cluster, as after a join. A node whose limit is
-   * too low for its share must then leave the partition where it is. A node that swaps partitions needs the reserve.
-   */
-  #isOptionalMove(clusterMap: ClusterMap, entry: MapPartition): boolean {
-    const { peers, members } = this.#context;
-    return (
-      entry.isr.length >= clusterMap.settings.replicas &&
-      !isRemoving(clusterMap) &&
-      !peers.some(({ memoryFull, healthy }) => memoryFull && healthy) &&
-      !clusterMap.partitions.some(({ isr, target }) => isr.includes(members.self) && !target.includes(members.self))
+  /** Returns true if a regular replica has been down for so long that restoring the writes is worth evicting keys. */
+  #isLongOutage(clusterMap: ClusterMap, { target }: MapPartition): boolean {
+    const untilMs = this.#context.ports.clock.unixMs() - URGENT_FRACTION * replaceAfterOf(clusterMap);
+    return dataMembers(clusterMap).some(
+      ({ slot, health, healthSinceMs }) => health === 'down' && healthSinceMs <= untilMs && target.includes(slot),
     );
   }
 
-  /** Counts the partitions, other than `except`, that this node holds and that remain assigned to it. */
-  #countHeld(partitions: readonly MapPartition[], except: number): number {
+  /**
+   * Returns true if this node has no reason to assume that its share fits. It may have a lower limit than the primary,
+   * or the data may have outgrown it during a long absence, in which case a stand-in has the partition. A restarted node
+   * assumes that its share fits until its partitions prove too large. A removal has checked the memory itself (H10).
+   */
+  #isTooSmall(clusterMap: ClusterMap, partition: number, primary: Peer): boolean {
+    const { members, memory, replicas } = this.#context;
+    const { former, absentMs = 0 } = clusterMap.members[members.self] ?? {};
+    if (isRemoving(clusterMap)) return false;
+    const shareBytes = this.#averageBytes(clusterMap) * this.#assigned;
+    const hasStandIn = (clusterMap.partitions[partition]?.isr.length ?? 0) >= clusterMap.settings.replicas;
+    const wasLongAbsent = absentMs >= URGENT_FRACTION * replaceAfterOf(clusterMap);
+    if (hasStandIn && wasLongAbsent && shareBytes > SAME_DATA_SHARE * memory.limits.writes) return true;
+    if (memory.limits.writes >= primary.memoryLimitBytes || replicas[partition]?.core.isEmpty === false) return false;
+    return former === '' || shareBytes > memory.limits.recovery;
+  }
+
+  /**
+   * Returns true if the partition has no replica in this node's zone, no member is down, and all such partitions appear
+   * to fit in this node's limit. A full cluster that lost a zone would otherwise never get it back (H15).
+   */
+  #restoresZone(clusterMap: ClusterMap, partition: number): boolean {
+    const { members, memory } = this.#context;
+    const lacksZone = ({ isr, target }: MapPartition): boolean =>
+      zonesIn(clusterMap, isr) < Math.min(target.length, zonesIn(clusterMap, [...isr, members.self]));
+    const { partitions } = clusterMap;
+    if (!lacksZone(partitions[partition] as MapPartition)) return false;
+    if (dataMembers(clusterMap).some(({ health }) => health === 'down')) return false;
+    const inZone = dataMembers(clusterMap).filter(({ zone }) => zone === clusterMap.members[members.self]?.zone);
+    const share = Math.max(this.#assigned, partitions.length / inZone.length);
+    // Partitions differ in size, so the estimate allows for an error of one partition.
+    return this.#averageBytes(clusterMap) * (share - 1) <= memory.limits.writes;
+  }
+
+  /** Returns the average size of the partitions that this node holds, or 0 if it holds none. */
+  #averageBytes(clusterMap: ClusterMap): number {
+    const held = this.#held(clusterMap);
+    return held.reduce((sum, { state }) => sum + state.bytes, 0) / Math.max(1, held.length);
+  }
+
+  /** Returns the replicas that this node holds and that remain assigned to it. */
+  #held({ partitions }: ClusterMap): PartitionReplica[] {
     const { members, replicas } = this.#context;
-    let held = 0;
-    for (const [id, { target }] of partitions.entries())
-      if (id !== except && target.includes(members.self) && replicas[id]?.core.isEmpty === false) held += 1;
-    return held;
+    return replicas.filter(
+      (replica, id): replica is PartitionReplica =>
+        replica?.core.isEmpty === false && partitions[id]?.target.includes(members.self) === true,
+    );
   }
 }
 
-function isRemoving(clusterMap: ClusterMap): boolean {
-  return dataMembers(clusterMap).some(({ drainTo }) => drainTo !== null);
-}
-
-/** Returns the largest number of partitions that one member is assigned or holds in sync. */
-function largestShareOf({ members, partitions }: ClusterMap): number {
-  const assigned = members.map(() => 0);
-  const held = members.map(() => 0);
-  for (const { target, isr } of partitions) {
-    for (const slot of target) assigned[slot] = (assigned[slot] ?? 0) + 1;
-    for (const slot of isr) held[slot] = (held[slot] ?? 0) + 1;
+/** Returns the numbers of partitions that each member is assigned and holds in sync, by slot and without stand-ins. */
+function countReplicas(clusterMap: ClusterMap): { assigned: number[]; held: number[] } {
+  const assigned = clusterMap.members.map(() => 0);
+  const held = clusterMap.members.map(() => 0);
+  for (const partition of clusterMap.partitions) {
+    for (const slot of regularsOf(clusterMap, partition)) assigned[slot] = (assigned[slot] ?? 0) + 1;
+    for (const slot of partition.isr) if (!isStandIn(clusterMap, partition, slot)) held[slot] = (held[slot] ?? 0) + 1;
   }
-  return largestOf([...assigned, ...held]);
+  return { assigned, held };
 }

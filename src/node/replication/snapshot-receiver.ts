@@ -22,8 +22,9 @@ import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { Peer } from '../peers/peer.ts';
 import { BaseReplies } from './base-offers.ts';
-import { CopyAllowance } from './copy-allowance.ts';
+import { CopyAllowance, type CopyLimit } from './copy-allowance.ts';
 import type { Replicator } from './replicator.ts';
+import { TemporaryReplicas } from './temporary-replicas.ts';
 
 /** Both the sender and the receiver abort a snapshot transfer that has made no progress for this long (H7). */
 export const STALLED_FILL_MS = 30_000;
@@ -40,8 +41,8 @@ interface Loading {
   readonly peer: Peer;
   readonly backup: PartitionBackup;
   readonly loader: StateLoader;
-  /** The node's memory usage, in bytes, above which this snapshot is rejected. */
-  readonly limitBytes: number;
+  /** The threshold above which this snapshot is rejected. */
+  readonly limit: CopyLimit;
   heardAtMs: number;
 }
 
@@ -52,6 +53,7 @@ export class SnapshotReceiver {
   lastSliceMs: number = Number.NEGATIVE_INFINITY;
   /** True if the arena, and not --max-memory, caused the latest rejection of a snapshot. */
   isLimitedByArena = false;
+  readonly temporary: TemporaryReplicas;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
   /** The snapshots being received, by partition ID. */
@@ -69,6 +71,7 @@ export class SnapshotReceiver {
     this.#context = context;
     this.#replicator = replicator;
     this.#allowance = new CopyAllowance(context);
+    this.temporary = new TemporaryReplicas(context, this.#loading);
   }
 
   /** The partitions assigned to this node whose last snapshot it rejected for lack of memory. */
@@ -183,21 +186,25 @@ export class SnapshotReceiver {
    */
   #hasTooManyTransfers(): boolean {
     const { nowMs, memory } = this.#context;
-    const limit = memory.chargedBytes > memory.limits.spare ? 1 : LOADING_MAX;
+    const limit = memory.chargedBytes + memory.temporaryBytes > memory.limits.spare ? 1 : LOADING_MAX;
     return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < IDLE_MS).length > limit;
   }
 
   /**
    * Reserves `bytes` for a snapshot and returns whether they fit. The partition states that incoming snapshots will
-   * replace count as free memory.
+   * replace count as free memory, and so does the part of the reserve that the partition may use temporarily.
    */
-  #hasMemory({ limitBytes }: Loading, bytes: number): boolean {
-    let replacedBytes = 0;
+  #hasMemory({ limit, backup: { id } }: Loading, bytes: number): boolean {
+    const { memory } = this.#context;
+    const usesReserve = limit === 'recovery' || limit === 'emergency';
+    // Without --max-memory, all thresholds are infinite, so `admit` cannot tell which one applies to the arena.
+    if (!usesReserve && memory.arenaBytes > memory.arenaLimits[limit]) return false;
+    let replacedBytes = usesReserve ? 0 : this.temporary.extraBytesFor(id);
     for (const { backup } of this.#loading.values()) {
       // `admit` already leaves the ordered indexes out of the recovery limits.
       replacedBytes += backup.replica.state.bytes - backup.replica.state.keys.orderBytes;
     }
-    return this.#context.memory.admit(bytes, limitBytes, replacedBytes);
+    return memory.admitReplica(bytes, memory.limits[limit], replacedBytes);
   }
 
   /** Discards the state that an unfinished snapshot replaces if both do not fit. Returns the status for the primary. */
@@ -205,7 +212,7 @@ export class SnapshotReceiver {
     const { memory, log, nowMs, clusterMap, members } = this.#context;
     const { backup } = loading;
     if (backup.replica.core.isEmpty || !isOutdated(loading)) return codec.SnapStatus.more;
-    if (memory.arenaBytes < memory.arenaLimits.spare && memory.admit(0, memory.limits.twoStates))
+    if (memory.arenaBytes < memory.arenaLimits.spare && memory.admitReplica(0, memory.limits.twoStates))
       return codec.SnapStatus.more;
     // Stale reads and a forced recovery rely on this node's cluster map, so it must show the removal first.
     const entry = clusterMap?.partitions[backup.id];
@@ -257,8 +264,8 @@ export class SnapshotReceiver {
       () => backup.replica.newState(),
       () => this.#bases?.take(backup.id) ?? null,
     );
-    const limitBytes = this.#allowance.limitFor(backup.id, peer);
-    const loading: Loading = { number, peer, backup, loader, limitBytes, heardAtMs: this.#context.nowMs };
+    const limit = this.#allowance.limitFor(backup.id, peer);
+    const loading: Loading = { number, peer, backup, loader, limit, heardAtMs: this.#context.nowMs };
     this.#loading.set(backup.id, loading);
     return loading;
   }

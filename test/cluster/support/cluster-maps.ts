@@ -1,6 +1,7 @@
 /** Builders for small cluster maps and for commands. They identify members by slot. */
 
 import { type Bootstrap, bootstrapMap, type Founder } from '../../../src/cluster/bootstrap-map.ts';
+import { Rejections } from '../../../src/cluster/capacity.ts';
 import type { ClusterMap, MapMember, MapPartition } from '../../../src/cluster/cluster-map.ts';
 import type {
   Command,
@@ -8,13 +9,16 @@ import type {
   InSyncCommand,
   JoinCommand,
   LeaveCommand,
+  PlaceCommand,
 } from '../../../src/cluster/commands.ts';
-import { placingOf } from '../../../src/cluster/placing.ts';
+import type { OwnOptions } from '../../../src/cluster/failure-detector.ts';
+import { Rebalancing } from '../../../src/cluster/rebalancing.ts';
 import { applyCommand } from '../../../src/cluster/reducer.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 
 export const FOUNDED_AT_SECONDS = 1_790_000_000;
 export const NOW_MS = 1_790_000_100_000;
+export const OWN: OwnOptions = { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null };
 
 /** Returns the ID of a member's n-th incarnation. */
 export function incarnationOf(id: number, incarnation = 0): string {
@@ -118,6 +122,13 @@ export function after(
     if (refused !== null) throw new Error(`refused: ${refused}`);
     return then;
   }, clusterMap);
+}
+
+/** Returns the placement that a new commander would propose without memory reports, if one is due. */
+export function placingOf(clusterMap: ClusterMap): PlaceCommand[] {
+  const observation = { nowMs: 0, unixMs: NOW_MS, self: 0, members: [], own: OWN };
+  const commands = new Rebalancing().commands(clusterMap, observation, new Rejections());
+  return commands.filter((command) => command.kind === 'place');
 }
 
 /** Applies the placement that the commander would propose, if one is due. */

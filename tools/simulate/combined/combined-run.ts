@@ -180,7 +180,7 @@ function ifDone(isDone: boolean): (() => void) | null {
 
 /** Returns true if the zones allow an even placement in which the member has fewer replicas. */
 function canShed(clusterMap: ClusterMap, slot: number): boolean {
-  const changes = balancedTargets(clusterMap, [], 1);
+  const changes = balancedTargets(clusterMap, [], { tolerance: 1 });
   const before = changes.filter(({ partition }) => clusterMap.partitions[partition]?.target.includes(slot));
   return changes.filter(({ target }) => target.includes(slot)).length < before.length;
 }

@@ -1,0 +1,27 @@
+/** Describes for the status whether replicas are moving, and why the placement is not balanced (H35). */
+import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { dataMembers } from '../../cluster/electorate.ts';
+import { imbalanceOf } from '../../cluster/imbalance.ts';
+import type { Obstacle } from '../../cluster/rebalancing.ts';
+import { regularsOf, standInsOf } from '../../cluster/stand-ins.ts';
+import type { PlacementFacts } from '../../protocol/node-facts.ts';
+import { addressOf } from './cluster-facts.ts';
+
+/** Returns null if there is nothing to report. `obstacle` is the result of the commander's latest comparison. */
+export function placementFacts(clusterMap: ClusterMap, obstacle: Obstacle | null): PlacementFacts | null {
+  const { partitions } = clusterMap;
+  const addresses = (slots: Iterable<number>): string[] => [...new Set(slots)].map((one) => addressOf(clusterMap, one));
+  const moving = partitions.filter(({ isr, target }) => isr.some((slot) => !target.includes(slot))).length;
+  const withStandIns = partitions.filter((partition) => standInsOf(clusterMap, partition).length > 0).length;
+  const awaitsMember =
+    obstacle?.reason === 'members' || dataMembers(clusterMap).some(({ health }) => health === 'down');
+  const overloaded = addresses([
+    ...partitions.flatMap((one) => one.isr.filter((slot) => !regularsOf(clusterMap, one).includes(slot))),
+    ...((awaitsMember && imbalanceOf(clusterMap)?.over) || []),
+  ]);
+  if (obstacle === null && moving + withStandIns + overloaded.length === 0) return null;
+  const facts = { moving, withStandIns, overloaded };
+  if (obstacle === null) return facts;
+  const { reason, slots, missingZones } = obstacle;
+  return { ...facts, obstacle: { reason, nodes: addresses(slots), missingZones } };
+}

@@ -1,0 +1,277 @@
+/** Simulated clusters return to a balanced placement after ordinary incidents, and say so in their status (H33 to H35). */
+import type { ExecutionContext } from 'ava';
+import type { UpNode } from '../../src/client/admin/health.ts';
+import { clusterWarnings } from '../../src/http/status/cluster-warnings.ts';
+import { clusterSummary } from '../../src/node/admin/cluster-facts.ts';
+import { metricsText } from '../../src/node/admin/metrics-text.ts';
+import { nodeStatus } from '../../src/node/admin/status.ts';
+import type { Node } from '../../src/node/node.ts';
+import { defaultSettings } from '../../src/node/settings.ts';
+import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
+import { ROUND_TRIP_10_MS } from '../node/support/conditions.ts';
+import { LOCAL_BEHIND, SHARED_THROUGH, type StoredCluster, scenario } from '../node/support/stored-cluster.ts';
+
+const LIMIT = 2 ** 22;
+const VALUE = 'x'.repeat(4000);
+const LIMITED = { memoryBytesMax: LIMIT, partitions: 16, clusterMap: defaultSettings } as const;
+const TWO_ZONES = { ...LIMITED, nodes: 5, witness: 4, zones: ['a', 'a', 'b', 'b', 'c'] } as const;
+
+const running = (c: StoredCluster): Node[] =>
+  c.seats.flatMap(({ node, process }) => (node !== null && process?.state === 'running' ? [node] : []));
+const fullest = (c: StoredCluster): number =>
+  Math.max(...running(c).map(({ context: { memory } }) => memory.usedBytes / memory.limits.writes));
+const sentBytes = (c: StoredCluster): number =>
+  c.seats.reduce((sum, { node }) => sum + (node?.dataPlane.catchUp.sentBytes ?? 0), 0);
+const targetsOf = (c: StoredCluster): (readonly number[])[] => c.map.partitions.map(({ target }) => target);
+const heldBy = (c: StoredCluster, { node }: Seat): number =>
+  c.map.partitions.filter(({ isr }) => isr.includes(node?.context.members.self ?? -1)).length;
+
+/** Writes keys with a TTL until the fullest node uses `share` of its limit, and returns their number. */
+async function fill(c: StoredCluster, share: number): Promise<number> {
+  let keys = 0;
+  for (; fullest(c) < share; await c.sleep(100))
+    for (let batch = 0; batch < 8; batch += 1) await c.client.put(`key ${keys++}`, VALUE, { ttlMs: 3_600_000 });
+  return keys;
+}
+
+async function countKeys(c: StoredCluster): Promise<number> {
+  return Object.values(await c.content()).filter((value) => value === VALUE).length;
+}
+
+/** Holds locks and writes to all partitions. The result checks that none of that has failed. */
+async function startLoad(t: ExecutionContext, c: StoredCluster): Promise<() => void> {
+  const { client } = c.sim.addClient({ timeoutMs: 20_000 });
+  const locks = await Promise.all(Array.from({ length: 48 }, (_, index) => client.lock(`lock ${index}`)));
+  const errors: string[] = [];
+  void (async (): Promise<void> => {
+    for (let turn = 0; ; turn += 1, await c.sleep(100))
+      client.put(`probe ${turn % 64}`, 'x').catch(({ code }) => errors.push(code));
+  })();
+  return () => t.deepEqual([errors, locks.filter(({ held }) => !held).length], [[], 0]);
+}
+
+async function pause(c: StoredCluster, seats: readonly Seat[], ms: number): Promise<void> {
+  for (const { process } of seats) process?.pause();
+  await c.sleep(ms);
+  for (const { process } of seats) process?.resume();
+}
+
+function warningsOf(c: StoredCluster): Record<string, string> {
+  const nodes = running(c).map((node) => ({ ...nodeStatus(node), endpoint: node.address, state: 'up' }) as UpNode);
+  const summary = clusterSummary(c.map, (running(c)[0] as Node).controlStatus());
+  const found = clusterWarnings({ summary, nodes, unixMs: 0 });
+  return Object.fromEntries(found.map(({ code, message, action }) => [code, `${message} ${action}`]));
+}
+
+for (const [condition, setup, eviction] of [
+  ['', {}, 'none'],
+  [' in a cache', {}, 'lru'],
+  [' with a 10 ms round trip', { ...ROUND_TRIP_10_MS, store: LOCAL_BEHIND }, 'ttl'],
+  [' with write-through', { store: SHARED_THROUGH }, 'none'],
+] as const)
+  scenario(
+    `H33: the outage of one of two zones at 80 % usage${condition} costs no key, lock or write, and changes no assignment`,
+    { ...TWO_ZONES, ...setup },
+    async (t, c) => {
+      await c.client.admin().changeSettings({ eviction });
+      const keys = await fill(c, 0.8);
+      const [targets, checkLoad] = [targetsOf(c), await startLoad(t, c)];
+      await pause(c, c.seats.slice(2, 4), 15_000);
+      t.true(fullest(c) > 1, 'the stand-ins use the reserve');
+      await c.sleep(15_000);
+      checkLoad();
+      t.deepEqual(targetsOf(c), targets);
+      t.true(fullest(c) < 0.85);
+      t.is(await countKeys(c), keys);
+    },
+  );
+
+scenario('H33: a cache evicts no key for a stand-in that does not fit', { ...LIMITED, replicas: 2 }, async (t, c) => {
+  await c.client.admin().changeSettings({ eviction: 'lru' });
+  const keys = await fill(c, 0.86);
+  const away = c.seats.slice(1, 2);
+  const outage = pause(c, away, 8000);
+  await c.until(() => running(c).some((node) => node.dataPlane.catchUp.receiver.partitionsWithoutMemory.size > 0));
+  t.regex(warningsOf(c)['memory-lacking'] ?? '', /Restart the nodes that are down/);
+  await outage;
+  await c.sleep(10_000);
+  t.is(await countKeys(c), keys);
+});
+
+for (const nodes of [3, 4, 7])
+  scenario(
+    `H33: with two replicas on ${nodes} nodes at 70 % usage, a permanent failure costs no lock and no write`,
+    { ...LIMITED, nodes, replicas: 2, partitions: 32 },
+    async (t, c) => {
+      await fill(c, 0.7);
+      const checkLoad = await startLoad(t, c);
+      c.kill(c.seats.slice(1, 2));
+      await c.sleep(5000);
+      t.regex(warningsOf(c).rebalancing ?? '', /a temporary replica/);
+      await c.sleep(90_000);
+      checkLoad();
+    },
+  );
+
+scenario('H33: a node of an earlier release gets no early stand-in', { ...LIMITED, replicas: 2 }, async (t, c) => {
+  const [, failed, older] = c.seats as [Seat, Seat, Seat];
+  for (const node of running(c))
+    for (const peer of node.context.peers) peer.supportsStandIns = peer.name !== older.address && node !== older.node;
+  c.kill([failed]);
+  await c.sleep(9000);
+  t.true(targetsOf(c).every(({ length }) => length === 2));
+  await c.sleep(5000);
+  t.true(c.map.partitions.every(({ isr }) => isr.length === 2));
+});
+
+for (const eviction of ['none', 'lru'] as const)
+  for (const nodes of [5, 6])
+    scenario(
+      `H35: ${nodes} nodes with eviction=${eviction} are even again after a long outage and a change of commander, without a failed write or an eviction`,
+      { ...LIMITED, nodes, partitions: 64 },
+      async (t, c) => {
+        await c.client.admin().changeSettings({ eviction, replaceAfterMs: 5000 });
+        const keys = await fill(c, 0.66);
+        const checkLoad = await startLoad(t, c);
+        const away = c.seats[1] as Seat;
+        c.kill([away]);
+        await c.sleep(40_000);
+        t.true(c.map.partitions.every(({ isr }) => isr.length === 3));
+        c.boot([away]);
+        await c.until(() => c.map.members.every((member) => member?.health === 'up'));
+        running(c)
+          .find((node) => node.context.control.isCommander)
+          ?.context.control.transferLeadership();
+        await c.sleep(20_000);
+        for (const seat of c.seats) t.true(Math.abs(heldBy(c, seat) - 192 / nodes) < 2);
+        checkLoad();
+        t.is(await countKeys(c), keys);
+        t.deepEqual(Object.keys(warningsOf(c)), ['no-store']);
+      },
+    );
+
+for (const [replicas, downMs, upMs] of [
+  [2, 3000, 10_000],
+  [3, 8000, 20_000],
+] as const)
+  scenario(
+    `H35: copying ends although a node keeps failing, with ${replicas} replicas`,
+    { ...LIMITED, nodes: 5, replicas },
+    async (t, c) => {
+      await c.client.admin().changeSettings({ replaceAfterMs: replicas === 2 ? 60_000 : 5000 });
+      await fill(c, 0.3);
+      const flap = async (times: number): Promise<number> => {
+        const before = sentBytes(c);
+        for (let round = 0; round < times; round += 1, await c.sleep(upMs)) await pause(c, c.seats.slice(4), downMs);
+        return sentBytes(c) - before;
+      };
+      t.true((await flap(4)) > 0);
+      t.is(await flap(6), 0);
+      await c.sleep(120_000);
+      t.true(Math.abs(heldBy(c, c.seats[4] as Seat) - (16 * replicas) / 5) < 2);
+      t.true(targetsOf(c).every(({ length }) => length === replicas));
+    },
+  );
+
+for (const eviction of ['none', 'lru'] as const)
+  scenario(
+    `H34: with eviction=${eviction}, a small new node takes what fits, and its share after its limit is raised`,
+    LIMITED,
+    async (t, c) => {
+      await c.client.admin().changeSettings({ eviction });
+      const keys = await fill(c, 0.8);
+      const checkLoad = await startLoad(t, c);
+      const added = c.sim.addSeat('');
+      c.kill([added]);
+      added.memoryBytesMax = LIMIT / 3;
+      c.boot([added]);
+      await c.sleep(40_000);
+      t.true(added.node?.isServing && heldBy(c, added) >= 4 && heldBy(c, added) <= 6, `${heldBy(c, added)}`);
+      t.regex(warningsOf(c).unbalanced ?? '', /memory of n4:\d+ .* Restart n4:\d+ with a higher `--max-memory`\.$/);
+      added.memoryBytesMax = LIMIT;
+      await c.roll(null, [added]);
+      await c.sleep(10_000);
+      t.is(heldBy(c, added), 12);
+      checkLoad();
+      t.is(await countKeys(c), keys);
+    },
+  );
+
+scenario('H34: a move that a receiver rejects is withdrawn, and is not repeated', LIMITED, async (t, c) => {
+  // One partition has most of the data, so the average size misleads the commander.
+  for (let key = 0; fullest(c) < 0.6; key += 1) await c.client.put(`{large} ${key}`, VALUE);
+  const added = c.sim.addSeat('');
+  c.kill([added]);
+  added.memoryBytesMax = LIMIT / 2;
+  c.boot([added]);
+  await c.until(() => (added.node?.dataPlane.catchUp.receiver.partitionsWithoutMemory.size ?? 0) > 0);
+  t.regex(warningsOf(c).rebalancing ?? '', /The cluster is rebalancing/);
+  await c.sleep(30_000);
+  t.true(added.node?.isServing);
+  const before = sentBytes(c);
+  await c.sleep(300_000);
+  t.is(sentBytes(c), before);
+});
+
+scenario(
+  'H35: the status and a metric report a zone whose only node is too small',
+  { ...LIMITED, zones: ['a', 'a', 'a'] },
+  async (t, c) => {
+    await fill(c, 0.8);
+    const added = c.sim.addSeat('b');
+    c.kill([added]);
+    added.memoryBytesMax = LIMIT / 2;
+    c.boot([added]);
+    await c.sleep(60_000);
+    t.regex(warningsOf(c)['zone-missing'] ?? '', /^\d+ partitions span fewer zones .* the memory of n4/);
+    t.regex(metricsText(added.node as Node), /^keyval_cluster_partitions_missing_zone [1-9]/m);
+    await t.notThrowsAsync(c.client.put('more', VALUE));
+  },
+);
+
+scenario(
+  'H35: the status advises to restart the failed node, not to delete keys, if its replicas fill another',
+  { ...LIMITED, nodes: 4 },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ replaceAfterMs: 2000 });
+    await fill(c, 0.68);
+    c.kill(c.seats.slice(3));
+    await c.sleep(20_000);
+    t.regex(warningsOf(c)['memory-high'] ?? '', /Restart or repair those nodes/);
+    t.notRegex(Object.values(warningsOf(c)).join(), /delete keys/i);
+    await c.start();
+    await c.sleep(10_000);
+    await fill(c, 0.87);
+    t.regex(warningsOf(c)['memory-high'] ?? '', /Delete keys/);
+  },
+);
+
+scenario(
+  'H9: a cache evicts nothing while it replaces outdated replicas',
+  { ...LIMITED, partitions: 4 },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ eviction: 'lru' });
+    const keys = await fill(c, 0.84);
+    const [stale] = c.backups;
+    const heal = c.cutOff(stale);
+    await c.sleep(40_000);
+    for (let key = 0; key < 32; key += 1) await c.client.put(`small ${key}`, 'x');
+    await c.sleep(2000);
+    heal();
+    await c.until(() => heldBy(c, stale) === 4);
+    t.true((stale.node?.dataPlane.catchUp.receiver.installed ?? 0) > 0);
+    t.is(await countKeys(c), keys);
+  },
+);
+
+scenario('H14: a new node can replace the only node', { nodes: 1, partitions: 4 }, async (t, c) => {
+  await c.client.put('key', VALUE);
+  const [old, added] = [c.seats[0] as Seat, c.sim.addSeat('')];
+  await c.until(() => heldBy(c, added) === 4);
+  await c.client.admin().removeMember(old.address, { to: added.address });
+  await c.until(() => added.node?.controlStatus().voters.join() === added.address);
+  c.sim.removeSeat(old);
+  await c.sleep(40_000);
+  await t.notThrowsAsync(c.client.put('other', 'x'));
+  t.is(await countKeys(c), 1);
+});
