@@ -20,6 +20,7 @@ import {
   wantedMin,
 } from '../../cluster/electorate.ts';
 import { replaceAfterOf } from '../../cluster/healing.ts';
+import { regularsOf } from '../../cluster/stand-ins.ts';
 import { usage } from '../../errors.ts';
 import type {
   ClusterSummary,
@@ -200,7 +201,7 @@ export function slotAt(clusterMap: ClusterMap, address: string): number {
 export function partitionFacts(clusterMap: ClusterMap, partition: number): PartitionFacts {
   const entry = clusterMap.partitions[partition] as MapPartition;
   const addresses = (slots: readonly number[]): string[] => slots.map((slot) => addressOf(clusterMap, slot));
-  const { version, epoch, primary, isr, eligible, target, lost } = entry;
+  const { version, epoch, primary, isr, eligible, lost } = entry;
   return {
     partition,
     state: stateOf(clusterMap, entry),
@@ -209,7 +210,7 @@ export function partitionFacts(clusterMap: ClusterMap, partition: number): Parti
     primary: primary === NO_MEMBER ? null : addressOf(clusterMap, primary),
     inSync: addresses(isr),
     eligible: addresses(eligible),
-    target: addresses(target),
+    target: addresses(regularsOf(clusterMap, entry)),
     lost: lost === null ? null : { sinceMs: lost.sinceMs, keepers: lost.keepers },
   };
 }
