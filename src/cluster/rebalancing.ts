@@ -22,8 +22,8 @@ type Changes = PlaceCommand['targets'];
 
 /** How long the replicas must be unchanged before a rebalance, so that the members' reports reflect them. */
 const QUIET_MS = 3000;
-/** The interval at which an imbalance is examined again, because memory may have become free. */
-const RECHECK_MS = 1000;
+/** The interval at which the placement is examined again for free memory. It grows while nothing changes. */
+const RECHECK_MS = { min: 500, max: 10_000 } as const;
 
 /** Why the placement is not balanced although nothing moves. */
 export interface Obstacle extends Imbalance {
@@ -60,8 +60,9 @@ export class Rebalancing {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const isAnyFull = observation.memory?.some((member) => member?.freeBytes === 0) === true;
     if (clusterMap === this.#balanced && !isAnyFull) return [];
+    if (quietMs === 0) this.#checkAtMs = Math.min(this.#checkAtMs, nowMs + RECHECK_MS.min);
     if (nowMs < this.#checkAtMs && clusterMap.members === this.#checkedMembers) return [];
-    this.#checkAtMs = nowMs + RECHECK_MS;
+    this.#checkAtMs = nowMs + Math.min(RECHECK_MS.max, Math.max(RECHECK_MS.min, quietMs / 4));
     this.#checkedMembers = clusterMap.members;
     this.obstacle = null;
     if (isRemoving(clusterMap)) return [];

@@ -331,7 +331,10 @@ export interface PartitionFacts {
   readonly inSync: readonly string[];
   /** The addresses of replicas that left the in-sync set but still have every committed write. */
   readonly eligible: readonly string[];
-  /** The addresses of the members that should host the partition, with the preferred primary first. */
+  /**
+   * The addresses of the members that should host the partition, with the preferred primary first. Temporary replicas
+   * are not included.
+   */
   readonly target: readonly string[];
   /**
    * The Unix time in milliseconds at which the last replica was lost, and the addresses of the members that last hosted
