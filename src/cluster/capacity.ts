@@ -26,7 +26,7 @@ export type MemoryReports = readonly (MemberMemory | null)[];
 /** A member is short of memory if it offers less than this share of its limit. It also retains this much unused. */
 const MARGIN_SHARE = 0.1;
 /** A copy has stalled when no replica has been assigned or has caught up for this long. */
-export const STALLED_MS = 10_000;
+export const COPY_STALLED_MS = 10_000;
 
 /** Counts down the members' free memory while the commander assigns replicas to them. */
 export class Capacity {
@@ -45,7 +45,9 @@ export class Capacity {
     this.#freeBytes = clusterMap.members.map((_, slot) => reports[slot]?.freeBytes ?? Number.POSITIVE_INFINITY);
     for (const { isr } of clusterMap.partitions) for (const slot of isr) this.#held[slot] = (this.#held[slot] ?? 0) + 1;
     for (const partition of clusterMap.partitions) {
-      for (const slot of partition.target) this.take(partition, slot);
+      for (const slot of partition.target)
+        if (!partition.isr.includes(slot))
+          this.#freeBytes[slot] = this.freeBytes(slot) - this.#bytesOf(partition, slot);
       for (const slot of partition.isr)
         if (!partition.target.includes(slot)) this.#freeBytes[slot] = this.freeBytes(slot) + this.#bytesOf(partition);
     }
@@ -61,18 +63,15 @@ export class Capacity {
     return this.#freeBytes[slot] ?? 0;
   }
 
-  /** Returns true if all that the member holds and is assigned leaves it some memory to offer. */
-  isWithinLimit(slot: number): boolean {
-    return this.freeBytes(slot) > 0;
-  }
-
   isShort(slot: number): boolean {
     return this.freeBytes(slot) < this.#marginBytes(slot);
   }
 
-  /** Returns true if the member is expected to have the memory for the partition, which it may already hold. */
+  /** Returns true if the member is expected to have the memory for the partition as a regular replica. */
   fits(partition: MapPartition, slot: number): boolean {
-    return partition.isr.includes(slot) || this.#bytesOf(partition, slot) <= this.freeBytes(slot);
+    // A stand-in is already counted, but its member gives up the reserve when it becomes a regular replica (H33).
+    if (partition.target.includes(slot)) return this.freeBytes(slot) > 0;
+    return this.#bytesOf(partition, slot) <= this.freeBytes(slot);
   }
 
   /** Like `fits`, but lets a member that has never rejected a partition try to use its entire limit. */
@@ -98,7 +97,7 @@ export class Capacity {
 
   /** Records that the partition has been assigned to the member. */
   take(partition: MapPartition, slot: number): void {
-    if (!partition.isr.includes(slot)) this.#freeBytes[slot] = this.freeBytes(slot) - this.#bytesOf(partition, slot);
+    if (!partition.target.includes(slot)) this.#freeBytes[slot] = this.freeBytes(slot) - this.#bytesOf(partition, slot);
   }
 
   #marginBytes(slot: number): number {
@@ -120,7 +119,7 @@ export class Capacity {
 
 /** Follows the members that reject snapshots for lack of memory. */
 export class Rejections {
-  /** The slots of the members that reject a partition, and have neither gained nor lost one for `STALLED_MS`. */
+  /** The slots of the members that reject a partition, and have neither gained nor lost one for `COPY_STALLED_MS`. */
   stuck: readonly number[] = [];
   #reports: MemoryReports = [];
   readonly #progress = new Map<number, { readonly held: number; readonly sinceMs: number }>();
@@ -138,7 +137,7 @@ export class Rejections {
       const held = clusterMap.partitions.filter(({ isr }) => isr.includes(slot)).length;
       const known = this.#progress.get(slot);
       if (known?.held !== held) this.#progress.set(slot, { held, sinceMs: nowMs });
-      else if (nowMs - known.sinceMs >= STALLED_MS) {
+      else if (nowMs - known.sinceMs >= COPY_STALLED_MS) {
         stuck.push(slot);
         this.#wereStuck.add(incarnation);
       }

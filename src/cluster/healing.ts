@@ -22,6 +22,7 @@ import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts'
 import type { PlaceCommand, RetargetCommand } from './commands.ts';
 import { dataMembers, electorateOf, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
 import { balancedTargets, isCopying, ROUNDING, retargetsOf, StalledCopies } from './placing.ts';
+import { isRemoving } from './removals.ts';
 import { dropStandIns, regularsOf, standInsOf } from './stand-ins.ts';
 import { Assignment, type Vacancy } from './successors.ts';
 
@@ -37,12 +38,16 @@ const STAND_IN_MS = 1000;
 /** `replace-after` is multiplied by this factor for members that failed together. */
 const GROUP_FAILURE_FACTOR = 10;
 const GROUP_FAILURE_WINDOW_MS = 10_000;
+/** The interval at which vacancies that could not be filled are tried again while the cluster map is unchanged. */
+const RETRY_MS = 1000;
 
 export class Healing {
   readonly #absences = new Absences();
   readonly #stalledCopies = new StalledCopies();
   readonly #rejections: Rejections;
   #regrouped: { readonly clusterMap: ClusterMap; readonly changes: PlaceCommand['targets'] } | null = null;
+  /** The latest attempt to fill vacancies, if it has had no result. */
+  #unfilled: { readonly clusterMap: ClusterMap; readonly count: number; readonly untilMs: number } | null = null;
 
   constructor(rejections: Rejections = new Rejections()) {
     this.#rejections = rejections;
@@ -58,12 +63,17 @@ export class Healing {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
     // After `replicas` was lowered, the pending placement chooses the replicas that remain.
-    const drops = clusterMap.unplacedSince === 0 ? dropStandIns(clusterMap, unixMs) : [];
+    const drops = clusterMap.unplacedSince === 0 ? dropStandIns(clusterMap, unixMs, full) : [];
     if (drops.length > 0) return drops;
     const { stuck } = this.#rejections;
-    const mayReassign = absentees.length + stuck.length > 0 || clusterMap.members.some((one) => one?.drainTo != null);
+    const mayReassign = absentees.length + stuck.length > 0 || isRemoving(clusterMap);
     const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees, this.#rejections) : [];
-    const commands = vacancies.length > 0 ? this.#fill(clusterMap, vacancies, unixMs, withoutStore) : [];
+    const last = this.#unfilled;
+    const isRepeated = last?.clusterMap === clusterMap && last.count === vacancies.length && nowMs < last.untilMs;
+    const commands =
+      vacancies.length === 0 || isRepeated ? [] : this.#fill(clusterMap, vacancies, unixMs, withoutStore);
+    if (!isRepeated)
+      this.#unfilled = commands.length > 0 ? null : { clusterMap, count: vacancies.length, untilMs: nowMs + RETRY_MS };
     if (commands.length > 0 || absentees.length > 0) return commands;
     const isRemovalWaiting = vacancies.some(({ kind }) => kind === 'removed');
     return this.#stalledCopies.commands(clusterMap, nowMs, withoutStore, full, isRemovalWaiting);

@@ -7,6 +7,7 @@ import type { ClusterMap } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
 import { dataMembers } from './electorate.ts';
 import type { Observation } from './failure-detector.ts';
+import { isAtRest } from './imbalance.ts';
 
 /** A partition is large if it takes this share of a member's memory limit. */
 export const LARGE_SHARE: number = 1 / 5;
@@ -49,8 +50,6 @@ export class LargePartitions {
 function isSettled(clusterMap: ClusterMap): boolean {
   return (
     dataMembers(clusterMap).every(({ drainTo, aside }) => drainTo === null && aside === undefined) &&
-    clusterMap.partitions.every(
-      ({ target, isr }) => isr.length === target.length && target.every((slot) => isr.includes(slot)),
-    )
+    clusterMap.partitions.every((partition) => isAtRest(clusterMap, partition))
   );
 }

@@ -5,11 +5,12 @@
  * H23). rebalancing.ts decides when it does.
  */
 import { haveSameItems } from '../base/arrays.ts';
-import { STALLED_MS } from './capacity.ts';
+import { COPY_STALLED_MS } from './capacity.ts';
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
 import type { PlaceCommand, RetargetCommand } from './commands.ts';
 import { dataMembers, learnersOf } from './electorate.ts';
 import { placeInGroups } from './group-placement.ts';
+import { isRemoving } from './removals.ts';
 import { regularsOf, standInsOf } from './stand-ins.ts';
 
 /**
@@ -82,7 +83,7 @@ export class ReplicaChanges {
 }
 
 /**
- * The time without progress after which a copy to a full member has stalled. It is longer than `STALLED_MS`, because a
+ * The time without progress after which a copy to a full member has stalled. It is longer than `COPY_STALLED_MS`, because a
  * rebalance undoes the operator's moves.
  */
 export const FULL_STALLED_MS = 60_000;
@@ -111,9 +112,9 @@ export class StalledCopies {
     full: readonly number[],
     hasVacancies: boolean,
   ): RetargetCommand[] {
-    const isRemoving = clusterMap.members.some((member) => member?.drainTo != null);
-    if (this.#changes.quietMs(clusterMap, nowMs) < (isRemoving ? STALLED_MS : FULL_STALLED_MS)) return [];
-    const isFinishingRemoval = isRemoving && !hasVacancies;
+    const hasRemoval = isRemoving(clusterMap);
+    if (this.#changes.quietMs(clusterMap, nowMs) < (hasRemoval ? COPY_STALLED_MS : FULL_STALLED_MS)) return [];
+    const isFinishingRemoval = hasRemoval && !hasVacancies;
     if (!isFinishingRemoval && full.length === 0) return [];
     if (this.#overloaded?.clusterMap !== clusterMap)
       this.#overloaded = { clusterMap, slots: overloadedLearners(clusterMap) };

@@ -40,18 +40,20 @@ export function isSteady(member: MapMember | null, unixMs: number): boolean {
 /**
  * Returns the commands that drop the stand-ins that are no longer needed. One that is in sync stays until all regular
  * replicas are. An unfinished one gives way as soon as enough of them are up, because their copies compete with it.
+ * Flapping members do not count until they are steady, unless the stand-in's member is in `full` and rejects writes.
  */
-export function dropStandIns(clusterMap: ClusterMap, unixMs: number): RetargetCommand[] {
+export function dropStandIns(clusterMap: ClusterMap, unixMs: number, full: readonly number[]): RetargetCommand[] {
   const commands: RetargetCommand[] = [];
   for (const [index, partition] of clusterMap.partitions.entries()) {
     const { target, isr, version } = partition;
     if (target.length <= clusterMap.settings.replicas) continue;
     const regulars = regularsOf(clusterMap, partition);
     const steady = regulars.filter((slot) => isSteady(memberIn(clusterMap, slot), unixMs));
-    const isComplete = regulars.every((slot) => steady.includes(slot) && isr.includes(slot));
+    const isComplete = regulars.every((slot) => isr.includes(slot));
     const isNeeded = (slot: number): boolean =>
       memberIn(clusterMap, slot)?.drainTo === null &&
-      (isr.includes(slot) ? !isComplete : steady.length < minOf(clusterMap, partition));
+      !(isComplete && (steady.length === regulars.length || full.includes(slot))) &&
+      (isr.includes(slot) || steady.length < minOf(clusterMap, partition));
     const next = [...regulars, ...standInsOf(clusterMap, partition).filter(isNeeded)];
     if (next.length < target.length) commands.push({ kind: 'retarget', partition: index, version, target: next });
   }

@@ -55,9 +55,11 @@ export class Assignment {
   readonly #sets = new Map<string, number>();
   /**
    * The successor chosen for each combination of member set and departing member. All partitions of a set get the same
-   * successor while it has the memory, so that the set does not split (H24).
+   * successor while it has the memory, so that the set does not split (H24). Any choice is valid until a copy starts.
    */
-  readonly #successors = new Map<string, number>();
+  readonly #successors = new Map<string, { readonly slot: number; readonly started: number }>();
+  /** The number of copies that `give` has started. */
+  #started = 0;
 
   constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[], rejections: Rejections) {
     this.#clusterMap = clusterMap;
@@ -104,15 +106,17 @@ export class Assignment {
 
   /** Counts the copy of a partition to a member, and returns true, unless it must wait for other copies (H4). */
   #startCopy({ kind, partition, isBelowMin }: Vacancy, to: number): boolean {
-    if (partition.isr.includes(to)) return true;
     const limit = (copies: number): number =>
       scaledLimit(this.#clusterMap, copies) * (isBelowMin ? BELOW_MIN_COPIES_FACTOR : 1);
     const isBusy =
       (this.#copiesOut.get(partition.primary) ?? 0) >= limit(COPIES_OUT_MAX) ||
       (this.#copiesIn.get(to) ?? 0) >= limit(COPIES_IN_MAX);
-    if (isBusy && kind !== 'hung-disk' && kind !== 'stuck') return false;
-    add(this.#copiesOut, partition.primary);
-    add(this.#copiesIn, to);
+    if (!partition.isr.includes(to)) {
+      if (isBusy && kind !== 'hung-disk' && kind !== 'stuck') return false;
+      add(this.#copiesOut, partition.primary);
+      add(this.#copiesIn, to);
+    }
+    this.#started += 1;
     this.#capacity.take(partition, to);
     return true;
   }
@@ -125,17 +129,16 @@ export class Assignment {
    */
   #successor({ kind, partition, from, isBelowMin }: Vacancy): number {
     const clusterMap = this.#clusterMap;
-    const { target } = partition;
+    const { target, isr } = partition;
     const standIns = kind === 'stand-in' || kind === 'stuck' ? [] : standInsOf(clusterMap, partition);
     const rest = target.filter((slot) => slot !== from.slot && !standIns.includes(slot));
     const holders = electorateOf(partition);
-    // A stand-in uses a reserve, which its member gives up when it becomes a regular replica (H33).
+    // A move that is withdrawn leaves its replica where it is, however full that member is.
     const fits = (slot: number): boolean =>
-      standIns.includes(slot) ? this.#capacity.isWithinLimit(slot) : this.#capacity.fits(partition, slot);
-    const key = `${setKeyOf(target)} ${from.slot} ${kind}`;
+      (kind === 'stuck' && isr.includes(slot)) || this.#capacity.fits(partition, slot);
+    const key = [setKeyOf(target), setKeyOf(holders), standIns, from.slot, kind].join(' ');
     const known = this.#successors.get(key);
-    const isAlike = kind !== 'stuck' && standIns.length === 0;
-    if (isAlike && known !== undefined && fits(known)) return known;
+    if (known?.started === this.#started || (known && known.slot !== NO_MEMBER && fits(known.slot))) return known.slot;
     const zones = new Set(rest.map((slot) => memberIn(clusterMap, slot)?.zone ?? ''));
     const addsZone = (slot: number): boolean => addsSecondZone(clusterMap, rest, slot);
     const isAcceptable = (slot: number): boolean => {
@@ -161,9 +164,9 @@ export class Assignment {
       .filter(({ slot }) => (!target.includes(slot) || standIns.includes(slot)) && isAcceptable(slot))
       .map((member) => ({ slot: member.slot, rank: rank(member) }))
       .sort((one, other) => compareRanks(one.rank, other.rank));
+    this.#successors.set(key, { slot: best?.slot ?? NO_MEMBER, started: this.#started });
     if (best === undefined) return NO_MEMBER;
-    if (isAlike && known === undefined) add(this.#replicaCounts, best.slot, this.#sets.get(setKeyOf(target)));
-    this.#successors.set(key, best.slot);
+    if (known === undefined) add(this.#replicaCounts, best.slot, this.#sets.get(setKeyOf(target)));
     add(this.#sets, setKeyOf([...(kind === 'stand-in' ? target : rest), best.slot]), 0);
     return best.slot;
   }

@@ -113,6 +113,45 @@ for (const nodes of [3, 4, 7])
     },
   );
 
+scenario(
+  'H33: short outages of a nearly full cluster with two replicas reject no write',
+  { ...LIMITED, replicas: 2 },
+  async (t, c) => {
+    await fill(c, 0.89);
+    const checkLoad = await startLoad(t, c);
+    for (let round = 0; round < 3; round += 1, await c.sleep(10_000)) await pause(c, c.seats.slice(1, 2), 3000);
+    checkLoad();
+  },
+);
+
+scenario(
+  'H33: a cache loses no key when a new node replaces one that has failed',
+  { ...LIMITED, replicas: 2 },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ eviction: 'lru' });
+    const keys = await fill(c, 0.66);
+    const dead = c.seats[1] as Seat;
+    c.kill([dead]);
+    await c.sleep(5000);
+    const added = c.sim.addSeat('');
+    await c.until(() => added.node?.isServing === true);
+    await c.client.admin().removeMember(dead.address, { to: added.address });
+    await c.sleep(30_000);
+    t.is(await countKeys(c), keys);
+  },
+);
+
+scenario(
+  'H33: the check of the memory for more replicas does not take stand-ins for replicas',
+  { ...LIMITED, nodes: 4, replicas: 2 },
+  async (t, c) => {
+    await fill(c, 0.75);
+    c.kill(c.seats.slice(1, 2));
+    await c.sleep(5000);
+    await t.throwsAsync(c.client.admin().changeSettings({ replicas: 3 }), { code: 'KV_OUT_OF_MEMORY' });
+  },
+);
+
 scenario('H33: a node of an earlier release gets no early stand-in', { ...LIMITED, replicas: 2 }, async (t, c) => {
   const [, failed, older] = c.seats as [Seat, Seat, Seat];
   for (const node of running(c))

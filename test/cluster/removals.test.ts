@@ -1,7 +1,7 @@
 /** Tests the removal of members by an operator: which removals are rejected, and that none loses data (H10, H11). */
 
 import test from 'ava';
-import { STALLED_MS } from '../../src/cluster/capacity.ts';
+import { COPY_STALLED_MS } from '../../src/cluster/capacity.ts';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { Healing } from '../../src/cluster/healing.ts';
@@ -93,15 +93,15 @@ test('H10: when moving replicas off a departing member stalls and the receiving 
   const clusterMap = { ...start, partitions };
   const healing = new Healing();
   t.deepEqual(healing.commands(clusterMap, 0, NOW_MS), []);
-  t.deepEqual(healing.commands({ ...clusterMap, partitions: [...partitions] }, STALLED_MS - 1, NOW_MS), []);
-  const balanced = after(clusterMap, ...healing.commands(clusterMap, STALLED_MS, NOW_MS));
+  t.deepEqual(healing.commands({ ...clusterMap, partitions: [...partitions] }, COPY_STALLED_MS - 1, NOW_MS), []);
+  const balanced = after(clusterMap, ...healing.commands(clusterMap, COPY_STALLED_MS, NOW_MS));
   const assigned = balanced.partitions.flatMap(({ target }) => target);
   t.deepEqual(
     [0, 1, 2, 3, 4].map((slot) => assigned.filter((one) => one === slot).length),
     [3, 3, 3, 0, 3],
   );
-  healing.commands(balanced, 2 * STALLED_MS, NOW_MS);
-  t.deepEqual(healing.commands(balanced, 4 * STALLED_MS, NOW_MS), [], 'an even assignment is left alone');
+  healing.commands(balanced, 2 * COPY_STALLED_MS, NOW_MS);
+  t.deepEqual(healing.commands(balanced, 4 * COPY_STALLED_MS, NOW_MS), [], 'an even assignment is left alone');
 });
 
 test('H10: a removal is rebalanced if copies to a full member block the remaining partitions', (t) => {
@@ -114,7 +114,7 @@ test('H10: a removal is rebalanced if copies to a full member block the remainin
   const replicasAfterStall = (full: readonly number[]): number => {
     const healing = new Healing();
     t.deepEqual(healing.commands(clusterMap, 0, NOW_MS, [], full), []);
-    const changed = after(clusterMap, ...healing.commands(clusterMap, STALLED_MS, NOW_MS, [], full));
+    const changed = after(clusterMap, ...healing.commands(clusterMap, COPY_STALLED_MS, NOW_MS, [], full));
     return changed.partitions.filter(({ target }) => target.includes(0)).length;
   };
   t.is(replicasAfterStall([]), 15);

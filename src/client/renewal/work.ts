@@ -37,7 +37,7 @@ export interface RenewalHost {
   readonly originMs: number;
   /**
    * Starts renewing a client's leases and returns a function that stops it. `failed` is called at most once, when
-   * renewal has stopped permanently. `breakSuspected` is called when an operator may have broken a lock.
+   * renewal has stopped permanently. `breakSuspected` is called for each notice of a lock that may be broken.
    */
   begin(work: RenewalWork, failed: (error: KeyvalError) => void, breakSuspected: LockBrokenListener): RenewalEnd;
 }

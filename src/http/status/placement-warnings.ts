@@ -41,7 +41,7 @@ export function placementFindings({ moving, withStandIns, obstacle }: PlacementF
 /** Returns the remedy for a node that lacks memory because it holds the replicas of others, and otherwise null. */
 export function reliefFor(placement: PlacementFacts | undefined, address: string, isAnyDown: boolean): string | null {
   if (!placement?.overloaded.includes(address)) return null;
-  if (isAnyDown || placement.obstacle?.reason === 'members')
+  if (isAnyDown || placement.moving === 0 || placement.obstacle?.reason === 'members')
     return 'The node holds replicas of nodes that are down or unreliable. Restart or repair those nodes, or add a node.';
   return 'The node holds more than its share, and the cluster is moving replicas away from it. Wait for that to end.';
 }

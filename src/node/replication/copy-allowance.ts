@@ -23,6 +23,8 @@ import type { Peer } from '../peers/peer.ts';
 const GROWTH_SHARE = 0.05;
 /** A node that was full needs up to this share of its limit to hold the same data again. */
 const SAME_DATA_SHARE = 1.02;
+/** After an outage of this length, saving a partition's locks is worth rejecting the writes to other partitions. */
+const LOCKS_AT_RISK_MS = 4000;
 
 /** The name of a threshold in `MemoryLimits`. */
 export type CopyLimit = 'unevicted' | 'takeover' | 'full' | 'recovery' | 'emergency';
@@ -50,7 +52,7 @@ export class CopyAllowance {
     const { clusterMap, members, replicas } = this.#context;
     if (clusterMap === null || clusterMap === this.#seen || members.self === NO_MEMBER) return;
     this.#seen = clusterMap;
-    const { assigned, held } = countReplicas(clusterMap);
+    const { assigned, held } = countRegulars(clusterMap);
     const dataNodes = dataMembers(clusterMap);
     if (dataNodes.length > this.#dataMembers && this.#provenShare === this.#share) {
       this.#previousShare = largestOf(held);
@@ -89,8 +91,10 @@ export class CopyAllowance {
     if (clusterMap === null || entry === undefined) return 'takeover';
     if (electorateOf(entry).includes(members.self)) return 'emergency';
     if (isStandIn(clusterMap, entry, members.self)) {
-      if (!memory.isEvicting) return 'emergency';
-      return this.#isLongOutage(clusterMap, entry) ? 'takeover' : 'unevicted';
+      // A stand-in that exceeds the reserve evicts keys or stops the node's writes, which a short outage does not justify.
+      const outageMs = this.#outageMs(clusterMap, entry);
+      if (!memory.isEvicting) return outageMs < LOCKS_AT_RISK_MS ? 'takeover' : 'emergency';
+      return outageMs < URGENT_FRACTION * replaceAfterOf(clusterMap) ? 'unevicted' : 'takeover';
     }
     if (entry.isr.length < minOf(clusterMap, entry)) return 'emergency';
     const regular = entry.isr.filter((slot) => !isStandIn(clusterMap, entry, slot));
@@ -107,11 +111,13 @@ export class CopyAllowance {
     return canFreeReserve || !this.#isTooSmall(clusterMap, partition, primary) ? 'recovery' : 'takeover';
   }
 
-  /** Returns true if a regular replica has been down for so long that restoring the writes is worth evicting keys. */
-  #isLongOutage(clusterMap: ClusterMap, { target }: MapPartition): boolean {
-    const untilMs = this.#context.ports.clock.unixMs() - URGENT_FRACTION * replaceAfterOf(clusterMap);
-    return dataMembers(clusterMap).some(
-      ({ slot, health, healthSinceMs }) => health === 'down' && healthSinceMs <= untilMs && target.includes(slot),
+  /** Returns the longest time for which one of the partition's members has been down, or 0. */
+  #outageMs(clusterMap: ClusterMap, { target }: MapPartition): number {
+    const unixMs = this.#context.ports.clock.unixMs();
+    const down = dataMembers(clusterMap).filter(({ slot, health }) => health === 'down' && target.includes(slot));
+    return largestOf(
+      down.map(({ healthSinceMs }) => unixMs - healthSinceMs),
+      0,
     );
   }
 
@@ -166,7 +172,7 @@ export class CopyAllowance {
 }
 
 /** Returns the numbers of partitions that each member is assigned and holds in sync, by slot and without stand-ins. */
-function countReplicas(clusterMap: ClusterMap): { assigned: number[]; held: number[] } {
+function countRegulars(clusterMap: ClusterMap): { assigned: number[]; held: number[] } {
   const assigned = clusterMap.members.map(() => 0);
   const held = clusterMap.members.map(() => 0);
   for (const partition of clusterMap.partitions) {

@@ -1,6 +1,7 @@
 /**
- * Tracks the replicas that a node holds only for a while: stand-ins (H33), and partitions that arrive before those that
- * they replace have left, including an outdated state of the same partition. They use the recovery reserve, so that they neither reject a write nor evict a key (H9).
+ * Tracks the replicas that a node holds only for a while. These are stand-ins (H33), and partitions that arrive before
+ * the partitions or the outdated states that they replace have left. Such replicas use the recovery reserve, so that they
+ * neither reject a write nor evict a key (H9).
  */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { isStandIn } from '../../cluster/stand-ins.ts';
@@ -16,7 +17,7 @@ export class TemporaryReplicas {
   readonly #standIns: Set<number> = new Set();
   /** The other partitions that this node holds, but that are no longer assigned to it. */
   readonly #leaving: Set<number> = new Set();
-  /** The partitions that this node has had to catch up on while others were leaving. */
+  /** The partitions that this node has become a regular replica of while others were leaving. */
   readonly #arriving: Set<number> = new Set();
   #seen: ClusterMap | null = null;
 
@@ -53,9 +54,10 @@ export class TemporaryReplicas {
       // The removal of a member makes its stand-ins regular replicas, but the pending placement may move them again.
       const remains = isLeaving || (isAssigned && clusterMap.unplacedSince !== 0);
       const isTemporary = isStandIn(clusterMap, partition, self) || (remains && this.#standIns.has(id));
+      const isNew = !isInSync || this.#standIns.has(id) || this.#arriving.has(id);
       include(this.#standIns, id, isTemporary);
       include(this.#leaving, id, isLeaving && !isTemporary);
-      include(this.#arriving, id, isAssigned && !isTemporary && (!isInSync || this.#arriving.has(id)));
+      include(this.#arriving, id, isAssigned && !isTemporary && isNew);
     }
     if (this.#leaving.size === 0) this.#arriving.clear();
   }
