@@ -71,7 +71,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $value }} partitions span fewer zones than they could. Run keyval status to see why the cluster cannot rebalance.'
-          runbook_url: docs/operations/cluster.md#rebalancing
+          runbook_url: docs/operations/incidents.md#partitions-lack-a-zone
       - alert: KeyvalSlowWrites
         expr: histogram_quantile(0.99, rate(keyval_request_duration_seconds_bucket{kind="write"}[5m])) > 0.1
         for: 10m

@@ -153,6 +153,11 @@ export class NodeMemory {
     return Math.max(0, this.isArenaNear ? Math.min(inMemory, inArena) : inMemory);
   }
 
+  /** Returns the `spareBytes` of an empty node whose --max-memory is `limitBytes`. */
+  spareBytesWhenEmpty(limitBytes: number, isEvicting: boolean): number {
+    return memoryLimitsOf(limitBytes)[isEvicting ? 'unevicted' : 'spare'];
+  }
+
   /** True if the node evicts keys near its limit. */
   get isEvicting(): boolean {
     return this.pinnedBytes !== null;

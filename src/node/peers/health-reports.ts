@@ -12,7 +12,6 @@ import { LARGE_SHARE } from '../../cluster/large-partitions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import type { NodeContext } from '../context.ts';
-import { memoryLimitsOf } from '../memory-limits.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import { onSilenceReported, silenceToReportMs } from './dormancy.ts';
 import { HEARTBEAT_MS, type Peer, SILENCE_MS } from './peer.ts';
@@ -226,8 +225,11 @@ export class HealthReports {
     const { members, memory } = this.#context;
     const peer = members.peerOf(slot);
     if (slot !== members.self && !peer?.supportsStandIns) return null;
-    const { writes: limitBytes, spare, unevicted } = peer ? memoryLimitsOf(peer.memoryLimitBytes) : memory.limits;
-    const offeredBytes = evictsKeys(this.#context.clusterMap?.settings.eviction) ? unevicted : spare;
+    const limitBytes = peer?.memoryLimitBytes ?? memory.limits.writes;
+    const offeredBytes = memory.spareBytesWhenEmpty(
+      limitBytes,
+      evictsKeys(this.#context.clusterMap?.settings.eviction),
+    );
     // A member that has just joined has reported nothing, and holds nothing.
     if (!report?.sizes)
       return { limitBytes, freeBytes: offeredBytes, usedBytes: 0, largestBytes: null, isRejecting: false };
