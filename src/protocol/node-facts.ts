@@ -12,6 +12,8 @@ export interface SpreadMs {
 
 /** The commander's report on replicas that are moving, temporary or unevenly placed. */
 export interface PlacementFacts {
+  /** True if the assignments span all zones and are even. Replicas may still be moving to their assigned nodes. */
+  readonly isBalanced: boolean;
   /** The number of partitions that are moving to other nodes. */
   readonly moving: number;
   /** The number of partitions that have a temporary replica in place of an absent node. */

@@ -226,7 +226,7 @@ for (const eviction of ['none', 'lru'] as const)
       c.boot([added]);
       await c.sleep(40_000);
       t.true(added.node?.isServing && heldBy(c, added) >= 4 && heldBy(c, added) <= 6, `${heldBy(c, added)}`);
-      t.regex(warningsOf(c).unbalanced ?? '', /memory of n4:\d+ .* Restart n4:\d+ with a higher `--max-memory`\.$/);
+      t.regex(warningsOf(c).unbalanced ?? '', /memory of n4:\d+\. Restart n4:\d+ with a higher `--max-memory`/);
       added.memoryBytesMax = LIMIT;
       await c.roll(null, [added]);
       await c.sleep(10_000);

@@ -136,7 +136,9 @@ function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
     add(
       'partitions-unavailable',
       `${have(belowMin)} too few in-sync replicas to accept writes (the minimum is ${summary.settings.min}).`,
-      'Restart the nodes that are down, or accept fewer replicas with `keyval cluster settings min=N`.',
+      copying > 0
+        ? 'Writes resume when the replicas that are catching up have finished. Restart the nodes that are down.'
+        : 'Restart the nodes that are down, or accept fewer replicas with `keyval cluster settings min=N`.',
     );
   if (incomplete > 0)
     add(

@@ -13,14 +13,15 @@ export function placementFacts(clusterMap: ClusterMap, obstacle: Obstacle | null
   const addresses = (slots: Iterable<number>): string[] => [...new Set(slots)].map((one) => addressOf(clusterMap, one));
   const moving = partitions.filter(({ isr, target }) => isr.some((slot) => !target.includes(slot))).length;
   const withStandIns = partitions.filter((partition) => standInsOf(clusterMap, partition).length > 0).length;
+  const imbalance = imbalanceOf(clusterMap);
   const awaitsMember =
     obstacle?.reason === 'members' || dataMembers(clusterMap).some(({ health }) => health === 'down');
   const overloaded = addresses([
     ...partitions.flatMap((one) => one.isr.filter((slot) => !regularsOf(clusterMap, one).includes(slot))),
-    ...((awaitsMember && imbalanceOf(clusterMap)?.over) || []),
+    ...((awaitsMember && imbalance?.over) || []),
   ]);
-  if (obstacle === null && moving + withStandIns + overloaded.length === 0) return null;
-  const facts = { moving, withStandIns, overloaded };
+  if (obstacle === null && imbalance === null && moving + withStandIns + overloaded.length === 0) return null;
+  const facts = { isBalanced: imbalance === null, moving, withStandIns, overloaded };
   if (obstacle === null) return facts;
   const { reason, slots, missingZones } = obstacle;
   return { ...facts, obstacle: { reason, nodes: addresses(slots), missingZones } };
