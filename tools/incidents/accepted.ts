@@ -7,10 +7,24 @@ function doublesCache({ eviction, replicas, events }: Story): boolean {
   return eviction !== 'none' && replicas === 2 && events.some(({ type }) => type === 'zone');
 }
 
-export const ACCEPTED_TRADES: readonly Trade[] = (['lostLocks', 'failedCalls'] as const).map((harm) => ({
-  release: '8cd1ff7',
-  harm,
-  appliesTo: doublesCache,
-  reason:
-    'If the remaining zone cannot hold all partitions, 0.4.0 evicts keys after 1 s to save the locks. Lost keys are worse, so a cache now evicts only after a sixth of replace-after.',
-}));
+/** Returns true if the stand-ins for a failed node can exceed their reserve. */
+function exceedsReserve({ eviction, replicas, memory, events }: Story): boolean {
+  return eviction === 'none' && replicas === 2 && Number(memory) >= 84 && events.some(({ type }) => type === 'node');
+}
+
+export const ACCEPTED_TRADES: readonly Trade[] = [
+  ...(['lostLocks', 'failedCalls'] as const).map((harm) => ({
+    release: '8cd1ff7',
+    harm,
+    appliesTo: doublesCache,
+    reason:
+      'If the remaining zone cannot hold all partitions, 0.4.0 evicts keys after 1 s to save the locks. Lost keys are worse, so a cache now evicts only after a sixth of replace-after.',
+  })),
+  ...['8cd1ff7', '7f7ba0b'].map((release) => ({
+    release,
+    harm: 'failedCalls' as const,
+    appliesTo: exceedsReserve,
+    reason:
+      'Stand-ins fill the remaining nodes after 4 s instead of 10 s, so writes fail sooner. That saves the locks, whose loss is worse.',
+  })),
+];
