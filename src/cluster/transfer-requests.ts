@@ -5,6 +5,7 @@
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
 import { isFlapping, isUpDataMember, memberIn, severityOf, successorOf } from './electorate.ts';
+import { isSteady } from './stand-ins.ts';
 
 export interface TransferRequest {
   readonly partition: number;
@@ -86,11 +87,12 @@ function betterPrimary(clusterMap: ClusterMap, partition: MapPartition, unixMs: 
   if (to === NO_MEMBER) {
     const successor = successorOf(clusterMap, partition);
     // Until all assigned replicas are in sync, the previous primary stays in sync and would get the role back (H5).
+    // It retains its replica until it has handed over, so a flapping successor is good enough once it is steady (H35).
     const mustMove =
       !target.includes(primary) &&
       target.every((slot) => isr.includes(slot)) &&
       target.includes(successor) &&
-      severityOf(clusterMap, successor) > 0;
+      (severityOf(clusterMap, successor) > 0 || isSteady(memberIn(clusterMap, successor), unixMs));
     return mustMove || severityOf(clusterMap, successor) < severityOf(clusterMap, primary) ? successor : NO_MEMBER;
   }
   if (to === primary) return NO_MEMBER;

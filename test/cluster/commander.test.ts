@@ -427,6 +427,20 @@ test("R20: the cluster leader asks a primary to hand over its role if the primar
   }
 });
 
+test('H35: a primary whose replica has moved away hands over to a flapping member once that member is steady', (t) => {
+  const moved = mapWith(2, { primary: 0, isr: [0, 1], target: [1] }, { replicas: 1, min: 1 });
+  const requestsIfUpFor = (ms: number): Decision['transferRequests'] => {
+    const clusterMap = withHealth(moved, 1, { failuresMs: FLAPPING, healthSinceMs: NOW_MS - ms });
+    const post = new Post();
+    post.wait(clusterMap, 0);
+    post.decide(clusterMap);
+    post.wait(clusterMap, 2_000);
+    return post.decide(clusterMap).transferRequests;
+  };
+  t.deepEqual(requestsIfUpFor(10_000), []);
+  t.deepEqual(requestsIfUpFor(60_000), [{ partition: 0, to: 1 }]);
+});
+
 test('the cluster leader runs at most eight transfers of the primary role at a time', (t) => {
   const silent = after(mapOf(3, { partitions: 64, primaries: 'spread' }), down(0), up(0));
   const inSync = silent.partitions.map((entry) => ({ ...entry, isr: entry.target }));
