@@ -1,6 +1,8 @@
 /** An EventSource keeps reconnecting while a node cannot serve its watch, directly and behind examples/nginx.conf. */
 
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { connect } from 'node:net';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { RunningNode } from '../../src/index.ts';
@@ -18,6 +20,18 @@ const READER = `
   const source = new EventSource(process.argv[1]);
   for (const name of ['reset', 'changes', 'error']) source.addEventListener(name, ({ data }) => console.log(data));
   process.stdin.resume().on('end', () => process.exit());`;
+
+/** A child that another test thread is starting shares the listening socket until it has executed its program. */
+async function closeAndFreePort(node: RunningNode): Promise<void> {
+  await node.close();
+  const isRefused = (error: unknown): boolean => (error as NodeJS.ErrnoException).code === 'ECONNREFUSED';
+  await until(async () => {
+    const socket = connect(Number(node.address.split(':')[1]), '127.0.0.1');
+    return once(socket, 'connect')
+      .then(() => false, isRefused)
+      .finally(() => socket.destroy());
+  });
+}
 
 /** Starts a node that waits for a cluster which does not exist. */
 async function waitingNode(t: ExecutionContext, port: number, secret?: string): Promise<RunningNode> {
@@ -65,11 +79,11 @@ needs('nginx')('an EventSource resumes its watch after the node restarts from it
   await ask('PUT /kv/app/flag', 'before');
   await allReceive('"before"');
 
-  await first.close();
+  await closeAndFreePort(first);
   await until(() => outputs[1]?.includes('KV_UNREACHABLE') === true);
   const waiting = await waitingNode(t, port);
   await allReceive('KV_NO_QUORUM');
-  await waiting.close();
+  await closeAndFreePort(waiting);
   await readyNode(t, options);
   await ask('PUT /kv/app/flag', 'after');
   await t.notThrowsAsync(allReceive('"after"'));
