@@ -194,15 +194,21 @@ for (const [replicas, downMs, upMs] of [
   [3, 8000, 20_000],
 ] as const)
   scenario(
-    `H35: copying ends although a node keeps failing, with ${replicas} replicas`,
+    `H35: the copying to other nodes ends although a node keeps crashing, with ${replicas} replicas`,
     { ...LIMITED, nodes: 5, replicas },
     async (t, c) => {
       await c.client.admin().changeSettings({ replaceAfterMs: replicas === 2 ? 60_000 : 5000 });
       await fill(c, 0.3);
+      const installed = (): number =>
+        c.seats.slice(0, 4).reduce((sum, { node }) => sum + (node?.dataPlane.catchUp.receiver.installed ?? 0), 0);
       const flap = async (times: number): Promise<number> => {
-        const before = sentBytes(c);
-        for (let round = 0; round < times; round += 1, await c.sleep(upMs)) await pause(c, c.seats.slice(4), downMs);
-        return sentBytes(c) - before;
+        const before = installed();
+        for (let round = 0; round < times; round += 1, await c.sleep(upMs)) {
+          c.kill(c.seats.slice(4));
+          await c.sleep(downMs);
+          c.boot();
+        }
+        return installed() - before;
       };
       t.true((await flap(4)) > 0);
       t.is(await flap(6), 0);
