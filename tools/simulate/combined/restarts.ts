@@ -15,6 +15,8 @@ import type { Workload } from '../scenario/workload.ts';
 export interface RestartEvents {
   /** Called when no node is running. */
   allDown(): void;
+  /** Called immediately before all nodes are killed for a restore of their disks. */
+  restoring(): void;
   /** Called when the disks of all nodes have been restored to an earlier state. */
   restored(): void;
 }
@@ -91,6 +93,7 @@ export class Restarts extends RunPart {
       this.#waitingRestores -= 1;
       if (isRemoving() || seats.some(({ isRetired }) => isRetired)) return;
       cluster.world.trace.line('fault', 'all nodes are killed, and their disks are restored');
+      this.#events.restoring();
       this.pending += 1;
       for (const seat of cluster.seats) {
         if (seats.includes(seat)) cluster.crashNode(seat, true);

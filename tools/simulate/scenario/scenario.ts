@@ -438,6 +438,7 @@ class Scenario {
   #startCombined(chosen: ReadonlySet<Ingredient>): void {
     this.#combined = new CombinedRun(this.#load, chosen, {
       allDown: () => this.#onAllDown(),
+      restoring: () => this.#store?.copies.onRestoring(),
       restored: () => this.#observer.restored(),
     });
     this.#runner.combined = this.#combined.actions;

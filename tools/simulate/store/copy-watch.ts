@@ -31,6 +31,8 @@ export class CopyWatch extends RunPart<RunContext> {
   /** For each primary, a change that has not reached the durable store yet, and the time at which it was first seen. */
   readonly #unstoredChanges: WeakMap<PartitionPrimary, { readonly position: number; readonly atMs: number }> =
     new WeakMap();
+  /** For each partition, the newest revision that all its durable members had stored before the disks were restored. */
+  #storedBeforeRestore: (Revision | undefined)[] = [];
 
   constructor(load: RunContext, loads: LoadWatch) {
     super(load);
@@ -97,12 +99,25 @@ export class CopyWatch extends RunPart<RunContext> {
     return this.world.nowMs - store.waitedAtMs > POLL_MS && this.cluster.settings.memoryBytesMax === 0;
   }
 
+  /** Records what the stores contain, because a slow watcher may read a change after a restore has discarded it. */
+  onRestoring(): void {
+    const clusterMap = committedMapOf(this.cluster);
+    if (!clusterMap?.store) return;
+    this.#storedBeforeRestore = clusterMap.store.partitions.map(({ durable }, partition) => {
+      const addresses = durable.map((id) => memberOf(clusterMap, id)?.address);
+      const seats = this.cluster.seats.filter(({ address }) => addresses.includes(address));
+      return seats.map(({ store }) => store.database.highestOf(partition)).sort(compareRevisions)[0];
+    });
+  }
+
   /** In write-through mode, checks that a revision that a client has received is already in the durable store. */
   answered(partition: number, revision: Revision): void {
     const { seats, world } = this.cluster;
     // A reply can outlive all nodes that knew the durable set with which it was sent.
     const clusterMap = committedMapOf(this.cluster);
     if (clusterMap?.store?.mode !== 'through') return;
+    const stored = this.#storedBeforeRestore[partition];
+    if (stored !== undefined && compareRevisions(revision, stored) <= 0) return;
     const lacking = seats.filter(({ store }) => compareRevisions(store.database.highestOf(partition), revision) < 0);
     const durable = clusterMap.store.partitions[partition]?.durable.map((id) => memberOf(clusterMap, id)?.address);
     const text = `partition ${partition}: a client has seen ${revisionText(revision)}, which is not in the store`;

@@ -2,6 +2,12 @@ import test from 'ava';
 import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 import { DEFAULT_MIX, runOptions } from '../../../../tools/simulate/seed-mix.ts';
 
+test('S12: a stalled watcher may read a stored change after a restore of the disks has discarded it', async (t) => {
+  const { breach, counters } = await runSeed(runOptions(100_052_951, DEFAULT_MIX), false);
+  t.is(breach, null);
+  t.true((counters.happened.disksRestored ?? 0) > 0);
+});
+
 test('a simulation with a write-behind store that merges by size passes, and differs from the default', async (t) => {
   const mix = { ...DEFAULT_MIX, seconds: 10, nodes: 3, store: 'local-behind' } as const;
   const bySize = await runSeed(runOptions(4, { ...mix, merge: 'size' }), false);
