@@ -6,6 +6,7 @@ import { smallestOf } from '../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { PlaceCommand } from './commands.ts';
 import { dataMembers, isUpDataMember } from './electorate.ts';
+import { countReplicas } from './imbalance.ts';
 
 export interface MemberMemory {
   /** The member's --max-memory, which is infinite without a limit. */
@@ -41,9 +42,11 @@ export class Capacity {
     this.#clusterMap = clusterMap;
     this.#reports = reports;
     this.#doubted = doubted;
-    this.#held = clusterMap.members.map(() => 0);
+    this.#held = countReplicas(
+      clusterMap,
+      clusterMap.partitions.map(({ isr }) => isr),
+    );
     this.#freeBytes = clusterMap.members.map((_, slot) => reports[slot]?.freeBytes ?? Number.POSITIVE_INFINITY);
-    for (const { isr } of clusterMap.partitions) for (const slot of isr) this.#held[slot] = (this.#held[slot] ?? 0) + 1;
     for (const partition of clusterMap.partitions) {
       for (const slot of partition.target)
         if (!partition.isr.includes(slot))
@@ -51,11 +54,6 @@ export class Capacity {
       for (const slot of partition.isr)
         if (!partition.target.includes(slot)) this.#freeBytes[slot] = this.freeBytes(slot) + this.#bytesOf(partition);
     }
-  }
-
-  /** True if the estimate has been wrong for some member. */
-  get hasDoubts(): boolean {
-    return this.#doubted.length > 0;
   }
 
   /** Returns the memory that a member offers beyond its assignments. It is negative if those do not fit. */
@@ -80,13 +78,17 @@ export class Capacity {
     return this.freeBytes(slot) + this.#marginBytes(slot) > 0;
   }
 
-  /** Returns true if every member is expected to have the memory for the replicas that it gains in a placement. */
+  /**
+   * Returns true if every member is expected to have the memory for the replicas that it gains in a placement. Those
+   * that a member loses count in its favour, unless the estimate has been wrong for it before.
+   */
   fitsAll(targets: PlaceCommand['targets']): boolean {
     const gains = this.#freeBytes.map(() => 0);
     const sizes = this.#freeBytes.map(() => 0);
     for (const { partition: index, target } of targets) {
       const partition = this.#clusterMap.partitions[index] as MapPartition;
-      for (const slot of partition.target) if (!target.includes(slot)) gains[slot] = (gains[slot] ?? 0) - 1;
+      for (const slot of partition.target)
+        if (!target.includes(slot) && !this.#doubted.includes(slot)) gains[slot] = (gains[slot] ?? 0) - 1;
       for (const slot of target.filter((one) => !partition.target.includes(one))) {
         gains[slot] = (gains[slot] ?? 0) + 1;
         sizes[slot] = Math.max(this.#bytesOf(partition, slot), sizes[slot] ?? 0);
@@ -117,8 +119,8 @@ export class Capacity {
   }
 }
 
-/** Follows the members that reject snapshots for lack of memory. */
-export class Rejections {
+/** Retains the members' latest memory reports, and follows the members that reject snapshots for lack of memory. */
+export class MemoryTracker {
   /** The slots of the members that reject a partition, and have neither gained nor lost one for `COPY_STALLED_MS`. */
   stuck: readonly number[] = [];
   #reports: MemoryReports = [];

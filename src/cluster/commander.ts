@@ -10,7 +10,7 @@
 import { versionOfEviction } from '../base/eviction-policy.ts';
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { Absences } from './absence.ts';
-import { Rejections } from './capacity.ts';
+import { MemoryTracker } from './capacity.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { Command } from './commands.ts';
 import { type CutOffReport, CutOffs } from './cut-offs.ts';
@@ -54,8 +54,8 @@ export class Commander {
   readonly #cutOffs = new CutOffs();
   readonly #revivals = new Revivals();
   readonly #absences = new Absences();
-  readonly #rejections = new Rejections();
-  readonly #healing = new Healing(this.#rejections);
+  readonly #tracker = new MemoryTracker();
+  readonly #healing = new Healing(this.#tracker);
   readonly #rebalancing = new Rebalancing();
   readonly #largePartitions = new LargePartitions();
   readonly #transferRequests = new TransferRequests();
@@ -82,7 +82,7 @@ export class Commander {
   decide(clusterMap: ClusterMap, observation: Observation): Decision {
     const { nowMs, unixMs, withoutStore = [] } = observation;
     this.#silence.observe(clusterMap, observation);
-    this.#rejections.observe(clusterMap, observation.memory ?? [], nowMs);
+    this.#tracker.observe(clusterMap, observation.memory ?? [], nowMs);
     for (const [key, { atMs }] of [...this.#proposed]) if (nowMs - atMs >= RETRY_MS) this.#proposed.delete(key);
     const healthCommands = this.#healthCommands(clusterMap, observation);
     const healingCommands = this.#healing.commands(clusterMap, nowMs, unixMs, withoutStore, observation.full);
@@ -95,7 +95,7 @@ export class Commander {
       // wall clock (L2).
       ...upgradeOf(clusterMap, observation, this.#absences.update(clusterMap, nowMs, unixMs)),
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
-      ...this.#rebalancing.commands(clusterMap, observation, this.#rejections),
+      ...this.#rebalancing.commands(clusterMap, observation, this.#tracker),
       ...ownSettings(clusterMap, observation),
       // A member that is about to be marked up needs no replacement.
       ...(healthCommands.some(({ kind }) => kind === 'up') ? [] : healingCommands),

@@ -17,7 +17,7 @@
 
 import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
-import { Rejections } from './capacity.ts';
+import { MemoryTracker } from './capacity.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { PlaceCommand, RetargetCommand } from './commands.ts';
 import { dataMembers, electorateOf, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
@@ -44,13 +44,13 @@ const RETRY_MS = 1000;
 export class Healing {
   readonly #absences = new Absences();
   readonly #stalledCopies = new StalledCopies();
-  readonly #rejections: Rejections;
+  readonly #tracker: MemoryTracker;
   #regrouped: { readonly clusterMap: ClusterMap; readonly changes: PlaceCommand['targets'] } | null = null;
   /** The latest attempt to fill vacancies, if it has had no result. */
   #unfilled: { readonly clusterMap: ClusterMap; readonly count: number; readonly untilMs: number } | null = null;
 
-  constructor(rejections: Rejections = new Rejections()) {
-    this.#rejections = rejections;
+  constructor(tracker: MemoryTracker = new MemoryTracker()) {
+    this.#tracker = tracker;
   }
 
   commands(
@@ -65,9 +65,9 @@ export class Healing {
     // After `replicas` was lowered, the pending placement chooses the replicas that remain.
     const drops = clusterMap.unplacedSince === 0 ? dropStandIns(clusterMap, unixMs, full) : [];
     if (drops.length > 0) return drops;
-    const { stuck } = this.#rejections;
+    const { stuck } = this.#tracker;
     const mayReassign = absentees.length + stuck.length > 0 || isRemoving(clusterMap);
-    const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees, this.#rejections) : [];
+    const vacancies = mayReassign ? vacanciesOf(clusterMap, absentees, this.#tracker) : [];
     const last = this.#unfilled;
     const isRepeated = last?.clusterMap === clusterMap && last.count === vacancies.length && nowMs < last.untilMs;
     const commands =
@@ -89,7 +89,7 @@ export class Healing {
     unixMs: number,
     withoutStore: readonly number[],
   ): RetargetCommand[] {
-    const assignment = new Assignment(clusterMap, unixMs, withoutStore, this.#rejections);
+    const assignment = new Assignment(clusterMap, unixMs, withoutStore, this.#tracker);
     const { commands, withoutMemory } = assignment.give(vacancies);
     if (commands.length > 0 || withoutMemory.length === 0) return commands;
     if (this.#regrouped?.clusterMap !== clusterMap) {
@@ -100,8 +100,8 @@ export class Healing {
       };
     }
     const { changes } = this.#regrouped;
-    if (!this.#rejections.capacity(clusterMap).fitsAll(changes)) return assignment.give(withoutMemory, true).commands;
-    return isCopying(clusterMap, this.#rejections.stuck) ? [] : retargetsOf(changes);
+    if (!this.#tracker.capacity(clusterMap).fitsAll(changes)) return assignment.give(withoutMemory, true).commands;
+    return isCopying(clusterMap, this.#tracker.stuck) ? [] : retargetsOf(changes);
   }
 }
 
@@ -132,9 +132,9 @@ function needsStandIn(absentee: Absentee, clusterMap: ClusterMap, isSupported: b
 }
 
 /** Returns the replicas to reassign, at most one per partition, starting with the partitions that are most at risk. */
-function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[], rejections: Rejections): Vacancy[] {
+function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[], tracker: MemoryTracker): Vacancy[] {
   const isTogether = detectGroupFailure(clusterMap, absentees);
-  const isSupported = rejections.hasAllReports(clusterMap);
+  const isSupported = tracker.hasAllReports(clusterMap);
   const slotsOf = (test: (one: Absentee) => boolean): number[] =>
     absentees.filter(test).map(({ member }) => member.slot);
   const away = slotsOf(() => true);
@@ -146,7 +146,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[], rej
     const learners = learnersOf(clusterMap, partition);
     // A partition is copied to one new replica at a time.
     if (learners.length > 0) {
-      const stuck = learners.find((slot) => rejections.stuck.includes(slot) && partition.target.includes(slot));
+      const stuck = learners.find((slot) => tracker.stuck.includes(slot) && partition.target.includes(slot));
       return stuck === undefined ? ['removed', partition.target.find(isRemoved)] : ['stuck', stuck];
     }
     const regulars = regularsOf(clusterMap, partition);

@@ -53,7 +53,8 @@ export function imbalanceOf(
   };
 }
 
-function countReplicas({ members }: ClusterMap, targets: readonly Target[]): number[] {
+/** Returns how many of `targets` contain each member, by slot. */
+export function countReplicas({ members }: ClusterMap, targets: readonly Target[]): number[] {
   const counts = members.map(() => 0);
   for (const target of targets) for (const slot of target) counts[slot] = (counts[slot] ?? 0) + 1;
   return counts;

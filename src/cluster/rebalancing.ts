@@ -6,7 +6,7 @@
  * all members. Single moves (imbalance.ts) copy the least, and respect each member's free memory.
  */
 import { HEALING_VERSION } from '../base/versions.ts';
-import type { Capacity, Rejections } from './capacity.ts';
+import type { Capacity, MemoryTracker } from './capacity.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { Command, PlaceCommand } from './commands.ts';
 import { setKeyOf, type Target } from './copysets.ts';
@@ -17,6 +17,7 @@ import { type Imbalance, imbalanceOf, isAtRest, moveReplicas, regularTargets } f
 import { balancedTargets, isAssignable, isCopying, ReplicaChanges, retargetsOf } from './placing.ts';
 import { isRemoving } from './removals.ts';
 import { isSteady, regularsOf, standInsOf } from './stand-ins.ts';
+import { zonesIn } from './zones.ts';
 
 type Changes = PlaceCommand['targets'];
 
@@ -44,19 +45,25 @@ export class Rebalancing {
   #checkAtMs = 0;
   #balanced: ClusterMap | null = null;
 
-  commands(clusterMap: ClusterMap, observation: Observation, rejections: Rejections): Command[] {
-    const { nowMs } = observation;
+  commands(clusterMap: ClusterMap, observation: Observation, tracker: MemoryTracker): Command[] {
     const since = clusterMap.unplacedSince;
-    const quietMs = this.#changes.quietMs(clusterMap, nowMs);
+    const quietMs = this.#changes.quietMs(clusterMap, observation.nowMs);
     if (clusterMap !== this.#clusterMap) {
       this.#clusterMap = clusterMap;
       if (since === 0) this.#basis = basisOf(clusterMap);
       // The reducer also requests a placement when a member returns, which the comparison below covers.
       const isNeeded = since !== 0 && this.#basis !== basisOf(clusterMap);
-      const targets = isNeeded ? placeAll(clusterMap, observation, rejections.capacity(clusterMap)) : [];
+      const targets = isNeeded ? placeAll(clusterMap, observation, tracker.capacity(clusterMap)) : [];
       this.#placement = since === 0 ? [] : [{ kind: 'place', since, targets }];
     }
-    if (since !== 0) return this.#placement;
+    if (since === 0) return this.#compare(clusterMap, observation, tracker, quietMs);
+    this.obstacle = null;
+    return this.#placement;
+  }
+
+  /** Compares the assignments with a balanced placement if that is due, and returns the moves towards one. */
+  #compare(clusterMap: ClusterMap, observation: Observation, tracker: MemoryTracker, quietMs: number): Command[] {
+    const { nowMs } = observation;
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const isAnyFull = observation.memory?.some((member) => member?.freeBytes === 0) === true;
     if (clusterMap === this.#balanced && !isAnyFull) return [];
@@ -67,16 +74,16 @@ export class Rebalancing {
     this.obstacle = null;
     if (isRemoving(clusterMap)) return [];
     if (lacksAssignments(clusterMap)) return retargetsOf(balancedTargets(clusterMap, observation.withoutStore ?? []));
-    if (quietMs < QUIET_MS || isCopying(clusterMap, rejections.stuck)) return [];
+    if (quietMs < QUIET_MS || isCopying(clusterMap, tracker.stuck)) return [];
     const imbalance = imbalanceOf(clusterMap);
     if (imbalance === null) {
       this.#balanced = clusterMap;
       if (!isAnyFull) return [];
       // With few partitions, the one replica more that a balanced placement tolerates can fill a member.
-      const moved = moveReplicas(clusterMap, receiversOf(clusterMap, observation), rejections.capacity(clusterMap));
+      const moved = moveReplicas(clusterMap, receiversOf(clusterMap, observation), tracker.capacity(clusterMap));
       return retargetsOf(changesTo(clusterMap, moved));
     }
-    const changes = rebalance(clusterMap, imbalance, observation, rejections);
+    const changes = rebalance(clusterMap, imbalance, observation, tracker);
     if (changes.length === 0) this.obstacle = obstacleOf(clusterMap, imbalance, observation);
     return retargetsOf(changes);
   }
@@ -122,11 +129,11 @@ function rebalance(
   clusterMap: ClusterMap,
   { missingZones, under, over }: Imbalance,
   observation: Observation,
-  rejections: Rejections,
+  tracker: MemoryTracker,
 ): Changes {
   const members = dataMembers(clusterMap);
   const receivers = receiversOf(clusterMap, observation);
-  const capacity = rejections.capacity(clusterMap);
+  const capacity = tracker.capacity(clusterMap);
   // The others share the replicas of an absent member unevenly. That matters only if one of them runs out of memory.
   const isDue =
     missingZones > 0 ||
@@ -134,12 +141,12 @@ function rebalance(
     over.some((slot) => capacity.isShort(slot));
   if (!isDue) return [];
   const current = regularTargets(clusterMap);
-  let targets = moveReplicas(clusterMap, receivers, rejections.capacity(clusterMap));
+  let targets = moveReplicas(clusterMap, receivers, tracker.capacity(clusterMap));
   const isHealthy =
-    receivers.filter(({ aside }) => aside === undefined).length === members.length &&
+    unhealthyOf(clusterMap, observation).length === 0 &&
     clusterMap.partitions.every((partition) => isAtRest(clusterMap, partition));
   const isGood = imbalanceOf(clusterMap, targets) === null && new Set(targets.map(setKeyOf)).size <= members.length;
-  if (!isGood && isHealthy && !capacity.hasDoubts) {
+  if (!isGood && isHealthy) {
     const changes = balancedTargets(clusterMap, []);
     const regrouped = [...current];
     for (const { partition, target } of changes) regrouped[partition] = target;
@@ -156,10 +163,24 @@ function rebalance(
 }
 
 function obstacleOf(clusterMap: ClusterMap, imbalance: Imbalance, observation: Observation): Obstacle {
-  const healthy = receiversOf(clusterMap, observation).filter(({ aside }) => aside === undefined);
-  const slots = dataMembers(clusterMap).flatMap((member) => (healthy.includes(member) ? [] : [member.slot]));
+  const slots = unhealthyOf(clusterMap, observation);
   if (slots.length > 0) return { ...imbalance, reason: 'members', slots };
-  return { ...imbalance, reason: 'memory', slots: imbalance.under };
+  const { under } = imbalance;
+  return { ...imbalance, reason: 'memory', slots: under.length > 0 ? under : membersOfMissingZones(clusterMap) };
+}
+
+/** Returns the slots of the members that are set aside, or that a rebalance may not give replicas to. */
+function unhealthyOf(clusterMap: ClusterMap, observation: Observation): number[] {
+  const healthy = receiversOf(clusterMap, observation).filter(({ aside }) => aside === undefined);
+  return dataMembers(clusterMap).flatMap((member) => (healthy.includes(member) ? [] : [member.slot]));
+}
+
+/** Returns the slots of the members that could give a partition a further zone. */
+function membersOfMissingZones(clusterMap: ClusterMap): number[] {
+  const crowded = regularTargets(clusterMap).filter((target) => zonesIn(clusterMap, target) < target.length);
+  const addsZone = (slot: number): boolean =>
+    crowded.some((target) => zonesIn(clusterMap, [...target, slot]) > zonesIn(clusterMap, target));
+  return dataMembers(clusterMap).flatMap(({ slot }) => (addsZone(slot) ? [slot] : []));
 }
 
 /** Returns `target` with the members that remain in their previous order, which retains an operator's primary. */

@@ -1,6 +1,6 @@
 /** Picks the members that take over the replicas that healing.ts reassigns, within the limits on copies (H4, H6). */
 import { compareRanks } from '../base/arrays.ts';
-import type { Capacity, Rejections } from './capacity.ts';
+import type { Capacity, MemoryTracker } from './capacity.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
 import { setKeyOf, type Target } from './copysets.ts';
@@ -61,9 +61,9 @@ export class Assignment {
   /** The number of copies that `give` has started. */
   #started = 0;
 
-  constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[], rejections: Rejections) {
+  constructor(clusterMap: ClusterMap, unixMs: number, withoutStore: readonly number[], tracker: MemoryTracker) {
     this.#clusterMap = clusterMap;
-    this.#capacity = rejections.capacity(clusterMap);
+    this.#capacity = tracker.capacity(clusterMap);
     this.#withoutStore = withoutStore;
     const isCandidate = ({ slot, drainTo }: MapMember): boolean => isUpDataMember(clusterMap, slot) && drainTo === null;
     this.#candidates = dataMembers(clusterMap).filter(isCandidate);
@@ -75,7 +75,7 @@ export class Assignment {
       for (const slot of learnersOf(clusterMap, partition)) {
         add(this.#copiesIn, slot);
         // A member that rejects its copies must not hold back those to other members.
-        if (!rejections.stuck.includes(slot)) add(this.#copiesOut, primary);
+        if (!tracker.stuck.includes(slot)) add(this.#copiesOut, primary);
       }
     }
   }

@@ -1,7 +1,7 @@
 /** Tests which moves the commander proposes when it compares the placement with a balanced one (H34, H35). */
 
 import test from 'ava';
-import { type MemberMemory, Rejections } from '../../src/cluster/capacity.ts';
+import { Capacity, COPY_STALLED_MS, type MemberMemory, MemoryTracker } from '../../src/cluster/capacity.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { setKeyOf } from '../../src/cluster/copysets.ts';
@@ -48,16 +48,29 @@ function memoryOf(clusterMap: ClusterMap, limits: readonly number[]): MemberMemo
   });
 }
 
+/** Returns what a commander knows after the members in `slots` have rejected snapshots until their copies stalled. */
+function withStuck(clusterMap: ClusterMap, slots: readonly number[]): MemoryTracker {
+  const tracker = new MemoryTracker();
+  const memory = memoryOf(clusterMap, Array(clusterMap.members.length).fill(1));
+  const reports = memory.map((report, slot) => ({ ...report, isRejecting: slots.includes(slot) }));
+  for (const nowMs of [-COPY_STALLED_MS, 0]) tracker.observe(clusterMap, reports, nowMs);
+  return tracker;
+}
+
 /** Runs a new commander's policy for two minutes, in which every copy finishes immediately. */
-function converge(start: ClusterMap, limits: readonly number[] = [], rebalancing = new Rebalancing()) {
-  const rejections = new Rejections();
+function converge(
+  start: ClusterMap,
+  limits: readonly number[] = [],
+  rebalancing = new Rebalancing(),
+  tracker = new MemoryTracker(),
+) {
   const commands: Command[] = [];
   let clusterMap = start;
   for (let nowMs = 0; nowMs < 120_000; nowMs += 5000) {
     const memory = memoryOf(clusterMap, limits);
-    rejections.observe(clusterMap, memory, nowMs);
+    tracker.observe(clusterMap, memory, nowMs);
     const observation = { nowMs, unixMs: NOW_MS + nowMs, self: 0, members: [], own: OWN, memory };
-    const next = rebalancing.commands(clusterMap, observation, rejections);
+    const next = rebalancing.commands(clusterMap, observation, tracker);
     if (next.length > 0) clusterMap = withTargets(after(clusterMap, ...next), (target) => target);
     commands.push(...next);
   }
@@ -177,4 +190,36 @@ test('H35: a flapping member gets its share back only after it has been up for a
   };
   t.is(backAt(NOW_MS + 58_000)[4], 0);
   t.true((backAt(NOW_MS)[4] as number) >= 19);
+});
+
+test('H35: the obstacle names the members of a missing zone although the numbers of replicas are even', (t) => {
+  const targets = ['01', '01', '23', '23'].map((slots) => Array.from(slots, Number));
+  const split = withTargets(zoned('aabb', { replicas: 2, partitions: 4 }), () => targets.pop() as number[]);
+  const tracker = withStuck(split, [0, 1, 2, 3]);
+  const { obstacle } = converge(split, [2, 2, 2, 2], new Rebalancing(), tracker);
+  t.like(obstacle, { reason: 'memory', slots: [0, 1, 2, 3], missingZones: 4 });
+});
+
+test('H34: a member that once rejected a partition does not prevent regrouping when it has the memory', (t) => {
+  // The partitions are scattered over 16 copysets, and the last member has none.
+  let id = 0;
+  const scatter = (): number[] => {
+    id += 1;
+    return [0, 1, 2 + (Math.floor(id / 8) % 2)].map((offset) => (id + offset) % 8);
+  };
+  const lopsided = withTargets(mapOf(9, { partitions: 64 }), scatter);
+  const { clusterMap } = converge(lopsided, Array(9).fill(1000), new Rebalancing(), withStuck(lopsided, [1]));
+  t.is(imbalanceOf(clusterMap), null);
+  t.true(new Set(clusterMap.partitions.map(({ target }) => setKeyOf(target))).size <= 9);
+});
+
+test('H34: a member that once rejected a partition exchanges replicas only if the new ones fit beside the old', (t) => {
+  const targets = ['01', '23'].map((slots) => Array.from(slots, Number));
+  const clusterMap = withTargets(mapOf(4, { partitions: 2, replicas: 2 }), () => targets.shift() as number[]);
+  const exchange = clusterMap.partitions.map(({ version }, partition) => {
+    return { partition, version, target: partition === 0 ? [0, 2] : [1, 3] };
+  });
+  const memory = memoryOf(clusterMap, [2, 2, 2, 2]);
+  t.true(new Capacity(clusterMap, memory).fitsAll(exchange));
+  t.false(new Capacity(clusterMap, memory, [2]).fitsAll(exchange));
 });

@@ -31,7 +31,7 @@ function obstacleFinding({ reason, nodes, missingZones }: NonNullable<PlacementF
     missingZones > 0
       ? `${counted(missingZones, 'partition spans', 'partitions span')} fewer zones than the cluster has`
       : 'The nodes hold uneven numbers of replicas';
-  const names = nodes.join(', ') || 'some nodes';
+  const names = nodes.join(', ');
   if (reason === 'memory')
     return [code, `${problem}, because further replicas do not fit in the memory of ${names}.`, raiseLimitText(names)];
   return [

@@ -20,9 +20,9 @@ export function placementFacts(clusterMap: ClusterMap, obstacle: Obstacle | null
     ...partitions.flatMap((one) => one.isr.filter((slot) => !regularsOf(clusterMap, one).includes(slot))),
     ...((awaitsMember && imbalance?.over) || []),
   ]);
-  if (obstacle === null && imbalance === null && moving + withStandIns + overloaded.length === 0) return null;
+  if (imbalance === null && moving + withStandIns + overloaded.length === 0) return null;
   const facts = { isBalanced: imbalance === null, moving, withStandIns, overloaded };
-  if (obstacle === null) return facts;
+  if (obstacle === null || imbalance === null) return facts;
   const { reason, slots, missingZones } = obstacle;
   return { ...facts, obstacle: { reason, nodes: addresses(slots), missingZones } };
 }

@@ -9,9 +9,9 @@ import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
-import { imbalanceOf } from '../../cluster/imbalance.ts';
+import { countReplicas, imbalanceOf, regularTargets } from '../../cluster/imbalance.ts';
 import { isRemoving } from '../../cluster/removals.ts';
-import { isStandIn, regularsOf } from '../../cluster/stand-ins.ts';
+import { isStandIn } from '../../cluster/stand-ins.ts';
 import { zonesIn } from '../../cluster/zones.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
@@ -173,11 +173,6 @@ export class CopyAllowance {
 
 /** Returns the numbers of partitions that each member is assigned and holds in sync, by slot and without stand-ins. */
 function countRegulars(clusterMap: ClusterMap): { assigned: number[]; held: number[] } {
-  const assigned = clusterMap.members.map(() => 0);
-  const held = clusterMap.members.map(() => 0);
-  for (const partition of clusterMap.partitions) {
-    for (const slot of regularsOf(clusterMap, partition)) assigned[slot] = (assigned[slot] ?? 0) + 1;
-    for (const slot of partition.isr) if (!isStandIn(clusterMap, partition, slot)) held[slot] = (held[slot] ?? 0) + 1;
-  }
-  return { assigned, held };
+  const inSync = clusterMap.partitions.map((one) => one.isr.filter((slot) => !isStandIn(clusterMap, one, slot)));
+  return { assigned: countReplicas(clusterMap, regularTargets(clusterMap)), held: countReplicas(clusterMap, inSync) };
 }

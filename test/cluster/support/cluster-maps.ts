@@ -1,7 +1,7 @@
 /** Builders for small cluster maps and for commands. They identify members by slot. */
 
 import { type Bootstrap, bootstrapMap, type Founder } from '../../../src/cluster/bootstrap-map.ts';
-import { Rejections } from '../../../src/cluster/capacity.ts';
+import { MemoryTracker } from '../../../src/cluster/capacity.ts';
 import type { ClusterMap, MapMember, MapPartition } from '../../../src/cluster/cluster-map.ts';
 import type {
   Command,
@@ -127,7 +127,7 @@ export function after(
 /** Returns the placement that a new commander would propose without memory reports, if one is due. */
 export function placingOf(clusterMap: ClusterMap): PlaceCommand[] {
   const observation = { nowMs: 0, unixMs: NOW_MS, self: 0, members: [], own: OWN };
-  const commands = new Rebalancing().commands(clusterMap, observation, new Rejections());
+  const commands = new Rebalancing().commands(clusterMap, observation, new MemoryTracker());
   return commands.filter((command) => command.kind === 'place');
 }
 
