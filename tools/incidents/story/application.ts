@@ -20,7 +20,8 @@ const FILL_BATCH = 8;
 /** The time after which the nodes have applied the last writes and measured their memory. */
 const MEASURED_AFTER_MS = 300;
 const TTL_MS = 3_600_000;
-const LOCKS = 8;
+/** Every partition has equally many locks, so that the harm does not depend on which partitions an incident affects. */
+const LOCKS_MIN = 8;
 const WRITE_INTERVAL_MS = 250;
 const OVERDUE_MS = 1000;
 
@@ -73,7 +74,11 @@ export class Application {
     const { eviction } = this.#story;
     if (eviction !== 'none') await this.client.admin().changeSettings({ eviction });
     await Promise.all(this.#tags.map((tag) => this.client.incr(`${tag}counter`)));
-    await Promise.all(Array.from({ length: LOCKS }, (_, index) => this.#holdLock(`lock ${index}`)));
+    const lockKeys = Array.from(
+      { length: Math.max(LOCKS_MIN, this.#tags.length) },
+      (_, index) => `${this.#tags[index % this.#tags.length]}lock ${index}`,
+    );
+    await Promise.all(lockKeys.map((key) => this.#holdLock(key)));
     await this.#fill();
     void this.#writeSteadily();
   }
