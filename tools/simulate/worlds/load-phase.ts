@@ -10,6 +10,7 @@ import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { SideClient } from '../combined/side-client.ts';
 import { ProgressChecks } from '../scenario/progress-checks.ts';
 import { RunPart } from '../scenario/run-part.ts';
+import { commanderOf } from '../scenario/wholeness.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { Draws } from './draws.ts';
 
@@ -18,6 +19,7 @@ export const WIDE_LINK = { bytesPerMs: 125_000, roomBytes: 4_194_304 } as const;
 export const TIMEOUT_MS = 60_000;
 /** A node that is absent for this long leaves the in-sync sets. */
 const ABSENCE_MS = 2000;
+const ELECTION_POLL_MS = 100;
 /** The round trips that a restarted node may need to connect, elect a commander and receive a snapshot. */
 const RETURN_ROUND_TRIPS = 40;
 /** A client renews its lease after a third of it, so an outage of this length can end the lease. */
@@ -40,7 +42,7 @@ export abstract class LoadPhase extends RunPart {
   readonly #rule: string;
   readonly #startMs: number = this.world.nowMs;
   readonly #sides: SideClient[] = [];
-  /** The end of the last interruption that left the partition with fewer than `min` stores. */
+  /** The end of the last interruption during which the partition had to wait for the absent node's store. */
   #storeReturnsAtMs: number = Number.NEGATIVE_INFINITY;
   /** True if the partition has waited for a required replica for so long that leases may have expired. */
   #hasOutlastedLeases = false;
@@ -104,6 +106,9 @@ export abstract class LoadPhase extends RunPart {
     this.world.trace.line('fault', `${this.#rule}: ${seat.host} is absent for ${ABSENCE_MS} ms`);
     const entry = this.map.partitions[this.partition] as MapPartition;
     if (entry.isr.length <= minOf(this.map, entry)) this.#expectOutage();
+    // Without one of two voters, no commander can remove the node's store from the durable set.
+    const voters = commanderOf(this.cluster)?.node?.context.control.status.voters ?? [];
+    if (voters.length === 2 && voters.includes(seat.address)) this.#expectStoreIn(ABSENCE_MS);
     if (isKilled) this.cluster.crashNode(seat, false);
     else seat.process?.pause();
     await this.world.run(ABSENCE_MS);
@@ -115,10 +120,19 @@ export abstract class LoadPhase extends RunPart {
 
   /** Records that the partition has fewer than `min` replicas from now on, until the absent node has returned. */
   #expectOutage(): void {
-    if (this.map.store?.kind === 'local') this.#storeReturnsAtMs = this.world.nowMs + ABSENCE_MS;
+    this.#expectStoreIn(ABSENCE_MS);
     if (ABSENCE_MS + RETURN_ROUND_TRIPS * this.cluster.roundTripMs < LEASE_OUTAGE_MS) return;
     this.world.schedule(null, LEASE_OUTAGE_MS, () => {
       this.#hasOutlastedLeases ||= !this.primary?.writable;
+    });
+  }
+
+  /** Records when the absent node's store returns. That needs a commander, whose election may take several rounds. */
+  #expectStoreIn(ms: number): void {
+    if (this.map.store?.kind !== 'local') return;
+    this.#storeReturnsAtMs = this.world.nowMs + ms;
+    this.world.schedule(null, ms, () => {
+      if (!commanderOf(this.cluster)) this.#expectStoreIn(ELECTION_POLL_MS);
     });
   }
 
