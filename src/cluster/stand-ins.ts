@@ -5,7 +5,7 @@
  */
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
-import { isFlapping, memberIn, minOf } from './electorate.ts';
+import { isFlapping, learnersOf, memberIn, minOf } from './electorate.ts';
 
 type Settings = Pick<ClusterMap, 'settings'>;
 
@@ -41,6 +41,7 @@ export function isSteady(member: MapMember | null, unixMs: number): boolean {
  * Returns the commands that drop the stand-ins that are no longer needed. One that is in sync stays until all regular
  * replicas are. An unfinished one gives way as soon as enough of them are up, because their copies compete with it.
  * Flapping members do not count until they are steady, unless the stand-in's member is in `full` and rejects writes.
+ * Members that are set aside count only while they are in sync, or healing would assign the stand-in again immediately.
  */
 export function dropStandIns(clusterMap: ClusterMap, unixMs: number, full: readonly number[]): RetargetCommand[] {
   const commands: RetargetCommand[] = [];
@@ -50,10 +51,12 @@ export function dropStandIns(clusterMap: ClusterMap, unixMs: number, full: reado
     const regulars = regularsOf(clusterMap, partition);
     const steady = regulars.filter((slot) => isSteady(memberIn(clusterMap, slot), unixMs));
     const isComplete = regulars.every((slot) => isr.includes(slot));
+    const learners = learnersOf(clusterMap, partition);
+    const reliable = steady.filter((slot) => isr.includes(slot) || learners.includes(slot));
     const isNeeded = (slot: number): boolean =>
       memberIn(clusterMap, slot)?.drainTo === null &&
       !(isComplete && (steady.length === regulars.length || full.includes(slot))) &&
-      (isr.includes(slot) || steady.length < minOf(clusterMap, partition));
+      (isr.includes(slot) || reliable.length < minOf(clusterMap, partition));
     const next = [...regulars, ...standInsOf(clusterMap, partition).filter(isNeeded)];
     if (next.length < target.length) commands.push({ kind: 'retarget', partition: index, version, target: next });
   }

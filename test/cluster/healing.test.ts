@@ -297,3 +297,24 @@ test('H6: a replica goes to the second zone even if its only member is flapping 
     t.deepEqual(targetAfterLoss('abcac', sick, [2]), [0, 1, 3]);
   }
 });
+
+test('H33: healing does not repeat its commands while no copy finishes, whichever members are down or set aside', (t) => {
+  const aside = { aside: { reason: 'disk', roundTripMs: 0, sinceMs: NOW_MS } } as const;
+  const member = fc.record({ state: fc.constantFrom('up', 'down', 'aside', 'flapping'), isInSync: fc.boolean() });
+  fc.assert(
+    fc.property(fc.integer({ min: 2, max: 5 }), fc.array(member, { minLength: 5, maxLength: 5 }), (replicas, drawn) => {
+      // The member in slot 0 is the primary, and the last one is a spare.
+      const target = Array.from({ length: replicas }, (_, slot) => slot);
+      const isr = target.filter((slot) => slot === 0 || drawn[slot - 1]?.isInSync);
+      const cluster = new Ward(mapWith(7, { target, isr, primary: 0 }, { replicas }));
+      for (const [index, { state }] of drawn.entries()) {
+        if (state === 'down') cluster.do(down(index + 1));
+        else if (state !== 'up')
+          cluster.clusterMap = withHealth(cluster.clusterMap, index + 1, state === 'aside' ? aside : FLAPPING);
+      }
+      cluster.run(40 * SECOND, Number.POSITIVE_INFINITY);
+      t.true(cluster.moved <= replicas, `${cluster.moved} commands`);
+    }),
+    { numRuns: 1000 },
+  );
+});
