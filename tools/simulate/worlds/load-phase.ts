@@ -10,7 +10,7 @@ import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { SideClient } from '../combined/side-client.ts';
 import { ProgressChecks } from '../scenario/progress-checks.ts';
 import { RunPart } from '../scenario/run-part.ts';
-import { commanderOf } from '../scenario/wholeness.ts';
+import { commanderOf, writeProblemOf } from '../scenario/wholeness.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { Draws } from './draws.ts';
 
@@ -105,10 +105,10 @@ export abstract class LoadPhase extends RunPart {
     const isKilled = how === 'restart' && this.map.partitions.every(({ isr }) => isr.some((other) => other !== slot));
     this.world.trace.line('fault', `${this.#rule}: ${seat.host} is absent for ${ABSENCE_MS} ms`);
     const entry = this.map.partitions[this.partition] as MapPartition;
-    if (entry.isr.length <= minOf(this.map, entry)) this.#expectOutage();
-    // Without one of two voters, no commander can remove the node's store from the durable set.
+    // Without one of two voters, there is no commander that could remove the node from the in-sync and durable sets.
     const voters = commanderOf(this.cluster)?.node?.context.control.status.voters ?? [];
-    if (voters.length === 2 && voters.includes(seat.address)) this.#expectStoreIn(ABSENCE_MS);
+    const isOneOfTwo = voters.length === 2 && voters.includes(seat.address);
+    if (isOneOfTwo || entry.isr.length <= minOf(this.map, entry)) this.#expectOutage();
     if (isKilled) this.cluster.crashNode(seat, false);
     else seat.process?.pause();
     await this.world.run(ABSENCE_MS);
@@ -118,12 +118,12 @@ export abstract class LoadPhase extends RunPart {
     else seat.process?.resume();
   }
 
-  /** Records that the partition has fewer than `min` replicas from now on, until the absent node has returned. */
+  /** Records that the partition cannot commit from now on, until the absent node has returned. */
   #expectOutage(): void {
     this.#expectStoreIn(ABSENCE_MS);
     if (ABSENCE_MS + RETURN_ROUND_TRIPS * this.cluster.roundTripMs < LEASE_OUTAGE_MS) return;
     this.world.schedule(null, LEASE_OUTAGE_MS, () => {
-      this.#hasOutlastedLeases ||= !this.primary?.writable;
+      this.#hasOutlastedLeases ||= !this.primary?.writable || writeProblemOf(this.cluster) !== null;
     });
   }
 
