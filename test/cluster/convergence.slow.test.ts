@@ -98,6 +98,32 @@ scenario('H33: a cache evicts no key for a stand-in that does not fit', { ...LIM
   t.is(await countKeys(c), keys);
 });
 
+// In the last case, no partition accepts the writes that evict keys until a copy has used the reserve of a small limit.
+for (const [partitions, reserve] of [
+  [32, 1.25],
+  [16, 1.25],
+  [8, 1.25],
+  [2, 2],
+] as const)
+  scenario(
+    `H6: a full cache with two replicas of ${partitions} partitions evicts keys to accept writes during a long zone outage`,
+    { ...TWO_ZONES, replicas: 2, partitions },
+    async (t, c) => {
+      for (const { context } of running(c)) Object.assign(context.memory.limits, { emergency: reserve * LIMIT });
+      await c.client.admin().changeSettings({ eviction: 'lru' });
+      const keys = await fill(c, 0.86);
+      c.kill(c.seats.slice(2, 4));
+      await c.sleep(9000);
+      t.true(c.map.partitions.some(({ isr }) => isr.length < 2));
+      t.true(running(c).every(({ dataPlane }) => dataPlane.evictor.evictedKeys === 0));
+      await c.sleep(16_000);
+      t.deepEqual(new Set(c.map.partitions.map(({ isr }) => isr.length)), new Set([2]));
+      await Promise.all(Array.from({ length: 64 }, (_, index) => c.client.put(`probe ${index}`, 'x')));
+      const remaining = await countKeys(c);
+      t.true(remaining > keys * 0.55, `${remaining} of ${keys} keys remain`);
+    },
+  );
+
 for (const nodes of [3, 4, 7])
   scenario(
     `H33: with two replicas on ${nodes} nodes at 70 % usage, a permanent failure costs no lock and no write`,

@@ -90,19 +90,17 @@ export class CopyAllowance {
     const entry = clusterMap?.partitions[partition];
     if (clusterMap === null || entry === undefined) return 'takeover';
     if (electorateOf(entry).includes(members.self)) return 'emergency';
+    const harmless = memory.isEvicting ? 'unevicted' : 'takeover';
     if (isStandIn(clusterMap, entry, members.self)) {
       // A stand-in that exceeds the reserve evicts keys or stops the node's writes, which a short outage does not justify.
-      const outageMs = this.#outageMs(clusterMap, entry);
-      if (!memory.isEvicting) return outageMs < LOCKS_AT_RISK_MS ? 'takeover' : 'emergency';
-      return outageMs < URGENT_FRACTION * replaceAfterOf(clusterMap) ? 'unevicted' : 'takeover';
+      const shortMs = memory.isEvicting ? URGENT_FRACTION * replaceAfterOf(clusterMap) : LOCKS_AT_RISK_MS;
+      return this.#outageMs(clusterMap, entry) < shortMs ? harmless : 'emergency';
     }
     if (entry.isr.length < minOf(clusterMap, entry)) return 'emergency';
     const regular = entry.isr.filter((slot) => !isStandIn(clusterMap, entry, slot));
     // The partition has all its replicas, and moves only for balance. That must neither reject a write nor evict a key.
-    if (regular.length >= clusterMap.settings.replicas && !isRemoving(clusterMap)) {
-      if (this.#restoresZone(clusterMap, partition)) return 'full';
-      return memory.isEvicting ? 'unevicted' : 'takeover';
-    }
+    if (regular.length >= clusterMap.settings.replicas && !isRemoving(clusterMap))
+      return this.#restoresZone(clusterMap, partition) ? 'full' : harmless;
     const isOwn = this.#assigned <= this.#share || replicas[partition]?.core.isEmpty === false;
     if (!isOwn && this.#held(clusterMap).length >= this.#provenShare) return 'takeover';
     if (primary.memoryFull) return 'emergency';

@@ -18,8 +18,10 @@ import { isLaterSlice, StateLoader } from '../../state/snapshot/state-loader.ts'
 import type { SnapshotHead } from '../../state/snapshot/state-snapshot.ts';
 import type { NodeContext } from '../context.ts';
 import type { CopyPreloader } from '../durable/copy-preloader.ts';
+import type { Evictor } from '../eviction/evictor.ts';
 import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
+import type { HealthReports } from '../peers/health-reports.ts';
 import type { Peer } from '../peers/peer.ts';
 import { BaseReplies } from './base-offers.ts';
 import { CopyAllowance, type CopyLimit } from './copy-allowance.ts';
@@ -46,6 +48,17 @@ interface Loading {
   heardAtMs: number;
 }
 
+/** The other parts of the data plane that a receiver uses. */
+export interface ReceiverParts {
+  readonly replicator: Replicator;
+  readonly evictor: Pick<Evictor, 'evictForSnapshot'>;
+  readonly health: Pick<HealthReports, 'of'>;
+}
+
+function usesReserve(limit: CopyLimit): limit is 'recovery' | 'emergency' {
+  return limit === 'recovery' || limit === 'emergency';
+}
+
 export class SnapshotReceiver {
   /** The number of snapshots that this node has received and installed. */
   installed = 0;
@@ -56,6 +69,8 @@ export class SnapshotReceiver {
   readonly temporary: TemporaryReplicas;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
+  readonly #evictor: ReceiverParts['evictor'];
+  readonly #health: ReceiverParts['health'];
   /** The snapshots being received, by partition ID. */
   readonly #loading: Map<number, Loading> = new Map();
   readonly #allowance: CopyAllowance;
@@ -65,11 +80,13 @@ export class SnapshotReceiver {
   readonly #withoutMemory: Set<number> = new Set();
   #warnedAtMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(context: NodeContext, replicator: Replicator, bases: CopyPreloader | null) {
+  constructor(context: NodeContext, { replicator, evictor, health }: ReceiverParts, bases: CopyPreloader | null) {
     this.#bases = bases;
     this.#baseReplies = new BaseReplies(bases);
     this.#context = context;
     this.#replicator = replicator;
+    this.#evictor = evictor;
+    this.#health = health;
     this.#allowance = new CopyAllowance(context);
     this.temporary = new TemporaryReplicas(context, this.#loading);
   }
@@ -132,7 +149,7 @@ export class SnapshotReceiver {
     if (!isContinuation && isLaterSlice(slice)) return codec.SnapStatus.again; // The slice belongs to an aborted snapshot.
     const loading = isContinuation ? known : this.#begin(peer, backup, number);
     loading.heardAtMs = this.#context.nowMs;
-    if (!isContinuation && this.#hasTooManyTransfers()) {
+    if (!isContinuation && (this.#hasTooManyTransfers() || this.#awaitsEviction(loading))) {
       this.#abort(loading);
       return codec.SnapStatus.again;
     }
@@ -191,15 +208,25 @@ export class SnapshotReceiver {
   }
 
   /**
+   * Returns true while a cache evicts keys for a snapshot that may use the reserve, but did not fit beside the temporary
+   * replicas. The snapshot is assumed to be as large as the sender's largest partition.
+   */
+  #awaitsEviction({ limit, peer, backup }: Loading): boolean {
+    const { memory } = this.#context;
+    if (!this.#withoutMemory.has(backup.id) || memory.temporaryBytes === 0 || !usesReserve(limit)) return false;
+    const { largestKib = Number.POSITIVE_INFINITY } = this.#health.of(peer.slot)?.sizes ?? {};
+    return this.#evictor.evictForSnapshot(memory.limits[limit] + backup.replica.state.bytes - largestKib * 1024);
+  }
+
+  /**
    * Reserves `bytes` for a snapshot and returns whether they fit. The partition states that incoming snapshots will
    * replace count as free memory, and so does the part of the reserve that the partition may use temporarily.
    */
   #hasMemory({ limit, backup: { id } }: Loading, bytes: number): boolean {
     const { memory } = this.#context;
-    const usesReserve = limit === 'recovery' || limit === 'emergency';
     // Without --max-memory, all thresholds are infinite, so `admit` cannot tell which one applies to the arena.
-    if (!usesReserve && memory.arenaBytes > memory.arenaLimits[limit]) return false;
-    let replacedBytes = usesReserve ? 0 : this.temporary.extraBytesFor(id);
+    if (!usesReserve(limit) && memory.arenaBytes > memory.arenaLimits[limit]) return false;
+    let replacedBytes = usesReserve(limit) ? 0 : this.temporary.extraBytesFor(id);
     for (const { backup } of this.#loading.values()) {
       // `admit` already leaves the ordered indexes out of the recovery limits.
       replacedBytes += backup.replica.state.bytes - backup.replica.state.keys.orderBytes;
