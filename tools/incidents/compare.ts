@@ -21,6 +21,8 @@ export interface Trade {
   readonly harm: GuardedHarm;
   /** Selects the stories that the trade concerns, as narrowly as possible. */
   readonly appliesTo: (story: Story) => boolean;
+  /** The largest rise for each event of a story that the reason explains. A trade must not hide another fault. */
+  readonly riseMax: number;
   readonly reason: string;
 }
 
@@ -82,8 +84,10 @@ export async function compareStory(seed: number, { judged, releases, trades, isQ
       suspects = mayBeCutShort(story, before) ? [] : suspects.filter((harm) => hasRisen(harm, now.harm, before.harm));
     }
     for (const harm of suspects) {
-      const trade = trades.find((one) => one.release === release.name && one.harm === harm && one.appliesTo(story));
       const runs = pairs.map(([now, before]) => [now[harm], before[harm]] as const);
+      const trade = trades
+        .filter((one) => one.release === release.name && one.harm === harm && one.appliesTo(story))
+        .find(({ riseMax }) => runs.some(([now, before]) => now - before <= riseMax * story.events.length));
       rises.push({ story, release: release.name, harm, runs, trade: trade ?? null });
     }
   }

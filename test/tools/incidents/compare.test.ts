@@ -90,14 +90,21 @@ test('a quick comparison plays a story on the release only if its harm could be 
   t.true(hasFailed(await compareQuickly({ failedCalls: 3 })));
 });
 
-test('a trade accepts a rise only for its release, its harm and its stories', async (t) => {
-  const trade: Trade = { release: 'old', harm: 'lostLocks', appliesTo: ({ seed }) => seed === 5, reason: 'a reason' };
+test('a trade accepts a rise only for its release, its harm, its stories and its size', async (t) => {
+  const trade: Trade = {
+    release: 'old',
+    harm: 'lostLocks',
+    appliesTo: ({ seed }) => seed === 5,
+    riseMax: 1,
+    reason: 'a reason',
+  };
   const failsWith = async (change: Partial<Trade>): Promise<boolean> =>
     hasFailed(await compare(causing({ lostLocks: 1 }), () => HARMLESS, [{ ...trade, ...change }]));
   t.false(await failsWith({}));
   t.true(await failsWith({ release: 'older' }));
   t.true(await failsWith({ harm: 'lostKeys' }));
   t.true(await failsWith({ appliesTo: () => false }));
+  t.true(await failsWith({ riseMax: 0.4 }));
 });
 
 test('the table adds up the harm of each source side by side', async (t) => {

@@ -22,7 +22,8 @@ const MEASURED_AFTER_MS = 300;
 const TTL_MS = 3_600_000;
 /** Every partition has equally many locks, so that the harm does not depend on which partitions an incident affects. */
 const LOCKS_MIN = 8;
-const WRITE_INTERVAL_MS = 250;
+export const WRITES_PER_SECOND = 4;
+const WRITE_INTERVAL_MS = 1000 / WRITES_PER_SECOND;
 const OVERDUE_MS = 1000;
 
 /** Returns a hash tag for each partition. With these, a few keys spread as evenly as millions do in production. */
