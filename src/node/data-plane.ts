@@ -107,8 +107,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
     this.staleReads = new StaleReads(context, this.evictor.uses);
     this.durability = new Durability(context, this.partitions, this.replicator, this.staleReads, host.transfer);
-    const parts = { replicator: this.replicator, evictor: this.evictor, health: this.leases.health };
-    this.catchUp = new CatchUp(context, parts, this.durability.baseCopies);
+    this.catchUp = new CatchUp(context, this.replicator, this.durability.baseCopies);
     this.handOvers = new HandOvers(context, this.#inSync, this.durability, this.replicator);
     this.leasedReplies = new LeasedReplies(context, this.leases);
     this.hotKeys = new HotKeys(context, this.leasedReplies);

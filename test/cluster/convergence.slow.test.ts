@@ -25,6 +25,14 @@ const sentBytes = (c: StoredCluster): number =>
 const targetsOf = (c: StoredCluster): (readonly number[])[] => c.map.partitions.map(({ target }) => target);
 const heldBy = (c: StoredCluster, { node }: Seat): number =>
   c.map.partitions.filter(({ isr }) => isr.includes(node?.context.members.self ?? -1)).length;
+const lacksReplicas = (c: StoredCluster): boolean => c.map.partitions.some(({ isr }) => isr.length < 2);
+const hasEvicted = (c: StoredCluster): boolean => c.seats.some(({ node }) => node?.dataPlane.evictor.evictedKeys);
+
+/** Lets urgent snapshots use this share of the limit. It is 1.25 in production, but much more for a small limit. */
+function useReserve(c: StoredCluster, share: number): void {
+  for (const { limits } of running(c).map(({ context }) => context.memory))
+    Object.assign(limits, { emergency: share * limits.writes });
+}
 
 /** Writes keys with a TTL until the fullest node uses `share` of its limit, and returns their number. */
 async function fill(c: StoredCluster, share: number): Promise<number> {
@@ -109,20 +117,53 @@ for (const [partitions, reserve] of [
     `H6: a full cache with two replicas of ${partitions} partitions evicts keys to accept writes during a long zone outage`,
     { ...TWO_ZONES, replicas: 2, partitions },
     async (t, c) => {
-      for (const { context } of running(c)) Object.assign(context.memory.limits, { emergency: reserve * LIMIT });
+      useReserve(c, reserve);
       await c.client.admin().changeSettings({ eviction: 'lru' });
       const keys = await fill(c, 0.86);
       c.kill(c.seats.slice(2, 4));
       await c.sleep(9000);
-      t.true(c.map.partitions.some(({ isr }) => isr.length < 2));
-      t.true(running(c).every(({ dataPlane }) => dataPlane.evictor.evictedKeys === 0));
+      t.true(lacksReplicas(c));
+      t.false(hasEvicted(c));
       await c.sleep(16_000);
-      t.deepEqual(new Set(c.map.partitions.map(({ isr }) => isr.length)), new Set([2]));
+      t.false(lacksReplicas(c));
       await Promise.all(Array.from({ length: 64 }, (_, index) => c.client.put(`probe ${index}`, 'x')));
       const remaining = await countKeys(c);
       t.true(remaining > keys * 0.55, `${remaining} of ${keys} keys remain`);
     },
   );
+
+scenario(
+  'H6: a cache with one large partition evicts only the keys that a long zone outage requires',
+  { ...TWO_ZONES, replicas: 2 },
+  async (t, c) => {
+    useReserve(c, 1.25);
+    await c.client.admin().changeSettings({ eviction: 'lru' });
+    for (let key = 0; fullest(c) < 0.45; key += 1, await c.sleep(10))
+      await c.client.put(`{large} ${key}`, VALUE, { ttlMs: 3_600_000 });
+    await fill(c, 0.86);
+    c.kill(c.seats.slice(2, 4));
+    await c.sleep(25_000);
+    t.false(lacksReplicas(c));
+    t.true(fullest(c) > 1.15, `the fullest node uses ${fullest(c)} of its limit`);
+  },
+);
+
+scenario(
+  'H6: a cache evicts keys for its stand-ins once the short outages of a zone have added up to replace-after',
+  { ...TWO_ZONES, replicas: 2, memoryBytesMax: 4 * LIMIT },
+  async (t, c) => {
+    useReserve(c, 1.25);
+    await c.client.admin().changeSettings({ eviction: 'lru' });
+    await fill(c, 0.86);
+    const lacking: boolean[] = [];
+    for (let outages = 0; outages < 17; outages += 1, await c.sleep(2000)) {
+      await pause(c, c.seats.slice(2, 4), 8000);
+      lacking.push(lacksReplicas(c));
+      if (outages === 5) t.false(hasEvicted(c));
+    }
+    t.deepEqual([lacking[0], lacking.at(-1)], [true, false]);
+  },
+);
 
 for (const nodes of [3, 4, 7])
   scenario(

@@ -48,9 +48,6 @@ export class Evictor {
   /** The size of the largest write that is waiting for memory, and the time until which it is expected to return. */
   #demandBytes = 0;
   #demandUntilMs = 0;
-  /** The usage, including temporary replicas, that a waiting snapshot needs, and the time until which it may return. */
-  #snapshotLevel: number = Number.POSITIVE_INFINITY;
-  #snapshotUntilMs = 0;
 
   constructor(context: NodeContext, replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>) {
     this.#context = context;
@@ -119,22 +116,6 @@ export class Evictor {
   }
 
   /**
-   * Evicts keys until the usage, including temporary replicas, is at most `levelBytes`, so that a snapshot fits. The
-   * usage never falls below that of a cache without temporary replicas.
-   * @returns True if the snapshot should wait, and false if it fits or no further key can be evicted for it now.
-   */
-  evictForSnapshot(levelBytes: number): boolean {
-    if (!this.#isActive) return false;
-    this.#snapshotLevel = levelBytes;
-    this.#snapshotUntilMs = this.#context.nowMs + DEMAND_MS;
-    const bytes = withBatch(this.#snapshotExcessBytes(), this.#context.memory.limits.writes);
-    const isEvicting = bytes > 0 && this.#requestEvictions(bytes);
-    if (isEvicting) this.#scheduleRound();
-    else this.#snapshotLevel = Number.POSITIVE_INFINITY;
-    return isEvicting;
-  }
-
-  /**
    * Rejects an uploaded value before it is sent to the backups, and returns true, if one of them is full or could never
    * hold it. Such a backup would otherwise evict all its keys.
    */
@@ -184,7 +165,7 @@ export class Evictor {
     }
     this.#measure();
     const bytes = Math.max(
-      withBatch(Math.max(this.#excessBytes(), this.#snapshotExcessBytes()), memory.limits.writes),
+      withBatch(this.#excessBytes(), memory.limits.writes),
       withBatch(this.#arenaExcessBytes(), memory.arenaLimits.writes),
     );
     if (bytes > 0 && this.#requestEvictions(bytes)) this.#scheduleRound();
@@ -213,25 +194,15 @@ export class Evictor {
     memory.pinnedArenaBytes = Math.max(0, arenaBytes);
   }
 
-  /** The usage at which eviction starts. On a node that is mostly filled with other data, it is half way to the limit. */
-  get #level(): number {
-    const { limits, capacityBytes } = this.#context.memory;
-    return Math.max(limits.eviction, limits.full - capacityBytes / 2);
-  }
-
   /** Returns by how much the usage exceeds the level at which eviction starts. */
   #excessBytes(): number {
     const { memory, nowMs } = this.#context;
-    const { full } = memory.limits;
+    const { eviction, full } = memory.limits;
     if (nowMs > this.#demandUntilMs) this.#demandBytes = 0;
-    return Number.isFinite(full) ? memory.chargedBytes - Math.min(this.#level, full - this.#demandBytes) : 0;
-  }
-
-  /** Returns by how much the usage exceeds the level that a waiting snapshot needs. */
-  #snapshotExcessBytes(): number {
-    const { memory, nowMs } = this.#context;
-    if (nowMs > this.#snapshotUntilMs || !Number.isFinite(memory.limits.full)) return 0;
-    return memory.chargedBytes + memory.temporaryBytes - Math.max(this.#level, this.#snapshotLevel);
+    if (!Number.isFinite(full)) return 0;
+    // On a node that is mostly filled with other data, the cache may use half of the remaining memory.
+    const level = Math.max(eviction, full - memory.capacityBytes / 2);
+    return memory.chargedBytes - Math.min(level, full - this.#demandBytes);
   }
 
   /** Like `#excessBytes`, for the arena. Returns 0 if evicting every key would leave it full. */

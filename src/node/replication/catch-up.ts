@@ -23,8 +23,9 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import { BaseQuestions, QUESTION } from './base-offers.ts';
 import { LONG_LOG_BYTES } from './followers.ts';
+import type { Replicator } from './replicator.ts';
 import { SLICES_MAX, SliceWindow } from './slice-window.ts';
-import { type ReceiverParts, SnapshotReceiver, STALLED_FILL_MS } from './snapshot-receiver.ts';
+import { SnapshotReceiver, STALLED_FILL_MS } from './snapshot-receiver.ts';
 import { WritePace } from './write-pace.ts';
 
 /** The maximum number of snapshots that a node sends concurrently. */
@@ -96,9 +97,9 @@ export class CatchUp {
   /** The partition at which the next scan for lagging followers starts. It rotates so that no partition is starved. */
   #nextPartition = 0;
 
-  constructor(context: NodeContext, parts: ReceiverParts, bases: CopyPreloader | null) {
+  constructor(context: NodeContext, replicator: Replicator, bases: CopyPreloader | null) {
     this.#context = context;
-    this.receiver = new SnapshotReceiver(context, parts, bases);
+    this.receiver = new SnapshotReceiver(context, replicator, bases);
     this.#bases = bases;
     this.#questions = new BaseQuestions(context);
   }

@@ -6,6 +6,7 @@
  * its limit it would stop the writes to all of its partitions, only to add a copy of data that is being served anyway.
  */
 import { largestOf } from '../../base/arrays.ts';
+import { absenceOf } from '../../cluster/absence.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
@@ -93,8 +94,7 @@ export class CopyAllowance {
     const harmless = memory.isEvicting ? 'unevicted' : 'takeover';
     if (isStandIn(clusterMap, entry, members.self)) {
       // A stand-in that exceeds the reserve evicts keys or stops the node's writes, which a short outage does not justify.
-      const shortMs = memory.isEvicting ? URGENT_FRACTION * replaceAfterOf(clusterMap) : LOCKS_AT_RISK_MS;
-      return this.#outageMs(clusterMap, entry) < shortMs ? harmless : 'emergency';
+      return this.#isLongOutage(clusterMap, entry) ? 'emergency' : harmless;
     }
     if (entry.isr.length < minOf(clusterMap, entry)) return 'emergency';
     const regular = entry.isr.filter((slot) => !isStandIn(clusterMap, entry, slot));
@@ -109,14 +109,13 @@ export class CopyAllowance {
     return canFreeReserve || !this.#isTooSmall(clusterMap, partition, primary) ? 'recovery' : 'takeover';
   }
 
-  /** Returns the longest time for which one of the partition's members has been down, or 0. */
-  #outageMs(clusterMap: ClusterMap, { target }: MapPartition): number {
-    const unixMs = this.#context.ports.clock.unixMs();
+  /** Returns true if one of the partition's members has been down for long, or has been absent again and again (H3). */
+  #isLongOutage(clusterMap: ClusterMap, { target }: MapPartition): boolean {
+    const { memory, ports } = this.#context;
+    const [unixMs, replaceAfterMs] = [ports.clock.unixMs(), replaceAfterOf(clusterMap)];
+    const longMs = memory.isEvicting ? URGENT_FRACTION * replaceAfterMs : LOCKS_AT_RISK_MS;
     const down = dataMembers(clusterMap).filter(({ slot, health }) => health === 'down' && target.includes(slot));
-    return largestOf(
-      down.map(({ healthSinceMs }) => unixMs - healthSinceMs),
-      0,
-    );
+    return down.some((one) => unixMs - one.healthSinceMs >= longMs || absenceOf(one, unixMs) >= replaceAfterMs);
   }
 
   /**

@@ -18,10 +18,8 @@ import { isLaterSlice, StateLoader } from '../../state/snapshot/state-loader.ts'
 import type { SnapshotHead } from '../../state/snapshot/state-snapshot.ts';
 import type { NodeContext } from '../context.ts';
 import type { CopyPreloader } from '../durable/copy-preloader.ts';
-import type { Evictor } from '../eviction/evictor.ts';
 import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
-import type { HealthReports } from '../peers/health-reports.ts';
 import type { Peer } from '../peers/peer.ts';
 import { BaseReplies } from './base-offers.ts';
 import { CopyAllowance, type CopyLimit } from './copy-allowance.ts';
@@ -37,6 +35,9 @@ export const STALLED_FILL_MS = 30_000;
 const LOADING_MAX = 4;
 const IDLE_MS = 1000;
 const WARN_AGAIN_MS = 10_000;
+/** How long a slice waits for a cache to evict keys, and the interval at which it checks the memory. */
+const EVICTION_WAIT_MS = 2000;
+const EVICTION_CHECK_MS = 5;
 
 interface Loading {
   readonly number: number;
@@ -45,14 +46,9 @@ interface Loading {
   readonly loader: StateLoader;
   /** The threshold above which this snapshot is rejected. */
   readonly limit: CopyLimit;
+  /** The slices that wait for memory. They are unacknowledged, so the sender's window limits their number. */
+  readonly waiting: Uint8Array[];
   heardAtMs: number;
-}
-
-/** The other parts of the data plane that a receiver uses. */
-export interface ReceiverParts {
-  readonly replicator: Replicator;
-  readonly evictor: Pick<Evictor, 'evictForSnapshot'>;
-  readonly health: Pick<HealthReports, 'of'>;
 }
 
 function usesReserve(limit: CopyLimit): limit is 'recovery' | 'emergency' {
@@ -69,8 +65,6 @@ export class SnapshotReceiver {
   readonly temporary: TemporaryReplicas;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
-  readonly #evictor: ReceiverParts['evictor'];
-  readonly #health: ReceiverParts['health'];
   /** The snapshots being received, by partition ID. */
   readonly #loading: Map<number, Loading> = new Map();
   readonly #allowance: CopyAllowance;
@@ -80,13 +74,11 @@ export class SnapshotReceiver {
   readonly #withoutMemory: Set<number> = new Set();
   #warnedAtMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(context: NodeContext, { replicator, evictor, health }: ReceiverParts, bases: CopyPreloader | null) {
+  constructor(context: NodeContext, replicator: Replicator, bases: CopyPreloader | null) {
     this.#bases = bases;
     this.#baseReplies = new BaseReplies(bases);
     this.#context = context;
     this.#replicator = replicator;
-    this.#evictor = evictor;
-    this.#health = health;
     this.#allowance = new CopyAllowance(context);
     this.temporary = new TemporaryReplicas(context, this.#loading);
   }
@@ -128,7 +120,7 @@ export class SnapshotReceiver {
     const slice = messageId === codec.SNAP_COMPRESSED ? decompress(body) : body;
     if (slice === null) return false;
     const status = this.#receiveSlice(peer, backup, number, new Uint8Array(slice));
-    return this.#replyStatus(peer, partition, configuration, number, status);
+    return status === null || this.#replyStatus(peer, partition, configuration, number, status);
   }
 
   #replyStatus(peer: Peer, partition: number, configuration: number, number: number, status: number): true {
@@ -141,20 +133,45 @@ export class SnapshotReceiver {
     return true;
   }
 
-  /** Loads one slice of a snapshot, and returns the status for the primary. */
-  #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number {
+  /** Loads one slice of a snapshot, and returns the status for the primary, or null if the slice must wait. */
+  #receiveSlice(peer: Peer, backup: PartitionBackup, number: number, slice: Uint8Array): number | null {
     const known = this.#loading.get(backup.id);
     const isContinuation =
       known !== undefined && known.number === number && known.peer === peer && known.backup === backup;
     if (!isContinuation && isLaterSlice(slice)) return codec.SnapStatus.again; // The slice belongs to an aborted snapshot.
     const loading = isContinuation ? known : this.#begin(peer, backup, number);
     loading.heardAtMs = this.#context.nowMs;
-    if (!isContinuation && (this.#hasTooManyTransfers() || this.#awaitsEviction(loading))) {
+    if (!isContinuation && this.#hasTooManyTransfers()) {
       this.#abort(loading);
       return codec.SnapStatus.again;
     }
-    if (!this.#hasMemory(loading, slice.length)) return this.#reject(loading);
-    return this.#advance(loading, () => loading.loader.take(slice));
+    if (loading.waiting.length === 0) {
+      if (this.#hasMemory(loading, slice.length)) return this.#advance(loading, () => loading.loader.take(slice));
+      const { memory, nowMs } = this.#context;
+      // Temporary replicas raise the level of eviction almost to the limit, so a snapshot easily outruns the evictions.
+      if (!memory.isEvicting || memory.temporaryBytes === 0 || !usesReserve(loading.limit))
+        return this.#reject(loading);
+      this.#resumeSoon(loading, nowMs + EVICTION_WAIT_MS);
+    }
+    loading.waiting.push(slice);
+    return null;
+  }
+
+  /** Loads the waiting slices as memory becomes free. It rejects the snapshot if the first still waits at `untilMs`. */
+  #resumeSoon(loading: Loading, untilMs: number): void {
+    const { peer, backup, loader, number, waiting } = loading;
+    const reply = (status: number): void => void this.#replyStatus(peer, backup.id, backup.epoch, number, status);
+    this.#context.ports.timers.after(EVICTION_CHECK_MS, () => {
+      const nowMs = this.#context.touch();
+      this.#context.ports.turn.wake();
+      for (let deadlineMs = untilMs; waiting.length > 0; deadlineMs = nowMs + EVICTION_WAIT_MS) {
+        if (this.#loading.get(backup.id) !== loading) return reply(codec.SnapStatus.again);
+        loading.heardAtMs = nowMs;
+        if (this.#hasMemory(loading, (waiting[0] as Uint8Array).length))
+          reply(this.#advance(loading, () => loader.take(waiting.shift() as Uint8Array)));
+        else return nowMs < deadlineMs ? this.#resumeSoon(loading, deadlineMs) : reply(this.#reject(loading));
+      }
+    });
   }
 
   /** Runs the loader's remaining work, one step per event-loop turn, and reports each step as progress (S36). */
@@ -205,17 +222,6 @@ export class SnapshotReceiver {
     const { nowMs, memory } = this.#context;
     const limit = memory.chargedBytes + memory.temporaryBytes > memory.limits.spare ? 1 : LOADING_MAX;
     return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < IDLE_MS).length > limit;
-  }
-
-  /**
-   * Returns true while a cache evicts keys for a snapshot that may use the reserve, but did not fit beside the temporary
-   * replicas. The snapshot is assumed to be as large as the sender's largest partition.
-   */
-  #awaitsEviction({ limit, peer, backup }: Loading): boolean {
-    const { memory } = this.#context;
-    if (!this.#withoutMemory.has(backup.id) || memory.temporaryBytes === 0 || !usesReserve(limit)) return false;
-    const { largestKib = Number.POSITIVE_INFINITY } = this.#health.of(peer.slot)?.sizes ?? {};
-    return this.#evictor.evictForSnapshot(memory.limits[limit] + backup.replica.state.bytes - largestKib * 1024);
   }
 
   /**
@@ -292,7 +298,7 @@ export class SnapshotReceiver {
       () => this.#bases?.take(backup.id) ?? null,
     );
     const limit = this.#allowance.limitFor(backup.id, peer);
-    const loading: Loading = { number, peer, backup, loader, limit, heardAtMs: this.#context.nowMs };
+    const loading: Loading = { number, peer, backup, loader, limit, waiting: [], heardAtMs: this.#context.nowMs };
     this.#loading.set(backup.id, loading);
     return loading;
   }
