@@ -498,7 +498,10 @@ export class PartitionPrimary {
     else
       for (const key = keys.keysIn(bytes, keyEnd, end); key.next(); )
         this.#expireIfDue(bytes, key.keyStart, key.keyEnd);
-    return this.writable;
+    if (this.writable) return true;
+    // No write follows that would replicate these entries, and the next epoch starts only after they are committed.
+    this.changed();
+    return false;
   }
 
   #expireIfDue(bytes: Uint8Array, keyStart: number, keyEnd: number): void {

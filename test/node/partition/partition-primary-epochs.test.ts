@@ -334,3 +334,15 @@ test("a write is rejected when the primary's epoch (term) runs out of log indexe
   world.elect(0, 10);
   t.deepEqual(session.incr('n', 1n, { sequence: 3 }), ['5 DONE applied 10.2 = 3']);
 });
+
+test('an expiry that takes the last log index of an epoch is replicated, although the write that caused it is rejected', (t) => {
+  const world = new PartitionWorld({ backups: 1, operationsMax: 4 });
+  const session = new TestSession(world);
+  session.put('k', 'one', { span: 1000 });
+  world.settle();
+  session.read();
+  const { next } = world.primary.log;
+  world.nowMs += 1000;
+  t.deepEqual(session.put('k', 'two'), ['3 FAIL KV_NO_QUORUM']);
+  t.deepEqual([world.primary.log.next, world.replicatedUntil], [next + 1, next + 1]);
+});

@@ -79,6 +79,8 @@ export class PartitionWorld {
   backups: readonly PartitionBackup[];
   /** The member that is primary according to the cluster map. */
   primaryMember = 0;
+  /** The end of the log when the primary last requested replication. */
+  replicatedUntil = 0;
   readonly #operationsMax: number | undefined;
   #clears = false;
 
@@ -277,7 +279,12 @@ export class PartitionWorld {
 
   #host(): PrimaryHost {
     return {
-      replicator: { replicate: () => undefined, defer: () => undefined },
+      replicator: {
+        replicate: ({ log }) => {
+          this.replicatedUntil = log.next;
+        },
+        defer: () => undefined,
+      },
       followers: {
         hasMemory: () => this.room,
         hasMemoryForSession: () => this.roomForSessions,
