@@ -106,6 +106,29 @@ scenario('H33: a cache evicts no key for a stand-in that does not fit', { ...LIM
   t.is(await countKeys(c), keys);
 });
 
+scenario(
+  'H33: a stand-in that does not fit leaves its node ready, and is not reported once the flapping member is in sync',
+  { ...LIMITED, replicas: 2 },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ eviction: 'lru' });
+    await fill(c, 0.86);
+    const rejecting = (): Node[] =>
+      running(c).filter((node) => node.dataPlane.catchUp.receiver.partitionsWithoutMemory.size > 0);
+    for (let round = 0; round < 4; round += 1, await c.sleep(2000)) {
+      const outage = pause(c, c.seats.slice(1, 2), 4000);
+      await c.sleep(3900);
+      t.not(rejecting().length, 0);
+      for (const node of rejecting()) t.notRegex(node.obstacles().join(), /fit into/);
+      await outage;
+    }
+    await c.sleep(15_000);
+    t.not(rejecting().length, 0, 'the stand-ins stay assigned until the member is steady');
+    t.true(c.sim.serving);
+    t.is(warningsOf(c)['memory-lacking'], undefined);
+    for (const node of rejecting()) t.regex(metricsText(node), /^keyval_partitions_without_memory 0$/m);
+  },
+);
+
 // In the last case, no partition accepts the writes that evict keys until a copy has used the reserve of a small limit.
 for (const [partitions, reserve] of [
   [32, 1.25],

@@ -2,6 +2,8 @@
 
 import { counted } from '../../base/counted.ts';
 import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
+import { minOf } from '../../cluster/electorate.ts';
+import { isStandIn } from '../../cluster/stand-ins.ts';
 import { codes } from '../../errors.ts';
 import { ARENA_ADVICE, ARENA_NAME, fullReplicaText, fullText } from '../../protocol/error-texts.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -82,10 +84,26 @@ export class MemoryReport {
     return fullReplicaText(partition.id, who, memory.causeOfRejection(isFull ? null : follower));
   }
 
-  /** Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. */
+  /**
+   * Returns the number of assigned partitions that do not fit in this node's memory. A stand-in counts only with
+   * `withStandIns`, and only while its partition has too few replicas in sync (H33).
+   */
+  countWithoutMemory(withStandIns: boolean): number {
+    const { clusterMap, members } = this.#context;
+    return [...this.#receiver.partitionsWithoutMemory].filter((id) => {
+      const entry = clusterMap?.partitions[id];
+      if (!clusterMap || !entry || !isStandIn(clusterMap, entry, members.self)) return true;
+      return withStandIns && entry.isr.length < minOf(clusterMap, entry);
+    }).length;
+  }
+
+  /**
+   * Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. Stand-ins are
+   * not among them, because the failure of another node must not take this one out of a load balancer.
+   */
   copyObstacles(): string[] {
     const reasons: string[] = [];
-    const count = this.#receiver.partitionsWithoutMemory.size;
+    const count = this.countWithoutMemory(false);
     const remedy = this.#context.clusterMap?.members.some((member) => member?.health === 'down')
       ? 'restart the nodes that are down, or add a node'
       : 'unless the cluster moves them elsewhere, raise --max-memory, add a node or delete keys';

@@ -109,7 +109,7 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
   out.gauge(
     'keyval_partitions_without_memory',
     'Partitions that are assigned to this node but do not fit in its memory.',
-    node.dataPlane.catchUp.receiver.partitionsWithoutMemory.size,
+    node.memoryReport.countWithoutMemory(true),
   );
   out.gauge('keyval_clients', 'Clients connected over the binary protocol.', node.connections.clients);
   out.gauge('keyval_connection_memory_bytes', 'Memory used by connection buffers.', node.connections.memoryBytes);

@@ -91,7 +91,7 @@ function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes:
     eviction: context.clusterMap?.settings.eviction ?? 'none',
     evictedKeys: dataPlane.evictor.evictedKeys,
     ...(context.memory.pinnedBytes !== null && { unevictableBytes: Math.round(context.memory.pinnedBytes) }),
-    partitionsWithoutMemory: dataPlane.catchUp.receiver.partitionsWithoutMemory.size,
+    partitionsWithoutMemory: memoryReport.countWithoutMemory(true),
     ...(context.memory.isLimitedByArena && {
       arenaShare: context.memory.arenaBytes / context.memory.arenaLimits.writes,
     }),
