@@ -201,8 +201,11 @@ export class LayoutPromise extends RunPart {
   /** Kills a node or a zone, preferably one whose partitions then depend on the sick node. */
   async #loseOthersThan(victim: Seat): Promise<void> {
     const { cluster, world } = this;
+    // A node whose absences have added up to replace-after gets its replicas back only when it is steady (H3, H35).
+    const isReplaced = (memberAt(this.#map, victim.address)?.absentMs ?? 0) >= replaceAfterOf(this.#map);
+    const spreadMs = this.#limitMs(isReplaced ? SPREAD_MS : CATCH_UP_MS);
     const mustSpread = (): Promise<void> =>
-      this.runUntil('layout: no second replica', this.#limitMs(CATCH_UP_MS), () => this.#exposedPartition);
+      this.runUntil('layout: no second replica', spreadMs, () => this.#exposedPartition);
     await mustSpread();
     await this.#mustServe(`while ${victim.host} is sick`);
     const locks = new HeldLocks(this.#side);
