@@ -12,7 +12,7 @@ type Settings = Pick<ClusterMap, 'settings'>;
 /** How long a flapping member must be up before replicas are given to it or dropped in its favor. */
 export const SETTLING_MS = 60_000;
 /** From this number of recent failures, a member must also be up for twice the average time between them. */
-const CHRONIC_FAILURES = 6;
+export const CHRONIC_FAILURES = 6;
 
 /** Returns the slots that are assigned to the partition, without its stand-ins. */
 export function regularsOf({ settings }: Settings, { target }: MapPartition): readonly number[] {

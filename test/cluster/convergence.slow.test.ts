@@ -188,6 +188,21 @@ scenario(
   },
 );
 
+scenario(
+  'H6: a cache evicts no key in a short outage of a node that had a long one before',
+  { ...LIMITED, replicas: 2 },
+  async (t, c) => {
+    useReserve(c, 1.25);
+    await c.client.admin().changeSettings({ eviction: 'lru' });
+    await pause(c, c.seats.slice(1, 2), 90_000);
+    await c.sleep(120_000);
+    const keys = await fill(c, 0.86);
+    await pause(c, c.seats.slice(1, 2), 4000);
+    await c.sleep(10_000);
+    t.is(await countKeys(c), keys);
+  },
+);
+
 for (const nodes of [3, 4, 7])
   scenario(
     `H33: with two replicas on ${nodes} nodes at 70 % usage, a permanent failure costs no lock and no write`,

@@ -7,12 +7,12 @@
  */
 import { largestOf } from '../../base/arrays.ts';
 import { absenceOf } from '../../cluster/absence.ts';
-import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { countReplicas, imbalanceOf, regularTargets } from '../../cluster/imbalance.ts';
 import { isRemoving } from '../../cluster/removals.ts';
-import { isStandIn } from '../../cluster/stand-ins.ts';
+import { CHRONIC_FAILURES, isStandIn } from '../../cluster/stand-ins.ts';
 import { zonesIn } from '../../cluster/zones.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
@@ -115,7 +115,10 @@ export class CopyAllowance {
     const [unixMs, replaceAfterMs] = [ports.clock.unixMs(), replaceAfterOf(clusterMap)];
     const longMs = memory.isEvicting ? URGENT_FRACTION * replaceAfterMs : LOCKS_AT_RISK_MS;
     const down = dataMembers(clusterMap).filter(({ slot, health }) => health === 'down' && target.includes(slot));
-    return down.some((one) => unixMs - one.healthSinceMs >= longMs || absenceOf(one, unixMs) >= replaceAfterMs);
+    // The absence alone does not show that, because it stays high for hours after a single long outage.
+    const isChronic = (one: MapMember): boolean =>
+      one.failuresMs.length >= CHRONIC_FAILURES && absenceOf(one, unixMs) >= replaceAfterMs;
+    return down.some((one) => unixMs - one.healthSinceMs >= longMs || isChronic(one));
   }
 
   /**
