@@ -14,6 +14,7 @@
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { allMembers, electorateOf, memberAt } from '../../../src/cluster/electorate.ts';
 import { replaceAfterOf, URGENT_FRACTION } from '../../../src/cluster/healing.ts';
+import { regularsOf } from '../../../src/cluster/stand-ins.ts';
 import { delaySyncs, flap, freeze, hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
@@ -72,8 +73,9 @@ export class LayoutPromise extends RunPart {
     const { isr } = pick(this.#random, this.#map.partitions);
     const victim = this.#seatOf(pick(this.#random, isr));
     const sickness = draws.pick('sickness', SICKNESSES);
+    const assigned = this.#idsOf(victim);
     const cure = await this.#makeSick(victim, sickness);
-    if (sickness !== 'hung-disk') await this.#loseOthersThan(victim);
+    if (sickness !== 'hung-disk') await this.#loseOthersThan(victim, assigned);
     else if (this.#survivesHungDisk(victim)) await this.#mustServe(`while the disk of ${victim.host} hangs`);
     cure();
     this.load.memory.afterFailure();
@@ -89,6 +91,13 @@ export class LayoutPromise extends RunPart {
 
   #seatOf(slot: number): Seat {
     return this.cluster.seats.find(({ address }) => address === this.#map.members[slot]?.address) as Seat;
+  }
+
+  /** Returns the partitions of which the node is a regular replica. */
+  #idsOf({ address }: Seat): number[] {
+    const map = this.#map;
+    const slot = memberAt(map, address)?.slot ?? -1;
+    return map.partitions.flatMap((partition, id) => (regularsOf(map, partition).includes(slot) ? [id] : []));
   }
 
   #limitMs(ms: number): number {
@@ -198,11 +207,16 @@ export class LayoutPromise extends RunPart {
     }
   }
 
-  /** Kills a node or a zone, preferably one whose partitions then depend on the sick node. */
-  async #loseOthersThan(victim: Seat): Promise<void> {
+  /**
+   * Kills a node or a zone, preferably one whose partitions then depend on the sick node.
+   * @param assigned the partitions that were assigned to that node before it fell sick
+   */
+  async #loseOthersThan(victim: Seat, assigned: readonly number[]): Promise<void> {
     const { cluster, world } = this;
     // A node whose absences have added up to replace-after gets its replicas back only when it is steady (H3, H35).
-    const isReplaced = (memberAt(this.#map, victim.address)?.absentMs ?? 0) >= replaceAfterOf(this.#map);
+    const sick = memberAt(this.#map, victim.address);
+    const isReplaced =
+      (sick?.absentMs ?? 0) >= replaceAfterOf(this.#map) && assigned.some((id) => !this.#idsOf(victim).includes(id));
     const spreadMs = this.#limitMs(isReplaced ? SPREAD_MS : CATCH_UP_MS);
     const mustSpread = (): Promise<void> =>
       this.runUntil('layout: no second replica', spreadMs, () => this.#exposedPartition);
