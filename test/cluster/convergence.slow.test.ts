@@ -203,6 +203,24 @@ scenario(
   },
 );
 
+for (const offsetMs of [-60_000, 60_000])
+  scenario(
+    `H6: a cache starts to evict for its stand-ins after 10 s although its clocks differ by ${offsetMs} ms from the commander's`,
+    { ...TWO_ZONES, replicas: 2 },
+    async (t, c) => {
+      useReserve(c, 1.25);
+      await c.client.admin().changeSettings({ eviction: 'lru' });
+      await fill(c, 0.86);
+      for (const { node, machine } of c.seats) if (!node?.context.control.isCommander) machine.jump(offsetMs);
+      const commander = c.seats.find(({ node }) => node?.context.control.isCommander);
+      c.kill(c.seats.filter(({ zone }) => zone === (commander?.zone === 'b' ? 'a' : 'b')));
+      await c.sleep(9000);
+      t.false(hasEvicted(c));
+      await c.sleep(16_000);
+      t.false(lacksReplicas(c));
+    },
+  );
+
 for (const nodes of [3, 4, 7])
   scenario(
     `H33: with two replicas on ${nodes} nodes at 70 % usage, a permanent failure costs no lock and no write`,

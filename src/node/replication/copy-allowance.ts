@@ -6,8 +6,7 @@
  * its limit it would stop the writes to all of its partitions, only to add a copy of data that is being served anyway.
  */
 import { largestOf } from '../../base/arrays.ts';
-import { absenceOf } from '../../cluster/absence.ts';
-import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
 import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { countReplicas, imbalanceOf, regularTargets } from '../../cluster/imbalance.ts';
@@ -43,6 +42,8 @@ export class CopyAllowance {
   #assigned = 0;
   #dataMembers = 0;
   #seen: ClusterMap | null = null;
+  /** When this node saw each member go down, on its monotonic clock, because the commander's wall clock may differ. */
+  #downSinceMs: ReadonlyMap<number, number> = new Map();
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -50,7 +51,7 @@ export class CopyAllowance {
 
   /** Updates the share from the current cluster map. Call it on every tick. */
   observe(): void {
-    const { clusterMap, members, replicas } = this.#context;
+    const { clusterMap, members, replicas, nowMs } = this.#context;
     if (clusterMap === null || clusterMap === this.#seen || members.self === NO_MEMBER) return;
     this.#seen = clusterMap;
     const { assigned, held } = countRegulars(clusterMap);
@@ -60,10 +61,11 @@ export class CopyAllowance {
       this.#sizes.clear();
     }
     this.#dataMembers = dataNodes.length;
+    const down = dataNodes.filter(({ health }) => health === 'down');
+    this.#downSinceMs = new Map(down.map(({ slot }) => [slot, this.#downSinceMs.get(slot) ?? nowMs]));
     this.#assigned = assigned[members.self] ?? 0;
     const largest = largestOf(assigned);
-    const isNormal = (): boolean =>
-      dataNodes.every(({ health }) => health !== 'down') && (isRemoving(clusterMap) || !imbalanceOf(clusterMap));
+    const isNormal = (): boolean => down.length === 0 && (isRemoving(clusterMap) || !imbalanceOf(clusterMap));
     // A node that has just started may never have seen a balanced placement.
     if (held[members.self] === 0) this.#share = Math.max(this.#share, largest);
     else if (largest !== this.#share && isNormal()) this.#share = largest;
@@ -111,14 +113,16 @@ export class CopyAllowance {
 
   /** Returns true if one of the partition's members has been down for long, or has been absent again and again (H3). */
   #isLongOutage(clusterMap: ClusterMap, { target }: MapPartition): boolean {
-    const { memory, ports } = this.#context;
-    const [unixMs, replaceAfterMs] = [ports.clock.unixMs(), replaceAfterOf(clusterMap)];
+    const { memory, nowMs } = this.#context;
+    const replaceAfterMs = replaceAfterOf(clusterMap);
     const longMs = memory.isEvicting ? URGENT_FRACTION * replaceAfterMs : LOCKS_AT_RISK_MS;
-    const down = dataMembers(clusterMap).filter(({ slot, health }) => health === 'down' && target.includes(slot));
-    // The absence alone does not show that, because it stays high for hours after a single long outage.
-    const isChronic = (one: MapMember): boolean =>
-      one.failuresMs.length >= CHRONIC_FAILURES && absenceOf(one, unixMs) >= replaceAfterMs;
-    return down.some((one) => unixMs - one.healthSinceMs >= longMs || isChronic(one));
+    return dataMembers(clusterMap).some(({ slot, failuresMs, absentMs }) => {
+      const sinceMs = this.#downSinceMs.get(slot);
+      if (sinceMs === undefined || !target.includes(slot)) return false;
+      const downMs = nowMs - sinceMs;
+      // The absence alone is not enough, because it stays high for hours after a single long outage.
+      return downMs >= longMs || (failuresMs.length >= CHRONIC_FAILURES && absentMs + downMs >= replaceAfterMs);
+    });
   }
 
   /**
