@@ -28,13 +28,26 @@ export class TwoVoters {
     });
   }
 
-  /** Returns true if another node depends on this node's vote alone, and the promotion of a third is not overdue. */
+  /**
+   * Returns true if another node depends on this node's vote alone, and the promotion of a third is not overdue. It
+   * also does if the commander may remove an absent third voter before it notices this node's crash.
+   */
   spares({ address }: Seat): boolean {
     if (this.#isOverdue) return false;
     return this.#cluster.seats.some(({ node }) => {
       const voters = node?.controlStatus().voters;
-      return voters?.length === 2 && voters.includes(address);
+      if (!node || !voters?.includes(address)) return false;
+      return voters.length === 2 || (voters.length === 3 && this.#mayReplaceOtherThan(address, node));
     });
+  }
+
+  /** Returns true if the node is the commander, has a learner, and a voter other than `address` is down. */
+  #mayReplaceOtherThan(address: string, node: Node): boolean {
+    const { voters, learners } = node.controlStatus();
+    if (!node.context.control.isCommander || learners.length === 0) return false;
+    return allMembers(node.clusterMap ?? { members: [] }).some(
+      (member) => member.health === 'down' && member.address !== address && voters.includes(member.address),
+    );
   }
 
   get #isOverdue(): boolean {

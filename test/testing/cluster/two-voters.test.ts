@@ -8,7 +8,7 @@ const ADDRESSES = ['n1', 'n2', 'n3'];
 
 function clusterWith({ health = 'up', isImpaired = false } = {}) {
   const world = new World(1);
-  const status = { voters: ['n1', 'n2'] };
+  const status = { voters: ['n1', 'n2'], learners: [] as string[] };
   const members = ADDRESSES.map((address) => ({ address, health: address === 'n3' ? health : 'up', drainTo: null }));
   const seats = ADDRESSES.map((address) => ({
     address,
@@ -50,4 +50,12 @@ test('the next replacement of a voter starts a new exemption', async (t) => {
   status.voters = ['n1', 'n3'];
   await world.run(1000);
   t.deepEqual(spared(), ['n1', 'n3']);
+});
+
+test('the disks of two of three voters are spared while the third is down only if a learner can replace it', (t) => {
+  const { status, spared } = clusterWith({ health: 'down' });
+  status.voters = ADDRESSES;
+  t.deepEqual(spared(), []);
+  status.learners = ['n4'];
+  t.deepEqual(spared(), ['n1', 'n2']);
 });
