@@ -118,14 +118,15 @@ export class PermitModel extends RunPart {
   /**
    * Polls until `waiter`, a queued request for which the semaphore has enough free permits, is granted or leaves the
    * queue. The run fails after more than `IDLE_POLLS_MAX` polls. Faults can delay a grant indefinitely, so a poll
-   * counts only if the primary is running, writable and idle.
+   * counts only if the primary is running, writable and idle. A stopping node leaves the grant to its successor.
    */
   #mustBeGranted(waiter: Request, idlePrimary: PartitionPrimary | null, idlePolls: number): void {
     const { world, seats } = this.cluster;
     world.schedule(null, POLL_MS, () => {
       if (this.#fittingWaiterIn(this.#requests)?.id !== waiter.id) return;
       const primary = seats
-        .map(({ node, process }) => (process?.state === 'running' ? node?.context.primaries[this.#partition] : null))
+        .filter(({ node, process }) => process?.state === 'running' && !node?.context.stopping)
+        .map(({ node }) => node?.context.primaries[this.#partition])
         .find((one) => one?.writable && one.applied === one.log.next && this.#hasWaiter(one.state, waiter));
       if (!primary) return this.#mustBeGranted(waiter, idlePrimary, idlePolls);
       const polls = primary === idlePrimary ? idlePolls + 1 : 1;

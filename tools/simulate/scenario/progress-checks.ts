@@ -41,7 +41,7 @@ export class ProgressChecks extends RunPart {
     const healedMs = HEALED_MS + Math.round(HEALING_ROUND_TRIPS * roundTripMs);
     const withinMs = startsHeldMs + healedMs + (settings.store === undefined ? 0 : LOADED_MS);
     if (await this.world.run(withinMs, () => this.cluster.serving || needsOperator?.() === true)) return;
-    if (this.world.breach === null && this.#upgradeSkippedNodes()) return this.mustServe(needsOperator);
+    if (this.world.breach === null && this.upgradeSkippedNodes()) return this.mustServe(needsOperator);
     const obstacles = this.cluster.seats.flatMap(({ host, node }) => {
       if (node === null) return [`${host} is not running`];
       const stuck = node.context.primaries.flatMap((one) =>
@@ -58,7 +58,7 @@ export class ProgressChecks extends RunPart {
   /**
    * Upgrades the nodes without which the cluster was upgraded, as their log advises (H19). Returns true if any were.
    */
-  #upgradeSkippedNodes(): boolean {
+  upgradeSkippedNodes(): boolean {
     const skipped = this.cluster.seats.filter((seat) => seat.node !== null && this.isOutdated(seat));
     for (const seat of skipped) {
       this.cluster.crashNode(seat, false);

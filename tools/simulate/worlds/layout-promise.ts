@@ -60,11 +60,13 @@ export class LayoutPromise extends RunPart {
 
   async check(draws: Draws): Promise<void> {
     const { cluster, world } = this;
+    const progress = new ProgressChecks(this.load);
     cluster.calmOperator();
     // The operator's last change of the settings may still be in flight.
     if (cluster.settings.isCareful) await world.run(REACTION_MS + 4 * this.#roundTripMs);
     await this.runUntil('layout: not spread', SPREAD_MS, () => {
       this.#removeVanishedMembers();
+      progress.upgradeSkippedNodes();
       return this.#unsettled ?? this.#exposedPartition ?? this.#exposedMajority;
     });
     if (world.breach !== null || survivableLosses(this.#map).length === 0) return;
@@ -80,7 +82,7 @@ export class LayoutPromise extends RunPart {
     cure();
     this.load.memory.afterFailure();
     cluster.startAll();
-    await new ProgressChecks(this.load).mustServe();
+    await progress.mustServe();
     await this.#mustServe('after all nodes have returned');
     if (share > 0) await this.#mustFinish('while deleting the keys', FILL_MS, this.#ballast.verifyAndDelete());
   }

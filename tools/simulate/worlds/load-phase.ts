@@ -1,4 +1,5 @@
 /** What the phases that put a load of drawn sizes on a healed cluster have in common. */
+import { LINK_HEALTH_VERSION } from '../../../src/base/versions.ts';
 import { DEFAULT_LEASE_MS } from '../../../src/client/input/options.ts';
 import type { ClusterMap, MapPartition } from '../../../src/cluster/cluster-map.ts';
 import { minOf } from '../../../src/cluster/electorate.ts';
@@ -60,14 +61,26 @@ export abstract class LoadPhase extends RunPart {
     const progress = new ProgressChecks(this.load);
     this.cluster.calmOperator();
     this.cluster.network.widen(WIDE_LINK.bytesPerMs, WIDE_LINK.roomBytes);
-    await progress.mustServe();
+    await progress.mustServe(() => this.#awaitsUnreportedMove);
     if (this.world.breach !== null) return;
     await this.check();
     await this.load.memory.mustRebalance();
     const running = this.#sides.filter(({ process }) => process.state !== 'dead');
     await this.mustFinish('closing the clients', Promise.all(running.map(({ client }) => client.close())));
     for (const side of this.#sides) side.crash(false);
-    await progress.mustServe();
+    await progress.mustServe(() => this.#awaitsUnreportedMove);
+  }
+
+  /**
+   * True if the only nodes that are not ready lack the memory for a partition, the data does not fit, and the cluster
+   * acts as a release whose heartbeats do not report that. Only such a report makes the commander undo the move (H34).
+   */
+  get #awaitsUnreportedMove(): boolean {
+    return (
+      this.cluster.seats.every(({ node }) => node?.isServing || node?.memoryReport.countWithoutMemory(false)) &&
+      this.map.settings.clusterVersion < LINK_HEALTH_VERSION &&
+      !this.load.memory.fits
+    );
   }
 
   protected abstract check(): Promise<void>;
