@@ -13,7 +13,7 @@ import {
   memberIn,
   severityOf,
 } from './electorate.ts';
-import { regularsOf, standInsOf } from './stand-ins.ts';
+import { isSteady, regularsOf, standInsOf } from './stand-ins.ts';
 import { addsSecondZone } from './zones.ts';
 
 /**
@@ -46,6 +46,8 @@ export class Assignment {
   readonly #candidates: readonly MapMember[];
   /** The slots of the candidates that are flapping. */
   readonly #flapping: readonly number[];
+  /** The slots of the candidates that a rebalance may give replicas to (H35). */
+  readonly #steady: readonly number[];
   readonly #withoutStore: readonly number[];
   /** The number of replicas assigned to each member, by slot. */
   readonly #replicaCounts = new Map<number, number>();
@@ -68,6 +70,7 @@ export class Assignment {
     const isCandidate = ({ slot, drainTo }: MapMember): boolean => isUpDataMember(clusterMap, slot) && drainTo === null;
     this.#candidates = dataMembers(clusterMap).filter(isCandidate);
     this.#flapping = this.#candidates.filter((member) => isFlapping(member, unixMs)).map(({ slot }) => slot);
+    this.#steady = this.#candidates.filter((member) => isSteady(member, unixMs)).map(({ slot }) => slot);
     for (const partition of clusterMap.partitions) {
       const { target, primary } = partition;
       add(this.#sets, setKeyOf(target));
@@ -143,6 +146,8 @@ export class Assignment {
     const addsZone = (slot: number): boolean => addsSecondZone(clusterMap, rest, slot);
     const isAcceptable = (slot: number): boolean => {
       if (kind === 'stuck' ? !fits(slot) : kind === 'absent' && standIns.includes(slot) && !fits(slot)) return false;
+      // An operator waits for a removal, which copies each replica only once.
+      if (kind === 'removed' && this.#steady.includes(slot)) return true;
       // A flapping member is better than rejecting writes, or than having them on one node or in one zone (H3).
       return !this.#flapping.includes(slot) || isBelowMin || addsZone(slot) || holders.includes(slot);
     };

@@ -221,6 +221,26 @@ for (const offsetMs of [-60_000, 60_000])
     },
   );
 
+scenario(
+  'H3: a removal gives replicas to a flapping member once it has been up for a minute',
+  LIMITED,
+  async (t, c) => {
+    c.sim.addSeat('');
+    await c.sleep(10_000);
+    const [removed, flapping] = c.seats.filter(({ node }) => !node?.context.control.isCommander) as [Seat, Seat];
+    for (let round = 0; round < 3; round += 1, await c.sleep(2000)) await pause(c, [flapping], 900);
+    const isMember = (): boolean => c.map.members.some((member) => member?.address === removed.address);
+    void c.client
+      .admin()
+      .removeMember(removed.address)
+      .catch(() => undefined);
+    await c.sleep(30_000);
+    t.true(isMember());
+    await c.sleep(50_000);
+    t.false(isMember());
+  },
+);
+
 for (const nodes of [3, 4, 7])
   scenario(
     `H33: with two replicas on ${nodes} nodes at 70 % usage, a permanent failure costs no lock and no write`,
