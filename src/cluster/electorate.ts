@@ -61,6 +61,11 @@ export function minOf(membership: Membership, partition: MapPartition): number {
   return membership.settings.clusterVersion < SETTINGS_VERSION ? wantedMin(membership) : partition.min;
 }
 
+/** Returns true if the partition's in-sync set is below `minOf`, so that it rejects writes. */
+export function hasTooFewInSync(membership: Membership, partition: MapPartition): boolean {
+  return partition.isr.length < minOf(membership, partition);
+}
+
 /**
  * Returns the effective policy for partitions that have lost all replicas. With the `auto` setting, a cluster with a
  * store loads them and a single node restarts them empty. Any other cluster waits for an operator, because another node

@@ -20,7 +20,15 @@ import { Absences, type Absentee } from './absence.ts';
 import { MemoryTracker } from './capacity.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { PlaceCommand, RetargetCommand } from './commands.ts';
-import { dataMembers, electorateOf, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
+import {
+  dataMembers,
+  electorateOf,
+  hasTooFewInSync,
+  isUpDataMember,
+  learnersOf,
+  memberIn,
+  minOf,
+} from './electorate.ts';
 import { balancedTargets, isCopying, ROUNDING, retargetsOf, StalledCopies } from './placing.ts';
 import { isRemoving } from './removals.ts';
 import { dropStandIns, regularsOf, standInsOf } from './stand-ins.ts';
@@ -178,10 +186,6 @@ function dependsOnHungDisk(clusterMap: ClusterMap, partition: MapPartition): boo
   const up = partition.target.filter((slot) => isUpDataMember(clusterMap, slot));
   const working = up.filter((slot) => memberIn(clusterMap, slot)?.aside?.reason !== 'disk');
   return working.length < Math.min(up.length, minOf(clusterMap, partition));
-}
-
-function hasTooFewInSync(clusterMap: ClusterMap, partition: MapPartition): boolean {
-  return partition.isr.length < minOf(clusterMap, partition);
 }
 
 /**

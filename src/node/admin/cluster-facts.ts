@@ -11,6 +11,7 @@ import {
   allMembers,
   canLose,
   dataMembers,
+  hasTooFewInSync,
   isUpDataMember,
   learnersOf,
   lossPolicyOf,
@@ -156,7 +157,7 @@ function goesOnWithout(clusterMap: ClusterMap, voters: readonly string[]): numbe
 export function stateOf(clusterMap: ClusterMap, partition: MapPartition): PartitionState {
   if (partition.lost !== null) return 'lost';
   if (partition.primary === NO_MEMBER) return 'no-primary';
-  if (partition.isr.length < minOf(clusterMap, partition)) return 'below-min';
+  if (hasTooFewInSync(clusterMap, partition)) return 'below-min';
   const wanted = Math.min(clusterMap.settings.replicas, dataMembers(clusterMap).length);
   return partition.isr.length < wanted ? 'incomplete' : 'ok';
 }

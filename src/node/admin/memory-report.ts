@@ -2,7 +2,7 @@
 
 import { counted } from '../../base/counted.ts';
 import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
-import { minOf } from '../../cluster/electorate.ts';
+import { hasTooFewInSync } from '../../cluster/electorate.ts';
 import { isStandIn } from '../../cluster/stand-ins.ts';
 import { codes } from '../../errors.ts';
 import { ARENA_ADVICE, ARENA_NAME, fullReplicaText, fullText } from '../../protocol/error-texts.ts';
@@ -93,7 +93,7 @@ export class MemoryReport {
     return [...this.#receiver.partitionsWithoutMemory].filter((id) => {
       const entry = clusterMap?.partitions[id];
       if (!clusterMap || !entry || !isStandIn(clusterMap, entry, members.self)) return true;
-      return withStandIns && entry.isr.length < minOf(clusterMap, entry);
+      return withStandIns && hasTooFewInSync(clusterMap, entry);
     }).length;
   }
 

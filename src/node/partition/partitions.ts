@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { epochWaitMs } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
+import { electorateOf, hasTooFewInSync, wantedMin } from '../../cluster/electorate.ts';
 import { PartitionState } from '../../state/partition-state.ts';
 import type { NodeContext } from '../context.ts';
 import type { LockNotices } from '../locks/lock-notices.ts';
@@ -237,7 +237,7 @@ export class Partitions {
       follower.inSync = entry.isr.includes(slot);
       if (isSettled) follower.proposed = false;
     }
-    primary.frozen = entry.isr.length < minOf(this.#context.clusterMap as ClusterMap, entry);
+    primary.frozen = hasTooFewInSync(this.#context.clusterMap as ClusterMap, entry);
     const proposed = primary.followers.filter((follower) => follower.proposed).map(({ member }) => member);
     partition.lease.setGrantors([...new Set([...electorateOf(entry), ...proposed])].filter((slot) => slot !== self));
     partition.advance();

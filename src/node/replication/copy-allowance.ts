@@ -7,7 +7,7 @@
  */
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { dataMembers, electorateOf, minOf } from '../../cluster/electorate.ts';
+import { dataMembers, electorateOf, hasTooFewInSync } from '../../cluster/electorate.ts';
 import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { countReplicas, imbalanceOf, regularTargets } from '../../cluster/imbalance.ts';
 import { isRemoving } from '../../cluster/removals.ts';
@@ -98,7 +98,7 @@ export class CopyAllowance {
       // A stand-in that exceeds the reserve evicts keys or stops the node's writes, which a short outage does not justify.
       return this.#isLongOutage(clusterMap, entry) ? 'emergency' : harmless;
     }
-    if (entry.isr.length < minOf(clusterMap, entry)) return 'emergency';
+    if (hasTooFewInSync(clusterMap, entry)) return 'emergency';
     const regular = entry.isr.filter((slot) => !isStandIn(clusterMap, entry, slot));
     // The partition has all its replicas, and moves only for balance. That must neither reject a write nor evict a key.
     if (regular.length >= clusterMap.settings.replicas && !isRemoving(clusterMap))

@@ -15,7 +15,7 @@
 import { hexOf, readI32, readU32 } from '../../base/bytes.ts';
 import { absorb } from '../../base/mix.ts';
 import { origins } from '../../base/origins.ts';
-import { minOf } from '../../cluster/electorate.ts';
+import { hasTooFewInSync } from '../../cluster/electorate.ts';
 import { QUEUE_DROP_BYTES } from '../../node/connection/connection.ts';
 import type { Node } from '../../node/node.ts';
 import { PENDING_BYTES_MAX, PENDING_ENTRIES_MAX } from '../../node/partition/admission.ts';
@@ -188,7 +188,7 @@ export class Observer {
     if (ended)
       this.#fail('R16', `partition ${id}: ${seat.host} appended an entry after its epoch as primary had ended`);
     const entry = node.clusterMap?.partitions[id];
-    if (node.clusterMap === null || entry === undefined || entry.isr.length < minOf(node.clusterMap, entry))
+    if (node.clusterMap === null || entry === undefined || hasTooFewInSync(node.clusterMap, entry))
       this.#fail(
         'R7',
         `partition ${id}: ${seat.host} appended an entry of kind ${kind} while the in-sync set was below its minimum size`,
