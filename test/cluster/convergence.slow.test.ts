@@ -28,10 +28,14 @@ const heldBy = (c: StoredCluster, { node }: Seat): number =>
 const lacksReplicas = (c: StoredCluster): boolean => c.map.partitions.some(({ isr }) => isr.length < 2);
 const hasEvicted = (c: StoredCluster): boolean => c.seats.some(({ node }) => node?.dataPlane.evictor.evictedKeys);
 
-/** Lets urgent snapshots use this share of the limit. It is 1.25 in production, but much more for a small limit. */
-function useReserve(c: StoredCluster, share: number): void {
+/**
+ * Turns eviction on, and lets urgent snapshots use `reserve` times the limit. That factor is 1.25 in production, but
+ * much more for a small limit.
+ */
+async function makeCache(c: StoredCluster, reserve = 1.25): Promise<void> {
   for (const { limits } of running(c).map(({ context }) => context.memory))
-    Object.assign(limits, { emergency: share * limits.writes });
+    Object.assign(limits, { emergency: reserve * limits.writes });
+  await c.client.admin().changeSettings({ eviction: 'lru' });
 }
 
 /** Writes keys with a TTL until the fullest node uses `share` of its limit, and returns their number. */
@@ -140,8 +144,7 @@ for (const [partitions, reserve] of [
     `H6: a full cache with two replicas of ${partitions} partitions evicts keys to accept writes during a long zone outage`,
     { ...TWO_ZONES, replicas: 2, partitions },
     async (t, c) => {
-      useReserve(c, reserve);
-      await c.client.admin().changeSettings({ eviction: 'lru' });
+      await makeCache(c, reserve);
       const keys = await fill(c, 0.86);
       c.kill(c.seats.slice(2, 4));
       await c.sleep(9000);
@@ -159,8 +162,7 @@ scenario(
   'H6: a cache with one large partition evicts only the keys that a long zone outage requires',
   { ...TWO_ZONES, replicas: 2 },
   async (t, c) => {
-    useReserve(c, 1.25);
-    await c.client.admin().changeSettings({ eviction: 'lru' });
+    await makeCache(c);
     for (let key = 0; fullest(c) < 0.45; key += 1, await c.sleep(10))
       await c.client.put(`{large} ${key}`, VALUE, { ttlMs: 3_600_000 });
     await fill(c, 0.86);
@@ -175,8 +177,7 @@ scenario(
   'H6: a cache evicts keys for its stand-ins once the short outages of a zone have added up to replace-after',
   { ...TWO_ZONES, replicas: 2, memoryBytesMax: 4 * LIMIT },
   async (t, c) => {
-    useReserve(c, 1.25);
-    await c.client.admin().changeSettings({ eviction: 'lru' });
+    await makeCache(c);
     await fill(c, 0.86);
     const lacking: boolean[] = [];
     for (let outages = 0; outages < 17; outages += 1, await c.sleep(2000)) {
@@ -192,8 +193,7 @@ scenario(
   'H6: a cache evicts no key in a short outage of a node that had a long one before',
   { ...LIMITED, replicas: 2 },
   async (t, c) => {
-    useReserve(c, 1.25);
-    await c.client.admin().changeSettings({ eviction: 'lru' });
+    await makeCache(c);
     await pause(c, c.seats.slice(1, 2), 90_000);
     await c.sleep(120_000);
     const keys = await fill(c, 0.86);
@@ -208,8 +208,7 @@ for (const offsetMs of [-60_000, 60_000])
     `H6: a cache starts to evict for its stand-ins after 10 s although its clocks differ by ${offsetMs} ms from the commander's`,
     { ...TWO_ZONES, replicas: 2 },
     async (t, c) => {
-      useReserve(c, 1.25);
-      await c.client.admin().changeSettings({ eviction: 'lru' });
+      await makeCache(c);
       await fill(c, 0.86);
       for (const { node, machine } of c.seats) if (!node?.context.control.isCommander) machine.jump(offsetMs);
       const commander = c.seats.find(({ node }) => node?.context.control.isCommander);
@@ -230,10 +229,7 @@ scenario(
     const [removed, flapping] = c.seats.filter(({ node }) => !node?.context.control.isCommander) as [Seat, Seat];
     for (let round = 0; round < 3; round += 1, await c.sleep(2000)) await pause(c, [flapping], 900);
     const isMember = (): boolean => c.map.members.some((member) => member?.address === removed.address);
-    void c.client
-      .admin()
-      .removeMember(removed.address)
-      .catch(() => undefined);
+    await c.client.admin().removeMember(removed.address);
     await c.sleep(30_000);
     t.true(isMember());
     await c.sleep(50_000);

@@ -55,18 +55,6 @@ export class ProgressChecks extends RunPart {
     this.world.fail('progress', `not serving ${withinMs} ms after everything healed: ${obstacles.join('; ')}`);
   }
 
-  /**
-   * Upgrades the nodes without which the cluster was upgraded, as their log advises (H19). Returns true if any were.
-   */
-  upgradeSkippedNodes(): boolean {
-    const skipped = this.cluster.seats.filter((seat) => seat.node !== null && this.isOutdated(seat));
-    for (const seat of skipped) {
-      this.cluster.crashNode(seat, false);
-      this.cluster.startNode(seat);
-    }
-    return skipped.length > 0;
-  }
-
   /** Checks that every client can write to all partitions, acquire every lock and transfer large values. */
   async mustTakeWrites(): Promise<void> {
     const { locks, leaseMs, largeBytes } = this.load.settings;

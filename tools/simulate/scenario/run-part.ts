@@ -42,6 +42,18 @@ export abstract class RunPart<Load extends RunContext = Workload> {
   }
 
   /**
+   * Upgrades the nodes without which the cluster was upgraded, as their log advises (H19). Returns true if any were.
+   */
+  protected upgradeSkippedNodes(): boolean {
+    const skipped = this.cluster.seats.filter((seat) => seat.node !== null && this.isOutdated(seat));
+    for (const seat of skipped) {
+      this.cluster.crashNode(seat, false);
+      this.cluster.startNode(seat);
+    }
+    return skipped.length > 0;
+  }
+
+  /**
    * Runs the simulation until `problem` returns null. If that takes longer than `withinMs`, fails the run and reports
    * `rule` as the violated invariant.
    */

@@ -60,13 +60,12 @@ export class LayoutPromise extends RunPart {
 
   async check(draws: Draws): Promise<void> {
     const { cluster, world } = this;
-    const progress = new ProgressChecks(this.load);
     cluster.calmOperator();
     // The operator's last change of the settings may still be in flight.
     if (cluster.settings.isCareful) await world.run(REACTION_MS + 4 * this.#roundTripMs);
     await this.runUntil('layout: not spread', SPREAD_MS, () => {
       this.#removeVanishedMembers();
-      progress.upgradeSkippedNodes();
+      this.upgradeSkippedNodes();
       return this.#unsettled ?? this.#exposedPartition ?? this.#exposedMajority;
     });
     if (world.breach !== null || survivableLosses(this.#map).length === 0) return;
@@ -82,7 +81,7 @@ export class LayoutPromise extends RunPart {
     cure();
     this.load.memory.afterFailure();
     cluster.startAll();
-    await progress.mustServe();
+    await new ProgressChecks(this.load).mustServe();
     await this.#mustServe('after all nodes have returned');
     if (share > 0) await this.#mustFinish('while deleting the keys', FILL_MS, this.#ballast.verifyAndDelete());
   }
@@ -217,8 +216,9 @@ export class LayoutPromise extends RunPart {
     const { cluster, world } = this;
     // A node whose absences have added up to replace-after gets its replicas back only when it is steady (H3, H35).
     const sick = memberAt(this.#map, victim.address);
+    const remaining = this.#idsOf(victim);
     const isReplaced =
-      (sick?.absentMs ?? 0) >= replaceAfterOf(this.#map) && assigned.some((id) => !this.#idsOf(victim).includes(id));
+      (sick?.absentMs ?? 0) >= replaceAfterOf(this.#map) && assigned.some((id) => !remaining.includes(id));
     const spreadMs = this.#limitMs(isReplaced ? SPREAD_MS : CATCH_UP_MS);
     const mustSpread = (): Promise<void> =>
       this.runUntil('layout: no second replica', spreadMs, () => this.#exposedPartition);
