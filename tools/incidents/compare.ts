@@ -1,4 +1,5 @@
 /** Plays the same stories on several sources, and finds the harm that rises repeatably. */
+import { medianOf } from '../figures.ts';
 import type { Harm, Outcome, Take } from './story/play.ts';
 import { drawStory, kindOf, type Story } from './story/story.ts';
 
@@ -21,7 +22,7 @@ export interface Trade {
   readonly harm: GuardedHarm;
   /** Selects the stories that the trade concerns, as narrowly as possible. */
   readonly appliesTo: (story: Story) => boolean;
-  /** The largest rise for each event of a story that the reason explains. A trade must not hide another fault. */
+  /** The largest median rise for each event of a story that the reason explains. A trade must not hide another fault. */
   readonly riseMax: number;
   readonly reason: string;
 }
@@ -85,9 +86,10 @@ export async function compareStory(seed: number, { judged, releases, trades, isQ
     }
     for (const harm of suspects) {
       const runs = pairs.map(([now, before]) => [now[harm], before[harm]] as const);
+      const medianRise = medianOf(runs.map(([now, before]) => now - before));
       const trade = trades
         .filter((one) => one.release === release.name && one.harm === harm && one.appliesTo(story))
-        .find(({ riseMax }) => runs.some(([now, before]) => now - before <= riseMax * story.events.length));
+        .find(({ riseMax }) => medianRise <= riseMax * story.events.length);
       rises.push({ story, release: release.name, harm, runs, trade: trade ?? null });
     }
   }

@@ -107,6 +107,12 @@ test('a trade accepts a rise only for its release, its harm, its stories and its
   t.true(await failsWith({ riseMax: 0.4 }));
 });
 
+test('a trade does not accept a rise that exceeds its size in most repetitions', async (t) => {
+  const trade: Trade = { release: 'old', harm: 'lostLocks', appliesTo: () => true, riseMax: 1, reason: 'a reason' };
+  const now: Script = (variant) => causing({ lostLocks: variant === 0 ? 1 : 9 })(variant);
+  t.true(hasFailed(await compare(now, () => HARMLESS, [trade])));
+});
+
 test('the table adds up the harm of each source side by side', async (t) => {
   const results = [
     await compare(causing({ failedCalls: 3 }), causing({ failedCalls: 4 })),
