@@ -115,6 +115,11 @@ export function learnersOf(clusterMap: Pick<ClusterMap, 'members'>, partition: M
   return outOfSyncOf(clusterMap, partition).filter((slot) => severityOf(clusterMap, slot) === 0);
 }
 
+/** Returns those of a member's failures that are still relevant at the Unix time `nowMs`. */
+export function recentFailures(failuresMs: readonly number[], nowMs: number): number[] {
+  return failuresMs.filter((ms) => Math.abs(nowMs - ms) < 2 * FLAPPING_MS);
+}
+
 /**
  * Returns true if the member has failed so often recently that it should not be primary if there is an alternative.
  * Time differences are compared as absolute values because the wall clock may have been adjusted.

@@ -12,7 +12,7 @@ import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
 import type { AdmitCommand, HealthCommand, JoinCommand, LeaveCommand, MemberIncarnation } from './commands.ts';
 import { elect } from './election.ts';
-import { electorateOf, FLAPPING_MS, memberAt, memberIn, memberOf } from './electorate.ts';
+import { electorateOf, memberAt, memberIn, memberOf, recentFailures } from './electorate.ts';
 import { REMOVED_MAX } from './record-fields.ts';
 import { roleAtJoin } from './standby.ts';
 import { zonesIn } from './zones.ts';
@@ -185,7 +185,7 @@ function tracksAbsence({ settings }: MapDraft): boolean {
 }
 
 function withFailure(failuresMs: readonly number[], nowMs: number): readonly number[] {
-  return [...failuresMs.filter((ms) => Math.abs(nowMs - ms) < 2 * FLAPPING_MS), nowMs].slice(-FAILURES_RETAINED);
+  return [...recentFailures(failuresMs, nowMs), nowMs].slice(-FAILURES_RETAINED);
 }
 
 function comeUp(draft: MapDraft, member: MapMember, nowMs: number): void {

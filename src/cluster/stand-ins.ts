@@ -5,14 +5,14 @@
  */
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
-import { isFlapping, learnersOf, memberIn, minOf } from './electorate.ts';
+import { isFlapping, learnersOf, memberIn, minOf, recentFailures } from './electorate.ts';
 
 type Settings = Pick<ClusterMap, 'settings'>;
 
 /** How long a flapping member must be up before replicas are given to it or dropped in its favor. */
 export const SETTLING_MS = 60_000;
 /** From this number of recent failures, a member must also be up for twice the average time between them. */
-export const CHRONIC_FAILURES = 6;
+const CHRONIC_FAILURES = 6;
 
 /** Returns the slots that are assigned to the partition, without its stand-ins. */
 export function regularsOf({ settings }: Settings, { target }: MapPartition): readonly number[] {
@@ -25,6 +25,11 @@ export function standInsOf({ settings }: Settings, { target }: MapPartition): re
 
 export function isStandIn({ settings }: Settings, { target }: MapPartition, slot: number): boolean {
   return target.indexOf(slot) >= settings.replicas;
+}
+
+/** Returns true if the member failed many times shortly before its current outage. Older failures stay in its list. */
+export function failsChronically({ failuresMs, healthSinceMs }: MapMember): boolean {
+  return recentFailures(failuresMs, healthSinceMs).length >= CHRONIC_FAILURES;
 }
 
 /** Returns true if the member is up, and has been so for long enough that it is not expected to fail again soon. */

@@ -203,6 +203,29 @@ scenario(
   },
 );
 
+scenario(
+  'H6: a cache evicts no key in a short restart of a node that failed often a quarter of an hour ago',
+  { ...LIMITED, replicas: 2 },
+  async (t, c) => {
+    const seat = c.seats.find(({ node }) => !node?.context.control.isCommander) as Seat;
+    const restart = async (downMs: number): Promise<void> => {
+      await c.stop([seat]);
+      await c.sleep(downMs);
+      await c.start([seat]);
+    };
+    for (let round = 0; round < 6; round += 1, await c.sleep(5000)) await pause(c, [seat], 1500);
+    await c.sleep(700_000);
+    await restart(90_000);
+    await c.sleep(120_000);
+    await makeCache(c);
+    const keys = await fill(c, 0.86);
+    await restart(4000);
+    await c.sleep(10_000);
+    t.is(c.map.members.find((member) => member?.address === seat.address)?.failuresMs.length, 6);
+    t.is(await countKeys(c), keys);
+  },
+);
+
 for (const offsetMs of [-60_000, 60_000])
   scenario(
     `H6: a cache starts to evict for its stand-ins after 10 s although its clocks differ by ${offsetMs} ms from the commander's`,

@@ -11,7 +11,7 @@ import { dataMembers, electorateOf, hasTooFewInSync } from '../../cluster/electo
 import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { countReplicas, imbalanceOf, regularTargets } from '../../cluster/imbalance.ts';
 import { isRemoving } from '../../cluster/removals.ts';
-import { CHRONIC_FAILURES, isStandIn } from '../../cluster/stand-ins.ts';
+import { failsChronically, isStandIn } from '../../cluster/stand-ins.ts';
 import { zonesIn } from '../../cluster/zones.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
@@ -116,12 +116,12 @@ export class CopyAllowance {
     const { memory, nowMs } = this.#context;
     const replaceAfterMs = replaceAfterOf(clusterMap);
     const longMs = memory.isEvicting ? URGENT_FRACTION * replaceAfterMs : LOCKS_AT_RISK_MS;
-    return dataMembers(clusterMap).some(({ slot, failuresMs, absentMs }) => {
-      const sinceMs = this.#downSinceMs.get(slot);
-      if (sinceMs === undefined || !target.includes(slot)) return false;
+    return dataMembers(clusterMap).some((member) => {
+      const sinceMs = this.#downSinceMs.get(member.slot);
+      if (sinceMs === undefined || !target.includes(member.slot)) return false;
       const downMs = nowMs - sinceMs;
       // The absence alone is not enough, because it stays high for hours after a single long outage.
-      return downMs >= longMs || (failuresMs.length >= CHRONIC_FAILURES && absentMs + downMs >= replaceAfterMs);
+      return downMs >= longMs || (failsChronically(member) && member.absentMs + downMs >= replaceAfterMs);
     });
   }
 
