@@ -11,6 +11,7 @@ import { OPTION_AGREEMENT_VERSION } from '../../../src/base/versions.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { minOf } from '../../../src/cluster/electorate.ts';
+import { isStandIn } from '../../../src/cluster/stand-ins.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import type { Loss } from './layouts.ts';
@@ -57,7 +58,11 @@ export class HeldLocks extends RunPart {
       (hasStandIns && map.settings.replicas === 2) || loss.members.filter(({ role }) => role === 'data').length >= 2;
     for (const [id, partition] of map.partitions.entries()) {
       const lock = this.#locks[id] as Lock;
-      const left = partition.target.filter((slot) => loss.members.every((member) => member.slot !== slot));
+      // A stand-in that is not in sync yet still needs its copy.
+      const replicas = partition.target.filter(
+        (slot) => partition.isr.includes(slot) || !isStandIn(map, partition, slot),
+      );
+      const left = replicas.filter((slot) => loss.members.every((member) => member.slot !== slot));
       if (left.length >= minOf(map, partition)) this.#promised.push(lock);
       else if (isCopiedEarly && failoverMs + copyMs <= LEASE_OUTAGE_MS) this.#promisedIfFits.push(lock);
     }
