@@ -3,12 +3,16 @@
  * only ones, and only a forced recovery could make up for the loss of either disk (H14). The exemption ends if the
  * cluster fails to promote a successor that is available.
  */
+import type { MapMember } from '../../cluster/cluster-map.ts';
 import { allMembers } from '../../cluster/electorate.ts';
+import { replaceAfterOf, URGENT_FRACTION } from '../../cluster/healing.ts';
 import type { Node } from '../../node/node.ts';
 import type { Seat, SimCluster } from './sim-cluster.ts';
 
 /** The time within which a commander must promote an available successor. */
 const PROMOTION = { ms: 5000, roundTrips: 20 } as const;
+/** The time for which a commander may still count a crashed voter as responsive. */
+const NOTICE = { ms: 2000, roundTrips: 4 } as const;
 const POLL_MS = 250;
 
 export class TwoVoters {
@@ -41,13 +45,21 @@ export class TwoVoters {
     });
   }
 
-  /** Returns true if the node is the commander, has a learner, and a voter other than `address` is down. */
+  /** Returns true if the node is the commander, and is about to replace an absent voter other than `address`. */
   #mayReplaceOtherThan(address: string, node: Node): boolean {
+    const { clusterMap, context } = node;
     const { voters, learners } = node.controlStatus();
-    if (!node.context.control.isCommander || learners.length === 0) return false;
-    return allMembers(node.clusterMap ?? { members: [] }).some(
-      (member) => member.health === 'down' && member.address !== address && voters.includes(member.address),
+    if (!context.control.isCommander || clusterMap === null) return false;
+    // A learner that is down counts too, because it may return before the commander notices the crash.
+    if (learners.length === 0) return false;
+    const noticeMs = NOTICE.ms + NOTICE.roundTrips * this.#cluster.roundTripMs;
+    const isDue = ({ absentMs, healthSinceMs }: MapMember): boolean =>
+      absentMs + Math.abs(context.ports.clock.unixMs() - healthSinceMs) + noticeMs >=
+      URGENT_FRACTION * replaceAfterOf(clusterMap);
+    const absent = allMembers(clusterMap).filter(
+      (member) => member.health === 'down' && voters.includes(member.address),
     );
+    return absent.some((member) => member.address !== address && isDue(member));
   }
 
   get #isOverdue(): boolean {

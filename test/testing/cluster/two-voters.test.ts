@@ -9,15 +9,21 @@ const ADDRESSES = ['n1', 'n2', 'n3'];
 function clusterWith({ health = 'up', isImpaired = false } = {}) {
   const world = new World(1);
   const status = { voters: ['n1', 'n2'], learners: [] as string[] };
-  const members = ADDRESSES.map((address) => ({ address, health: address === 'n3' ? health : 'up', drainTo: null }));
+  const members = ADDRESSES.map((address) => ({
+    address,
+    health: address === 'n3' ? health : 'up',
+    drainTo: null,
+    absentMs: 0,
+    healthSinceMs: 0,
+  }));
   const seats = ADDRESSES.map((address) => ({
     address,
     process: { state: 'running' },
     disk: { isImpaired: address === 'n3' && isImpaired },
     node: {
-      clusterMap: { members },
+      clusterMap: { members, settings: { replaceAfterMs: 60_000 } },
       controlStatus: () => status,
-      context: { control: { isCommander: address === 'n1' } },
+      context: { control: { isCommander: address === 'n1' }, ports: { clock: { unixMs: () => world.nowMs } } },
     },
   }));
   const twoVoters = new TwoVoters({ world, seats, roundTripMs: 1 } as unknown as SimCluster);
@@ -52,10 +58,13 @@ test('the next replacement of a voter starts a new exemption', async (t) => {
   t.deepEqual(spared(), ['n1', 'n3']);
 });
 
-test('the disks of two of three voters are spared while the third is down only if a learner can replace it', (t) => {
-  const { status, spared } = clusterWith({ health: 'down' });
-  status.voters = ADDRESSES;
+test('the disks of two of three voters are spared only if a learner is about to replace the third', async (t) => {
+  const { world, status, spared } = clusterWith({ health: 'down' });
+  Object.assign(status, { voters: ADDRESSES, learners: ['n4'] });
+  await world.run(7000);
   t.deepEqual(spared(), []);
-  status.learners = ['n4'];
+  await world.run(2000);
   t.deepEqual(spared(), ['n1', 'n2']);
+  status.learners = [];
+  t.deepEqual(spared(), []);
 });

@@ -32,7 +32,7 @@ export function writeProblemOf(cluster: SimCluster): string | null {
 
 /**
  * Describes why the cluster is not fully healthy, or returns null if it is: all nodes serve requests, every partition
- * is in sync on exactly its assigned replicas, and all Raft voters are running.
+ * is in sync on exactly its assigned replicas, and all Raft voters are running and known to all nodes.
  */
 export function healthProblemOf(cluster: SimCluster): string | null {
   const commander = commanderOf(cluster)?.node ?? null;
@@ -49,6 +49,9 @@ export function healthProblemOf(cluster: SimCluster): string | null {
   const { voters } = commander.context.control.status;
   if (voters.length < VOTERS_MIN || voters.some((voter) => !addresses.includes(voter)))
     return `the voters are ${voters.join(', ')}`;
+  // The commander uses a configuration before it has replicated it.
+  const unaware = seats.find(({ node }) => voters.some((voter) => !node?.controlStatus().voters.includes(voter)));
+  if (unaware !== undefined) return `${unaware.host} does not know all of the voters ${voters.join(', ')}`;
   return writeProblemOf(cluster);
 }
 

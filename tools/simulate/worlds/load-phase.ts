@@ -4,6 +4,7 @@ import { DEFAULT_LEASE_MS } from '../../../src/client/input/options.ts';
 import type { ClusterMap, MapPartition } from '../../../src/cluster/cluster-map.ts';
 import { minOf } from '../../../src/cluster/electorate.ts';
 import { hasReason, KeyvalError } from '../../../src/errors.ts';
+import { partitionWithoutPrimary } from '../../../src/node/admin/readiness.ts';
 import { STALL_MS } from '../../../src/node/durable/settling.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -76,8 +77,12 @@ export abstract class LoadPhase extends RunPart {
    * acts as a release whose heartbeats do not report that. Only such a report makes the commander undo the move (H34).
    */
   get #awaitsUnreportedMove(): boolean {
+    const lacksOnlyMemory = ({ node }: Seat): boolean =>
+      node !== null &&
+      partitionWithoutPrimary(node.clusterMap) === null &&
+      (node.isServing || node.memoryReport.countWithoutMemory(false) > 0);
     return (
-      this.cluster.seats.every(({ node }) => node?.isServing || node?.memoryReport.countWithoutMemory(false)) &&
+      this.cluster.seats.every(lacksOnlyMemory) &&
       this.map.settings.clusterVersion < LINK_HEALTH_VERSION &&
       !this.load.memory.fits
     );
