@@ -338,9 +338,15 @@ export class SimCluster {
     seat.lastMap = appliedMapOf(seat);
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;
-    if (this.twoVoters.spares(seat)) seat.disk.cancelScheduledDamage();
+    if (this.twoVoters.spares(seat) || this.#isSoleBootstrapper(seat)) seat.disk.cancelScheduledDamage();
     seat.disk.crash(silently);
     if (silently) seat.store.losePower();
+  }
+
+  /** Returns true if the others wait for this node's bootstrap, so that they cannot do without its disk (H17). */
+  #isSoleBootstrapper(seat: Seat): boolean {
+    const hasJoined = (other: Seat): boolean => other !== seat && appliedMapOf(other) !== null;
+    return seat.index === 0 && this.seats.length > 1 && this.settings.expect === 0 && !this.seats.some(hasJoined);
   }
 
   /**
