@@ -226,6 +226,25 @@ scenario(
   },
 );
 
+scenario(
+  'H6: a full cache evicts no key when a node returns with an empty disk after 4 s',
+  { ...LIMITED, replicas: 2, partitions: 32, memoryBytesMax: 2 * LIMIT },
+  async (t, c) => {
+    await makeCache(c);
+    await fill(c, 0.87);
+    await c.sleep(2000);
+    const keys = await countKeys(c);
+    const seat = c.seats[0] as Seat;
+    c.kill([seat]);
+    seat.disk.wipe();
+    await c.sleep(4000);
+    await c.start([seat]);
+    await c.sleep(20_000);
+    t.false(lacksReplicas(c));
+    t.is(await countKeys(c), keys);
+  },
+);
+
 for (const offsetMs of [-60_000, 60_000])
   scenario(
     `H6: a cache starts to evict for its stand-ins after 10 s although its clocks differ by ${offsetMs} ms from the commander's`,

@@ -44,6 +44,8 @@ export class CopyAllowance {
   #seen: ClusterMap | null = null;
   /** When this node saw each member go down, on its monotonic clock, because the commander's wall clock may differ. */
   #downSinceMs: ReadonlyMap<number, number> = new Map();
+  /** The monotonic time at which this node last saw an outage end. */
+  #outageEndMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext) {
     this.#context = context;
@@ -62,6 +64,7 @@ export class CopyAllowance {
     }
     this.#dataMembers = dataNodes.length;
     const down = dataNodes.filter(({ health }) => health === 'down');
+    if (down.length === 0 && this.#downSinceMs.size > 0) this.#outageEndMs = nowMs;
     this.#downSinceMs = new Map(down.map(({ slot }) => [slot, this.#downSinceMs.get(slot) ?? nowMs]));
     this.#assigned = assigned[members.self] ?? 0;
     const largest = largestOf(assigned);
@@ -98,7 +101,7 @@ export class CopyAllowance {
       // A stand-in that exceeds the reserve evicts keys or stops the node's writes, which a short outage does not justify.
       return this.#isLongOutage(clusterMap, entry) ? 'emergency' : harmless;
     }
-    if (hasTooFewInSync(clusterMap, entry)) return 'emergency';
+    if (hasTooFewInSync(clusterMap, entry)) return this.#awaitsReserve(clusterMap) ? harmless : 'emergency';
     const regular = entry.isr.filter((slot) => !isStandIn(clusterMap, entry, slot));
     // The partition has all its replicas, and moves only for balance. That must neither reject a write nor evict a key.
     if (regular.length >= clusterMap.settings.replicas && !isRemoving(clusterMap))
@@ -109,6 +112,13 @@ export class CopyAllowance {
     const evictableBytes = memory.usedBytes - (memory.pinnedBytes ?? memory.usedBytes);
     const canFreeReserve = evictableBytes >= memory.limits.recovery - memory.limits.takeover;
     return canFreeReserve || !this.#isTooSmall(clusterMap, partition, primary) ? 'recovery' : 'takeover';
+  }
+
+  /** Returns true if a cache need not evict keys for a copy, because its stand-ins are about to free the reserve. */
+  #awaitsReserve(clusterMap: ClusterMap): boolean {
+    const { memory, nowMs } = this.#context;
+    const hasJustEnded = nowMs - this.#outageEndMs < URGENT_FRACTION * replaceAfterOf(clusterMap);
+    return memory.isEvicting && hasJustEnded && memory.temporaryBytes > memory.temporaryBytesMax / 2;
   }
 
   /** Returns true if one of the partition's members has been down for long, or has been absent again and again (H3). */
