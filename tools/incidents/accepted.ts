@@ -13,7 +13,7 @@ function exceedsReserve({ eviction, replicas, memory, events }: Story): boolean 
   return eviction === 'none' && replicas === 2 && Number(memory) >= 84 && events.some(({ type }) => type === 'node');
 }
 
-export const ACCEPTED_TRADES: readonly Trade[] = [
+export const ACCEPTED_TRADES: readonly Trade<Story>[] = [
   ...(['lostLocks', 'failedCalls'] as const).map((harm) => ({
     release: '8cd1ff7',
     harm,

@@ -1,13 +1,15 @@
 /** Saves the outcomes of stories on a commit. They are deterministic, so they stay valid until the story code changes. */
 import { createHash } from 'node:crypto';
 import { appendFileSync, existsSync, mkdirSync, readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
-import type { Outcome, Take } from './story/play.ts';
+import { join, resolve } from 'node:path';
+import type { Outcome } from './family.ts';
+import type { Take } from './story/play.ts';
 
-/** Returns a hash of the files in `folder`, by default those that draw, play and judge a story. */
-export function hashStoryCode(folder: string = join(import.meta.dirname, 'story')): string {
+/** Returns a hash of the files in `folders`, which are relative to this file. */
+export function hashStoryCode(...folders: readonly string[]): string {
   const hash = createHash('sha256');
-  for (const name of readdirSync(folder).sort()) hash.update(readFileSync(join(folder, name)));
+  for (const folder of folders.map((one) => resolve(import.meta.dirname, one)))
+    for (const name of readdirSync(folder).sort()) hash.update(readFileSync(join(folder, name)));
   return hash.digest('hex').slice(0, 12);
 }
 
@@ -15,7 +17,7 @@ export class OutcomeCache {
   readonly #file: string;
   readonly #outcomes: Map<string, Outcome> = new Map();
 
-  constructor(folder: string, commit: string, codeHash: string = hashStoryCode()) {
+  constructor(folder: string, commit: string, codeHash: string) {
     mkdirSync(folder, { recursive: true });
     this.#file = join(folder, `${commit}-${codeHash}.ndjson`);
     for (const line of existsSync(this.#file) ? readFileSync(this.#file, 'utf8').split('\n') : []) {

@@ -3,14 +3,14 @@ import { availableParallelism } from 'node:os';
 import { count, digits } from '../figures.ts';
 import { flag, integer, runTool, text, usage } from '../options.ts';
 import { RECENT_RELEASES } from '../upgrade/versions.ts';
-import { ACCEPTED_TRADES } from './accepted.ts';
 import { compareStory, hasFailed, type Result } from './compare.ts';
+import { CLUSTERS, FAMILIES } from './family.ts';
 import { findingText, harmText, totalsText } from './report.ts';
 import type { Take } from './story/play.ts';
-import { describeStory, drawStory } from './story/story.ts';
 import { PRESENT, Subject } from './subject.ts';
 
 const SEED_MAX = 2 ** 31;
+const NAMES = FAMILIES.map(({ name }) => `'${name}'`).join(' or ');
 const PROGRESS_EVERY = 100;
 
 interface Plan {
@@ -21,23 +21,22 @@ interface Plan {
 
 async function replayStory(subject: Subject, take: Take): Promise<number> {
   const { timeline = [], harm, problems } = await subject.play(take);
-  console.log(`Story ${take.seed} on ${subject.name}: ${describeStory(drawStory(take.seed))}`);
-  console.log(
-    "Each node has its name and zone, '!' if it is not ready, its memory, and its in-sync/assigned replicas.\n",
-  );
-  console.log(`${timeline.join('\n')}\n\n${harmText(harm)}`);
+  const { family } = subject;
+  console.log(`Story ${take.seed} on ${subject.name}: ${family.describe(family.draw(take.seed))}\n${family.legend}\n`);
+  console.log(`${timeline.join('\n')}\n\n${harmText(family, harm)}`);
   for (const problem of problems) console.log(`not normal (${problem.rule}): ${problem.text}`);
   return problems.length > 0 ? 1 : 0;
 }
 
 async function compareStories(judged: Subject, releases: Subject[], { seeds, jobs, isQuick }: Plan): Promise<number> {
+  const { family } = judged;
   const subjects = [judged, ...releases];
   const sources = subjects.map(({ name }) => name);
   const results: Result[] = [];
   const queue = seeds.values();
   const work = async (): Promise<void> => {
     for (const seed of queue) {
-      const result = await compareStory(seed, { judged, releases, trades: ACCEPTED_TRADES, isQuick });
+      const result = await compareStory(seed, { family, judged, releases, trades: family.trades, isQuick });
       results.push(result);
       const finding = findingText(result, sources);
       if (finding !== null) console.log(`${finding}\n`);
@@ -60,6 +59,7 @@ await runTool(
     name: 'incidents',
     about: 'Simulates routine incidents on this source and on earlier releases, and compares the harm that users see.',
     options: {
+      stories: text(`the family of stories: ${NAMES}`, CLUSTERS.name),
       first: integer('the seed of the first story', 1, 0, SEED_MAX),
       count: integer('the number of stories', 100, 1, 1_000_000),
       source: text(`the source to judge: a commit, or '${PRESENT}' for the working tree`, PRESENT),
@@ -73,14 +73,16 @@ await runTool(
     notes:
       'Exit codes: 1 if a story does not end normally on --source, or does more harm repeatably; 2 for invalid options.',
   },
-  async ({ first, count: stories, source, against, quick, jobs, replay, variant, logs }) => {
+  async ({ stories, first, count: length, source, against, quick, jobs, replay, variant, logs }) => {
     if (replay === null && (logs || variant > 0)) throw usage('--logs and --variant need --replay SEED');
+    const family = FAMILIES.find(({ name }) => name === stories);
+    if (family === undefined) throw usage(`--stories must be ${NAMES}, got '${stories}'`);
     await using stack = new AsyncDisposableStack();
-    const judged = stack.use(new Subject(source));
+    const judged = stack.use(new Subject(source, family));
     if (replay !== null)
       return await replayStory(judged, { seed: replay, variant, detail: logs ? 'logs' : 'timeline' });
-    const releases = (against === 'none' ? [] : against.split(',')).map((name) => stack.use(new Subject(name)));
-    const seeds = Array.from({ length: stories }, (_, index) => first + index);
+    const releases = (against === 'none' ? [] : against.split(',')).map((name) => stack.use(new Subject(name, family)));
+    const seeds = Array.from({ length }, (_, index) => first + index);
     return await compareStories(judged, releases, { seeds, jobs, isQuick: quick });
   },
 );

@@ -4,8 +4,9 @@ import { join } from 'node:path';
 import { Child } from '../child.ts';
 import { usage } from '../options.ts';
 import { present, type ReleasedVersion, released } from '../upgrade/versions.ts';
-import { OutcomeCache } from './cache.ts';
-import type { Outcome, Take } from './story/play.ts';
+import { hashStoryCode, OutcomeCache } from './cache.ts';
+import type { Family, Outcome } from './family.ts';
+import type { Take } from './story/play.ts';
 
 /** The name of the working tree as a source. */
 export const PRESENT = 'present';
@@ -31,6 +32,7 @@ function resolveCommit(name: string): string {
 
 export class Subject implements AsyncDisposable {
   readonly name: string;
+  readonly family: Family;
   /** The number of stories that were played, as opposed to read from the cache. */
   played = 0;
   readonly #commit: string | null;
@@ -40,10 +42,12 @@ export class Subject implements AsyncDisposable {
   #checkout: Promise<ReleasedVersion> | null = null;
 
   /** @throws KV_USAGE if `name` is neither `PRESENT` nor a commit */
-  constructor(name: string) {
+  constructor(name: string, family: Family) {
+    this.family = family;
     this.name = name;
     this.#commit = name === PRESENT ? null : resolveCommit(name);
-    this.#cache = this.#commit === null ? null : new OutcomeCache(CACHE_FOLDER, this.#commit);
+    this.#cache =
+      this.#commit === null ? null : new OutcomeCache(CACHE_FOLDER, this.#commit, hashStoryCode(...family.folders));
   }
 
   get cpuSeconds(): number {
@@ -69,7 +73,10 @@ export class Subject implements AsyncDisposable {
   async #startChild(): Promise<Child> {
     if (this.#commit !== null) this.#checkout ??= released(this.#commit);
     const { root } = (await this.#checkout) ?? present;
-    const child = new Child(new URL('./player.ts', import.meta.url), { args: [root], execArgv: NODE_OPTIONS });
+    const child = new Child(new URL('./player.ts', import.meta.url), {
+      args: [root, this.family.name],
+      execArgv: NODE_OPTIONS,
+    });
     this.#cpuSeconds.set(child, 0);
     return child;
   }

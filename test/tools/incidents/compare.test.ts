@@ -5,11 +5,12 @@ import { join } from 'node:path';
 import test from 'ava';
 import { hashStoryCode, OutcomeCache } from '../../../tools/incidents/cache.ts';
 import { compareStory, hasFailed, type Player, type Result, type Trade } from '../../../tools/incidents/compare.ts';
+import type { Outcome } from '../../../tools/incidents/family.ts';
 import { findingText, totalsText } from '../../../tools/incidents/report.ts';
-import type { Harm, Outcome } from '../../../tools/incidents/story/play.ts';
+import type { Harm } from '../../../tools/incidents/story/play.ts';
 import { drawStory } from '../../../tools/incidents/story/story.ts';
 
-const NO_HARM: Harm = { failedCalls: 0, lostLocks: 0, lostKeys: 0, longestWaitMs: 0, copiedBytes: 0, recoveryMs: 0 };
+const NO_HARM = { failedCalls: 0, lostLocks: 0, lostKeys: 0, longestWaitMs: 0, copiedBytes: 0, recoveryMs: 0 };
 const HARMLESS: Outcome = { harm: NO_HARM, problems: [] };
 const STUCK: Outcome = { harm: NO_HARM, problems: [{ rule: 'writes', text: 'writes fail or hang' }] };
 const SOURCES = ['present', 'old'];

@@ -14,7 +14,7 @@ const LIMIT_BYTES_PER_PARTITION = 256 * 1024;
 const COPY_BYTES_MIN = 8192;
 const POLL_MS = 100;
 
-function settingsOf(story: Story, { defaultSettings }: Source): ClusterSettings {
+export function settingsOf(story: Story, { defaultSettings }: Source): ClusterSettings {
   const { layout, partitions, replicas, store, roundTripMs } = story;
   return {
     cluster: 'keyval',

@@ -32,7 +32,7 @@ export interface Story {
   readonly events: readonly StoryEvent[];
 }
 
-type Weighted<T> = readonly (readonly [choice: T, weight: number])[];
+export type Weighted<T> = readonly (readonly [choice: T, weight: number])[];
 
 /** The layouts of docs/operations/cluster.md. The largest are rare, because their heartbeats cost the most CPU time. */
 export const LAYOUTS: Weighted<string> = [
@@ -105,7 +105,7 @@ const LONG_OUTAGES: Weighted<number> = [
   [90, 1],
 ];
 
-function pick<T>(random: Prng, choices: Weighted<T>): T {
+export function pick<T>(random: Prng, choices: Weighted<T>): T {
   const tickets = choices.flatMap(([choice, weight]) => new Array<T>(weight).fill(choice));
   return tickets[random.below(tickets.length)] as T;
 }

@@ -1,0 +1,179 @@
+/** The processes of an application, which count the harm that they see. They use only calls that 0.3.0 has too. */
+import type { Client } from '../../../src/client/client.ts';
+import type { ScheduledRun } from '../../../src/client/recipes/schedule.ts';
+import { POLL } from '../../../src/protocol/opcode.ts';
+import type { Stage } from './stages.ts';
+import type { Story } from './story.ts';
+
+/** The callbacks of a broken process throw, and those of a crashing one kill it. */
+export type Health = 'healthy' | 'broken' | 'crashing';
+
+export interface Instance {
+  readonly client: Client;
+  readonly health: Health;
+  /** For each item that the process works on, the function that fails its callback. */
+  readonly items: Set<(error: Error) => void>;
+}
+
+const LATE_MS = 5000;
+const CACHE_TTL_MS = 60_000;
+
+export class Service {
+  readonly instances: Set<Instance> = new Set();
+  /** The completed runs, by the time of the occurrence and the number of the schedule. */
+  readonly completed: Map<number, Set<number>> = new Map();
+  readonly counts = {
+    repeatedRuns: 0,
+    lateRuns: 0,
+    unservedMs: 0,
+    unevenMs: 0,
+    queries: 0,
+    failedCalls: 0,
+    requests: 0,
+  };
+  /** The number of processes that should have equal shares of the items, or 0 while the event lasts. */
+  expectedShares = 0;
+  readonly #stage: Stage;
+  readonly #story: Story;
+  #isDatabaseDown = false;
+  #measuredAtMs: number;
+
+  constructor(stage: Stage, story: Story) {
+    this.#stage = stage;
+    this.#story = story;
+    this.#measuredAtMs = stage.nowMs;
+  }
+
+  get shares(): number[] {
+    return Array.from(this.instances, ({ items }) => items.size);
+  }
+
+  get unservedItems(): number {
+    const { work, count } = this.#story;
+    return work === 'items' ? Math.max(0, count - this.shares.reduce((sum, share) => sum + share, 0)) : 0;
+  }
+
+  /** True if a process has more than one and a half times its share of the items. */
+  get isUneven(): boolean {
+    const fair = Math.ceil(this.#story.count / this.expectedShares);
+    return this.shares.some((share) => share > 1.5 * fair);
+  }
+
+  get watches(): number {
+    const requests = [...this.instances].flatMap(({ client }) =>
+      client.dispatcher.links.flatMap((link) => [...link.pending]),
+    );
+    return requests.filter(({ opcode }) => opcode === POLL).length;
+  }
+
+  /** Adds the time since the last call to the items' harms. Call it before the shares change. */
+  measure(): void {
+    const elapsedMs = this.#stage.nowMs - this.#measuredAtMs;
+    if (elapsedMs === 0) return;
+    this.#measuredAtMs += elapsedMs;
+    this.counts.unservedMs += (elapsedMs * this.unservedItems) / this.#story.count;
+    if (this.isUneven) this.counts.unevenMs += elapsedMs;
+  }
+
+  async start(health: Health = 'healthy'): Promise<Instance> {
+    const { work, count, intervalMs, atMostOnce } = this.#story;
+    const client = await this.#stage.connect();
+    const instance: Instance = { client, health, items: new Set() };
+    this.instances.add(instance);
+    const { dispatcher } = client;
+    const submit = dispatcher.submit.bind(dispatcher);
+    dispatcher.submit = (operation): void => {
+      this.counts.requests += 1;
+      submit(operation);
+    };
+    const onError = (): void => undefined;
+    client.on('warning', onError);
+    const numbers = Array.from({ length: count }, (_, number) => number);
+    const options = { everyMs: intervalMs, atMostOnce, onError };
+    const calls =
+      work === 'items'
+        ? [client.distribute('sync', numbers, { onError }, (_, { signal }) => this.#workOnItem(instance, signal))]
+        : numbers.map((number) =>
+            client.schedule(`job/${number}`, options, (run) => this.#runJob(instance, number, run)),
+          );
+    for (const call of calls) void this.#count(instance, call);
+    return instance;
+  }
+
+  async stop(instance: Instance): Promise<void> {
+    this.#forget(instance);
+    await instance.client.close();
+  }
+
+  setDatabaseDown(isDown: boolean): void {
+    this.#isDatabaseDown = isDown;
+    if (!isDown) return;
+    for (const { items } of this.instances) for (const fail of items) fail(new Error('the database is down'));
+  }
+
+  /** Lets every process read a cached value, as a request does. */
+  serveRequests(): void {
+    const query = (): string => `${++this.counts.queries}`;
+    for (const instance of this.instances)
+      void this.#count(instance, instance.client.cached('price', { ttlMs: CACHE_TTL_MS }, query));
+  }
+
+  /** Opens and closes a mirror in one process. Returns false if that has failed. */
+  async tryMirror(): Promise<boolean> {
+    const [instance] = this.instances;
+    return (
+      instance === undefined ||
+      this.#count(
+        instance,
+        instance.client.mirror('flags/').then((mirror) => mirror.close()),
+      )
+    );
+  }
+
+  async #count(instance: Instance, call: Promise<unknown>): Promise<boolean> {
+    try {
+      await call;
+      return true;
+    } catch {
+      if (this.instances.has(instance)) this.counts.failedCalls += 1;
+      return false;
+    }
+  }
+
+  #forget(instance: Instance): void {
+    this.measure();
+    this.instances.delete(instance);
+  }
+
+  /** Returns null if the process can work, and otherwise the result of its callback. */
+  #failureOf(instance: Instance): Promise<never> | null {
+    if (instance.health === 'broken' || this.#isDatabaseDown) return Promise.reject(new Error('the query has failed'));
+    if (instance.health === 'healthy') return null;
+    this.#forget(instance);
+    this.#stage.crash(instance.client);
+    return new Promise(() => undefined);
+  }
+
+  async #runJob(instance: Instance, number: number, { scheduledAt }: ScheduledRun): Promise<void> {
+    const failure = this.#failureOf(instance);
+    if (failure !== null) return failure;
+    const timeMs = scheduledAt.getTime();
+    const numbers = this.completed.get(timeMs) ?? new Set();
+    if (numbers.has(number)) this.counts.repeatedRuns += 1;
+    else if (instance.client.dispatcher.ports.clock.unixMs() - timeMs > LATE_MS) this.counts.lateRuns += 1;
+    this.completed.set(timeMs, numbers.add(number));
+  }
+
+  async #workOnItem(instance: Instance, signal: AbortSignal): Promise<void> {
+    const failure = this.#failureOf(instance);
+    if (failure !== null || signal.aborted) return failure ?? undefined;
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    signal.addEventListener('abort', () => resolve());
+    this.measure();
+    instance.items.add(reject);
+    await promise.finally(() => {
+      this.measure();
+      instance.items.delete(reject);
+    });
+  }
+}
