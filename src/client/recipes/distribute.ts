@@ -101,7 +101,7 @@ class Member<V, I extends string | number> {
   readonly #overdue: Set<I> = new Set();
   #items: Map<I, number> = new Map();
   #share: Set<number> = new Set();
-  #duties: Duties = { assigned: new Map(), withheld: new Set() };
+  #duties: Duties = { assigned: new Map(), withheld: new Set(), failingEverywhere: new Set() };
   /** An item that the stored share omits, so that the next plan gives it to a newcomer. */
   #offered: number | undefined;
   /** The members' current keys. */
@@ -290,6 +290,7 @@ class Member<V, I extends string | number> {
     if (this.#plannedFrom !== this.#snapshot) this.#replan();
     const { withheld } = this.#duties;
     this.#duties = assignDuties(this.#state, this.#plan, this.#identity.id);
+    this.#failures.onOthersChanged(this.#duties.failingEverywhere);
     if (haveDifferentKeys(withheld, this.#duties.withheld)) this.#announce();
     const moved = new KeyvalError('KV_ABORTED', `${this.#setup.subject} no longer assigns the item to this caller`);
     const surplus = [...this.#workers].filter(([item]) => !this.#isAssigned(item));

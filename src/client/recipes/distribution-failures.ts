@@ -28,6 +28,9 @@ export class Failures {
   readonly #series: Map<number, { errors: number; runMs: number; isRunning: boolean; readonly backoff: Backoff }> =
     new Map();
   readonly #trials: Backoff = new Backoff(TRIAL_BACKOFF);
+  #failingEverywhere: ReadonlySet<number> = new Set();
+  /** Ends the wait for the next trial. */
+  #skipWait: (() => void) | null = null;
   readonly #timers: Timers;
   readonly #random: Random;
   readonly #onChange: () => void;
@@ -79,12 +82,36 @@ export class Failures {
     for (const hash of this.#series.keys()) if (!listed.has(hash) && this.#series.delete(hash)) this.#clear(hash);
   }
 
-  /** Periodically retries one failing item as a trial. If that item works, the others stop counting as failing too. */
+  /** Takes note of the items that fail in all members. Such a failure says nothing about this process. */
+  onOthersChanged(failingEverywhere: ReadonlySet<number>): void {
+    const wasShared = this.#isFailureShared;
+    this.#failingEverywhere = failingEverywhere;
+    if (this.#isFailureShared && !wasShared) this.#skipWait?.();
+  }
+
+  get #isFailureShared(): boolean {
+    return this.failing.values().every((hash) => this.#failingEverywhere.has(hash));
+  }
+
+  async #awaitTrial(signal: AbortSignal): Promise<void> {
+    if (this.#isFailureShared) this.#trials.reset();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const cancel = afterOrOnAbort(this.#timers, this.#trials.next(), signal, () => resolve());
+    this.#skipWait = resolve;
+    await promise;
+    cancel();
+  }
+
+  /**
+   * Periodically retries one failing item as a trial. If that item works, the others stop counting as failing too. There
+   * is no trial while the items fail everywhere, because all members retry those anyway.
+   */
   async runTrials(isOwn: (hash: number) => boolean, signal: AbortSignal): Promise<void> {
     while (this.failing.size > 0 && !signal.aborted) {
-      await this.#trials.wait(this.#timers, signal);
+      await this.#awaitTrial(signal);
+      if (this.#isFailureShared) continue;
       const hashes = [...this.failing];
-      const sample = hashes.find(isOwn);
+      const sample = hashes.find((hash) => isOwn(hash) && !this.#failingEverywhere.has(hash));
       if (sample !== undefined) {
         this.#clear(sample);
         const series = this.#series.get(sample);

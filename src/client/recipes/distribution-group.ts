@@ -105,6 +105,8 @@ export interface Duties {
   readonly assigned: Map<number, number>;
   /** The items to omit from the list, because only members of 0.3.0 are left to try them. */
   readonly withheld: Set<number>;
+  /** The items that fail in every member that lists them. */
+  readonly failingEverywhere: Set<number>;
 }
 
 /**
@@ -113,7 +115,11 @@ export interface Duties {
  * together then make as many attempts as the planned owner.
  */
 export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties {
-  const duties: Duties = { assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])), withheld: new Set() };
+  const duties: Duties = {
+    assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])),
+    withheld: new Set(),
+    failingEverywhere: new Set(),
+  };
   const members = [...plan.keys()].map((id) => ({
     id,
     seed: hashOf(id),
@@ -131,6 +137,7 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
       if (!owner.failing.has(hash) && !own.failing.has(hash)) continue;
       const candidates = lists.flatMap(({ hashes, group }) => (hashes.has(hash) ? group : []));
       const healthy = candidates.filter(({ failing }) => !failing.has(hash));
+      if (healthy.length === 0) duties.failingEverywhere.add(hash);
       const substitutes = healthy.filter(({ id }) => isCooperative(id));
       if (own.failing.has(hash) && healthy.length > 0 && substitutes.length === 0) duties.withheld.add(hash);
       if (!owner.failing.has(hash) || !candidates.includes(own)) continue;

@@ -260,3 +260,17 @@ test('an item stays if its errors follow long runs of different lengths', async 
   await cluster.advance(5000);
   t.deepEqual([member.starts.length, other.starts.length], [5, 2]);
 });
+
+test('the shares are even within two minutes of a long failure in all processes, although a newcomer starts then', async (t) => {
+  await using cluster = await testCluster(NO_WAIT);
+  const untilMs = cluster.now + 30 * MINUTE_MS;
+  const start = async () => join(await cluster.client(), range(0, 12), () => cluster.now < untilMs && fail());
+  const members = [await start(), await start()];
+  await cluster.advance(30 * MINUTE_MS);
+  members.push(await start());
+  await cluster.advance(2 * MINUTE_MS);
+  t.deepEqual(
+    members.map(({ owned }) => owned.size),
+    [4, 4, 4],
+  );
+});
