@@ -55,6 +55,8 @@ const tables: Readonly<Record<'scan' | 'range', OptionTable<RangeOptions>>> = {
 };
 
 const DEFAULT_PAGE_SIZE = 1000;
+/** The number of entries whose values are read concurrently, if only a value decides whether to list its key. */
+const LOOKAHEAD = 250;
 
 /** @internal Yields the entries for a call of `scan` or `range`. */
 export async function* listEntries<V>(
@@ -74,12 +76,20 @@ export async function* listEntries<V>(
   const largeRead: ReadOptions = isCachedRead(readFlags) ? { ...read, reads: 'lease' } : read;
   let wanted = limit;
   for await (const entries of pagesOf(requester.core.dispatcher, reader, span, method === 'range', () => wanted)) {
-    for (const listed of entries) {
+    const undecided = new Map<ScannedEntry<V>, Promise<ScannedEntry<V> | null>>();
+    for (const [index, listed] of entries.entries()) {
       const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
       if (entry === null) continue;
       let inclusion = includes === undefined || includes(entry);
       if (inclusion === null) {
-        const complete = await fetchValue(requester, entry, largeRead);
+        if (!undecided.has(entry))
+          for (const next of [entry, ...entries.slice(index + 1, index + LOOKAHEAD)]) {
+            if (next !== entry && includes?.(next) !== null) continue;
+            undecided.set(next, fetchValue(requester, next, largeRead));
+            undecided.get(next)?.catch(() => undefined); // The caller may stop before it reaches this entry.
+          }
+        const complete = (await undecided.get(entry)) ?? null;
+        undecided.delete(entry);
         inclusion = complete && (includes?.(complete) ?? null);
       }
       if (inclusion !== true && !(await inclusion)) continue;
