@@ -54,7 +54,8 @@ export function describeSchedule(
 ): Required<ScheduleInfo> {
   const { spec, last } = state;
   const { pausedAtMs, failingAtMs, manual } = control;
-  const nextMs = Math.min(state.nextAtMs ?? Infinity, state.retryAtMs ?? Infinity);
+  const retryAtMs = last?.result === 'running' ? null : state.retryAtMs;
+  const nextMs = Math.min(state.nextAtMs ?? Infinity, retryAtMs ?? Infinity);
   const isWaiting = manual?.result === 'requested' && last?.result !== 'running';
   const dueMs = Math.min(pausedAtMs === null ? nextMs : Infinity, isWaiting ? manual.requestedAtMs : Infinity);
   return {

@@ -2,6 +2,7 @@
 import { onAbort } from '../../base/abort-listeners.ts';
 import { delay } from '../../waiting.ts';
 import type { Lock } from '../locks/lock.ts';
+import { ControlPolling, type Polled } from './schedule-polling.ts';
 import { type Control, type ManualRun, parseControl } from './schedule-state.ts';
 import type { StateView } from './state-view.ts';
 
@@ -12,17 +13,9 @@ const MINUTE_MS = 60_000;
 const SLEEP_MS_MAX = 5 * MINUTE_MS;
 /** The interval at which a process reads the key and retries the watch, while the nodes reject that watch. */
 const WATCH_RETRY_MS = 30_000;
-/**
- * The maximum number of watches for a client's schedules, which is about a quarter of a connection's limit. Further
- * schedules rely on `SLEEP_MS_MAX`.
- */
-const WATCHES_MAX = 4000;
-
-/** The number of watches that the schedules of each client have. */
-const watchCounts: WeakMap<object, number> = new WeakMap();
 
 /** @internal */
-export class ControlReader implements Disposable {
+export class ControlReader implements Disposable, Polled {
   /** The result of the last read. */
   value: Control = parseControl(null);
   revision = 0n;
@@ -66,7 +59,7 @@ export class ControlReader implements Disposable {
   /** Returns true after `ms`, or false as soon as the key has changed or the call has ended. */
   async sleep(ms: number): Promise<boolean> {
     if (this.#hasChanged || this.#signal.aborted) return false;
-    if (this.#watching === null) void this.#watch();
+    this.#follow();
     const { promise, resolve } = Promise.withResolvers<boolean>();
     const timer = this.#view.dispatcher.ports.timers.after(ms, () => resolve(true));
     this.#wake = (): void => resolve(false);
@@ -94,11 +87,25 @@ export class ControlReader implements Disposable {
     }
   }
 
-  async #watch(): Promise<void> {
+  /** Watches the key if the client has a spare watch, and otherwise polls it. */
+  #follow(): void {
+    if (this.#watching !== null) return;
+    const polling = ControlPolling.of(this.#view.dispatcher);
+    if (polling.spareWatches === 0) return polling.add(this);
+    polling.delete(this);
+    void this.#watch(polling);
+  }
+
+  async poll(): Promise<void> {
+    this.#follow();
+    // The call's own reads report every error that matters.
+    const entry = await this.#view.getEntry(this.#key, { signal: this.#signal }).catch(() => undefined);
+    if (entry !== undefined && (entry?.revision ?? 0n) !== this.revision) this.#onChange();
+  }
+
+  async #watch(polling: ControlPolling): Promise<void> {
     const { dispatcher } = this.#view;
-    const count = watchCounts.get(dispatcher) ?? 0;
-    if (count >= WATCHES_MAX) return;
-    watchCounts.set(dispatcher, count + 1);
+    polling.spareWatches -= 1;
     this.#watching = new AbortController();
     const { signal } = this.#watching;
     try {
@@ -109,7 +116,7 @@ export class ControlReader implements Disposable {
       // The watch only shortens sleeps, and the reads report every error that matters.
     }
     await delay(dispatcher.ports.timers, WATCH_RETRY_MS, signal);
-    watchCounts.set(dispatcher, (watchCounts.get(dispatcher) as number) - 1);
+    polling.spareWatches += 1;
     this.#watching = null;
     this.#onChange();
   }
@@ -121,5 +128,6 @@ export class ControlReader implements Disposable {
 
   [Symbol.dispose](): void {
     this.#watching?.abort();
+    ControlPolling.of(this.#view.dispatcher).delete(this);
   }
 }

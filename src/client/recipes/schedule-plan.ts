@@ -101,7 +101,7 @@ export function plan(caller: Caller, state: ScheduleState | null, nowMs: number)
   const { last } = state;
   // A caller whose clock may be behind leaves the schedule to the others.
   if (seenMs > nowMs + SKEW_MS_MAX) return seenMs - SKEW_MS_MAX;
-  if (last?.result === 'running') return failed({ ...state, last }, CRASH_TEXT, null, nowMs, policy);
+  if (last?.result === 'running') return abandoned({ ...state, last }, nowMs, policy);
   if (last !== null && last.scheduledAtMs > nowMs + WAIT_MS_MAX) return dispute(caller, state, nowMs);
 
   const lateMs = nowMs - (state.nextAtMs ?? Infinity);
@@ -133,6 +133,14 @@ export function failed(
   const hasRetry = state.retries > 0 && retryAtMs - state.last.scheduledAtMs < policy.maxLateMs;
   const retry = hasRetry ? { retryAtMs } : { retries: 0, retryAtMs: null };
   return { ...state, ...retry, last: { ...state.last, result: 'failed', durationMs, error } };
+}
+
+/** Returns the state after an attempt that has lost its lock without a result. A shutdown uses up no attempt. */
+function abandoned(state: Started, nowMs: number, policy: Policy): Started {
+  if (state.retryAtMs === null) return failed(state, CRASH_TEXT, null, nowMs, policy);
+  // The callback may still be running, so the retry has its delay.
+  const retryDelaysMs = [retryDelayMs(policy, state.retries)];
+  return failed({ ...state, retries: state.retries + 1 }, CRASH_TEXT, null, nowMs, { ...policy, retryDelaysMs });
 }
 
 /** Returns when to retry a failure that the caller saw at `seenAtMs`, on the caller's clock. */

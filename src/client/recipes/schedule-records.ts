@@ -110,6 +110,13 @@ export class ScheduleRecords {
     );
   }
 
+  /** Notes that a shutdown has interrupted the attempt, so that it does not count if it never gets a result. */
+  markInterrupted(attempt: ScheduleAttempt, nowMs: number): Reading {
+    return this.changeState((state) =>
+      state?.last?.result === 'running' && isSameAttempt(attempt, state.last) ? { ...state, retryAtMs: nowMs } : null,
+    );
+  }
+
   /** Stores the result of a manual run. If it has completed the latest occurrence, that is not retried any more. */
   async endManualRun(requested: ManualRun, ended: ScheduleAttempt, isHandedOver: boolean): Promise<void> {
     const isDone = ended.result === 'succeeded';

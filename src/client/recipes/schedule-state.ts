@@ -31,6 +31,10 @@ export interface ScheduleState {
   readonly atMostOnce: boolean;
   /** How many more attempts the occurrence of `last` may have. */
   readonly retries: number;
+  /**
+   * The time of the next retry. While `last` is running, any time means that a shutdown has interrupted it. Versions
+   * 0.3.0 and 0.4.0 ignore that, and count such an attempt.
+   */
   readonly retryAtMs: number | null;
   /** When a process found the watermark to be far in the future. Every run clears it. */
   readonly disputedAtMs: number | null;

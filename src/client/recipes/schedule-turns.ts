@@ -1,7 +1,7 @@
 /**
  * Decides how long a process lets the others go first when a run is due (C49). The delay grows with the number of
  * schedules that the client runs, so that schedules spread, and it is longest after a failure, so that failing work
- * moves. The processes exchange nothing for this, and only the lock prevents overlaps.
+ * moves. An attempt that must not be wasted prefers a process in which the job has worked. The processes exchange nothing for this, and only the lock prevents overlaps.
  */
 import { delay } from '../../waiting.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -95,19 +95,24 @@ export class Turns implements Disposable {
 
   /**
    * Waits for the call's turn at a run that became due `lateMs` ago, and must start within `leftMs`.
+   * @param isCritical True for a retry, and for an attempt that has none.
    * @returns False if it did not have to wait.
    */
-  async wait(lateMs: number, leftMs: number): Promise<boolean> {
+  async wait(lateMs: number, leftMs: number, isCritical: boolean): Promise<boolean> {
     const { timers, random } = this.#ports;
     // A job that nearly fills its interval must not be pushed into the next one.
     const spareMs = Math.max(0, leftMs / 10, leftMs - (this.#seen?.durationMs ?? 0));
     const scale = Math.min(1, spareMs / FULL_WINDOW_MS);
     const extraLoad = this.#role === 'new' ? 0 : 1 + (STANDBY_JITTER * random.u32()) / 2 ** 32;
     // After a slow failure, the others learn only now that the next run can start.
-    const creditMs = this.#role === 'failed' || this.#role === 'probation' ? 0 : lateMs;
+    const hasFailed = this.#role === 'failed' || this.#role === 'probation';
+    const defers = !hasFailed && this.#defersToOthers(isCritical);
+    const creditMs = hasFailed || defers ? 0 : lateMs;
     let waitedMs = 0;
     while (!this.#signal.aborted) {
-      const missingMs = Math.floor(scale * this.#delayMs(extraLoad) - creditMs - waitedMs);
+      const missingMs = Math.floor(
+        scale * (this.#delayMs(extraLoad) + (defers ? LOAD_MS_MAX : 0)) - creditMs - waitedMs,
+      );
       if (missingMs <= 0) break;
       const ms = waitedMs === 0 ? missingMs : Math.max(missingMs, RECHECK_MS_MIN);
       await delay(timers.pauses === undefined ? timers : (timers.ranks ?? timers), ms, this.#signal);
@@ -116,6 +121,14 @@ export class Turns implements Disposable {
     this.hasTurn = true;
     this.#setCounted(true);
     return waitedMs > 0;
+  }
+
+  /**
+   * Returns true if the call has never had a run, and must let those that may have succeeded go first. That also applies
+   * to the occurrence after a failed one, which takes the place of a retry in a frequent schedule.
+   */
+  #defersToOthers(isCritical: boolean): boolean {
+    return this.#own === null && this.#seen !== null && (isCritical || this.#seen.result === 'failed');
   }
 
   #delayMs(extraLoad: number): number {

@@ -179,12 +179,12 @@ class Scheduler {
   /** Waits for this process's turn if the step starts a run. Returns true if time has passed. */
   async #awaitTurn(step: Step): Promise<boolean> {
     if (this.#turns.hasTurn) return false;
-    if (step.kind === 'manual') return this.#turns.wait(0, Infinity);
+    if (step.kind === 'manual') return this.#turns.wait(0, Infinity, true);
     if (step.kind !== 'run') return false;
-    const { last, nextAtMs } = step.state;
+    const { last, nextAtMs, retries } = step.state;
     const lateMs = this.#nowMs - last.scheduledAtMs;
     const leftMs = Math.min((nextAtMs ?? Infinity) - this.#nowMs, (this.#job.options.maxLateMs ?? Infinity) - lateMs);
-    return this.#turns.wait(last.attempt === 1 ? lateMs : 0, leftMs);
+    return this.#turns.wait(last.attempt === 1 ? lateMs : 0, leftMs, last.attempt > 1 || retries === 0);
   }
 
   /** Performs the next step under the lock. Returns false if the lock is busy. */
@@ -282,7 +282,11 @@ class Scheduler {
 
   async #runOccurrence(hold: Hold, state: Started): Promise<void> {
     const entry = this.#describeRun(state.last, false);
-    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, state);
+    // The mark is written early, because the process may exit or be killed before the callback has ended.
+    const mark = (): unknown =>
+      state.atMostOnce || this.#records.markInterrupted(state.last, this.#nowMs).catch(() => undefined);
+    const unlisten = this.#job.core.onClose(mark);
+    const { ended, isHandedOver, failure } = await this.#attempt(hold, entry, state).finally(unlisten);
     let result: Started = { ...state, last: ended };
     if (isHandedOver) result = { ...result, retries: state.retries + 1, retryAtMs: this.#nowMs };
     else if (ended.error !== null)

@@ -49,6 +49,7 @@ import {
   addsDeadline,
   addsOnlySignals,
   bytesAddedBy,
+  controlsSchedule,
   exceedsBatchBacklog,
   hasDelay,
   isBackedUp,
@@ -459,8 +460,8 @@ export class PartitionPrimary {
   }
 
   /**
-   * Returns whether there is memory for a write. Locks, ephemeral keys, signals and new TTLs may use a reserve above
-   * the limit for keys (H9).
+   * Returns whether there is memory for a write. Locks, ephemeral keys, signals, new TTLs and the pause of a schedule
+   * may use a reserve above the limit for keys (H9).
    */
   #hasMemory(row: OperationRow, attachment: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
@@ -475,6 +476,8 @@ export class PartitionPrimary {
     const user = this.state.attachments.user(attachment);
     if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
     if (row.entryKind === WriteKind.atomic && addsOnlySignals(this.state.keys, bytes, start, end))
+      return memory.admitSignals(needed, this.#context.nowMs);
+    if (row.entryKind === WriteKind.put && controlsSchedule(this.state.keys, bytes, start, end))
       return memory.admitSignals(needed, this.#context.nowMs);
     return reserveOf(row, bytes, start, end) !== null && shares.admitEphemeralBytes(user, needed);
   }

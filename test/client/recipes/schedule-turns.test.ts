@@ -129,3 +129,31 @@ timed('a process in a crash loop does not take the attempts of processes that ha
   await c.advance(15 * MINUTE);
   t.is(new Set(recovered.times.slice(3)).size, 3);
 });
+
+for (const options of [OFTEN, { ...OFTEN, atMostOnce: true }])
+  timed(
+    `three broken newcomers cost a busy healthy process no occurrence: ${JSON.stringify(options)}`,
+    async (t, c) => {
+      let completed = 0;
+      const start = async (body: () => unknown): Promise<void> => {
+        const kv = await c.client();
+        for (let name = 0; name < 20; name += 1)
+          kv.schedule(`job-${name}`, { ...options, onError() {} }, body).catch(() => {});
+      };
+      await start(() => (completed += 1));
+      await c.advance(5 * MINUTE);
+      for (const _ of [1, 2, 3]) await start(fail);
+      await c.advance(15 * MINUTE);
+      t.is(completed, 80);
+    },
+  );
+
+timed('a new process runs an atMostOnce job whose previous process has left', async (t, c) => {
+  const [first, job] = [await c.client(), new Recorder()];
+  void job.start(first, { ...OFTEN, atMostOnce: true });
+  await c.advance(5 * MINUTE);
+  await first.close();
+  void job.start(await c.client(), { ...OFTEN, atMostOnce: true });
+  await c.advance(10 * MINUTE);
+  t.is(job.runs.length, 3);
+});

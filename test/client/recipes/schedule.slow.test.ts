@@ -182,3 +182,76 @@ scenario(
     await t.throwsAsync(kv.admin().removeSchedule('other'), forbidden);
   },
 );
+
+for (const options of [{ attempts: 1 }, { atMostOnce: true }])
+  test.serial(
+    `a run that outlasts close() is repeated after its delay unless it is atMostOnce: ${JSON.stringify(options)}`,
+    async (t) => {
+      await using c = await testCluster({ now: Date.UTC(2026) - 1000, callbackWaitMs: 0 });
+      const [first, hung, next] = [await c.client(), new Recorder(), new Recorder()];
+      void hung.start(first, { cron: '@daily', ...options }, () => new Promise(() => undefined));
+      await c.advance(2000);
+      void next.start(await c.client(), { cron: '@daily', ...options });
+      await first.close();
+      await c.advance(9000);
+      t.is(next.runs.length, 0);
+      await c.advance(60_000);
+      t.deepEqual(
+        next.runs.map(({ attempt }) => attempt),
+        'attempts' in options ? [2] : [],
+      );
+      t.regex(next.warnings.join(), /crashed or lost the lock/);
+    },
+  );
+
+scenario(
+  '300 schedules of a client use 50 watches, and the last one starts a manual run within 30 s',
+  { isObserved: false },
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    const ran: number[] = [];
+    for (let id = 0; id < 300; id += 1)
+      client.schedule(`job/${id}`, { cron: '0 3 29 2 *' }, () => ran.push(id)).catch(() => {});
+    await c.sleep(3000);
+    const feeds = c.seats.flatMap(({ node }) => node?.context.primaries.flatMap((one) => one?.state.feeds ?? []) ?? []);
+    t.is(
+      feeds.reduce((sum, { size }) => sum + size, 0),
+      50,
+    );
+    for (const id of [0, 299]) await c.client.admin().runSchedule(`job/${id}`);
+    await c.sleep(1000);
+    t.deepEqual(ran, [0]);
+    await c.sleep(29_000);
+    t.deepEqual(ran, [0, 299]);
+  },
+);
+
+scenario('an operator can pause and resume a schedule on a full node', { memoryBytesMax: 2 ** 22 }, async (t, c) => {
+  const [job, admin] = [new Recorder(), c.client.admin()];
+  void job.start(c.client, { cron: '0 3 29 2 *' });
+  await c.sleep(1000);
+  for (let id = 0, size = 65_536; size >= 1; size /= 4)
+    while (await c.client.put(`fill/${id++}`, 'x'.repeat(size)).catch(() => false));
+  const isPaused = async (): Promise<boolean> => (await admin.schedules()).schedules[0]?.pausedAtMs !== null;
+  await admin.pauseSchedule('{app}/job');
+  t.true(await isPaused());
+  await admin.resumeSchedule('{app}/job');
+  t.false(await isPaused());
+  await t.throwsAsync(c.client.put(scheduleKeys('{app}/job').state, 'x'.repeat(2000)), { code: 'KV_OUT_OF_MEMORY' });
+});
+
+scenario(
+  'a listing without values reads the keys of 100 schedules in a few round trips',
+  { network: SLOW_NETWORK, isObserved: false },
+  async (t, c) => {
+    const [shop, stop] = [c.client.namespace('{shop}/'), new AbortController()];
+    for (let id = 0; id < 100; id += 1)
+      shop.schedule(`job/${id}`, { cron: '0 3 29 2 *', signal: stop.signal }, () => {}).catch(() => {});
+    await c.sleep(3000);
+    stop.abort();
+    await shop.put('settings', 'x');
+    const startMs = c.sim.world.nowMs;
+    t.deepEqual(await Array.fromAsync(shop.range({ values: false }), ({ key }) => key), ['settings']);
+    t.true(c.sim.world.nowMs - startMs < 300);
+  },
+);
