@@ -30,7 +30,7 @@ export type { LoadFailure, LoadResult } from './client/bulk/bulk.ts';
 export type { CheckedReplica, PartitionCheck } from './client/bulk/check.ts';
 export type { ValueDigest } from './client/bulk/digest.ts';
 export type { ExportedPage, ExportOptions } from './client/bulk/export.ts';
-export { Client, type CloseOptions } from './client/client.ts';
+export { Client, type CloseOptions, type DrainOptions } from './client/client.ts';
 export type { Entry, SwapResult } from './client/connection/reply-decoders.ts';
 export type { StatusEvent } from './client/events.ts';
 export { connect } from './client/index.ts';

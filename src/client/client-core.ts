@@ -6,6 +6,7 @@
 import type { EventEmitter } from 'node:events';
 import { largestOf } from '../base/arrays.ts';
 import { bytes as keyKind } from '../base/option-table.ts';
+import type { TimerHandle } from '../base/ports.ts';
 import { printable } from '../base/printable.ts';
 import { captureStack, KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -22,7 +23,7 @@ import { withKeyInMessage } from './input/key-in-errors.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
 import { type ClientSettings, DEFAULT_TIMEOUT_MS, withLease } from './input/options.ts';
 import { Flows } from './locks/flows.ts';
-import type { HeldLock } from './locks/held-lock.ts';
+import type { HeldLock, HeldLocks } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import { emitSafely } from './locks/listeners.ts';
 import type { Lock } from './locks/lock.ts';
@@ -43,6 +44,8 @@ import { WatchRoutes } from './watch/routes.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
 const CLOSE_TIMEOUT_MS = 1000;
+/** The share of its time after which `drain` aborts the signals of the running work. */
+const SIGNAL_SHARE = 0.8;
 
 /** @internal The shared default for lock calls without options. Such calls reuse precomputed settings. */
 export const NO_OPTIONS: LockOptions = {};
@@ -91,7 +94,14 @@ export class ClientCore<V> {
   #watchRoutes: WatchRoutes | null = null;
   /** The callbacks with which registrations and recipes stop when the client closes. */
   readonly #closeListeners: Set<() => void> = new Set();
+  /** The callbacks with which they stop starting work when the client drains. */
+  readonly #drainListeners: Set<() => void> = new Set();
+  /** Resolves when the client has closed. It is null until `close` or `drainAndClose` is called. */
+  #closed: Promise<void> | null = null;
+  /** The result of `close`. */
   #closing: Promise<void> | null = null;
+  #hasInterrupted = false;
+  #interruption: TimerHandle | undefined;
   #drainLimit = { untilMs: Number.POSITIVE_INFINITY, reserveMs: 0, isGiven: false };
   /** The time that a shutdown may wait for the cluster. */
   readonly closingTime: ClosingTime;
@@ -166,6 +176,7 @@ export class ClientCore<V> {
     const shared = { cache: this.cache, order: this.dispatcher.order, drain: this.drain };
     const session = this.#openRelated(settings, shared);
     if (this.#closing !== null) session.#locks.endWaits(this.drain.lockGate);
+    session.#locks.interruptsGrants = this.#locks.interruptsGrants;
     return session;
   }
 
@@ -314,12 +325,23 @@ export class ClientCore<V> {
     return this.#watchRoutes;
   }
 
-  /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
+  /** Calls `listener` when a closing client interrupts its work, and returns a function that removes the listener. */
   readonly onClose = (listener: () => void): (() => void) => {
-    if (this.#closing === null) this.#closeListeners.add(listener);
+    if (!this.#hasInterrupted) this.#closeListeners.add(listener);
     else listener();
     return () => this.#closeListeners.delete(listener);
   };
+
+  /** Like `onClose`, for the start of `Client.drain`. */
+  readonly onDrain = (listener: () => void): (() => void) => {
+    if (!this.drain.isGraceful) this.#drainListeners.add(listener);
+    else listener();
+    return () => this.#drainListeners.delete(listener);
+  };
+
+  get heldLocks(): HeldLocks {
+    return this.#locks.held;
+  }
 
   /**
    * Acquires a lock outside any flow, so that it is neither reentrant nor part of a deadlock search. It throws
@@ -389,9 +411,61 @@ export class ClientCore<V> {
     if (this.#closing !== null) return this.#closing;
     // The listeners that `#close` calls may close the client again.
     const { promise, resolve } = Promise.withResolvers<void>();
+    const draining = this.#closed;
+    this.#closed ??= promise;
     this.#closing = this.drain.observe(promise);
-    resolve(this.#isMainSession ? this.#close() : this.#endSession(timeoutMs ?? this.#leaveMs));
+    if (draining !== null) this.#cutDrainShort();
+    resolve(draining ?? (this.#isMainSession ? this.#close() : this.#endSession(timeoutMs ?? this.#leaveMs)));
     return this.#closing;
+  }
+
+  /** Implements `Client.drain`. */
+  drainAndClose(timeoutMs: number | undefined): Promise<void> {
+    if (this.#closed !== null) return this.#closed;
+    const { drain } = this;
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#closed = promise;
+    this.#limitDrain(timeoutMs);
+    drain.isGraceful = true;
+    drain.isPatient = true;
+    drain.allowsNestedLocks = true;
+    this.#interruption = this.#ports.timers.after(Math.ceil(SIGNAL_SHARE * this.#leftMs), () => this.#signalAll());
+    resolve(this.#close());
+    return promise;
+  }
+
+  #cutDrainShort(): void {
+    this.drain.endPatience();
+    this.#signalAll();
+    this.#stopServing();
+  }
+
+  /** Aborts the signals of all work that a drain waits for. */
+  #signalAll(): void {
+    this.#interruption?.cancel();
+    this.#interruptRecipes();
+    this.drain.signalCalls();
+    for (const session of [this, ...this.#sessions]) {
+      session.#locks.interruptsGrants = true;
+      for (const held of session.heldLocks.all()) held.interrupt(true);
+    }
+  }
+
+  #interruptRecipes(): void {
+    if (this.#hasInterrupted) return;
+    this.#hasInterrupted = true;
+    for (const listener of this.#closeListeners) runWithoutContext(listener);
+  }
+
+  #stopServing(): void {
+    this.#interruptRecipes();
+    this.#watchRoutes?.close();
+    this.#endLockWaits();
+  }
+
+  /** The time that remains for the running work. */
+  get #leftMs(): number {
+    return Math.min(Math.max(0, this.#drainLimit.untilMs - this.#ports.clock.monotonicMs()), 2 ** 31 - 1);
   }
 
   get #leaveMs(): number {
@@ -408,19 +482,24 @@ export class ClientCore<V> {
   }
 
   async #close(): Promise<void> {
-    const { clock, timers } = this.#ports;
-    const leftMs = (): number => Math.min(Math.max(0, this.#drainLimit.untilMs - clock.monotonicMs()), 2 ** 31 - 1);
-    for (const listener of this.#closeListeners) runWithoutContext(listener);
-    this.#watchRoutes?.close();
-    this.#endLockWaits();
+    const { timers } = this.#ports;
+    const leftMs = (): number => this.#leftMs;
+    const { isGraceful } = this.drain;
+    if (isGraceful) for (const listener of this.#drainListeners) runWithoutContext(listener);
+    else this.#stopServing();
     if (this.hasAdapter && this.drain.state !== 'ended') {
       const adapterCalls = this.drain.enter([]);
       timers.atTurnEnd(() => adapterCalls[Symbol.dispose]());
     }
     // Unless a callback may still need the vine, its elections must not deliver another result.
-    const vineEnd = this.#vine !== null && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
-    const others = (): Dispatcher[] => [...this.#sessions].map(({ dispatcher }) => dispatcher);
-    const isSilent = this.drain.state === 'open' && (await this.drain.run(this.dispatcher, others, leftMs));
+    const vineEnd =
+      this.#vine !== null && !isGraceful && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
+    const sessions = (): ClientCore<V>[] => [this, ...this.#sessions];
+    const isSilent = this.drain.state === 'open' && (await this.drain.run(this.dispatcher, sessions, leftMs));
+    if (isGraceful && this.#closing === null) {
+      this.#closing = this.#closed;
+      this.#cutDrainShort();
+    }
     this.#endLockWaits(); // Nested lock calls may still be waiting.
     if (this.#vine !== null) {
       const ended = vineEnd ?? endClientVine(this.#vine, this);
@@ -441,7 +520,11 @@ export class ClientCore<V> {
     const untilMs = clock.monotonicMs() + ms;
     const leftMs = (): number => Math.max(0, untilMs - clock.monotonicMs());
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
-    await this.#locks.close(this.drain.locks, ms / 2, this.drain.isInterrupted);
+    await this.#locks.close(
+      this.drain.isGraceful ? this.heldLocks.all() : this.drain.locks,
+      ms / 2,
+      this.drain.isInterrupted,
+    );
     const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));
     await Promise.all([withTimeout(leaving, { timers, ms: leftMs() }), this.#renewal?.close()]);
     this.#removeExitListener?.();

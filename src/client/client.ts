@@ -114,6 +114,14 @@ const closeTable = new OptionTable<Omit<CloseOptions, 'signal'>>('close', {
   allowNestedLocks: flag,
 });
 
+const drainTable = new OptionTable<DrainOptions>('drain', { timeoutMs: number });
+
+/** The options of {@link Client.drain}. */
+export interface DrainOptions {
+  /** How long the shutdown may take, in milliseconds. The default is the client's `timeoutMs`. */
+  readonly timeoutMs?: number;
+}
+
 /** The options of {@link Client.close}. */
 export interface CloseOptions {
   /** How long closing may take, in milliseconds. The default is the client's `timeoutMs`. */
@@ -1045,7 +1053,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     { relativeKey, lock, validate }: EphemeralValues<V> = clientValues(this.#core, key),
   ): Promise<Registration<V>> {
     validateOptions(registerTable, options);
-    const { dispatcher, settings, closingTime, warn, onClose } = this.#core;
+    const { dispatcher, settings, closingTime, warn, onClose, onDrain } = this.#core;
     const host: RegistrationHost<V> = {
       relativeKey,
       ports: dispatcher.ports,
@@ -1055,6 +1063,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
       warn,
       closingTime,
       onClose,
+      onDrain,
     };
     const open = (): Promise<Registration<V>> => Registration.open(host, key, value, options);
     if (!settings.startOffline || options.timeoutMs !== undefined) return open();
@@ -1475,6 +1484,27 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return this.#core.close(options.timeoutMs);
   }
 
+  /**
+   * Lets the running work finish, and then closes the client. It starts no new runs of schedules, signals `lead` and
+   * `distribute`, and ends the registrations. It waits for all callbacks, locks and permits, which may take further
+   * locks, and aborts their signals after 80 % of their time. Work that returns before its signal aborts is done.
+   *
+   * It takes at most `timeoutMs`. Calling it again returns the same promise, and {@link Client.close} cuts it short.
+   * @throws KeyvalError KV_USAGE if an option is invalid.
+   * @example
+   * ```ts
+   * process.once('SIGTERM', () => kv.drain({ timeoutMs: 25_000 }));
+   * ```
+   */
+  drain(options: DrainOptions = {}): Promise<void> {
+    try {
+      this.#requester.bounds(options, drainTable);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+    return this.#core.drainAndClose(options.timeoutMs);
+  }
+
   /** @internal Closes a node's own client without waiting for its requests, whose callers have gone. */
   destroy(): Promise<void> {
     this.#core.drain.state = 'ended';
@@ -1491,7 +1521,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
  * @internal A view sends requests with other settings than its client's, such as another codec, in that client's session
  * and on its connections. Only the client emits events, takes locks and is closed.
  */
-export type ClientView<V> = Omit<Client<V>, keyof EventEmitter | 'lock' | 'tryLock' | 'withLock' | 'close'>;
+export type ClientView<V> = Omit<Client<V>, keyof EventEmitter | 'lock' | 'tryLock' | 'withLock' | 'close' | 'drain'>;
 
 /** @internal The view of recipes and adapters, which has string values and fresh reads whatever the application chose. */
 export type TextView = ClientView<string>;

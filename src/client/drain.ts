@@ -11,7 +11,7 @@ import { PUSH_MESSAGE_ID } from './connection/pending.ts';
 import { Shape } from './connection/reply-decoders.ts';
 import { SILENCE_MS } from './connection/silence-watch.ts';
 import { type Body, contexts } from './locks/flows.ts';
-import type { HeldLock } from './locks/held-lock.ts';
+import type { HeldLock, HeldLocks } from './locks/held-lock.ts';
 import { OUTAGE_MS } from './requests/availability.ts';
 import type { Dispatcher } from './requests/dispatcher.ts';
 import { Operation } from './requests/operation.ts';
@@ -79,9 +79,9 @@ export class RunningCall implements Disposable {
     });
   }
 
-  stop(): void {
+  stop(isCertain: boolean): void {
     if (this.stopsItself) return;
-    for (const { grant } of this.locks) grant.interrupt();
+    for (const { grant } of this.locks) grant.interrupt(isCertain);
   }
 
   [Symbol.dispose](): void {
@@ -93,6 +93,12 @@ export class RunningCall implements Disposable {
   }
 }
 
+/** A session of the closing client. */
+export interface DrainedSession {
+  readonly dispatcher: Dispatcher;
+  readonly heldLocks: HeldLocks;
+}
+
 /** @internal */
 export class Drain {
   /** In the state `ended`, the client accepts no more calls. */
@@ -101,6 +107,13 @@ export class Drain {
   isInterrupted = false;
   /** True if running callbacks may acquire further locks until the drain ends. */
   allowsNestedLocks = false;
+  /** True once `Client.drain` was called. Work that returns after its signal has aborted then counts as interrupted. */
+  isGraceful = false;
+  /** True while `Client.drain` waits for all locks and admits new ones, which is until it ends or `close` is called. */
+  isPatient = false;
+  #hasSignalled = false;
+  /** Makes `run` look again at what it waits for. */
+  #wake: (() => void) | null = null;
   readonly #calls: RunningCalls = new RunningCalls();
   #idle: PromiseWithResolvers<void> = Promise.withResolvers();
 
@@ -108,8 +121,20 @@ export class Drain {
   enter(locks: RunningCall['locks']): RunningCall {
     if (this.state === 'ended') throw new KeyvalError('KV_CLOSED', 'the client was closed');
     const call = new RunningCall(this.#calls, locks);
-    if (this.state === 'draining' && !this.admits(call.parent)) call.stop();
+    if (this.#hasSignalled && (this.isGraceful || !this.admits(call.parent))) call.stop(this.isGraceful);
     return call;
+  }
+
+  /** Aborts the signals of the running callbacks, and of those that start later. */
+  signalCalls(): void {
+    this.#hasSignalled = true;
+    for (const call of this.#calls.all()) call.stop(this.isGraceful);
+  }
+
+  /** Stops waiting for the locks that have no callback. */
+  endPatience(): void {
+    this.isPatient = false;
+    this.#wake?.();
   }
 
   /** Returns true if `caller` may acquire locks although the client is closing. */
@@ -196,29 +221,37 @@ export class Drain {
   }
 
   /**
-   * Signals the callbacks, and waits for them and for all requests until `leftMs` returns 0 or an outage starts.
-   * @param others Returns the dispatchers of the client's extra sessions.
+   * Waits for the callbacks and for all requests until `leftMs` returns 0 or an outage starts. A patient drain also
+   * waits for all locks, and lets the work outlast an outage.
+   * @param sessions Returns the client's sessions.
    * @returns True if it ended because most members are silent.
    */
-  async run(main: Dispatcher, others: () => Dispatcher[], leftMs: () => number): Promise<boolean> {
+  async run(main: Dispatcher, sessions: () => DrainedSession[], leftMs: () => number): Promise<boolean> {
     const { availability, order, ports } = main;
-    const requests = (): Operation[] => [main, ...others()].flatMap((one) => one.requests).filter(isAwaited);
+    const requests = (): Operation[] =>
+      sessions()
+        .flatMap(({ dispatcher }) => dispatcher.requests)
+        .filter(isAwaited);
     let hasGrace = true;
     const isRunning = ({ awaitsClose, trustsContext }: RunningCall): boolean =>
       awaitsClose === 'no' || (awaitsClose === 'perhaps' && trustsContext && hasGrace);
     const calls = (): RunningCall[] => this.#calls.all().filter(isRunning);
     const held = (): HeldLock[] => calls().flatMap(({ locks }) => locks.map(({ grant }) => grant));
+    const holders = (): HeldLocks[] =>
+      this.isPatient ? sessions().flatMap(({ heldLocks }) => (heldLocks.size > 0 ? heldLocks : [])) : [];
+    const hasWork = (): boolean => this.isPatient && this.#calls.callbacks + holders().length > 0;
     const grace = ports.timers.after(Math.min(GRACE_MS, leftMs() / 2), () => {
       hasGrace = false;
       for (const call of this.#calls.all()) if (!isRunning(call)) call.onEnd?.();
     });
     const majority = new MajorityWatch(main);
     const waitFor = async (finished: Promise<unknown>): Promise<boolean> => {
-      if (availability.isUnreachable()) return false;
+      if (!hasWork() && availability.isUnreachable()) return false;
       for (let waitedMs = CHECK_MS, failedChecks = 0; failedChecks < 2; waitedMs += CHECK_MS) {
         const ms = Math.min(CHECK_MS, leftMs());
         if (ms <= 0) break;
         if (await withTimeout(finished, { timers: ports.timers, ms })) return true;
+        if (hasWork()) continue;
         availability.monitor();
         const pending = main.links.flatMap((link) => [...link.pending]);
         const uploadMs = largestOf(pending.map(uploadBytesOf), 0) / BYTES_PER_MS_MIN;
@@ -231,16 +264,23 @@ export class Drain {
       return false;
     };
     this.state = 'draining';
-    for (const call of this.#calls.all()) call.stop();
+    if (!this.isPatient) this.signalCalls();
     for (let rounds = 0; this.state === 'draining'; ) {
       const replies = requests().map((request) => endOfRequest(request, () => majority.reset()));
-      const work = [...calls().map(endOfCall), ...replies, order.allUnblocked() ?? []].flat();
-      rounds = held().length > 0 ? 0 : rounds + 1;
+      const work = [
+        ...calls().map(endOfCall),
+        ...holders().map((locks) => locks.untilEmpty()),
+        ...replies,
+        order.allUnblocked() ?? [],
+      ].flat();
+      rounds = held().length > 0 || hasWork() ? 0 : rounds + 1;
       if ((work.length === 0 || rounds > ROUNDS_MAX) && this.#resumeCalls()) continue;
       if (rounds > ROUNDS_MAX) this.state = 'ended';
       // A caller sends its next request in the event-loop turn in which the previous one has ended.
-      const finish = (resolve: (isDone: true) => void): unknown =>
-        Promise.all(work).then(() => ports.timers.atTurnEnd(() => resolve(true)));
+      const finish = (resolve: (isDone: true) => void): void => {
+        this.#wake = (): void => ports.timers.atTurnEnd(() => resolve(true));
+        void Promise.all(work).then(this.#wake);
+      };
       if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.state = 'ended';
     }
     grace.cancel();

@@ -97,6 +97,7 @@ const cases: Cases<Client> = {
     status: (kv, o) => kv.status(o),
     connections: (kv, o) => kv.connections(o),
     close: (kv) => kv.close({ timeoutMs: -1 }),
+    drain: (kv) => kv.drain({ timeoutMs: -1 }),
   }),
   ...handles('ClusterAdmin', asClient, {
     views: (kv, o) => kv.admin(o).views(),
@@ -226,7 +227,7 @@ test.serial('each method publishes one span with its full key, and none for its 
     );
     if (method === 'lead' || method === 'schedule' || method === 'distribute')
       t.like(started[1], { name: `${method}.run`, key: spans[0]?.key, root: true });
-    if (unkeyed.test(name) || /^(ClusterAdmin|WebLockManager|Client.close)/.test(name)) continue;
+    if (unkeyed.test(name) || /^(ClusterAdmin|WebLockManager|Client.close|Client.drain)/.test(name)) continue;
     t.is([spans[0]?.key].flat()[0], `${type === 'Client' || type === 'SharedVine' ? '' : 'p/'}{${name}}`);
   }
   await kv.close();

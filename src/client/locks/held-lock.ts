@@ -92,6 +92,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   #lostListeners: Set<(loss: LockLoss) => void> | null = null;
   #abort: AbortController | null = null;
   #stop: AbortController | null = null;
+  #isInterrupted = false;
   #keyText: string | null = null;
 
   /** `request` is the lock request that was granted. */
@@ -120,15 +121,23 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     runWithoutContext(() => this.#stop?.abort(reason));
   }
 
-  /** Signals the holder that the client is closing. */
-  interrupt(): void {
+  /**
+   * Signals the holder that the client is closing.
+   * @param isCertain True if its work counts as interrupted even if it does not read the signal.
+   */
+  interrupt(isCertain: boolean): void {
+    this.#isInterrupted ||= isCertain;
     this.stop(new KeyvalError('KV_CLOSED', `the client is closing; finish the work under the lock on ${this.name}`));
   }
 
   /** Returns the error for a callback that could see `interrupt`, or null if there was no interruption. */
-  interruptionError(): KeyvalError | null {
+  interruptionError(wasSignalRead: boolean): KeyvalError | null {
     const cause: KeyvalError | undefined = this.#stop?.signal.reason;
-    if (cause?.code !== 'KV_CLOSED') return null;
+    if (this.#isInterrupted) {
+      const text = `a callback of the lock on ${this.name} returned after the shutdown had aborted its signal, so treat its work as unfinished; raise the timeoutMs of drain() if it needs longer`;
+      return new KeyvalError('KV_LOCK_LOST', text, { cause });
+    }
+    if (!wasSignalRead || cause?.code !== 'KV_CLOSED') return null;
     const text = `the client was closed during a callback of the lock on ${this.name}; the callback read its signal and may have stopped early, so treat its work as unfinished`;
     return new KeyvalError('KV_LOCK_LOST', text, { cause });
   }
@@ -221,6 +230,7 @@ export class HeldLocks {
   /** The index by fencing token. It is built on the first lookup by token, which most programs never make. */
   #byToken: Map<bigint, Set<HeldLock>> | null = null;
   #size = 0;
+  #emptied: PromiseWithResolvers<void> | null = null;
 
   get size(): number {
     return this.#size;
@@ -244,6 +254,15 @@ export class HeldLocks {
     this.#size -= 1;
     held.flow?.delete(held);
     this.#unindex(held);
+    if (this.#size > 0) return;
+    this.#emptied?.resolve();
+    this.#emptied = null;
+  }
+
+  /** Resolves when the last lock is removed. */
+  untilEmpty(): Promise<void> {
+    this.#emptied ??= Promise.withResolvers();
+    return this.#emptied.promise;
   }
 
   /** Replaces a lock's fencing token after an upgrade, and updates the index. */

@@ -343,7 +343,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
 
   /** @internal Throws KV_LOCK_LOST if `close` aborted the signal, and the holder read it and may have stopped early. */
   throwIfInterrupted(): void {
-    const error = this.#wasSignalRead ? this.#held.interruptionError() : null;
+    const error = this.#held.interruptionError(this.#wasSignalRead);
     if (error !== null) throw error;
   }
 

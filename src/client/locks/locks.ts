@@ -67,6 +67,8 @@ export class Locks<V> implements LockHost<V> {
   readonly #breakNotices: BreakNotices = new BreakNotices(this.#held, (held) => this.#verifyHeld(held));
   readonly #expiries: LockDeadlines = new LockDeadlines();
   readonly #limits: LockDeadlines = new LockDeadlines();
+  /** True once a drain has aborted the signals, so that those of further locks start aborted. */
+  interruptsGrants = false;
   /** Once the session has started to close, this decides which callers may still acquire locks. */
   #gate: LockGate | null = null;
   /**
@@ -154,6 +156,7 @@ export class Locks<V> implements LockHost<V> {
     held.leaseMs = Math.min(settings.leaseMs, leaseMs);
     if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs)) await this.#registerAfterRenewal(held, settings);
     if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
+    if (this.interruptsGrants) held.interrupt(true);
     const lock = new Lock(this, held, grant.content);
     if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
     return settings.fetch && grant.content === null ? this.#fetchValue(lock, settings, grant.awaitsStore) : lock;
@@ -278,6 +281,10 @@ export class Locks<V> implements LockHost<V> {
   heldUnder({ key, token }: Fence): HeldLock | null {
     const name = keyText(key);
     return this.#held.withToken(token).find((held) => held.keyText === name) ?? null;
+  }
+
+  get held(): HeldLocks {
+    return this.#held;
   }
 
   /** The number of locks held. */

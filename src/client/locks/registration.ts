@@ -52,6 +52,7 @@ export interface RegistrationHost<V> {
   readonly closingTime: ClosingTime;
   /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
   onClose(listener: () => void): () => void;
+  onDrain(listener: () => void): () => void;
 }
 
 /** @internal */
@@ -115,8 +116,13 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
       throw new KeyvalError('KV_LOCK_BUSY', text, { cause: error });
     });
     registration.#closer.signal.addEventListener('abort', () => emitSafely(registration, 'close'));
-    registration.#removeCloseListener = host.onClose(() => registration.#closer.abort());
+    const removeCloseListener = host.onClose(() => registration.#closer.abort());
     registration.#adopt(lock);
+    const removeDrainListener = host.onDrain(() => void registration.close());
+    registration.#removeCloseListener = (): void => {
+      removeCloseListener();
+      removeDrainListener();
+    };
     return registration;
   }
 

@@ -156,6 +156,7 @@ export class CachedComputations {
     if (this.#refreshes.has(name) || this.#core.drain.state !== 'open') return;
     this.#refreshes.add(name);
     using call = new CallScope(this.#core, 'a refresh', undefined);
+    call.endOnDrain(this.#core);
     let lock: Lock<unknown> | null = null;
     let isDone = false;
     try {

@@ -7,7 +7,7 @@ import type { ClientCore } from '../client-core.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
 
 /** The part of a client that recipes with locks use. */
-export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose' | 'drain'>;
+export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose' | 'onDrain' | 'drain'>;
 
 export class CallScope implements Disposable {
   /** The error of the last step that `retry` repeated, or undefined if there was none. */
@@ -18,6 +18,7 @@ export class CallScope implements Disposable {
   readonly #backoff: Backoff;
   /** The reason of `signal`, if an event ended the call. */
   #interruption: unknown;
+  readonly #onClose: () => void;
 
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
   constructor(
@@ -27,9 +28,9 @@ export class CallScope implements Disposable {
   ) {
     this.#ports = core.dispatcher.ports;
     this.#backoff = new Backoff(OUTAGE_BACKOFF, this.#ports.random);
-    const onClose = (): void =>
+    this.#onClose = (): void =>
       this.#interrupt(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
-    this.#cleanups.push(core.onClose(onClose));
+    this.#cleanups.push(core.onClose(this.#onClose));
     if (signal !== undefined)
       this.endOn(signal, () => new KeyvalError('KV_ABORTED', `${subject} was aborted`, { cause: signal.reason }));
   }
@@ -53,6 +54,11 @@ export class CallScope implements Disposable {
   endOn(signal: AbortSignal, createError: () => unknown = () => signal.reason): void {
     if (signal.aborted) this.end(createError());
     else this.#cleanups.push(onAbort(signal, () => this.#interrupt(createError())));
+  }
+
+  /** Ends the call as soon as the client drains, unless `isBusy` then returns true. */
+  endOnDrain(core: Pick<RecipeCore<unknown>, 'onDrain'>, isBusy?: () => boolean): void {
+    this.#cleanups.push(core.onDrain(() => isBusy?.() || this.#onClose()));
   }
 
   /** Ends the call after `waitMs`, with the error that `createError` returns at that time. */

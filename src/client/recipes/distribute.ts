@@ -77,6 +77,7 @@ export async function distribute<V, I extends string | number>(
   validateDistribution(subject, items, options);
   lockSettings(options, core.settings);
   using call = new CallScope(core, subject, options.signal);
+  call.endOnDrain(core);
   using identity = new Identity(core.dispatcher, core.dispatcher.ports.random);
   const keys = client.namespace(statePrefix(name, 'distribute'), { codec: 'buffer' });
   const member = new Member({ core, name, relativeName, subject, options, body }, call, keys, identity);

@@ -99,6 +99,7 @@ export async function lead<V, T>(
   if (validated) await validated;
   const subject = `the campaign for ${formatKey(name)}`;
   using call = new CallScope(core, `lead(${formatKey(name)})`, signal);
+  call.endOnDrain(core);
   const warn = limitWarnings(
     core.dispatcher.ports.clock,
     core.warn,

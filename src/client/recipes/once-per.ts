@@ -2,6 +2,7 @@
 import { flag, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ClientCore } from '../client-core.ts';
+import type { Drain } from '../drain.ts';
 import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
@@ -105,16 +106,19 @@ export async function oncePer(
   const onClose: typeof core.onClose = (listener) => core.onClose(() => core.drain.admits(caller) || listener());
   using call = new CallScope({ dispatcher: core.dispatcher, onClose }, `the run of ${formatKey(name)}`, options.signal);
   const { signal } = call;
+  let hasStarted = false;
+  call.endOnDrain(core, () => hasStarted || core.drain.admits(caller));
   try {
     if (await marker.isDone({ timeoutMs, failFast, signal })) return false;
     await using lock = await core.lock(name, { ...lockOptions, fetch: false, signal });
     call.endOn(lock.signal);
     if (await marker.isDone({ timeoutMs, failFast, signal })) return false;
+    hasStarted = true;
     await marker.start(lock, { timeoutMs, failFast }).catch(throwAsLoss);
     signal.throwIfAborted();
     lock.throwIfLost();
     using running = core.drain.enter([lock]);
-    await runJob(relativeName, lock, signal, (run) =>
+    await runJob(core.drain, relativeName, lock, signal, (run) =>
       running.run(() => body(Object.assign(run, { period: marker.period }))),
     );
     if (options.signal?.aborted) signal.throwIfAborted();
@@ -128,9 +132,11 @@ export async function oncePer(
 
 /**
  * @internal Calls `body` with a run that `lock` fences.
- * @throws the reason of `signal` if `body` could see it abort, because it may then have returned early.
+ * @throws the reason of `signal` if `body` could see it abort, because it may then have returned early. During
+ *   `Client.drain`, it is enough that the signal has aborted.
  */
 export async function runJob(
+  drain: Pick<Drain, 'isGraceful'>,
   name: string,
   lock: Lock<unknown>,
   signal: AbortSignal,
@@ -156,6 +162,7 @@ export async function runJob(
   };
   try {
     await body(Object.defineProperty(run, 'toJSON', { value: toJSON }));
+    if (drain.isGraceful) signal.throwIfAborted();
     throwIfStoppedEarly(run);
   } finally {
     noticedSignals.set(run, signal); // The span of an abandoned callback must fail when it returns.

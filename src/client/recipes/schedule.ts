@@ -109,6 +109,8 @@ class Scheduler {
   /** The monotonic time from which to write the index entry. */
   #indexAtMs = 0;
   #hasIndexFailed = false;
+  /** True from the start of a callback until its result is stored. */
+  #isRunning = false;
   /** How often this call has tried to replace the same revisions of the state and the control key. */
   #tries = { revisions: 0n, count: 0 };
 
@@ -129,9 +131,10 @@ class Scheduler {
   }
 
   async run(): Promise<never> {
-    const { call } = this.#job;
+    const { core, call } = this.#job;
     const polls = new Backoff({ baseMs: 250, capMs: 10_000, growsFirstDelay: true }, this.#ports.random);
     using control = this.#control;
+    call.endOnDrain(core, () => this.#isRunning);
     for (let wasBusy = false; ; ) {
       const isBusy: boolean = await call.retry(() => this.#step(wasBusy), Infinity, this.#isTemporary);
       if (isBusy) this.#turns.end();
@@ -173,7 +176,12 @@ class Scheduler {
     this.#tries = { revisions, count: revisions === this.#tries.revisions ? this.#tries.count + 1 : 1 };
     if (this.#tries.count > SILENT_TRIES_MAX && !isRunning)
       this.#warn(new KeyvalError('KV_LOCK_BUSY', 'it cannot start; check that nothing else uses its lock or its keys'));
-    return !(await this.#tryWithLock(state, revision));
+    try {
+      return !(await this.#tryWithLock(state, revision));
+    } finally {
+      this.#isRunning = false;
+      if (this.#job.core.drain.isGraceful) call.endOnDrain(this.#job.core);
+    }
   }
 
   /** Waits for this process's turn if the step starts a run. Returns true if time has passed. */
@@ -336,6 +344,7 @@ class Scheduler {
     // The entry precedes the callback, so that the history names a process that the callback crashes.
     const adding = this.#tryWrite(this.#records.addRun(entry, previous));
     if ((nextAtMs ?? Infinity) - this.#nowMs > HURRY_MS) await adding;
+    this.#isRunning = true;
     const outcome = await runAttempt(this.#job, lock, running, started, atMostOnce);
     this.#turns.onAttemptEnded(outcome.ended);
     return outcome;

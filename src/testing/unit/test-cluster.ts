@@ -137,12 +137,14 @@ export class TestCluster implements AsyncDisposable {
     const settings = clientSettings([ADDRESS], options, `client-${this.#clients.size + 1}`);
     const client = new Client<V>(settings, this.#createPorts(crash.signal));
     this.#clients.set(client, crash);
-    const close = client.close.bind(client);
-    client.close = (limit?: { readonly timeoutMs?: number }): Promise<void> => {
-      const closed = crash.signal.aborted ? Promise.resolve() : close(limit);
-      runWithoutContext(() => void this.#clock.timeOut(closed, crash.signal));
-      return closed;
-    };
+    for (const name of ['close', 'drain'] as const) {
+      const end: Client['drain'] = client[name].bind(client);
+      client[name] = (limit?: { readonly timeoutMs?: number }): Promise<void> => {
+        const closed = crash.signal.aborted ? Promise.resolve() : end(limit);
+        runWithoutContext(() => void this.#clock.timeOut(closed, crash.signal));
+        return closed;
+      };
+    }
     await waitForFirstConnection(client, settings, options.signal);
     return client;
   }
