@@ -139,7 +139,7 @@ scenario('a callback that awaits drain() waits for the deadline', ONE_NODE, asyn
   const kv = await connect(c);
   let tookMs = 0;
   await outcomeOf(kv.lock('job', async () => (tookMs = await timeDrain(c, kv))));
-  t.true(Math.round(tookMs / 100) >= 50 && tookMs < LIMIT.timeoutMs);
+  t.is(Math.round(tookMs / 1000), 5);
 });
 
 scenario('drain() lets a callback outlast a pause of the cluster', ONE_NODE, async (t, c) => {

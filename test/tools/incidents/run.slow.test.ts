@@ -5,16 +5,29 @@ import { needs } from '../../helpers/needs.ts';
 
 const PROGRAM = fileURLToPath(new URL('../../../tools/incidents/run.ts', import.meta.url));
 
+function run(options: string): Promise<{ hasPassed: boolean; stdout: string; stderr: string }> {
+  return new Promise((resolve) => {
+    execFile(process.execPath, [PROGRAM, '--jobs', '1', ...options.split(' ')], (error, stdout, stderr) =>
+      resolve({ hasPassed: error === null, stdout, stderr }),
+    );
+  });
+}
+
 needs('git-history')('20 stories end normally and do no more harm than in the newest release', async (t) => {
   t.timeout(600_000);
-  const { hasPassed, stdout, stderr } = await new Promise<{ hasPassed: boolean; stdout: string; stderr: string }>(
-    (resolve) => {
-      execFile(process.execPath, [PROGRAM, '--count', '20', '--quick', '--jobs', '1'], (error, stdout, stderr) =>
-        resolve({ hasPassed: error === null, stdout, stderr }),
-      );
-    },
-  );
+  const { hasPassed, stdout, stderr } = await run('--count 20 --quick');
   t.true(hasPassed, `${stdout}${stderr}`);
   // A measurement that has stopped working would never rise, so the waits, copies and recoveries must add up to something.
   t.regex(stdout, /^all +20 +0( +[\d,]+){3}( +[1-9][\d,]*){3}$/m);
 });
+
+needs('git-history')(
+  '9 stories of applications end normally and do no more harm than in the newest release',
+  async (t) => {
+    t.timeout(600_000);
+    const { hasPassed, stdout, stderr } = await run('--stories applications --first 13 --count 9 --quick');
+    t.true(hasPassed, `${stdout}${stderr}`);
+    // The items are unserved during the database outage of the first story.
+    t.regex(stdout, /^all +9 +0( +[\d,]+){3} +[1-9]/m);
+  },
+);
