@@ -110,6 +110,11 @@ export function bytesEqual(a: Uint8Array, aStart: number, b: Uint8Array, bStart:
   return true;
 }
 
+/** Returns true if `bytes[start, end)` ends with `suffix`. */
+export function endsWith(bytes: Uint8Array, start: number, end: number, suffix: Uint8Array): boolean {
+  return end - start >= suffix.length && bytesEqual(suffix, 0, bytes, end - suffix.length, suffix.length);
+}
+
 /**
  * Copies `source[start, end)` to `target` at offset `at`. The ranges may overlap if `source` and `target` are the same
  * array, but not if they are different views of one buffer.

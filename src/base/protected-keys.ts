@@ -9,5 +9,5 @@ export const ELECTION_PREFIX = 'vine/elections/';
 /** The prefix of the index of schedules. The permissions for a name also apply to this prefix followed by the name. */
 export const SCHEDULE_INDEX_PREFIX = '.schedules/';
 
-/** The endings of a schedule's state key and of its control key. A full node lets an operator change them (C50). */
-export const SCHEDULE_SUFFIXES = { state: '/state/.keep', control: '/schedule{control}/state/.keep' } as const;
+/** The last parts of a schedule's state key and control key. A full node lets an operator change them (C50). */
+export const SCHEDULE_LABELS = { state: 'state', control: 'schedule{control}/state' } as const;

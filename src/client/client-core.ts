@@ -1,18 +1,16 @@
 /**
- * The session behind a `Client`: its connections, its locks and their renewal, and its shutdown. The client and its
+ * The session behind a `Client`: its connections, and its locks and their renewal. The client and its
  * views send their requests through it, and recipes are built on it.
  */
 
 import type { EventEmitter } from 'node:events';
 import { largestOf } from '../base/arrays.ts';
 import { bytes as keyKind } from '../base/option-table.ts';
-import type { TimerHandle } from '../base/ports.ts';
 import { printable } from '../base/printable.ts';
 import { captureStack, KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
 import { withTimeout } from '../waiting.ts';
 import { CachedReads } from './cache/cached-reads.ts';
-import { runWithoutContext } from './connection/async-context.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { Drain } from './drain.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
@@ -23,7 +21,7 @@ import { withKeyInMessage } from './input/key-in-errors.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
 import { type ClientSettings, DEFAULT_TIMEOUT_MS, withLease } from './input/options.ts';
 import { Flows } from './locks/flows.ts';
-import type { HeldLock, HeldLocks } from './locks/held-lock.ts';
+import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import { emitSafely } from './locks/listeners.ts';
 import type { Lock } from './locks/lock.ts';
@@ -38,14 +36,10 @@ import { listen, throwIfAborted } from './requests/aborts.ts';
 import { ClosingTime } from './requests/closing-time.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
+import { LEAVE_TIMEOUT_MS, leaveMsOf, Shutdown } from './shutdown.ts';
 import { clientVine, endClientVine } from './vine/client-vine.ts';
 import type { ElectionClient } from './vine/cluster-election.ts';
 import { WatchRoutes } from './watch/routes.ts';
-
-/** How long `close` waits for the nodes to acknowledge the end of the session. */
-const CLOSE_TIMEOUT_MS = 1000;
-/** The share of its time after which `drain` aborts the signals of the running work. */
-const SIGNAL_SHARE = 0.8;
 
 /** @internal The shared default for lock calls without options. Such calls reuse precomputed settings. */
 export const NO_OPTIONS: LockOptions = {};
@@ -92,22 +86,12 @@ export class ClientCore<V> {
   #vine: SharedVine<true> | null = null;
   /** The routes of the client's watches. Null until the first watch is created. */
   #watchRoutes: WatchRoutes | null = null;
-  /** The callbacks with which registrations and recipes stop when the client closes. */
-  readonly #closeListeners: Set<() => void> = new Set();
-  /** The callbacks with which they stop starting work when the client drains. */
-  readonly #drainListeners: Set<() => void> = new Set();
-  /** Resolves when the client has closed. It is null until `close` or `drainAndClose` is called. */
-  #closed: Promise<void> | null = null;
-  /** The result of `close`. */
-  #closing: Promise<void> | null = null;
-  #hasInterrupted = false;
-  #interruption: TimerHandle | undefined;
-  #drainLimit = { untilMs: Number.POSITIVE_INFINITY, reserveMs: 0, isGiven: false };
   /** The time that a shutdown may wait for the cluster. */
   readonly closingTime: ClosingTime;
   readonly drain: Drain;
-  /** True if an adapter uses the client. Its calls submit their first request asynchronously. */
-  hasAdapter = false;
+  readonly shutdown: Shutdown;
+  readonly onClose: Shutdown['onClose'];
+  readonly onDrain: Shutdown['onDrain'];
 
   constructor(
     client: Facade<V>,
@@ -161,10 +145,26 @@ export class ClientCore<V> {
     );
     this.flows = flows;
     this.#renewal = this.#createRenewal(ports.renewal);
-    this.#locks = new Locks<V>(this.dispatcher, client, settings.codec, flows, this.#renewal);
+    this.#locks = new Locks<V>(this.dispatcher, client, settings.codec, flows, this.#renewal, this.drain);
     this.#sessions = new LeaseSessions<ClientCore<V>>(this, ports.timers, (leaseMs) => this.#openSession(leaseMs));
     this.#keepAlive = new KeepAlive(this.dispatcher);
+    this.shutdown = this.#createShutdown();
+    this.onClose = this.shutdown.onClose;
+    this.onDrain = this.shutdown.onDrain;
     watchListeners(client, (hasListeners) => this.#applyListeners(hasListeners));
+  }
+
+  #createShutdown(): Shutdown {
+    return new Shutdown({
+      dispatcher: this.dispatcher,
+      drain: this.drain,
+      closingTime: this.closingTime,
+      timeoutMs: () => this.settings.timeoutMs,
+      sessions: () => [this, ...this.#sessions].map((one) => ({ dispatcher: one.dispatcher, locks: one.#locks })),
+      closeWatches: () => this.#watchRoutes?.close(),
+      endVine: () => this.#vine && endClientVine(this.#vine, this),
+      endSessions: (ms) => Promise.all([this.#sessions.close(ms), this.endSession(ms)]),
+    });
   }
 
   /**
@@ -175,8 +175,7 @@ export class ClientCore<V> {
     const settings = { ...withLease(this.settings, leaseMs), isLeaseFlexible: true };
     const shared = { cache: this.cache, order: this.dispatcher.order, drain: this.drain };
     const session = this.#openRelated(settings, shared);
-    if (this.#closing !== null) session.#locks.endWaits(this.drain.lockGate);
-    session.#locks.interruptsGrants = this.#locks.interruptsGrants;
+    if (this.drain.isClosing) session.#locks.endWaits(this.drain.lockGate);
     return session;
   }
 
@@ -251,23 +250,23 @@ export class ClientCore<V> {
     this.#applyListeners((event) => this.#client.listenerCount(event) > 0);
     // A listener may send requests, so it must not run while the dispatcher handles the change.
     void Promise.resolve().then(
-      () => this.#closing === null && emitSafely(this.#client, isConnected ? 'connected' : 'disconnected'),
+      () => !this.drain.isClosing && emitSafely(this.#client, isConnected ? 'connected' : 'disconnected'),
     );
   }
 
   get isConnected(): boolean {
     const { availability } = this.dispatcher;
     availability.monitor();
-    return availability.isConnected && this.#closing === null;
+    return availability.isConnected && !this.drain.isClosing;
   }
 
   /** Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
   submit(operation: Operation, signal: AbortSignal | undefined): void {
-    if (this.drain.state === 'ended')
+    if (this.drain.phase === 'ended')
       return operation.reject(captureStack(withKeyInMessage(closedError(), operation.key)));
     if (this.#belongsToNode) operation.caller = null;
     if (operation.fence !== null) for (const lock of locksOf(operation.fence)) this.#checkFence(lock);
-    const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
+    const mayUseCache = operation.isCached && !this.drain.isClosing && !signal?.aborted;
     if (mayUseCache && this.cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;
     if (signal !== undefined && !listen(this.dispatcher, operation, signal)) return;
     this.dispatcher.submit(operation);
@@ -321,26 +320,8 @@ export class ClientCore<V> {
   /** Returns the routes that all watches of the client share. */
   watchRoutes(): WatchRoutes {
     this.#watchRoutes ??= new WatchRoutes(this.dispatcher);
-    if (this.#closing !== null) this.#watchRoutes.close();
+    if (this.drain.isClosing) this.#watchRoutes.close();
     return this.#watchRoutes;
-  }
-
-  /** Calls `listener` when a closing client interrupts its work, and returns a function that removes the listener. */
-  readonly onClose = (listener: () => void): (() => void) => {
-    if (!this.#hasInterrupted) this.#closeListeners.add(listener);
-    else listener();
-    return () => this.#closeListeners.delete(listener);
-  };
-
-  /** Like `onClose`, for the start of `Client.drain`. */
-  readonly onDrain = (listener: () => void): (() => void) => {
-    if (!this.drain.isGraceful) this.#drainListeners.add(listener);
-    else listener();
-    return () => this.#drainListeners.delete(listener);
-  };
-
-  get heldLocks(): HeldLocks {
-    return this.#locks.held;
   }
 
   /**
@@ -384,7 +365,7 @@ export class ClientCore<V> {
    */
   #installExitListener(): void {
     const { releaseOnExit } = this.settings;
-    if (releaseOnExit === false || this.#removeExitListener !== null || this.drain.state === 'ended') return;
+    if (releaseOnExit === false || this.#removeExitListener !== null || this.drain.phase === 'ended') return;
     this.#removeExitListener =
       this.#ports.programEnd?.listen(() => this.#onProcessExit(), releaseOnExit === true) ?? null;
   }
@@ -396,135 +377,24 @@ export class ClientCore<V> {
   #onProcessExit(): void {
     this.dispatcher.order.flushWrites();
     this.#locks.abandon();
-    void this.#keepAlive.leave(CLOSE_TIMEOUT_MS, () => undefined);
+    void this.#keepAlive.leave(LEAVE_TIMEOUT_MS, () => undefined);
     this.#ports.turn.end();
   }
 
   get vine(): SharedVine<true> {
     this.#vine ??= clientVine(this, () => this.#openRelated({ ...this.settings, codec: stringCodec }, {}).#client);
-    if (this.drain.state === 'ended') void this.#vine.end();
+    if (this.drain.phase === 'ended') void this.#vine.end();
     return this.#vine;
   }
 
-  close(timeoutMs?: number): Promise<void> {
-    if (this.#closing === null || timeoutMs !== undefined) this.#limitDrain(timeoutMs);
-    if (this.#closing !== null) return this.#closing;
-    // The listeners that `#close` calls may close the client again.
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const draining = this.#closed;
-    this.#closed ??= promise;
-    this.#closing = this.drain.observe(promise);
-    if (draining !== null) this.#cutDrainShort();
-    resolve(draining ?? (this.#isMainSession ? this.#close() : this.#endSession(timeoutMs ?? this.#leaveMs)));
-    return this.#closing;
-  }
-
-  /** Implements `Client.drain`. */
-  drainAndClose(timeoutMs: number | undefined): Promise<void> {
-    if (this.#closed !== null) return this.#closed;
-    const { drain } = this;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    this.#closed = promise;
-    this.#limitDrain(timeoutMs);
-    drain.isGraceful = true;
-    drain.isPatient = true;
-    drain.allowsNestedLocks = true;
-    this.#interruption = this.#ports.timers.after(Math.ceil(SIGNAL_SHARE * this.#leftMs), () => this.#signalAll());
-    resolve(this.#close());
-    return promise;
-  }
-
-  #cutDrainShort(): void {
-    this.drain.endPatience();
-    this.#signalAll();
-    this.#stopServing();
-  }
-
-  /** Aborts the signals of all work that a drain waits for. */
-  #signalAll(): void {
-    this.#interruption?.cancel();
-    this.#interruptRecipes();
-    this.drain.signalCalls();
-    for (const session of [this, ...this.#sessions]) {
-      session.#locks.interruptsGrants = true;
-      for (const held of session.heldLocks.all()) held.interrupt(true);
-    }
-  }
-
-  #interruptRecipes(): void {
-    if (this.#hasInterrupted) return;
-    this.#hasInterrupted = true;
-    for (const listener of this.#closeListeners) runWithoutContext(listener);
-  }
-
-  #stopServing(): void {
-    this.#interruptRecipes();
-    this.#watchRoutes?.close();
-    this.#endLockWaits();
-  }
-
-  /** The time that remains for the running work. */
-  get #leftMs(): number {
-    return Math.min(Math.max(0, this.#drainLimit.untilMs - this.#ports.clock.monotonicMs()), 2 ** 31 - 1);
-  }
-
-  get #leaveMs(): number {
-    return CLOSE_TIMEOUT_MS + this.dispatcher.availability.allowanceMs;
-  }
-
-  /** Sets the time limit of the drain, unless it already has an earlier one. */
-  #limitDrain(givenMs: number | undefined): void {
-    const isGiven = givenMs !== undefined;
-    const timeoutMs = givenMs ?? this.settings.timeoutMs;
-    const reserveMs = Math.min(this.#leaveMs, timeoutMs / 5);
-    const untilMs = this.#ports.clock.monotonicMs() + timeoutMs - reserveMs - (isGiven ? 0 : this.closingTime.spentMs);
-    if (untilMs <= this.#drainLimit.untilMs) this.#drainLimit = { untilMs, reserveMs, isGiven };
-  }
-
-  async #close(): Promise<void> {
-    const { timers } = this.#ports;
-    const leftMs = (): number => this.#leftMs;
-    const { isGraceful } = this.drain;
-    if (isGraceful) for (const listener of this.#drainListeners) runWithoutContext(listener);
-    else this.#stopServing();
-    if (this.hasAdapter && this.drain.state !== 'ended') {
-      const adapterCalls = this.drain.enter([]);
-      timers.atTurnEnd(() => adapterCalls[Symbol.dispose]());
-    }
-    // Unless a callback may still need the vine, its elections must not deliver another result.
-    const vineEnd =
-      this.#vine !== null && !isGraceful && this.drain.locks.length === 0 ? endClientVine(this.#vine, this) : null;
-    const sessions = (): ClientCore<V>[] => [this, ...this.#sessions];
-    const isSilent = this.drain.state === 'open' && (await this.drain.run(this.dispatcher, sessions, leftMs));
-    if (isGraceful && this.#closing === null) {
-      this.#closing = this.#closed;
-      this.#cutDrainShort();
-    }
-    this.#endLockWaits(); // Nested lock calls may still be waiting.
-    if (this.#vine !== null) {
-      const ended = vineEnd ?? endClientVine(this.#vine, this);
-      await (this.#drainLimit.isGiven ? withTimeout(ended, { timers, ms: leftMs() }) : ended);
-    }
-    const leaveMs = isSilent ? 0 : this.#leaveMs;
-    const ms = Math.min(leaveMs, leftMs() + this.#drainLimit.reserveMs, this.closingTime.leftMs(4 / 5));
-    await Promise.all([this.#sessions.close(ms), this.#endSession(ms)]);
-  }
-
-  #endLockWaits(): void {
-    for (const session of [this, ...this.#sessions]) session.#locks.endWaits(this.drain.lockGate);
-  }
-
   /** Ends the session, which releases its locks, and closes the connections, all within `ms`. */
-  async #endSession(ms: number): Promise<void> {
+  async endSession(ms: number = leaveMsOf(this.dispatcher)): Promise<void> {
     const { clock, timers } = this.#ports;
     const untilMs = clock.monotonicMs() + ms;
     const leftMs = (): number => Math.max(0, untilMs - clock.monotonicMs());
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
-    await this.#locks.close(
-      this.drain.isGraceful ? this.heldLocks.all() : this.drain.locks,
-      ms / 2,
-      this.drain.isInterrupted,
-    );
+    const { isGraceful, locks, isInterrupted } = this.drain;
+    await this.#locks.close(isGraceful ? this.#locks.held.all() : locks, ms / 2, isInterrupted);
     const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));
     await Promise.all([withTimeout(leaving, { timers, ms: leftMs() }), this.#renewal?.close()]);
     this.#removeExitListener?.();

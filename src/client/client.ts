@@ -967,7 +967,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /** @internal Like `text`, but for adapters, whose calls fail fast by default. */
   adapterView(): TextView {
     const core = this.#core;
-    core.hasAdapter = true;
+    core.shutdown.hasAdapter = true;
     const failFast = core.settings.adaptersFailFast;
     if (failFast) core.dispatcher.availability.monitor();
     // unstorage does not start a watch again after it has failed, so an adapter's watch waits for the cluster.
@@ -1481,7 +1481,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
       return Promise.reject(error);
     }
     this.#core.drain.allowsNestedLocks ||= options.allowNestedLocks === true;
-    return this.#core.close(options.timeoutMs);
+    return this.#core.shutdown.close(options.timeoutMs);
   }
 
   /**
@@ -1502,12 +1502,12 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     } catch (error) {
       return Promise.reject(error);
     }
-    return this.#core.drainAndClose(options.timeoutMs);
+    return this.#core.shutdown.drain(options.timeoutMs);
   }
 
   /** @internal Closes a node's own client without waiting for its requests, whose callers have gone. */
   destroy(): Promise<void> {
-    this.#core.drain.state = 'ended';
+    this.#core.drain.advance('ended');
     return this.close();
   }
 

@@ -1,4 +1,4 @@
-/** Lets a closing client finish its running callbacks and its requests before it ends its sessions (L24). */
+/** Tracks a client's running callbacks and requests, so that its shutdown can wait for them (L24). */
 
 import { largestOf } from '../base/arrays.ts';
 import { Bag } from '../base/bag.ts';
@@ -59,7 +59,7 @@ export class RunningCall implements Disposable {
   /** True if the owner of the call signals the callback when the client closes. */
   stopsItself = false;
   #hasCallback = false;
-  /** What the callback returned. If that is the promise of `close`, the callback has certainly finished. */
+  /** The callback's return value. If that is the promise of `close`, the callback has certainly finished. */
   result: unknown;
   onEnd: (() => void) | null = null;
 
@@ -79,9 +79,9 @@ export class RunningCall implements Disposable {
     });
   }
 
-  stop(isCertain: boolean): void {
+  stop(): void {
     if (this.stopsItself) return;
-    for (const { grant } of this.locks) grant.interrupt(isCertain);
+    for (const { grant } of this.locks) grant.interrupt(false);
   }
 
   [Symbol.dispose](): void {
@@ -96,55 +96,89 @@ export class RunningCall implements Disposable {
 /** A session of the closing client. */
 export interface DrainedSession {
   readonly dispatcher: Dispatcher;
-  readonly heldLocks: HeldLocks;
+  readonly locks: { readonly held: HeldLocks; endWaits(gate: LockGate): void };
 }
+
+/**
+ * The phases of a shutdown, in order. `Client.drain` lets the work run in `finishing`, and has aborted its signals in
+ * `signalled`. `Client.close` skips to `closing`, which waits only for callbacks and requests. In `ended`, the client
+ * accepts no more calls.
+ */
+const PHASES = ['open', 'finishing', 'signalled', 'closing', 'ended'] as const;
+type Phase = (typeof PHASES)[number];
 
 /** @internal */
 export class Drain {
-  /** In the state `ended`, the client accepts no more calls. */
-  state: 'open' | 'draining' | 'ended' = 'open';
+  /** Only `advance` changes the phase. */
+  phase: Phase = 'open';
   /** True if an outage ended the drain while callbacks still held locks and had time left. */
   isInterrupted = false;
   /** True if running callbacks may acquire further locks until the drain ends. */
   allowsNestedLocks = false;
   /** True once `Client.drain` was called. Work that returns after its signal has aborted then counts as interrupted. */
   isGraceful = false;
-  /** True while `Client.drain` waits for all locks and admits new ones, which is until it ends or `close` is called. */
-  isPatient = false;
-  #hasSignalled = false;
-  /** Makes `run` look again at what it waits for. */
+  /** Makes `run` check again what it waits for. */
   #wake: (() => void) | null = null;
   readonly #calls: RunningCalls = new RunningCalls();
   #idle: PromiseWithResolvers<void> = Promise.withResolvers();
 
+  /** Enters a phase, unless the shutdown has already passed it. */
+  advance(phase: Phase): void {
+    if (PHASES.indexOf(phase) <= PHASES.indexOf(this.phase)) return;
+    this.phase = phase;
+    if (phase === 'finishing') this.isGraceful = true;
+    if (phase === 'closing') this.#wake?.();
+  }
+
+  /** True once the shutdown has aborted the signals of the running work. */
+  get hasSignalled(): boolean {
+    return this.phase !== 'open' && this.phase !== 'finishing';
+  }
+
+  /** True once the client has stopped serving watches and new lock calls. */
+  get isClosing(): boolean {
+    return this.phase === 'closing' || this.phase === 'ended';
+  }
+
+  /** True while the shutdown waits for running work. */
+  get isWaiting(): boolean {
+    return this.phase !== 'open' && this.phase !== 'ended';
+  }
+
   /** Registers a call, and throws KV_CLOSED if the drain has ended. */
   enter(locks: RunningCall['locks']): RunningCall {
-    if (this.state === 'ended') throw new KeyvalError('KV_CLOSED', 'the client was closed');
+    if (this.phase === 'ended') throw new KeyvalError('KV_CLOSED', 'the client was closed');
     const call = new RunningCall(this.#calls, locks);
-    if (this.#hasSignalled && (this.isGraceful || !this.admits(call.parent))) call.stop(this.isGraceful);
+    if (this.phase === 'closing' && !this.admits(call.parent)) call.stop();
     return call;
   }
 
-  /** Aborts the signals of the running callbacks, and of those that start later. */
-  signalCalls(): void {
-    this.#hasSignalled = true;
-    for (const call of this.#calls.all()) call.stop(this.isGraceful);
+  /** Aborts the signals of the locks of running callbacks. During `Client.drain`, it aborts those of all locks. */
+  signalWork(sessions: readonly DrainedSession[]): void {
+    if (this.phase === 'ended') return;
+    if (!this.isGraceful) for (const call of this.#calls.all()) call.stop();
+    else for (const { locks } of sessions) for (const held of locks.held.all()) held.interrupt(true);
   }
 
-  /** Stops waiting for the locks that have no callback. */
-  endPatience(): void {
-    this.isPatient = false;
-    this.#wake?.();
+  /** Aborts the signal of a new lock if `Client.drain` has already aborted the others. */
+  onGranted(held: HeldLock): void {
+    if (this.isGraceful && this.hasSignalled) held.interrupt(true);
+  }
+
+  /** Returns a function that reports whether the current caller may acquire locks although the client is closing. */
+  trackCaller(): () => boolean {
+    const caller = contexts.getStore()?.call;
+    return () => this.admits(caller);
   }
 
   /** Returns true if `caller` may acquire locks although the client is closing. */
   admits(caller: Caller): boolean {
-    return this.allowsNestedLocks && this.#isAwaited(caller);
+    return (this.allowsNestedLocks || this.isGraceful) && this.#isAwaited(caller);
   }
 
   /** Returns true if the drain waits for `caller` or for a call that encloses it. */
   #isAwaited(caller: Caller): boolean {
-    let call = this.state === 'ended' ? undefined : caller;
+    let call = this.phase === 'ended' ? undefined : caller;
     while (call !== undefined && !this.#calls.has(call)) call = call.ancestor;
     return call !== undefined;
   }
@@ -157,7 +191,7 @@ export class Drain {
 
   /** True while `close` is waiting for a callback. */
   get awaitsCallback(): boolean {
-    return this.state === 'draining' && this.#calls.callbacks > 0;
+    return this.isWaiting && this.#calls.callbacks > 0;
   }
 
   /** Runs `callback` as a call that `close` waits for, and returns its result. */
@@ -221,8 +255,8 @@ export class Drain {
   }
 
   /**
-   * Waits for the callbacks and for all requests until `leftMs` returns 0 or an outage starts. A patient drain also
-   * waits for all locks, and lets the work outlast an outage.
+   * Waits for the callbacks and for all requests until `leftMs` returns 0 or an outage starts. Before the phase
+   * `closing`, it also waits for all locks, and lets the work outlast an outage.
    * @param sessions Returns the client's sessions.
    * @returns True if it ended because most members are silent.
    */
@@ -238,8 +272,8 @@ export class Drain {
     const calls = (): RunningCall[] => this.#calls.all().filter(isRunning);
     const held = (): HeldLock[] => calls().flatMap(({ locks }) => locks.map(({ grant }) => grant));
     const holders = (): HeldLocks[] =>
-      this.isPatient ? sessions().flatMap(({ heldLocks }) => (heldLocks.size > 0 ? heldLocks : [])) : [];
-    const hasWork = (): boolean => this.isPatient && this.#calls.callbacks + holders().length > 0;
+      this.isClosing ? [] : sessions().flatMap(({ locks }) => (locks.held.size > 0 ? locks.held : []));
+    const hasWork = (): boolean => !this.isClosing && this.#calls.callbacks + holders().length > 0;
     const grace = ports.timers.after(Math.min(GRACE_MS, leftMs() / 2), () => {
       hasGrace = false;
       for (const call of this.#calls.all()) if (!isRunning(call)) call.onEnd?.();
@@ -263,9 +297,7 @@ export class Drain {
       }
       return false;
     };
-    this.state = 'draining';
-    if (!this.isPatient) this.signalCalls();
-    for (let rounds = 0; this.state === 'draining'; ) {
+    for (let rounds = 0; this.isWaiting; ) {
       const replies = requests().map((request) => endOfRequest(request, () => majority.reset()));
       const work = [
         ...calls().map(endOfCall),
@@ -275,13 +307,13 @@ export class Drain {
       ].flat();
       rounds = held().length > 0 || hasWork() ? 0 : rounds + 1;
       if ((work.length === 0 || rounds > ROUNDS_MAX) && this.#resumeCalls()) continue;
-      if (rounds > ROUNDS_MAX) this.state = 'ended';
+      if (rounds > ROUNDS_MAX) this.advance('ended');
       // A caller sends its next request in the event-loop turn in which the previous one has ended.
       const finish = (resolve: (isDone: true) => void): void => {
         this.#wake = (): void => ports.timers.atTurnEnd(() => resolve(true));
         void Promise.all(work).then(this.#wake);
       };
-      if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.state = 'ended';
+      if (work.length === 0 || !(await waitFor(new Promise(finish)))) this.advance('ended');
     }
     grace.cancel();
     this.isInterrupted = held().length > 0 && leftMs() > 0;

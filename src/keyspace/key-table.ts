@@ -16,7 +16,7 @@
  */
 
 import type { Arena } from '../base/arena.ts';
-import { bytesEqual, copyBytes } from '../base/bytes.ts';
+import { bytesEqual, copyBytes, endsWith } from '../base/bytes.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
 import { NumberSet } from '../base/number-set.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
@@ -465,8 +465,7 @@ export class KeyTable {
     const start = this.keyOffset(slot);
     if (length >= ELECTION_BYTES.length && bytesEqual(ELECTION_BYTES, 0, chunk, start, ELECTION_BYTES.length))
       return true;
-    const at = length - KEEP_BYTES.length;
-    return at >= 0 && bytesEqual(KEEP_BYTES, 0, chunk, start + at, KEEP_BYTES.length);
+    return endsWith(chunk, start, start + length, KEEP_BYTES);
   }
 
   #setEphemeral(slot: number, isEphemeral: boolean): void {

@@ -123,10 +123,10 @@ export class HeldLock<O extends LockOwner = LockOwner> {
 
   /**
    * Signals the holder that the client is closing.
-   * @param isCertain True if its work counts as interrupted even if it does not read the signal.
+   * @param isDrain True for `Client.drain`, which interrupts the work even if the holder does not read the signal.
    */
-  interrupt(isCertain: boolean): void {
-    this.#isInterrupted ||= isCertain;
+  interrupt(isDrain: boolean): void {
+    this.#isInterrupted ||= isDrain;
     this.stop(new KeyvalError('KV_CLOSED', `the client is closing; finish the work under the lock on ${this.name}`));
   }
 

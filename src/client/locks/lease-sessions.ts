@@ -23,7 +23,7 @@ export interface LeaseSession {
   readonly sessionLeaseMs: number;
   /** True while the session holds a lock or still has to send something for one, such as a release. */
   readonly isInUse: boolean;
-  close(timeoutMs?: number): Promise<void>;
+  endSession(timeoutMs?: number): Promise<void>;
 }
 
 interface Entry<S> {
@@ -104,7 +104,7 @@ export class LeaseSessions<S extends LeaseSession> {
       const isInUse = entry.calls > 0 || entry.session.isInUse;
       if (!isInUse && !entry.wasUsed) {
         this.#entries.delete(leaseMs);
-        const closing = entry.session.close().finally(() => this.#closing.delete(closing));
+        const closing = entry.session.endSession().finally(() => this.#closing.delete(closing));
         this.#closing.add(closing);
       }
       entry.wasUsed = isInUse;
@@ -120,6 +120,6 @@ export class LeaseSessions<S extends LeaseSession> {
   async close(timeoutMs?: number): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    await Promise.all([...[...this].map((session) => session.close(timeoutMs)), ...this.#closing]);
+    await Promise.all([...[...this].map((session) => session.endSession(timeoutMs)), ...this.#closing]);
   }
 }

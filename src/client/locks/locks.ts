@@ -9,7 +9,7 @@ import { captureStack, KeyvalError, usage, withCaller } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import { delay, withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
-import type { LockGate } from '../drain.ts';
+import type { Drain, LockGate } from '../drain.ts';
 import { type Codec, encodeTtl, encodeValue } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -63,12 +63,11 @@ export class Locks<V> implements LockHost<V> {
   readonly #requests: LockRequests;
   readonly #conversions: Conversions;
   readonly #releases: Releases;
-  readonly #held: HeldLocks = new HeldLocks();
-  readonly #breakNotices: BreakNotices = new BreakNotices(this.#held, (held) => this.#verifyHeld(held));
+  readonly held: HeldLocks = new HeldLocks();
+  readonly #breakNotices: BreakNotices = new BreakNotices(this.held, (held) => this.#verifyHeld(held));
   readonly #expiries: LockDeadlines = new LockDeadlines();
   readonly #limits: LockDeadlines = new LockDeadlines();
-  /** True once a drain has aborted the signals, so that those of further locks start aborted. */
-  interruptsGrants = false;
+  readonly #drain: Drain;
   /** Once the session has started to close, this decides which callers may still acquire locks. */
   #gate: LockGate | null = null;
   /**
@@ -79,20 +78,28 @@ export class Locks<V> implements LockHost<V> {
   #leaseTimer: TimerHandle | null = null;
   #wakesAtMs = 0;
 
-  constructor(dispatcher: Dispatcher, keys: Keys<V>, codec: Codec<V>, flows: Flows, renewal: Renewal | null) {
+  constructor(
+    dispatcher: Dispatcher,
+    keys: Keys<V>,
+    codec: Codec<V>,
+    flows: Flows,
+    renewal: Renewal | null,
+    drain: Drain,
+  ) {
+    this.#drain = drain;
     this.#dispatcher = dispatcher;
     this.#keys = keys;
     this.#codec = codec;
     this.flows = flows;
     this.#renewal = renewal;
     this.#requests = new LockRequests(dispatcher);
-    this.#conversions = new Conversions(dispatcher, this.#requests, keys, this.#held, (held) =>
+    this.#conversions = new Conversions(dispatcher, this.#requests, keys, this.held, (held) =>
       this.#onConversionSettled(held),
     );
     this.#releases = new Releases(dispatcher, this.#requests);
     dispatcher.session.lockSequences = (partition) => {
       const waits = dispatcher.requests.filter((request) => request.queued && request.partition === partition);
-      const grants = this.#held.at(partition).flatMap((held) => [held.sequence, held.previousSequence]);
+      const grants = this.held.at(partition).flatMap((held) => [held.sequence, held.previousSequence]);
       return [...grants, ...waits.map(({ sequence }) => sequence)];
     };
   }
@@ -156,7 +163,7 @@ export class Locks<V> implements LockHost<V> {
     held.leaseMs = Math.min(settings.leaseMs, leaseMs);
     if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs)) await this.#registerAfterRenewal(held, settings);
     if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
-    if (this.interruptsGrants) held.interrupt(true);
+    this.#drain.onGranted(held);
     const lock = new Lock(this, held, grant.content);
     if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
     return settings.fetch && grant.content === null ? this.#fetchValue(lock, settings, grant.awaitsStore) : lock;
@@ -225,14 +232,14 @@ export class Locks<V> implements LockHost<V> {
     // `trustedUntilMs` counts from the arrival of the last renewal. With a long round trip, even a new lease is nearly
     // over, so waiting for another renewal would not help.
     if (Math.max(leaseUntilMs, trustedUntilMs) <= nowMs + leftMs) return false;
-    this.#held.add(held);
+    this.held.add(held);
     if (!renew) {
       // The lock's lifetime starts at the grant, not when the request was queued.
       held.untilMs = nowMs + held.leaseMs;
       this.#expiries.set(held, held.untilMs);
     }
     this.#wakeBy(Math.min(held.untilMs, leaseUntilMs));
-    if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // Held locks keep the process alive.
+    if (this.held.size === 1) this.#leaseTimer?.keepProcess?.(true); // Held locks keep the process alive.
     return true;
   }
 
@@ -280,16 +287,12 @@ export class Locks<V> implements LockHost<V> {
   /** Returns the lock that matches the fence's key and token, or null if this session does not hold it. */
   heldUnder({ key, token }: Fence): HeldLock | null {
     const name = keyText(key);
-    return this.#held.withToken(token).find((held) => held.keyText === name) ?? null;
-  }
-
-  get held(): HeldLocks {
-    return this.#held;
+    return this.held.withToken(token).find((held) => held.keyText === name) ?? null;
   }
 
   /** The number of locks held. */
   get size(): number {
-    return this.#held.size;
+    return this.held.size;
   }
 
   leaseUntilMs(partition: number): number {
@@ -315,9 +318,9 @@ export class Locks<V> implements LockHost<V> {
 
   /** Schedules the lease timer for the earliest expiry of any held lock. */
   #watchLeases(): void {
-    if (this.#held.size === 0) return;
+    if (this.held.size === 0) return;
     let earliest = Math.min(this.#expiries.nextMs, this.#limits.nextMs);
-    for (const partition of this.#held.partitions()) earliest = Math.min(earliest, this.leaseUntilMs(partition));
+    for (const partition of this.held.partitions()) earliest = Math.min(earliest, this.leaseUntilMs(partition));
     this.#wakeBy(earliest);
   }
 
@@ -337,7 +340,7 @@ export class Locks<V> implements LockHost<V> {
   checkLeases(): void {
     if (this.loseLocksIfHung()) return;
     const nowMs = this.#now();
-    for (const partition of this.#held.partitions())
+    for (const partition of this.held.partitions())
       if (nowMs >= this.leaseUntilMs(partition)) this.#onLeaseExpired(partition);
     for (const held of this.#expiries.takeDue(nowMs))
       if (nowMs >= held.untilMs) this.#expireLock(held);
@@ -399,7 +402,7 @@ export class Locks<V> implements LockHost<V> {
   }
 
   #loseAndRelease(partition: number, cause: LossCause, reason: string): void {
-    const locks = this.#held.at(partition);
+    const locks = this.held.at(partition);
     this.#lose(partition, cause, reason);
     for (const held of locks) this.#releaseLost(held);
   }
@@ -437,7 +440,7 @@ export class Locks<V> implements LockHost<V> {
     const hungMs = this.#renewal?.hungMs ?? 0;
     if (hungMs === 0) return false;
     const reason = `the main thread was blocked for ${hungMs} ms, longer than hangBudgetMs (${this.#renewal?.hangBudgetMs}); split up long work, move it to a worker thread, or raise hangBudgetMs`;
-    for (const partition of this.#held.partitions()) this.#loseAndRelease(partition, 'hang', reason);
+    for (const partition of this.held.partitions()) this.#loseAndRelease(partition, 'hang', reason);
     return true;
   }
 
@@ -448,16 +451,16 @@ export class Locks<V> implements LockHost<V> {
   }
 
   #lose(partition: number, cause: LossCause, reason: string): void {
-    const locks = this.#held.at(partition);
+    const locks = this.held.at(partition);
     for (const held of locks) this.#drop(held);
     for (const held of locks) held.lose(cause, reason);
   }
 
   #drop(held: HeldLock): void {
-    this.#held.delete(held);
+    this.held.delete(held);
     if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.set(held, Number.POSITIVE_INFINITY);
     if (held.limits !== null) this.#setLimit(held, Number.POSITIVE_INFINITY);
-    if (this.#held.size === 0) this.#leaseTimer?.keepProcess?.(false);
+    if (this.held.size === 0) this.#leaseTimer?.keepProcess?.(false);
   }
 
   /**
@@ -465,9 +468,9 @@ export class Locks<V> implements LockHost<V> {
    * verifies that the locks there are still held, because the client may have missed the notice of a break (L14).
    */
   onPrimariesFound(partitions: readonly number[]): void {
-    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#resubscribe(held);
+    for (const partition of partitions) for (const held of this.held.at(partition)) this.#resubscribe(held);
     this.#breakSuspicions += 1;
-    for (const partition of partitions) for (const held of this.#held.at(partition)) void this.#verifyHeld(held);
+    for (const partition of partitions) for (const held of this.held.at(partition)) void this.#verifyHeld(held);
   }
 
   /** Subscribes at the primary to the lock's `wanted` event, which reports that it blocks another request (L7). */
@@ -485,7 +488,7 @@ export class Locks<V> implements LockHost<V> {
    * the partition with that token is notified.
    */
   wanted(partition: number, token: bigint, sequence: number, mode: number): void {
-    for (const held of this.#held.withToken(token))
+    for (const held of this.held.withToken(token))
       if (held.isWatched && held.partition === partition && (held.sequence === sequence || sequence === NO_SEQUENCE))
         notifyAll(held.wanted, { key: held.key, mode: modeName(mode) });
   }
@@ -628,7 +631,7 @@ export class Locks<V> implements LockHost<V> {
    */
   abandon(): void {
     this.#gate = closedError;
-    for (const held of this.#held.all()) {
+    for (const held of this.held.all()) {
       if (held.delayMs > 0 && held.state === 'held') this.#releaseLost(held);
       held.state = 'released';
     }
@@ -642,7 +645,7 @@ export class Locks<V> implements LockHost<V> {
   async close(running: readonly HeldLock[], ms: number, isInterrupted: boolean): Promise<void> {
     const own = running.filter((held) => held.owner === this && held.state === 'held');
     const delayed = new Set(own.filter((held) => held.delayMs > 0 || isInterrupted));
-    for (const partition of this.#held.partitions()) this.lost(partition, 'closed', CLOSED_TEXT);
+    for (const partition of this.held.partitions()) this.lost(partition, 'closed', CLOSED_TEXT);
     this.#leaseTimer?.cancel();
     if (delayed.size === 0) return;
     const reports = (isInterrupted ? [] : [...delayed]).map(async (held) => {

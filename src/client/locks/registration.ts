@@ -12,6 +12,7 @@ import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, rejectCloseOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { ClosingTime } from '../requests/closing-time.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
+import type { Shutdown } from '../shutdown.ts';
 import type { LockLoss } from './held-lock.ts';
 import { emitSafely } from './listeners.ts';
 import type { Lock } from './lock.ts';
@@ -50,9 +51,8 @@ export interface RegistrationHost<V> {
   validate(value: V, options: RequestOptions | undefined): Promise<unknown> | undefined;
   warn(error: KeyvalError): void;
   readonly closingTime: ClosingTime;
-  /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
-  onClose(listener: () => void): () => void;
-  onDrain(listener: () => void): () => void;
+  readonly onClose: Shutdown['onClose'];
+  readonly onDrain: Shutdown['onDrain'];
 }
 
 /** @internal */

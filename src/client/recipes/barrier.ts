@@ -10,7 +10,6 @@ import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
-import { contexts } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
@@ -81,8 +80,7 @@ export class Barrier {
     if (!(waitMs > 0)) throw usage(`barrier.wait: waitMs must be above 0, got ${waitMs}`);
     const subject = `the barrier ${formatKey(this.#fullName)}`;
     using call = new CallScope(this.#core, `the wait at ${subject}`, signal);
-    const caller = contexts.getStore()?.call;
-    call.endOnDrain(this.#core, () => this.#core.drain.admits(caller));
+    call.endOnDrain(this.#core, this.#core.drain.trackCaller());
     const id = Buffer.alloc(16);
     this.#core.dispatcher.ports.random.fill(id);
     const participant = new Participant(this.#view, { name: this.#fullName, count: this.count }, id.toString('hex'));

@@ -80,8 +80,8 @@ export class CachedComputations {
       lock = release(lock);
       // A closing client computes without the lock. A wait for another process ends, unless a callback may need the
       // value.
-      const { state, awaitsCallback } = this.#core.drain;
-      const isClosing = (error as KeyvalError | null)?.code === 'KV_CLOSED' && state === 'draining';
+      const { isWaiting, awaitsCallback } = this.#core.drain;
+      const isClosing = (error as KeyvalError | null)?.code === 'KV_CLOSED' && isWaiting;
       const isNeeded = isClosing && (revision !== awaited || awaitsCallback);
       if (revision !== awaited && !isNeeded && !isBypassed(error)) await entry.unclaim(revision);
       flight.revision = revision;
@@ -144,7 +144,7 @@ export class CachedComputations {
     for (let ms = Math.min(settings.timeoutMs, limitMs); ; ms = CLOSE_CHECK_MS) {
       const result = await withTimeout(work, { timers: dispatcher.ports.timers, ms });
       if (result !== undefined) return result;
-      if (drain.state === 'ended')
+      if (drain.phase === 'ended')
         throw new KeyvalError('KV_CLOSED', `the client was closed during the computation of ${formatKey(entry.key)}`);
     }
   }
@@ -153,7 +153,7 @@ export class CachedComputations {
   async refresh(job: Job, revision: bigint): Promise<void> {
     const { entry } = job;
     const name = `${revision}/${entry.name}`;
-    if (this.#refreshes.has(name) || this.#core.drain.state !== 'open') return;
+    if (this.#refreshes.has(name) || this.#core.drain.phase !== 'open') return;
     this.#refreshes.add(name);
     using call = new CallScope(this.#core, 'a refresh', undefined);
     call.endOnDrain(this.#core);

@@ -18,7 +18,8 @@ export class CallScope implements Disposable {
   readonly #backoff: Backoff;
   /** The reason of `signal`, if an event ended the call. */
   #interruption: unknown;
-  readonly #onClose: () => void;
+  /** Ends the call because its client shuts down. */
+  readonly close: () => void;
 
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
   constructor(
@@ -28,9 +29,8 @@ export class CallScope implements Disposable {
   ) {
     this.#ports = core.dispatcher.ports;
     this.#backoff = new Backoff(OUTAGE_BACKOFF, this.#ports.random);
-    this.#onClose = (): void =>
-      this.#interrupt(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
-    this.#cleanups.push(core.onClose(this.#onClose));
+    this.close = (): void => this.#interrupt(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
+    this.#cleanups.push(core.onClose(this.close));
     if (signal !== undefined)
       this.endOn(signal, () => new KeyvalError('KV_ABORTED', `${subject} was aborted`, { cause: signal.reason }));
   }
@@ -58,7 +58,7 @@ export class CallScope implements Disposable {
 
   /** Ends the call as soon as the client drains, unless `isBusy` then returns true. */
   endOnDrain(core: Pick<RecipeCore<unknown>, 'onDrain'>, isBusy?: () => boolean): void {
-    this.#cleanups.push(core.onDrain(() => isBusy?.() || this.#onClose()));
+    this.#cleanups.push(core.onDrain(() => isBusy?.() || this.close()));
   }
 
   /** Ends the call after `waitMs`, with the error that `createError` returns at that time. */

@@ -99,7 +99,7 @@ export function findExtraItem(keys: GroupKeys, plan: Plan, self: string): number
   return peers.findIndex(([id]) => id === self) >= extras ? share.at(-1) : undefined;
 }
 
-/** What one member does, given the plan and the failing items. */
+/** The tasks of one member, given the plan and the failing items. */
 export interface Duties {
   /** The items to work on, each with the number of extra backoff delays that precede an attempt. */
   readonly assigned: Map<number, number>;

@@ -3,7 +3,7 @@
  * `NAME/KIND/PART/.keep`, where PART has no slash, so the key identifies the name and the part unambiguously.
  */
 import { describeValue } from '../../base/option-table.ts';
-import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
+import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX, SCHEDULE_LABELS } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { rejectOversizedKey } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -109,9 +109,9 @@ const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
   memberItems: { kind: 'distribute', label: ITEMS_PREFIX, id: MEMBER_ID, value: startsWithHash },
   memberShare: { kind: 'distribute', label: SHARE_PREFIX, id: MEMBER_ID, value: startsWithHash },
   period: { kind: 'once', label: '', id: /^\d+-\d+$/, value: /^(open|done)$/ },
-  schedule: { kind: 'schedule', label: 'state', id: EMPTY, value: SCHEDULE_JSON },
+  schedule: { kind: 'schedule', label: SCHEDULE_LABELS.state, id: EMPTY, value: SCHEDULE_JSON },
   // The namespaces of version 0.3.0 hide keys with these endings, and no schedule's name leads to such a state key.
-  scheduleControl: { kind: 'schedule', label: 'schedule{control}/state', id: EMPTY, value: /^\{"pausedAtMs":/ },
+  scheduleControl: { kind: 'schedule', label: SCHEDULE_LABELS.control, id: EMPTY, value: /^\{"pausedAtMs":/ },
   scheduleHistory: { kind: 'schedule', label: 'schedule{history}/state', id: EMPTY, value: /^\{"runs":\[/ },
 };
 

@@ -7,7 +7,6 @@ import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { contexts } from '../locks/flows.ts';
 import type { Lock } from '../locks/lock.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger, requireName, stateKey } from './names.ts';
@@ -102,12 +101,12 @@ export async function oncePer(
   // The options are checked here, because a period that is used up needs no lock.
   const { timeoutMs, failFast } = lockSettings(lockOptions, core.settings);
   // A nested call that may still lock outlasts the start of `close`. If its body is running, its lock signals it.
-  const caller = contexts.getStore()?.call;
-  const onClose: typeof core.onClose = (listener) => core.onClose(() => core.drain.admits(caller) || listener());
+  const isAdmitted = core.drain.trackCaller();
+  const onClose: typeof core.onClose = (listener) => core.onClose(() => isAdmitted() || listener());
   using call = new CallScope({ dispatcher: core.dispatcher, onClose }, `the run of ${formatKey(name)}`, options.signal);
   const { signal } = call;
   let hasStarted = false;
-  call.endOnDrain(core, () => hasStarted || core.drain.admits(caller));
+  call.endOnDrain(core, () => hasStarted || isAdmitted());
   try {
     if (await marker.isDone({ timeoutMs, failFast, signal })) return false;
     await using lock = await core.lock(name, { ...lockOptions, fetch: false, signal });

@@ -17,7 +17,7 @@ export interface Policy {
   readonly maxLateMs: number;
 }
 
-/** @internal What one call of `schedule` knows besides the stored state. */
+/** @internal The knowledge of one call of `schedule` that is not in the stored state. */
 export interface Caller {
   readonly times: Times;
   readonly policy?: Policy;
@@ -39,7 +39,7 @@ export type Started = ScheduleState & { readonly last: ScheduleAttempt };
 /** @internal A time to sleep until, or a state to write, which starts a run if its result is `running`. */
 type Plan = number | ScheduleState;
 
-/** @internal What a caller does next. The two kinds of crash apply only if the lock turns out to be free. */
+/** @internal A caller's next action. The two kinds of crash apply only if the lock turns out to be free. */
 export type Step =
   | { readonly kind: 'sleep'; readonly untilMs: number }
   | { readonly kind: 'write'; readonly state: ScheduleState }
@@ -128,8 +128,9 @@ export function failed(
   durationMs: number | null,
   nowMs: number,
   policy: Policy = DEFAULT_POLICY,
+  delayMs: number = retryDelayMs(policy, state.retries),
 ): Started {
-  const retryAtMs = nowMs + retryDelayMs(policy, state.retries);
+  const retryAtMs = nowMs + delayMs;
   const hasRetry = state.retries > 0 && retryAtMs - state.last.scheduledAtMs < policy.maxLateMs;
   const retry = hasRetry ? { retryAtMs } : { retries: 0, retryAtMs: null };
   return { ...state, ...retry, last: { ...state.last, result: 'failed', durationMs, error } };
@@ -138,9 +139,9 @@ export function failed(
 /** Returns the state after an attempt that has lost its lock without a result. A shutdown uses up no attempt. */
 function abandoned(state: Started, nowMs: number, policy: Policy): Started {
   if (state.retryAtMs === null) return failed(state, CRASH_TEXT, null, nowMs, policy);
-  // The callback may still be running, so the retry has its delay.
-  const retryDelaysMs = [retryDelayMs(policy, state.retries)];
-  return failed({ ...state, retries: state.retries + 1 }, CRASH_TEXT, null, nowMs, { ...policy, retryDelaysMs });
+  // The callback may still be running, so the retry has the delay that a failure of this attempt would have.
+  const delayMs = retryDelayMs(policy, state.retries);
+  return failed({ ...state, retries: state.retries + 1 }, CRASH_TEXT, null, nowMs, policy, delayMs);
 }
 
 /** Returns when to retry a failure that the caller saw at `seenAtMs`, on the caller's clock. */

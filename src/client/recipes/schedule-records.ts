@@ -32,7 +32,7 @@ const SHORT_ERROR_LENGTH = 200;
 type View = Pick<StateView, 'getEntry' | 'put'>;
 type Reading = Promise<Pick<Entry<string>, 'value' | 'revision'> | null>;
 
-/** What the state and the history record about one occurrence. */
+/** The attempts at one occurrence, according to the state and the history. */
 interface Attempts {
   readonly count: number;
   readonly success: ScheduleAttempt | null;

@@ -30,7 +30,7 @@ export interface Outcome {
   readonly ended: ScheduleAttempt;
   /** True if another process repeats the attempt immediately, and it does not count. */
   readonly isHandedOver: boolean;
-  /** What to report. It is null after a success, and if the callback has merely stopped for a shutdown. */
+  /** The failure to report. It is null after a success, and if the callback has merely stopped for a shutdown. */
   readonly failure: { readonly error: unknown } | null;
 }
 
@@ -81,7 +81,7 @@ async function awaitRun(job: Job, work: Promise<unknown>, lock: Lock<unknown>, s
   const lost = new Promise<boolean>((resolve) => (lock.held ? lock.on('lost', () => resolve(false)) : resolve(false)));
   let hasEnded: boolean | undefined = await Promise.race([ended, lost]);
   while (!hasEnded) {
-    if (core.drain.state === 'ended') call.signal.throwIfAborted();
+    if (core.drain.phase === 'ended') call.signal.throwIfAborted();
     const leftMs = Math.ceil(startMs + maxHoldMs - clock.monotonicMs());
     if (leftMs <= 0) {
       const text = `the run has exceeded maxHoldMs (${maxHoldMs}) and lost the lock, so the schedule no longer waits for it; pass run.signal to slow work, or raise maxHoldMs`;

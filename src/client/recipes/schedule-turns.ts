@@ -1,7 +1,8 @@
 /**
  * Decides how long a process lets the others go first when a run is due (C49). The delay grows with the number of
  * schedules that the client runs, so that schedules spread, and it is longest after a failure, so that failing work
- * moves. An attempt that must not be wasted prefers a process in which the job has worked. The processes exchange nothing for this, and only the lock prevents overlaps.
+ * moves. An attempt that must not be wasted prefers a process in which the job has worked. The processes exchange
+ * nothing for this, and only the lock prevents overlaps.
  */
 import { delay } from '../../waiting.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';

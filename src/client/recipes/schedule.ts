@@ -180,7 +180,7 @@ class Scheduler {
       return !(await this.#tryWithLock(state, revision));
     } finally {
       this.#isRunning = false;
-      if (this.#job.core.drain.isGraceful) call.endOnDrain(this.#job.core);
+      if (this.#job.core.drain.isGraceful) call.close();
     }
   }
 

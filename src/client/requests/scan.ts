@@ -76,20 +76,13 @@ export async function* listEntries<V>(
   const largeRead: ReadOptions = isCachedRead(readFlags) ? { ...read, reads: 'lease' } : read;
   let wanted = limit;
   for await (const entries of pagesOf(requester.core.dispatcher, reader, span, method === 'range', () => wanted)) {
-    const undecided = new Map<ScannedEntry<V>, Promise<ScannedEntry<V> | null>>();
+    const readAhead = createReadAhead(entries, includes, (entry) => fetchValue(requester, entry, largeRead));
     for (const [index, listed] of entries.entries()) {
       const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
       if (entry === null) continue;
       let inclusion = includes === undefined || includes(entry);
       if (inclusion === null) {
-        if (!undecided.has(entry))
-          for (const next of [entry, ...entries.slice(index + 1, index + LOOKAHEAD)]) {
-            if (next !== entry && includes?.(next) !== null) continue;
-            undecided.set(next, fetchValue(requester, next, largeRead));
-            undecided.get(next)?.catch(() => undefined); // The caller may stop before it reaches this entry.
-          }
-        const complete = (await undecided.get(entry)) ?? null;
-        undecided.delete(entry);
+        const complete = await readAhead(entry, index);
         inclusion = complete && (includes?.(complete) ?? null);
       }
       if (inclusion !== true && !(await inclusion)) continue;
@@ -98,6 +91,26 @@ export async function* listEntries<V>(
       if (wanted === 0) return;
     }
   }
+}
+
+/**
+ * Returns a function that reads the value of the entry at `index`. It concurrently reads the next entries for which
+ * `includes` also needs a value, so that a page does not take a round trip for each of them.
+ */
+function createReadAhead<V>(
+  entries: readonly ScannedEntry<V>[],
+  includes: ((entry: ScannedEntry<V>) => Inclusion) | undefined,
+  read: (entry: ScannedEntry<V>) => Promise<ScannedEntry<V> | null>,
+): (entry: ScannedEntry<V>, index: number) => Promise<ScannedEntry<V> | null> {
+  let reads = new Map<ScannedEntry<V>, Promise<ScannedEntry<V> | null>>();
+  return (entry, index) => {
+    if (!reads.has(entry)) {
+      const next = entries.slice(index + 1, index + LOOKAHEAD).filter((one) => includes?.(one) === null);
+      reads = new Map([entry, ...next].map((one) => [one, read(one)]));
+      for (const reading of reads.values()) reading.catch(() => undefined); // The caller may stop before an entry.
+    }
+    return reads.get(entry) as Promise<ScannedEntry<V> | null>;
+  };
 }
 
 /** Yields the entries of a span in batches. It switches to SCAN wherever it meets a node that is too old for RNGE. */

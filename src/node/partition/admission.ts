@@ -2,8 +2,8 @@
  * Admission control for a partition: the limits that a primary checks before it appends a write to the log (R7, L12).
  */
 
-import { bytesEqual, readU16, readU48 } from '../../base/bytes.ts';
-import { SCHEDULE_SUFFIXES } from '../../base/protected-keys.ts';
+import { bytesEqual, endsWith, readU16, readU48 } from '../../base/bytes.ts';
+import { KEEP_SUFFIX, SCHEDULE_LABELS } from '../../base/protected-keys.ts';
 import { SCALED_LIMITS_VERSION } from '../../base/versions.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { LOCK_BYTES, type LockTable } from '../../lock/lock-table.ts';
@@ -55,8 +55,8 @@ const CONGESTED_BYTES_PER_MS: number = 768 * 1024;
  */
 const UNPACED_VALUE_BYTES_MAX = 1024;
 const SIGNAL_BYTES_MAX = 64;
-const STATE_SUFFIX: Uint8Array = new TextEncoder().encode(SCHEDULE_SUFFIXES.state);
-const CONTROL_SUFFIX: Uint8Array = new TextEncoder().encode(SCHEDULE_SUFFIXES.control);
+const STATE_SUFFIX: Uint8Array = new TextEncoder().encode(`/${SCHEDULE_LABELS.state}${KEEP_SUFFIX}`);
+const CONTROL_SUFFIX: Uint8Array = new TextEncoder().encode(`/${SCHEDULE_LABELS.control}${KEEP_SUFFIX}`);
 /** The maximum number of queued lock requests in a partition, per session and in total, before `limitScaleOf`. */
 export const WAITS_PER_SESSION_MAX = 16_384;
 export const WAITS_MAX = 131_072;
@@ -230,10 +230,6 @@ export function controlsSchedule(keys: KeyTable, bytes: Uint8Array, start: numbe
   const slot = endsWith(bytes, keyStart, keyEnd, STATE_SUFFIX) ? keys.find(bytes, keyStart, keyEnd) : -1;
   if (slot < 0 || keys.valueLength(slot) !== end - keyEnd) return false;
   return bytesEqual(bytes, keyEnd, keys.valueChunk(slot), keys.valueOffset(slot), end - keyEnd);
-}
-
-function endsWith(bytes: Uint8Array, start: number, end: number, suffix: Uint8Array): boolean {
-  return end - start >= suffix.length && bytesEqual(suffix, 0, bytes, end - suffix.length, suffix.length);
 }
 
 function lacksDeadline(keys: KeyTable, bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {

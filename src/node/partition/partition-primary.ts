@@ -475,10 +475,11 @@ export class PartitionPrimary {
     if (memory.isArenaExhausted) return false;
     const user = this.state.attachments.user(attachment);
     if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
-    if (row.entryKind === WriteKind.atomic && addsOnlySignals(this.state.keys, bytes, start, end))
-      return memory.admitSignals(needed, this.#context.nowMs);
-    if (row.entryKind === WriteKind.put && controlsSchedule(this.state.keys, bytes, start, end))
-      return memory.admitSignals(needed, this.#context.nowMs);
+    const { keys } = this.state;
+    const isSignal =
+      (row.entryKind === WriteKind.atomic && addsOnlySignals(keys, bytes, start, end)) ||
+      (row.entryKind === WriteKind.put && controlsSchedule(keys, bytes, start, end));
+    if (isSignal) return memory.admitSignals(needed, this.#context.nowMs);
     return reserveOf(row, bytes, start, end) !== null && shares.admitEphemeralBytes(user, needed);
   }
 
