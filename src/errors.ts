@@ -443,6 +443,11 @@ export class KeyvalError extends Error {
   /** For a failed `atomic` call, the index of the operation that caused the error. */
   declare readonly index?: number;
   /**
+   * For an error about one key or its lock, the full key. It is a string, unless the key is not valid UTF-8. The
+   * property is not enumerable, so `toJSON` and loggers omit it.
+   */
+  declare readonly key?: string | Uint8Array;
+  /**
    * For KV_DEADLOCK, up to 16 lock waits of the cycle, starting with the wait that failed. Undefined if the deadlock
    * involves only one lock.
    */
@@ -574,7 +579,17 @@ export function withCaller<E>(error: E): E {
   if (!(error instanceof KeyvalError)) return error;
   const copy = withStackLimit(0, () => new KeyvalError(error.code, error.message, { cause: error.cause }));
   Object.setPrototypeOf(copy, Object.getPrototypeOf(error));
-  return withReason(captureStack(Object.assign(copy, error), withCaller), reasonOf(error));
+  return withReason(captureStack(withKey(Object.assign(copy, error), error.key), withCaller), reasonOf(error));
+}
+
+/** @internal Sets the `key` of `error`, unless it has one or `key` is undefined or empty, and returns the error. */
+export function withKey<E extends KeyvalError>(error: E, key: string | Uint8Array | undefined): E {
+  if (error.key !== undefined || key === undefined || key.length === 0) return error;
+  // The bytes are copied, because the caller may reuse its buffer.
+  const bytes = typeof key === 'string' ? null : Buffer.from(key);
+  const text = String(bytes ?? key);
+  const value = bytes === null || bytes.equals(Buffer.from(text)) ? text : bytes;
+  return Object.defineProperty(error, 'key', { value, writable: true, configurable: true });
 }
 
 /**

@@ -17,7 +17,6 @@ import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
 import { type Fence, fenceProblem, fullFenceOf, locksOf } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
-import { withKeyInMessage } from './input/key-in-errors.ts';
 import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
 import { type ClientSettings, DEFAULT_TIMEOUT_MS, withLease } from './input/options.ts';
 import { Flows } from './locks/flows.ts';
@@ -35,6 +34,7 @@ import { Renewal } from './renewal/renewal.ts';
 import { listen, throwIfAborted } from './requests/aborts.ts';
 import { ClosingTime } from './requests/closing-time.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
+import { withRequestKey } from './requests/endings.ts';
 import type { Operation } from './requests/operation.ts';
 import { LEAVE_TIMEOUT_MS, leaveMsOf, Shutdown } from './shutdown.ts';
 import { clientVine, endClientVine } from './vine/client-vine.ts';
@@ -262,8 +262,7 @@ export class ClientCore<V> {
 
   /** Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
   submit(operation: Operation, signal: AbortSignal | undefined): void {
-    if (this.drain.phase === 'ended')
-      return operation.reject(captureStack(withKeyInMessage(closedError(), operation.key)));
+    if (this.drain.phase === 'ended') return operation.reject(captureStack(withRequestKey(closedError(), operation)));
     if (this.#belongsToNode) operation.caller = null;
     if (operation.fence !== null) for (const lock of locksOf(operation.fence)) this.#checkFence(lock);
     const mayUseCache = operation.isCached && !this.drain.isClosing && !signal?.aborted;

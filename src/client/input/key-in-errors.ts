@@ -3,7 +3,7 @@
  */
 
 import { printable } from '../../base/printable.ts';
-import { KeyvalError, reasonOf, withReason } from '../../errors.ts';
+import { KeyvalError, reasonOf, withKey, withReason } from '../../errors.ts';
 import { appendKey } from '../../protocol/error-texts.ts';
 import type { Key } from './key-buffer.ts';
 
@@ -14,9 +14,15 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
 
 /**
  * Returns a copy of `error` with the key appended to its message, or `error` itself if the message already contains the
- * key.
+ * key. The result has the property `key`.
  */
 export function withKeyInMessage(error: KeyvalError, key: Key): KeyvalError {
+  const named = withNameInMessage(error, key);
+  return typeof key === 'string' || key instanceof Uint8Array ? withKey(named, key) : named;
+}
+
+/** Like `withKeyInMessage` without the property, for the first of several keys. */
+export function withNameInMessage(error: KeyvalError, key: Key): KeyvalError {
   const name = formatKey(key);
   const message = name === '' ? null : appendKey(error.message, name);
   return message === null ? error : withMessage(error, message);
@@ -33,7 +39,7 @@ function withMessage(error: KeyvalError, message: string): KeyvalError {
   const { outcome, revision, cycle, index, cause } = error;
   const shared = { outcome, cycle, index, cause };
   const copy = new KeyvalError(error.code, message, revision === undefined ? shared : { ...shared, revision });
-  return withReason(copy, reasonOf(error));
+  return withReason(withKey(copy, error.key), reasonOf(error));
 }
 
 /**

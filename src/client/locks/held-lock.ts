@@ -7,7 +7,7 @@ import { channel } from 'node:diagnostics_channel';
 import { Bag } from '../../base/bag.ts';
 import { BinaryHeap } from '../../base/binary-heap.ts';
 import { origins } from '../../base/origins.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, withKey } from '../../errors.ts';
 import { runWithoutContext } from '../connection/async-context.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
@@ -118,7 +118,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   /** Signals the holder to finish its work. */
   stop(reason: KeyvalError): void {
     this.#stop ??= new AbortController();
-    runWithoutContext(() => this.#stop?.abort(reason));
+    runWithoutContext(() => this.#stop?.abort(withKey(reason, this.key)));
   }
 
   /**
@@ -135,11 +135,11 @@ export class HeldLock<O extends LockOwner = LockOwner> {
     const cause: KeyvalError | undefined = this.#stop?.signal.reason;
     if (this.#isInterrupted) {
       const text = `a callback of the lock on ${this.name} returned after the shutdown had aborted its signal, so treat its work as unfinished; raise the timeoutMs of drain() if it needs longer`;
-      return new KeyvalError('KV_LOCK_LOST', text, { cause });
+      return withKey(new KeyvalError('KV_LOCK_LOST', text, { cause }), this.key);
     }
     if (!wasSignalRead || cause?.code !== 'KV_CLOSED') return null;
     const text = `the client was closed during a callback of the lock on ${this.name}; the callback read its signal and may have stopped early, so treat its work as unfinished`;
-    return new KeyvalError('KV_LOCK_LOST', text, { cause });
+    return withKey(new KeyvalError('KV_LOCK_LOST', text, { cause }), this.key);
   }
 
   /** Aborts only when the lock is lost. */
@@ -214,7 +214,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   }
 
   #recordLoss(cause: LossCause, error: KeyvalError): LockLoss {
-    const loss: LockLoss = { key: this.key, token: this.token, cause, error };
+    const loss: LockLoss = { key: this.key, token: this.token, cause, error: withKey(error, this.key) };
     this.loss = loss;
     runWithoutContext(() => publishLoss(loss));
     return loss;

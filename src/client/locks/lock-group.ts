@@ -6,13 +6,14 @@ import { onAbort } from '../../base/abort-listeners.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
-import { usage } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, scratchKey } from '../input/key-buffer.ts';
 import type { LockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';
+import { failedCallError } from './lock-requests.ts';
 
 /** The release options of a lock group. There is no `value` option, because a value belongs to a single key. */
 type GroupReleaseOptions = Pick<ReleaseOptions, 'confirm'>;
@@ -199,7 +200,10 @@ export async function lockAll<V>(
     return group;
   } catch (error) {
     for (const lock of taken.values()) await lock[Symbol.asyncDispose]();
-    throw loss ?? error;
+    const failure = loss ?? error;
+    throw failure instanceof KeyvalError && failure.outcome === 'unknown'
+      ? failedCallError(failure, settings)
+      : failure;
   } finally {
     for (const unsubscribe of subscriptions) unsubscribe();
   }

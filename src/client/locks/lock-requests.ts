@@ -7,10 +7,11 @@ import { onAbort } from '../../base/abort-listeners.ts';
 import { Bag } from '../../base/bag.ts';
 import { highU32, lowU32 } from '../../base/bytes.ts';
 import { LockMode } from '../../base/lock-mode.ts';
-import { hasReason, KeyvalError, reasonOf } from '../../errors.ts';
+import { hasReason, KeyvalError, reasonOf, withCaller } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import {
   conversionPayload,
+  LOCK_STEALS,
   lockPayload,
   permitsPayload,
   WAIT_FOREVER,
@@ -295,6 +296,14 @@ function isDefiniteRejection(error: KeyvalError): boolean {
 function setToken(operation: Operation, token: bigint): void {
   operation.epoch = highU32(token);
   operation.operation = lowU32(token);
+}
+
+/**
+ * Returns a copy of the error for a lock call that hands out no lock. The client cancels or releases whatever the node
+ * has granted, so the call had no effect, unless it may have stolen the lock from its holder.
+ */
+export function failedCallError(error: KeyvalError, { flags }: LockSettings): KeyvalError {
+  return Object.assign(withCaller(error), (flags & LOCK_STEALS) === 0 && { outcome: 'not-done' });
 }
 
 export function abortedWaitError(signal: AbortSignal | undefined): KeyvalError {

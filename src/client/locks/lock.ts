@@ -6,7 +6,7 @@
 import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
-import { captureStack, KeyvalError, usage } from '../../errors.ts';
+import { captureStack, KeyvalError, usage, withKey } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -333,7 +333,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     if (this.held) return;
     this.throwIfLost();
     const how = this.#held.state === 'storing' ? 'is being released' : 'was already released';
-    throw new KeyvalError('KV_NOT_HELD', `the lock on ${this.#held.name} ${how}`);
+    throw withKey(new KeyvalError('KV_NOT_HELD', `the lock on ${this.#held.name} ${how}`), this.#held.key);
   }
 
   /** @internal Throws KV_LOCK_LOST if the lock was lost. A released lock does not count as lost. */
@@ -542,7 +542,10 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     const held = this.#held;
     if (!this.held) {
       const how = this.#released || held.state === 'released' ? 'released' : held.state;
-      throw new KeyvalError('KV_NOT_HELD', `the lock on ${held.name} is no longer held (state: ${how})`);
+      throw withKey(
+        new KeyvalError('KV_NOT_HELD', `the lock on ${held.name} is no longer held (state: ${how})`),
+        held.key,
+      );
     }
     if ('value' in options) {
       this.#storing = this.#store(options.value as Input, options.ttlMs);
@@ -574,7 +577,8 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
       held.state = 'released';
       return this.#host.release(held, options);
     }
-    if (options.confirm) throw new KeyvalError('KV_NOT_HELD', held.loss.error.message, { cause: held.loss.error });
+    if (options.confirm)
+      throw withKey(new KeyvalError('KV_NOT_HELD', held.loss.error.message, { cause: held.loss.error }), held.key);
   }
 
   async #store(value: Input, ttlMs: number | undefined): Promise<void> {

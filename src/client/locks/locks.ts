@@ -5,7 +5,7 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { captureStack, KeyvalError, usage, withCaller } from '../../errors.ts';
+import { captureStack, KeyvalError, usage, withCaller, withKey } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import { delay, withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
@@ -33,7 +33,7 @@ import { HeldLock, HeldLocks, LockDeadlines, type LossCause } from './held-lock.
 import { notifyAll } from './listeners.ts';
 import { isHeldAfter, Lock, type LockHost } from './lock.ts';
 import type { LockCall } from './lock-call.ts';
-import { abortedWaitError, type Granted, LockRequests } from './lock-requests.ts';
+import { abortedWaitError, failedCallError, LockRequests } from './lock-requests.ts';
 import { Releases } from './releases.ts';
 
 const CLOSED_TEXT = 'the client was closed';
@@ -135,38 +135,44 @@ export class Locks<V> implements LockHost<V> {
    *   KV_LOCK_LOST, among others.
    */
   async acquire(key: Key, settings: LockSettings, call: LockCall<V> | null): Promise<Lock<V>> {
-    const outer = call?.findOuter(key, settings.mode);
-    if (call && outer) return (outer.grant.owner as Locks<V>).#reenter(outer, settings, call);
-    const caller = contexts.getStore()?.call;
-    const rejection = this.#gate?.(caller);
-    if (rejection) throw rejection;
-    const flow = call?.claim?.flow ?? null;
-    const suspicions = this.#breakSuspicions;
-    this.#releases.onLockRequested();
-    let granted: Granted;
+    let isRequested = false;
     try {
-      granted = await this.#requests.acquire(key, settings, flow?.tag ?? 0, caller);
+      const outer = call?.findOuter(key, settings.mode);
+      if (call && outer) return await (outer.grant.owner as Locks<V>).#reenter(outer, settings, call);
+      const caller = contexts.getStore()?.call;
+      const rejection = this.#gate?.(caller);
+      if (rejection) throw rejection;
+      const flow = call?.claim?.flow ?? null;
+      const suspicions = this.#breakSuspicions;
+      this.#releases.onLockRequested();
+      isRequested = true;
+      const { grant, operation } = await this.#requests.acquire(key, settings, flow?.tag ?? 0, caller);
+      if (this.#gate?.(caller)) {
+        // The end of the session would release the lock too late for a running callback that needs it.
+        if (caller !== undefined) void this.#requests.cancel(operation);
+        throw closedError();
+      }
+      this.#assertAttached(operation);
+      const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
+      held.delayMs = settings.delayMs;
+      held.slots = grant.slots;
+      const { leaseMs } = this.#dispatcher.session;
+      held.leaseMs = Math.min(settings.leaseMs, leaseMs);
+      if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs))
+        await this.#registerAfterRenewal(held, settings);
+      if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
+      this.#drain.onGranted(held);
+      const lock = new Lock(this, held, grant.content);
+      if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
+      return settings.fetch && grant.content === null
+        ? await this.#fetchValue(lock, settings, grant.awaitsStore)
+        : lock;
     } catch (error) {
-      throw withCaller(flow === null ? error : withFlowAdvice(error as KeyvalError));
+      if (!(error instanceof KeyvalError)) throw error;
+      // A failed re-entry reports the loss of the enclosing lock, whose work has started.
+      if (!isRequested) throw withKey(error, key);
+      throw withKey(failedCallError(call?.claim ? withFlowAdvice(error) : error, settings), key);
     }
-    const { grant, operation } = granted;
-    if (this.#gate?.(caller)) {
-      // The end of the session would release the lock too late for a running callback that needs it.
-      if (caller !== undefined) void this.#requests.cancel(operation);
-      throw closedError();
-    }
-    this.#assertAttached(operation);
-    const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
-    held.delayMs = settings.delayMs;
-    held.slots = grant.slots;
-    const { leaseMs } = this.#dispatcher.session;
-    held.leaseMs = Math.min(settings.leaseMs, leaseMs);
-    if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs)) await this.#registerAfterRenewal(held, settings);
-    if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
-    this.#drain.onGranted(held);
-    const lock = new Lock(this, held, grant.content);
-    if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
-    return settings.fetch && grant.content === null ? this.#fetchValue(lock, settings, grant.awaitsStore) : lock;
   }
 
   /**

@@ -2,7 +2,7 @@
 
 import { EventEmitter } from 'node:events';
 import { number, OptionTable } from '../../base/option-table.ts';
-import { KeyvalError, usage, withCaller } from '../../errors.ts';
+import { KeyvalError, usage, withCaller, withKey } from '../../errors.ts';
 import { Backoff } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -113,7 +113,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
       registration.#closer.abort();
       if (error.code !== 'KV_LOCK_BUSY') throw error;
       const text = `${formatKey(key)} is registered or locked by another client; use another key, or raise waitMs`;
-      throw new KeyvalError('KV_LOCK_BUSY', text, { cause: error });
+      throw withKey(new KeyvalError('KV_LOCK_BUSY', text, { cause: error }), error.key);
     });
     registration.#closer.signal.addEventListener('abort', () => emitSafely(registration, 'close'));
     const removeCloseListener = host.onClose(() => registration.#closer.abort());
@@ -184,7 +184,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     if (lock !== null) return this.#enqueue(() => this.#writeUpdate(lock, value, number, options));
     this.#retain(value, number);
     const text = `the registration of ${formatKey(this.#fullKey)} is lost at present; it will be restored with the new value`;
-    throw new KeyvalError('KV_LOCK_LOST', text, { outcome: 'not-done' });
+    throw withKey(new KeyvalError('KV_LOCK_LOST', text, { outcome: 'not-done' }), this.#fullKey);
   }
 
   async #writeUpdate(lock: Lock<V>, value: V, number: number, options: RequestOptions | undefined): Promise<void> {
@@ -200,7 +200,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
         'KV_LOCK_LOST',
         `the registration of ${formatKey(this.#fullKey)} is lost at present`,
       );
-      throw new KeyvalError(code, (error as KeyvalError).message, { cause });
+      throw withKey(new KeyvalError(code, (error as KeyvalError).message, { cause }), this.#fullKey);
     }
   }
 

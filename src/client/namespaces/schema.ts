@@ -2,8 +2,9 @@
 
 import type { Kind } from '../../base/option-table.ts';
 import { printable } from '../../base/printable.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, withKey } from '../../errors.ts';
 import { runOutsideCall } from '../connection/async-context.ts';
+import type { Key } from '../input/key-buffer.ts';
 
 /**
  * A validator that implements version 1 of Standard Schema, such as a schema of zod, valibot or ArkType.
@@ -50,14 +51,14 @@ const ISSUE_LENGTH_MAX = 300;
  */
 export function validate<V>(
   schema: Schema<unknown, V>,
+  key: Key,
   value: unknown,
   subject: () => string,
   advice?: () => string,
 ): V | Promise<V> {
   const fail = (reason: string, cause: unknown): never => {
-    throw new KeyvalError('KV_USAGE', `${subject()} does not match the schema: ${reason}${advice?.() ?? ''}`, {
-      cause,
-    });
+    const text = `${subject()} does not match the schema: ${reason}${advice?.() ?? ''}`;
+    throw withKey(new KeyvalError('KV_USAGE', text, { cause }), key);
   };
   const onThrown = (cause: unknown): never =>
     fail(`the validator threw ${shorten(cause instanceof Error ? String(cause) : 'an exception')}`, cause);

@@ -145,7 +145,7 @@ export class Scope<V> {
     if (schema === null) return { bytes: encodeValue(codec, value, key), validated: null };
     const subject = (): string => `the value for ${formatKey(key)}`;
     const check = (given: unknown, name: () => string): Promise<unknown>[] => {
-      const result = validate(schema, given, name);
+      const result = validate(schema, key, given, name);
       return result instanceof Promise ? [whenAll([result]) as Promise<unknown>] : [];
     };
     let bytes: Uint8Array;
@@ -182,11 +182,11 @@ export class Scope<V> {
       this.#warnings ??= SchemaWarnings.of(this.#warn, schema);
       this.#warnings.check(key, bytes, value, output, async (sample) => {
         const stored = decodeValue(this.codec, sample, key);
-        return [stored, await validate(schema, stored, subject)];
+        return [stored, await validate(schema, key, stored, subject)];
       });
       return output;
     };
-    const output = validate(schema, value, subject, advice);
+    const output = validate(schema, key, value, subject, advice);
     return output instanceof Promise ? output.then(check) : check(output);
   }
 

@@ -1,7 +1,7 @@
 /** Implements `semaphore`. The lock table counts the permits, so they are queued, renewed and lost like locks (C24). */
 
 import { describeValue, type Kinds, number, OptionTable, text } from '../../base/option-table.ts';
-import { KeyvalError, usage } from '../../errors.ts';
+import { KeyvalError, usage, withKey } from '../../errors.ts';
 import { PERMITS_MAX } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -141,14 +141,15 @@ export class Semaphore {
     if (slots?.length === count) return new Permit(lock, slots, this.name);
     // A node has no slots to report for a retried request whose grant was broken in the meantime.
     await lock[Symbol.asyncDispose]();
-    throw new KeyvalError('KV_LOCK_LOST', `the permit of ${formatKey(name)} was lost before its grant arrived`);
+    const text = `the permit of ${formatKey(name)} was lost before its grant arrived`;
+    throw withKey(new KeyvalError('KV_LOCK_LOST', text, { outcome: 'not-done' }), name);
   }
 
   #busyError(count: number, cause: KeyvalError): KeyvalError {
     const wanted = count === 1 ? 'no free permit' : `fewer than ${count} free permits`;
     const advice = `\`keyval locks show ${formatKey(this.#fullName)}\` lists its holders and waiters`;
     const text = `the semaphore ${formatKey(this.#fullName)} has ${wanted}, or earlier requests are waiting; ${advice}`;
-    return new KeyvalError('KV_LOCK_BUSY', text, { cause });
+    return withKey(new KeyvalError('KV_LOCK_BUSY', text, { cause }), this.#fullName);
   }
 
   /**

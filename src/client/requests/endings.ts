@@ -5,7 +5,7 @@ import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { locksOf } from '../input/fence.ts';
-import { withKeyInMessage, withLocksInMessage } from '../input/key-in-errors.ts';
+import { withKeyInMessage, withLocksInMessage, withNameInMessage } from '../input/key-in-errors.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { ambiguous, isHandledByCaller, leavesWriteInDoubt, toPublicError } from './error-classification.ts';
 import { Operation } from './operation.ts';
@@ -75,10 +75,10 @@ export class Endings {
     this.forget(operation);
     if (operation.done) return;
     operation.done = true;
-    const { key, fence } = operation;
+    const { fence } = operation;
     // Once a request has been sent, its caller is no longer on the stack.
     const failure = withStackLimit(operation.attempts > 0 ? 0 : 1, () => {
-      const named = namesFirstKey(operation, error) ? withKeyInMessage(error, key) : error;
+      const named = withRequestKey(error, operation);
       return error.code === 'KV_FENCED' && fence !== null ? withLocksInMessage(named, locksOf(fence)) : named;
     });
     if (operation.caller !== null) {
@@ -161,4 +161,11 @@ export function namesFirstKey(
 ): boolean {
   if (row.keys === null) return body === null;
   return (opcode === ATOM || opcode === MGET) && error.code !== 'KV_FORBIDDEN';
+}
+
+/** Returns the error with the request's key. Only an error about a single key gets the property `key`. */
+export function withRequestKey(error: KeyvalError, operation: Operation): KeyvalError {
+  if (!namesFirstKey(operation, error)) return error;
+  const { row, key } = operation;
+  return row.keys === null ? withKeyInMessage(error, key) : withNameInMessage(error, key);
 }

@@ -3,7 +3,7 @@
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { INT64_MAX, INT64_MIN } from '../../base/int64.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
-import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withReason } from '../../errors.ts';
+import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, usage, withKey, withReason } from '../../errors.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { ATOMIC_LIMITS, AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
@@ -414,7 +414,10 @@ export function changedKeyError(key: string, revision: bigint): KeyvalError {
 
 function stepError([code, why]: [Code, string], step: Step, revision: bigint, index: number | undefined): KeyvalError {
   const problem = `the key ${nameOf(step)} ${why}; nothing was written`;
-  return operationError(code, problem, code === 'KV_CONFLICT' ? { index, revision } : { index });
+  return withKey(
+    operationError(code, problem, code === 'KV_CONFLICT' ? { index, revision } : { index }),
+    keyBytesOf(step),
+  );
 }
 
 /** Creates an error whose message starts with the index of the failed operation, if `options` has one. */
@@ -473,8 +476,8 @@ export function withIndex(error: unknown, index: number): unknown {
 export function withoutIndex(error: unknown): unknown {
   const reason = reasonOf(error);
   if (reason?.kind !== 'operation') return error;
-  const { code, cause, revision } = error as KeyvalError;
-  return new KeyvalError(code, reason.problem, { cause, ...(revision !== undefined && { revision }) });
+  const { code, cause, revision, key } = error as KeyvalError;
+  return withKey(new KeyvalError(code, reason.problem, { cause, ...(revision !== undefined && { revision }) }), key);
 }
 
 // Checks that the keys of a transaction share a hash tag (C5). Keys that merely hash to the same partition are rejected

@@ -1,7 +1,7 @@
 /** Sends the requests of the transactions of a client or a view, and holds the state that those transactions share. */
 
 import { KeyQueues } from '../../base/key-queues.ts';
-import { usage } from '../../errors.ts';
+import { KeyvalError, usage, withKey } from '../../errors.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
 import { Shape } from '../connection/reply-decoders.ts';
@@ -45,7 +45,11 @@ export class Transactions<V> {
     ];
     if (ifAbsent) operations.push({ check: key, exists: false });
     if (ifRevision !== undefined) operations.push({ check: key, revision: ifRevision });
-    return this.commit(operations, request);
+    try {
+      return await this.commit(operations, request);
+    } catch (error) {
+      throw error instanceof KeyvalError ? withKey(error, key) : error;
+    }
   }
 
   /** Runs operations that the caller did not pass as a list, and returns the revision. */
