@@ -12,7 +12,7 @@ export const LEAVE_TIMEOUT_MS = 1000;
 /** The share of its time after which `drain` aborts the signals of the running work. */
 const SIGNAL_SHARE = 0.8;
 
-/** The parts of a client that its shutdown ends. */
+/** @internal The parts of a client that its shutdown ends. */
 export interface ShutdownHost {
   readonly dispatcher: Dispatcher;
   readonly drain: Drain;
@@ -28,7 +28,7 @@ export interface ShutdownHost {
   endSessions(ms: number): Promise<unknown>;
 }
 
-/** Returns how long the end of a session may take. */
+/** @internal Returns how long the end of a session may take. */
 export function leaveMsOf({ availability }: Dispatcher): number {
   return LEAVE_TIMEOUT_MS + availability.allowanceMs;
 }

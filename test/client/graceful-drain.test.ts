@@ -9,11 +9,12 @@ type Call = (kv: Client, name: string, callback: (handle: Handle) => unknown) =>
 /** The work has 5 s, and its signals abort after 4 s. */
 const LIMIT = { timeoutMs: 6000 };
 const ONE_NODE = { nodes: 1, replicas: 1, isObserved: false };
+const NO_HANDLE: Handle = { signal: new AbortController().signal };
 const USES: Readonly<Record<string, (handle: Handle) => unknown>> = {
   ignores: () => undefined,
   logs: (handle) => inspect(handle, { getters: true }),
   spreads: (handle) => ({ ...handle }),
-  'reads the signal of': ({ signal }) => signal.aborted,
+  'reads the signal of': ({ signal }) => signal?.aborted,
 };
 /** Each call, with its result for work that returns after the signal. */
 const CALLS: Readonly<Record<string, readonly [Call, string]>> = {
@@ -23,6 +24,18 @@ const CALLS: Readonly<Record<string, readonly [Call, string]>> = {
   withPermit: [(kv, name, callback) => kv.semaphore(name, 1).withPermit(callback), 'KV_LOCK_LOST'],
   'Web Lock': [(kv, name, callback) => kv.locks.request(name, (lock) => callback(lock as Handle)), 'AbortError'],
   oncePer: [(kv, name, callback) => kv.oncePer(name, { periodMs: 1e10 }, callback), 'KV_CLOSED'],
+  cached: [(kv, name, callback) => kv.cached(name, { ttlMs: 1e6 }, async () => `${await callback(NO_HANDLE)}`), 'done'],
+  transaction: [
+    (kv, name, callback) =>
+      kv.transaction(
+        async (tx) => {
+          await callback(tx as never);
+          tx.put(name, '1');
+        },
+        { timeoutMs: 20_000 },
+      ),
+    'done',
+  ],
 };
 
 const outcomeOf = (call: Promise<unknown>): Promise<string> =>
@@ -37,11 +50,12 @@ async function connect(c: StoredCluster): Promise<Client> {
   return client;
 }
 
-/** Drains the client, and returns how long that took in simulated time. */
-async function timeDrain(c: StoredCluster, kv: Client): Promise<number> {
-  const startMs = c.sim.world.nowMs;
+/** Drains the client, and returns how long that took on the client's simulated clock, which drifts. */
+async function timeDrain(kv: Client): Promise<number> {
+  const { clock } = kv.dispatcher.ports;
+  const startMs = clock.monotonicMs();
   await kv.drain(LIMIT);
-  return c.sim.world.nowMs - startMs;
+  return clock.monotonicMs() - startMs;
 }
 
 for (const [title, [call, lateOutcome]] of Object.entries(CALLS))
@@ -53,7 +67,9 @@ for (const [title, [call, lateOutcome]] of Object.entries(CALLS))
           call(kv, `${use} ${workMs}`, (handle) => c.sleep(workMs).then(() => void touch(handle))),
         );
         await c.sleep(200);
-        t.true((await timeDrain(c, kv)) < workMs);
+        const startMs = c.sim.world.nowMs;
+        await kv.drain(LIMIT);
+        t.true(c.sim.world.nowMs - startMs < workMs);
         t.is(await result, workMs < 4000 ? 'done' : lateOutcome, `the callback ${use} its handle after ${workMs} ms`);
       }
   });
@@ -84,6 +100,30 @@ for (const [workMs, expected] of [
     }
   });
 
+for (const [title, call] of Object.entries<Call>({
+  lead: (kv, name, callback) => kv.lead(name, { value: 'a' }, callback),
+  distribute: (kv, name, callback) => kv.distribute(name, [1], (_, ownership) => callback(ownership)),
+}))
+  scenario(`drain() waits for the callback of ${title}, however that uses its handle`, ONE_NODE, async (t, c) => {
+    for (const [use, touch] of Object.entries(USES)) {
+      const kv = await connect(c);
+      let [hasStarted, endMs] = [false, 0];
+      const result = outcomeOf(
+        call(kv, use, async (handle) => {
+          hasStarted = true;
+          await c.sleep(2000);
+          touch(handle);
+          t.true((handle as { held?: boolean }).held);
+          endMs = c.sim.world.nowMs;
+        }),
+      );
+      await c.until(() => hasStarted);
+      await kv.drain(LIMIT);
+      t.true(c.sim.world.nowMs - endMs < 100, use);
+      t.is(await result, 'KV_CLOSED', use);
+    }
+  });
+
 scenario('drain() ends idle and endless work immediately, and serves watches until the end', ONE_NODE, async (t, c) => {
   const kv = await connect(c);
   const untilSignal = ({ signal }: Handle) => new Promise((resolve) => signal.addEventListener('abort', resolve));
@@ -96,7 +136,7 @@ scenario('drain() ends idle and endless work immediately, and serves watches unt
   ].map(outcomeOf);
   const [mirror, lock] = [await kv.mirror('flags/'), await kv.lock('handle'), await kv.register('me', 'here')];
   await c.sleep(1200);
-  const [runsBefore, tookMs] = [runs, timeDrain(c, kv)];
+  const [runsBefore, tookMs] = [runs, timeDrain(kv)];
   t.deepEqual(await Promise.all(calls), Array(4).fill('KV_CLOSED'));
   t.is(await outcomeOf(kv.oncePer('new', { periodMs: 1000 }, () => undefined)), 'KV_CLOSED');
   await c.client.put('flags/a', '1');
@@ -117,7 +157,7 @@ scenario(
   async (t, c) => {
     const kv = await connect(c);
     const lock = await kv.lock('handle', { delayMs: 3000 });
-    const tookMs = timeDrain(c, kv);
+    const tookMs = timeDrain(kv);
     await c.sleep(4100);
     t.deepEqual([lock.signal.aborted, lock.held, (await kv.lock('late')).signal.aborted], [true, true, true]);
     t.true((await tookMs) < LIMIT.timeoutMs);
@@ -128,7 +168,7 @@ scenario(
 scenario('close() cuts drain() short', ONE_NODE, async (t, c) => {
   const kv = await connect(c);
   const lock = await kv.lock('handle');
-  const tookMs = timeDrain(c, kv);
+  const tookMs = timeDrain(kv);
   await c.sleep(500);
   await kv.close();
   t.true((await tookMs) < 700);
@@ -138,8 +178,8 @@ scenario('close() cuts drain() short', ONE_NODE, async (t, c) => {
 scenario('a callback that awaits drain() waits for the deadline', ONE_NODE, async (t, c) => {
   const kv = await connect(c);
   let tookMs = 0;
-  await outcomeOf(kv.lock('job', async () => (tookMs = await timeDrain(c, kv))));
-  t.is(Math.round(tookMs / 1000), 5);
+  await outcomeOf(kv.lock('job', async () => (tookMs = await timeDrain(kv))));
+  t.true(tookMs >= 5000 && tookMs < 5100, `${tookMs}`);
 });
 
 scenario('drain() lets a callback outlast a pause of the cluster', ONE_NODE, async (t, c) => {

@@ -23,6 +23,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   usage: ['./usage.ts', 'the accuracy and cost of keyval usage, compared with a backup'],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
   'busy-key': ['./busy-key.ts', 'alternating writes and reads of one key at a fixed rate'],
+  schedules: ['./schedules.ts', 'the memory and CPU time of many schedules, compared with two releases'],
   eviction: ['./eviction.ts', 'the hit rate of a cache under each eviction policy, compared with Redis'],
   size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
   bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],

@@ -53,6 +53,7 @@ export interface Keys<V> extends Pick<KeyAccess<V>, 'getFresh' | 'put' | 'putEph
   contentOf(key: Key, options: ReadOptions): Promise<Content>;
 }
 
+/** @internal */
 export class Locks<V> implements LockHost<V> {
   readonly #dispatcher: Dispatcher;
   readonly #keys: Keys<V>;

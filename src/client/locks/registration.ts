@@ -12,7 +12,6 @@ import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, rejectCloseOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { ClosingTime } from '../requests/closing-time.ts';
 import { isOutage, OUTAGE_BACKOFF } from '../requests/error-classification.ts';
-import type { Shutdown } from '../shutdown.ts';
 import type { LockLoss } from './held-lock.ts';
 import { emitSafely } from './listeners.ts';
 import type { Lock } from './lock.ts';
@@ -51,8 +50,10 @@ export interface RegistrationHost<V> {
   validate(value: V, options: RequestOptions | undefined): Promise<unknown> | undefined;
   warn(error: KeyvalError): void;
   readonly closingTime: ClosingTime;
-  readonly onClose: Shutdown['onClose'];
-  readonly onDrain: Shutdown['onDrain'];
+  /** Calls `listener` when a shutdown aborts the signals, and returns a function that removes the listener. */
+  onClose(listener: () => void): () => void;
+  /** Like `onClose`, for the start of `Client.drain`. */
+  onDrain(listener: () => void): () => void;
 }
 
 /** @internal */

@@ -2,7 +2,6 @@
 import { flag, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ClientCore } from '../client-core.ts';
-import type { Drain } from '../drain.ts';
 import { type Fence, fenceNamed } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type LockOptions, lockSettings } from '../input/lock-options.ts';
@@ -117,7 +116,7 @@ export async function oncePer(
     signal.throwIfAborted();
     lock.throwIfLost();
     using running = core.drain.enter([lock]);
-    await runJob(core.drain, relativeName, lock, signal, (run) =>
+    await runJob(core, relativeName, lock, signal, (run) =>
       running.run(() => body(Object.assign(run, { period: marker.period }))),
     );
     if (options.signal?.aborted) signal.throwIfAborted();
@@ -135,7 +134,7 @@ export async function oncePer(
  *   `Client.drain`, it is enough that the signal has aborted.
  */
 export async function runJob(
-  drain: Pick<Drain, 'isGraceful'>,
+  core: Pick<ClientCore<unknown>, 'onDrain'>,
   name: string,
   lock: Lock<unknown>,
   signal: AbortSignal,
@@ -159,16 +158,17 @@ export async function runJob(
     if (!wasNoticed) noticedSignals.delete(run);
     return fields;
   };
+  const unlisten = core.onDrain(() => noticedSignals.set(run, signal));
   try {
     await body(Object.defineProperty(run, 'toJSON', { value: toJSON }));
-    if (drain.isGraceful) signal.throwIfAborted();
     throwIfStoppedEarly(run);
   } finally {
+    unlisten();
     noticedSignals.set(run, signal); // The span of an abandoned callback must fail when it returns.
   }
 }
 
-/** The signal of each run whose callback has read it, or has found its lock lost. */
+/** The signal of each run whose callback has read it or has found its lock lost, or whose client drains. */
 const noticedSignals: WeakMap<object, AbortSignal> = new WeakMap();
 
 /** @internal Throws the reason of a run's signal if that may be why its callback has returned. */

@@ -1,5 +1,6 @@
 /** Follows the control key of a schedule for one call, and ends the call's sleeps when that key changes. */
 import { onAbort } from '../../base/abort-listeners.ts';
+import type { TimerHandle } from '../../base/ports.ts';
 import { delay } from '../../waiting.ts';
 import type { Lock } from '../locks/lock.ts';
 import { ControlPolling, type Polled } from './schedule-polling.ts';
@@ -27,12 +28,14 @@ export class ControlReader implements Disposable, Polled {
   /** The monotonic time from which `value` must be read again. */
   #outdatedAtMs: number = -Infinity;
   #hasChanged = false;
-  #wake: (() => void) | null = null;
+  #timer: TimerHandle | null = null;
+  #endSleep: ((hasElapsed: false) => void) | null = null;
 
   constructor(view: StateView, key: string, signal: AbortSignal) {
     this.#view = view;
     this.#key = key;
     this.#signal = signal;
+    onAbort(signal, () => this.#wake());
   }
 
   /** Returns true if `value` may be outdated. Only changes after this call end the next sleep. */
@@ -57,17 +60,13 @@ export class ControlReader implements Disposable, Polled {
   }
 
   /** Returns true after `ms`, or false as soon as the key has changed or the call has ended. */
-  async sleep(ms: number): Promise<boolean> {
+  sleep(ms: number): Promise<boolean> | false {
     if (this.#hasChanged || this.#signal.aborted) return false;
     this.#follow();
-    const { promise, resolve } = Promise.withResolvers<boolean>();
-    const timer = this.#view.dispatcher.ports.timers.after(ms, () => resolve(true));
-    this.#wake = (): void => resolve(false);
-    const unlisten = onAbort(this.#signal, this.#wake);
-    const hasElapsed = await promise;
-    timer.cancel();
-    unlisten();
-    return hasElapsed;
+    return new Promise((resolve) => {
+      this.#timer = this.#view.dispatcher.ports.timers.after(ms, () => resolve(true));
+      this.#endSleep = resolve;
+    });
   }
 
   /**
@@ -123,7 +122,12 @@ export class ControlReader implements Disposable, Polled {
 
   #onChange(): void {
     this.#hasChanged = true;
-    this.#wake?.();
+    this.#wake();
+  }
+
+  #wake(): void {
+    this.#timer?.cancel();
+    this.#endSleep?.(false);
   }
 
   [Symbol.dispose](): void {

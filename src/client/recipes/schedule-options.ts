@@ -91,7 +91,7 @@ export function parsePolicy(subject: string, options: ScheduleOptions | undefine
     throw usage(
       `${subject}: retryDelaysMs has ${retryDelaysMs.length} delays, but there are only ${attempts} attempts by default; set attempts too`,
     );
-  return { attempts, retryDelaysMs: [...retryDelaysMs], maxLateMs };
+  return { attempts, retryDelaysMs: options?.retryDelaysMs ? [...retryDelaysMs] : retryDelaysMs, maxLateMs };
 }
 
 /** @internal Returns the options that apply to the lock of each run. */

@@ -44,14 +44,14 @@ interface Attempts {
 /** @internal */
 export class ScheduleRecords {
   readonly #view: View;
-  readonly #keys: ReturnType<typeof scheduleKeys>;
+  readonly keys: ReturnType<typeof scheduleKeys>;
   readonly #options: RequestOptions | undefined;
   /** The history as the current run has read or written it. */
   #history: Reading | undefined;
 
   constructor(view: View, name: string, options?: RequestOptions) {
     this.#view = view;
-    this.#keys = scheduleKeys(name);
+    this.keys = scheduleKeys(name);
     this.#options = options;
   }
 
@@ -79,19 +79,19 @@ export class ScheduleRecords {
   }
 
   async readState(): Promise<ScheduleState | null> {
-    return parseState((await this.#read(this.#keys.state))?.value);
+    return parseState((await this.#read(this.keys.state))?.value);
   }
 
   changeState(change: (state: ScheduleState | null) => ScheduleState | null): Reading {
-    return this.#change(this.#keys.state, (value) => change(parseState(value)));
+    return this.#change(this.keys.state, (value) => change(parseState(value)));
   }
 
   changeControl(change: (control: Control) => Control | null): Reading {
-    return this.#change(this.#keys.control, (value) => change(parseControl(value)));
+    return this.#change(this.keys.control, (value) => change(parseControl(value)));
   }
 
   async readAttempts(scheduledAtMs: number): Promise<Attempts> {
-    const [state, history] = await Promise.all([this.readState(), this.#read(this.#keys.history)]);
+    const [state, history] = await Promise.all([this.readState(), this.#read(this.keys.history)]);
     const { runs } = parseHistory(history?.value);
     const all = [state?.last ?? [], runs].flat();
     const own = all.filter((run) => run.scheduledAtMs === scheduledAtMs);
@@ -134,7 +134,7 @@ export class ScheduleRecords {
 
   /** Starts the read for the next change of the history, which saves a round trip before a run. */
   prefetchHistory(): void {
-    this.#history = this.#read(this.#keys.history);
+    this.#history = this.#read(this.keys.history);
     this.#history.catch(() => undefined);
   }
 
@@ -163,9 +163,9 @@ export class ScheduleRecords {
   }
 
   #changeHistory(change: (runs: History['runs']) => History['runs']): Reading {
-    const first = this.#history?.catch(() => this.#read(this.#keys.history));
+    const first = this.#history?.catch(() => this.#read(this.keys.history));
     this.#history = undefined;
-    return this.#change(this.#keys.history, (value) => limitHistory(change(parseHistory(value).runs)), first);
+    return this.#change(this.keys.history, (value) => limitHistory(change(parseHistory(value).runs)), first);
   }
 }
 

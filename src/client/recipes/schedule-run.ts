@@ -55,7 +55,7 @@ export async function runAttempt(
     scope.signal.throwIfAborted();
     hasStarted = true;
     const occurrence = { scheduledAt: instantAt(started.scheduledAtMs), attempt: started.attempt };
-    await runJob(core.drain, relativeName, lock, scope.signal, (run) => {
+    await runJob(core, relativeName, lock, scope.signal, (run) => {
       const work = running.run(() => body(Object.assign(run, occurrence)));
       timers.holdDuring?.(work);
       return awaitRun(job, work, lock, startMs);

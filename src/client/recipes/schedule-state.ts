@@ -145,12 +145,14 @@ export function parseState(value: string | null | undefined): ScheduleState | nu
   );
 }
 
+const NO_CONTROL: Control = { pausedAtMs: null, failingAtMs: null, manual: null };
+
 /** @internal Parses the control key. A missing or invalid value means no pause and no manual run. */
 export function parseControl(value: string | null | undefined): Control {
   const isValid = ({ pausedAtMs, failingAtMs, manual }: Control): boolean =>
     [pausedAtMs, failingAtMs].every(isTimeOrNull) &&
     (manual === null || (isInRange(manual.requestedAtMs) && isAttempt(manual, ['requested', ...RESULTS])));
-  return parse(value, STATE_LENGTH_MAX, isValid) ?? { pausedAtMs: null, failingAtMs: null, manual: null };
+  return parse(value, STATE_LENGTH_MAX, isValid) ?? NO_CONTROL;
 }
 
 /** @internal Parses the history key. A value that is missing or invalid has no runs. */

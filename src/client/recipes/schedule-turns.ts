@@ -30,7 +30,7 @@ const RECHECK_MS_MIN = 5;
 
 /** The calls of `schedule` on one client. */
 interface Calls {
-  readonly signalsByName: Map<string, Set<AbortSignal>>;
+  readonly signalsByName: Map<string, readonly AbortSignal[]>;
   /**
    * The calls that had their schedule's last run, have failed in it, or have a turn. The last one is the first to move.
    */
@@ -67,9 +67,9 @@ export class Turns implements Disposable {
     this.#signal = signal;
     this.#calls = callsByClient.get(dispatcher) ?? { signalsByName: new Map(), load: [] };
     callsByClient.set(dispatcher, this.#calls);
-    const signals = this.#calls.signalsByName.get(name) ?? new Set();
-    this.isDuplicate = signals.values().some(({ aborted }) => !aborted);
-    this.#calls.signalsByName.set(name, signals.add(signal));
+    const signals = this.#calls.signalsByName.get(name) ?? [];
+    this.isDuplicate = signals.some(({ aborted }) => !aborted);
+    this.#calls.signalsByName.set(name, signals.concat(signal));
   }
 
   /** Takes note of the last attempt in the schedule's state. */
@@ -162,7 +162,8 @@ export class Turns implements Disposable {
   [Symbol.dispose](): void {
     this.#setCounted(false);
     const { signalsByName } = this.#calls;
-    signalsByName.get(this.#name)?.delete(this.#signal);
-    if (signalsByName.get(this.#name)?.size === 0) signalsByName.delete(this.#name);
+    const others = signalsByName.get(this.#name)?.filter((signal) => signal !== this.#signal) ?? [];
+    if (others.length > 0) signalsByName.set(this.#name, others);
+    else signalsByName.delete(this.#name);
   }
 }

@@ -39,7 +39,6 @@ import {
   type ScheduleAttempt,
   type ScheduleHistoryEntry,
   type ScheduleState,
-  scheduleKeys,
 } from './schedule-state.ts';
 import { parseTimes, type Times } from './schedule-times.ts';
 import { Turns } from './schedule-turns.ts';
@@ -97,10 +96,12 @@ interface Hold {
   readonly previous: ScheduleAttempt | null;
 }
 
+/** After a step, a process continues immediately, polls while another process is busy, or sleeps. */
+type Next = 'continue' | 'busy' | { readonly untilMs: number; readonly state: ScheduleState | null };
+
 class Scheduler {
   readonly #job: Job;
   readonly #ports: ClientPorts;
-  readonly #keys: ReturnType<typeof scheduleKeys>;
   readonly #records: ScheduleRecords;
   readonly #control: ControlReader;
   readonly #turns: Turns;
@@ -118,9 +119,8 @@ class Scheduler {
     this.#job = job;
     this.#turns = turns;
     this.#ports = job.core.dispatcher.ports;
-    this.#keys = scheduleKeys(job.name);
     this.#records = new ScheduleRecords(job.view, job.name);
-    this.#control = new ControlReader(job.view, this.#keys.control, job.call.signal);
+    this.#control = new ControlReader(job.view, this.#records.keys.control, job.call.signal);
     const { atMostOnce = false } = job.options;
     this.#caller = { times, policy, atMostOnce, startMs: this.#nowMs, seenMs: 0, isPublished: false };
     this.#warn = limitWarnings(this.#ports.clock, job.core.warn, ({ message }) => `${job.subject}: ${message}`);
@@ -136,10 +136,14 @@ class Scheduler {
     using control = this.#control;
     call.endOnDrain(core, () => this.#isRunning);
     for (let wasBusy = false; ; ) {
-      const isBusy: boolean = await call.retry(() => this.#step(wasBusy), Infinity, this.#isTemporary);
-      if (isBusy) this.#turns.end();
-      if (!isBusy || !(await control.sleep(polls.next()))) polls.reset();
-      wasBusy = isBusy;
+      const next: Next = await call.retry(() => this.#step(wasBusy), Infinity, this.#isTemporary);
+      call.lastOutage = undefined; // An idle schedule must not retain an error with its stack.
+      wasBusy = next === 'busy';
+      if (next !== 'continue') this.#turns.end();
+      if (!wasBusy || !(await control.sleep(polls.next()))) polls.reset();
+      // The turn precedes the next read, so that most processes need only that one request.
+      if (typeof next === 'object' && (await control.sleepUntil(next.untilMs)))
+        await this.#awaitTurn(this.#decide(next.state));
     }
   }
 
@@ -150,11 +154,11 @@ class Scheduler {
     return isOutage(error) || error.retryable || error.code === 'KV_CONFLICT';
   };
 
-  /** Sleeps, or does what is due. Returns true if another process is at work. */
-  async #step(wasBusy: boolean): Promise<boolean> {
+  /** Reads the state, and does what is due. */
+  async #step(wasBusy: boolean): Promise<Next> {
     const { view, call } = this.#job;
     const isControlOutdated = this.#control.takeChange();
-    const entry = await view.getEntry(this.#keys.state, { signal: call.signal });
+    const entry = await view.getEntry(this.#records.keys.state, { signal: call.signal });
     // If a paused schedule is removed, the occurrences that the pause has suppressed must not run.
     if (entry === null && this.#control.value.pausedAtMs !== null)
       this.#caller = { ...this.#caller, startMs: this.#nowMs };
@@ -163,21 +167,16 @@ class Scheduler {
     if (state === null) this.#indexAtMs = 0;
     else if (this.#ports.clock.monotonicMs() >= this.#indexAtMs) void this.#index();
     const step = this.#decide(state);
-    if (step.kind === 'sleep') {
-      this.#turns.end();
-      // The turn precedes the next read, so that most processes need only that one request.
-      if (await this.#control.sleepUntil(step.untilMs)) await this.#awaitTurn(this.#decide(state));
-      return false;
-    }
-    if (await this.#awaitTurn(step)) return false;
+    if (step.kind === 'sleep') return { untilMs: step.untilMs, state };
+    if (await this.#awaitTurn(step)) return 'continue';
     const isRunning = step.kind === 'crash' || step.kind === 'manual-crash';
-    if (isRunning && !wasBusy) return true;
+    if (isRunning && !wasBusy) return 'busy';
     const revisions = revision + this.#control.revision;
     this.#tries = { revisions, count: revisions === this.#tries.revisions ? this.#tries.count + 1 : 1 };
     if (this.#tries.count > SILENT_TRIES_MAX && !isRunning)
       this.#warn(new KeyvalError('KV_LOCK_BUSY', 'it cannot start; check that nothing else uses its lock or its keys'));
     try {
-      return !(await this.#tryWithLock(state, revision));
+      return (await this.#tryWithLock(state, revision)) ? 'continue' : 'busy';
     } finally {
       this.#isRunning = false;
       if (this.#job.core.drain.isGraceful) call.close();
@@ -227,10 +226,15 @@ class Scheduler {
     revision: bigint,
   ): Promise<void> {
     if (step.kind === 'run') this.#records.prefetchHistory();
-    await this.#job.view.put(this.#keys.state, JSON.stringify(step.state), { fence: hold.lock, ifRevision: revision });
+    await this.#job.view.put(this.#records.keys.state, JSON.stringify(step.state), {
+      fence: hold.lock,
+      ifRevision: revision,
+    });
     this.#caller = observe(this.#caller, step.state, this.#nowMs);
     if (revision !== 0n && before === null)
-      this.#warn(usage(`replaced the invalid value of ${formatKey(this.#keys.state)}; use that key for nothing else`));
+      this.#warn(
+        usage(`replaced the invalid value of ${formatKey(this.#records.keys.state)}; use that key for nothing else`),
+      );
     if (step.kind === 'write') return;
     const { last } = step.state;
     if (before?.last?.result === 'failed' && before.last.scheduledAtMs !== last.scheduledAtMs)
@@ -266,7 +270,7 @@ class Scheduler {
     const { view, call } = this.#job;
     this.#indexAtMs = Infinity;
     try {
-      await view.put(this.#keys.index, '');
+      await view.put(this.#records.keys.index, '');
     } catch (error) {
       // Nodes before version 7 reject the entry of a restricted user, until they are upgraded.
       const isRejected = !this.#isTemporary(error) && !call.signal.aborted;
