@@ -159,6 +159,35 @@ test('close releases locks without time passing, and times out a callback that n
   t.not(await c.tryLock('k'), null);
 });
 
+test('drain waits for the real I/O of a callback without time passing, and releases its lock', async (t) => {
+  await using cluster = await testCluster({ now, callbackWaitMs: DAY_MS });
+  const [a, b] = [await cluster.client(), await cluster.client()];
+  const started = Promise.withResolvers<void>();
+  const work = a.lock('k', async (lock) => {
+    started.resolve();
+    await sleep(20);
+    await lock.put('done');
+    return lock.signal.aborted;
+  });
+  await started.promise;
+  t.is(await outcomeOf(cluster, a.drain()), 'ok at 0');
+  t.false(await work);
+  t.is((await b.tryLock('k'))?.value, 'done');
+  await t.throwsAsync(a.get('k'), { code: 'KV_CLOSED' });
+});
+
+test('drain signals a callback that outlasts it, and then takes its lock away', async (t) => {
+  await using cluster = await testCluster({ now, callbackWaitMs: 0 });
+  const [a, b] = [await cluster.client(), await cluster.client()];
+  const signal = await new Promise<AbortSignal>((resolve) => {
+    void a.lock('k', (lock) => new Promise(() => resolve(lock.signal)));
+  });
+  const signalled = outcomeOf(cluster, new Promise((resolve) => signal.addEventListener('abort', resolve)));
+  t.is(await outcomeOf(cluster, a.drain({ timeoutMs: 11_000 })), 'ok at 10000');
+  t.is(await signalled, 'ok at 8000');
+  t.not(await b.tryLock('k'), null);
+});
+
 test('invalid arguments are rejected with their cause', async (t) => {
   await using cluster = await testCluster();
   for (const ms of [-1, 0.5, Number.NaN, Number.POSITIVE_INFINITY, '10m', undefined])
