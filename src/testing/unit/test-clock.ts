@@ -20,6 +20,8 @@ export class TestClock {
   nowMs = 0;
   /** The pending periodic timers, each with the owner that it has named. */
   readonly periodic: Map<SimEvent, object | undefined> = new Map();
+  /** Called when nothing is due and the clock cannot move. It returns true if it has started more work. */
+  onIdle: (() => boolean) | null = null;
   readonly #events: EventHeap = new EventHeap();
   /** The timers of `Timers.ranks`, which have a clock of their own. */
   readonly #ranks: EventHeap = new EventHeap();
@@ -48,6 +50,12 @@ export class TestClock {
       ranks: { after: (ms, run) => this.#rank(ms, () => crash?.aborted || run()) },
       holdDuring: (work) => void this.#hold(work),
     };
+  }
+
+  /** Returns `nowMs`. Every request reads the clock but need not start a timer, so this also schedules `onIdle`. */
+  read(): number {
+    if (this.onIdle !== null) this.#wake();
+    return this.nowMs;
   }
 
   advance(ms: number): Promise<void> {
@@ -139,7 +147,7 @@ export class TestClock {
       return true;
     }
     const [first] = [...this.#advances].sort((a, b) => a[1] - b[1]);
-    if (first === undefined || this.#holds.size > 0) return false;
+    if (first === undefined || this.#holds.size > 0) return this.onIdle?.() ?? false;
     const [resolve, targetMs] = first;
     if (targetMs > this.nowMs) this.#jump(Math.min(nextMs, targetMs), targetMs);
     else if (this.#advances.delete(resolve)) resolve();

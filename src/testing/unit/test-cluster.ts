@@ -12,6 +12,7 @@ import { waitForFirstConnection } from '../../client/first-connection.ts';
 import { type ConnectOptions, clientSettings } from '../../client/input/options.ts';
 import { validateOptions } from '../../client/input/request-options.ts';
 import { Dispatcher } from '../../client/requests/dispatcher.ts';
+import { OUTAGE_BACKOFF } from '../../client/requests/error-classification.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { connectInMemory } from '../../io/net/memory-channel.ts';
 import { Node } from '../../node/node.ts';
@@ -22,6 +23,7 @@ import { Ticker } from '../../node/ticker.ts';
 import { POLL } from '../../protocol/opcode.ts';
 import { bulkWriter } from '../cluster/sim-node.ts';
 import { simCrypto, simRandom } from '../world/sim-random.ts';
+import { Outage } from './outage.ts';
 import { TestClock } from './test-clock.ts';
 
 /** The options for `testCluster`. */
@@ -41,6 +43,8 @@ const OPTIONS = new OptionTable<TestClusterOptions>('testCluster', { now: anythi
 const UNIX_MS = { min: Date.UTC(1971), max: Date.UTC(2100) };
 /** The node starts this long before `now`. */
 const START_MS = 3000;
+/** The time after an outage in which every long-running call retries. */
+const RECOVERY_MS = OUTAGE_BACKOFF.capMs;
 const CLOSED_TEXT = 'the test cluster is closed; start another one';
 const ADDRESS = 'test-cluster:6234';
 const SETTINGS: defaults.NodeSettings = {
@@ -87,6 +91,17 @@ function checkMs(name: string, ms: number, min: number, max: number): void {
     throw usage(`${name} must be an integer from ${min} to ${max} milliseconds, got ${describeValue(ms)}`);
 }
 
+/** Passes the result of a method of `target` through `wrap`, and returns `target`. */
+function wrapResult<K extends string, T extends Record<K, (...args: never[]) => Promise<unknown>>>(
+  target: T,
+  name: K,
+  wrap: (call: Promise<Awaited<ReturnType<T[K]>>>) => Promise<unknown>,
+): T {
+  const method = target[name];
+  const value = (...args: never[]): Promise<unknown> => wrap(method.apply(target, args) as Parameters<typeof wrap>[0]);
+  return Object.defineProperty(target, name, { value, configurable: true, writable: true });
+}
+
 /** The cluster that `testCluster` returns. */
 export class TestCluster implements AsyncDisposable {
   readonly #clock: TestClock;
@@ -95,6 +110,9 @@ export class TestCluster implements AsyncDisposable {
   readonly #random = simRandom(new Prng(1));
   /** For each client, the controller that crashes it. */
   readonly #clients: Map<Pick<Client, 'close' | 'dispatcher'>, AbortController> = new Map();
+  /** The connections that clients have opened since the last outage. */
+  readonly #channels: Set<Channel> = new Set();
+  #outage: Outage | null = null;
   /** No ticks are skipped before this time. */
   #busyUntilMs: number = START_MS;
   #lockPositions = 0;
@@ -124,7 +142,8 @@ export class TestCluster implements AsyncDisposable {
 
   /**
    * Connects a client, which stands for one process of the application. It takes the options of `connect`.
-   * @throws KeyvalError KV_USAGE if an option is invalid; KV_CLOSED if the cluster is closed.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_CLOSED if the cluster is closed; KV_UNREACHABLE during an
+   *   outage, unless `startOffline` is set.
    */
   client(options?: ConnectOptions<string> & { readonly codec?: 'string' }): Promise<Client<string>>;
   /** Connects a client whose values are bytes. */
@@ -145,7 +164,9 @@ export class TestCluster implements AsyncDisposable {
         return closed;
       };
     }
-    await waitForFirstConnection(client, settings, options.signal);
+    this.#wrapTimedCalls(client, settings.startOffline, crash.signal);
+    const connected = waitForFirstConnection(client, settings, options.signal);
+    await (this.#outage?.runClockFor(connected, crash.signal) ?? connected);
     return client;
   }
 
@@ -175,6 +196,53 @@ export class TestCluster implements AsyncDisposable {
         this.#clock.periodic.delete(timer);
   }
 
+  /**
+   * Makes the cluster unreachable for all clients until `endOutage`. A request fails as soon as nothing advances the
+   * clock, with the error that it would have at its timeout. It does nothing during an outage.
+   * @throws KeyvalError KV_CLOSED if the cluster is closed.
+   * @example
+   * ```ts
+   * import { testCluster } from 'keyval/testing';
+   *
+   * await using cluster = await testCluster();
+   * const client = await cluster.client();
+   * await cluster.startOutage();
+   * await client.get('banner').catch((error) => console.log(error.code)); // KV_UNREACHABLE
+   * ```
+   */
+  async startOutage(): Promise<void> {
+    if (this.#state === 'closed') throw new KeyvalError('KV_CLOSED', CLOSED_TEXT);
+    this.#outage ??= new Outage(this.#clock, () => this.#dispatchers());
+    runWithoutContext(() => {
+      for (const channel of this.#channels) channel.destroy();
+    });
+    this.#channels.clear();
+    await new Promise<void>(this.#clock.createTimers().atTurnEnd);
+  }
+
+  /**
+   * Reconnects all clients, and then advances the clock by 2 s, in which their long-running calls resume. It does
+   * nothing if there is no outage.
+   * @throws KeyvalError KV_CLOSED if the cluster is closed.
+   * @example
+   * ```ts
+   * import { testCluster } from 'keyval/testing';
+   *
+   * await using cluster = await testCluster();
+   * await cluster.startOutage();
+   * await cluster.advance(60_000); // All locks are lost.
+   * await cluster.endOutage();
+   * ```
+   */
+  async endOutage(): Promise<void> {
+    if (this.#state === 'closed') throw new KeyvalError('KV_CLOSED', CLOSED_TEXT);
+    const outage = this.#outage;
+    if (outage === null) return;
+    this.#outage = null;
+    outage.end();
+    await this.#clock.advance(RECOVERY_MS);
+  }
+
   /** Closes all clients. */
   async close(): Promise<void> {
     if (this.#state === 'open') this.#state = 'closing';
@@ -187,17 +255,35 @@ export class TestCluster implements AsyncDisposable {
     return this.close();
   }
 
+  /** Lets the clock run during an outage for the calls that wait for a timer instead of a request. */
+  #wrapTimedCalls<V>(client: Client<V>, startOffline: boolean, crash: AbortSignal): void {
+    const run = <T>(call: Promise<T>): Promise<T> => this.#outage?.runClockFor(call, crash) ?? call;
+    // With `startOffline`, a stream waits until the outage ends.
+    const open = <T>(call: Promise<T>): Promise<T> => (startOffline ? call : run(call));
+    for (const view of [client, client.namespaceHost.bytes]) {
+      wrapResult(view, 'subscribe', open);
+      wrapResult(view, 'mirrorOf', async (call) => wrapResult(await open(call), 'sync', run));
+    }
+  }
+
+  /** Returns the dispatchers of all sessions that have neither ended nor crashed. */
+  #dispatchers(): Dispatcher[] {
+    return [...this.#clock.periodic.values()].filter((owner) => owner instanceof Dispatcher);
+  }
+
   #createPorts(crash?: AbortSignal): ClientPorts {
     const timers = this.#clock.createTimers(crash);
     const connect = async (handlerOf: (channel: Channel) => ChannelHandler): Promise<Channel> => {
       await new Promise<void>(timers.soon);
+      if (this.#outage !== null) throw new Error('the test cluster has an outage; end it with cluster.endOutage()');
       const channel = connectInMemory(ADDRESS, (far) => this.#node.accept(far), handlerOf);
+      this.#channels.add(channel);
       if (crash) onAbort(crash, () => channel.destroy());
       return channel;
     };
     return {
       timers,
-      clock: { monotonicMs: () => this.#clock.nowMs, unixMs: () => this.now },
+      clock: { monotonicMs: () => this.#clock.read(), unixMs: () => this.now },
       random: this.#random,
       crypto: simCrypto,
       turn: new Turn(timers.soon),
@@ -209,12 +295,22 @@ export class TestCluster implements AsyncDisposable {
   #jump(limitMs: number, targetMs: number): void {
     const clock = this.#clock;
     const { context } = this.#node;
-    const dispatchers = [...clock.periodic.values()].filter((owner) => owner instanceof Dispatcher);
-    const gapMs = Math.max(1, Math.min(limitMs - clock.nowMs, this.#idleMs(dispatchers)));
+    const dispatchers = this.#dispatchers();
+    const stepMs = this.#outage?.stepMs(limitMs, targetMs) ?? limitMs - clock.nowMs;
+    const gapMs = Math.max(1, Math.min(stepMs, this.#idleMs(this.#outage === null ? dispatchers : [])));
     clock.nowMs += gapMs;
     context.touch();
+    for (const { session } of dispatchers) session.pauses.ignoreGap();
+    if (this.#outage === null) this.#renew(dispatchers, gapMs, targetMs);
+    // The node ticks after every jump, so that its deadlines are exact.
+    for (const [timer, owner] of clock.periodic) if (owner instanceof Ticker) timer.atMs = clock.nowMs;
+  }
+
+  /** Has the effect of the renewals and polls that a jump of `gapMs` has skipped. */
+  #renew(dispatchers: readonly Dispatcher[], gapMs: number, targetMs: number): void {
+    const clock = this.#clock;
+    const { context } = this.#node;
     for (const { session, links } of dispatchers) {
-      session.pauses.ignoreGap();
       for (const link of links) for (const sent of link.pending) if (sent.opcode === POLL) sent.deadlineMs += gapMs;
       for (const partition of session.attached()) {
         if (!context.primaries[partition]?.sessions.renew(session.id)) continue;
@@ -227,8 +323,6 @@ export class TestCluster implements AsyncDisposable {
         const feed = feeds.at(index);
         if (feed !== null) feed.usedAtSeconds += Math.floor(gapMs / 1000);
       }
-    // The node ticks after every jump, so that its deadlines are exact.
-    for (const [timer, owner] of clock.periodic) if (owner instanceof Ticker) timer.atMs = clock.nowMs;
   }
 
   /** Returns for how long the node needs no tick. */

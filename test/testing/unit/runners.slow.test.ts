@@ -25,6 +25,15 @@ for (const isFaked of [false, true]) test('fake timers: ' + isFaked, { timeout: 
   assert.equal(await kv.get('runs'), '7');
   assert.deepEqual(items, ['a']);
 
+  await cluster.startOutage();
+  await assert.rejects(kv.get('runs'), { code: 'KV_UNREACHABLE' });
+  await assert.rejects(cluster.client(), { code: 'KV_UNREACHABLE' });
+  await cluster.advance(60_000);
+  await cluster.endOutage();
+  assert.equal(await kv.get('runs'), '7');
+  assert.deepEqual(items, ['a', 'a']);
+  await cluster.startOutage(); // The program must also exit during an outage.
+
   const stuck = await (await testCluster({ now: cluster.now, callbackWaitMs: 1 })).client();
   await new Promise((started) => stuck.lock('k', () => new Promise(() => started())));
   await stuck.close();
