@@ -40,19 +40,20 @@ async function main() {
 void main();
 `;
 
-type Bundle = (entry: string, folder: string, format: 'esm' | 'cjs') => Promise<void>;
+type Bundle = (entry: string, folder: string, format: 'esm' | 'cjs', conditions?: string[]) => Promise<void>;
 
-const esbuild: Bundle = async (entry, folder, format) => {
+const esbuild: Bundle = async (entry, folder, format, conditions) => {
   const outExtension = { '.js': format === 'esm' ? '.mjs' : '.cjs' };
   const options = { bundle: true, platform: 'node', format, outdir: folder, outExtension, logLevel: 'silent' };
-  await require('esbuild').build({ entryPoints: [entry], ...options });
+  await require('esbuild').build({ entryPoints: [entry], conditions, ...options });
 };
 
-const webpack: Bundle = async (entry, folder, format) => {
+const webpack: Bundle = async (entry, folder, format, conditions = []) => {
   const isModule = format === 'esm';
   const output = { path: folder, filename: isModule ? 'program.mjs' : 'program.cjs', module: isModule };
   const options = { entry, output, target: 'node', mode: 'production', experiments: { outputModule: isModule } };
-  const stats = await promisify(require('webpack'))({ ...options, optimization: { minimize: false } });
+  const resolve = { conditionNames: [...conditions, '...'] };
+  const stats = await promisify(require('webpack'))({ ...options, resolve, optimization: { minimize: false } });
   if (stats.hasErrors()) throw new Error(stats.toString());
 };
 
@@ -122,4 +123,20 @@ for (const [title, bundle] of Object.entries({ esbuild, webpack })) {
       t.is(stdout, 'hello true\n');
     },
   );
+}
+
+for (const [title, bundle] of Object.entries({ esbuild, webpack })) {
+  test.serial(`${title}: with a custom condition, require() and import share one copy of keyval`, async (t) => {
+    const app = installed(t, files);
+    writeFileSync(join(app, 'shared.cjs'), `module.exports = [require('keyval'), require('keyval/client')];`);
+    const program = `import { Client } from 'keyval/client';
+    import required from './shared.cjs';
+    console.log(required.map((entry) => entry.Client === Client).join());`;
+    writeFileSync(join(app, 'program.mjs'), program);
+    for (const format of ['esm', 'cjs'] as const) {
+      await bundle(join(app, 'program.mjs'), join(app, format), format, ['production']);
+      const file = join(app, format, format === 'esm' ? 'program.mjs' : 'program.cjs');
+      t.is((await run(process.execPath, [file])).stdout, 'true,true\n', format);
+    }
+  });
 }

@@ -1,12 +1,23 @@
 /**
  * Bundles the library a second time, as CommonJS, for loaders that cannot `require()` an ES module, such as Jest's.
- * Node.js and bundlers do not load this copy, because `module-sync` and `module` precede `require` in package.json.
+ * Node.js and bundlers do not load this copy: `module-sync` and `module` precede `require` in package.json, and the
+ * target of `require` gives the ES modules to a bundler that matches neither.
  */
 import { join, posix, relative, sep } from 'node:path';
 import type { InputOptions, OutputOptions, Plugin } from 'rolldown';
 
 /** The Node.js version check, which each entry point loads first. */
 const NODE_CHECK = 'check-node.cjs';
+
+/**
+ * Returns the target of an entry point's `require` condition. The conditions cannot distinguish Jest from esbuild with
+ * `--conditions`, so the choice is made at run time. Deployment tools that trace this file copy the ES modules.
+ */
+function formatRequireTarget(name: string, entry: string): string {
+  return `// A bundled module has no file name. Bundlers do not follow the indirect call, so they include only the ES modules.
+module.exports = module.filename ? Reflect.apply(module.require, module, ['./${name}.cjs']) : require('../${entry}');
+`;
+}
 
 /**
  * Returns the bundler options that write `entries`, which are paths below `compiled`, and their shared chunks to
@@ -28,6 +39,10 @@ export function commonJsOptions(
         id: join(import.meta.dirname, '../../src/entry/check-node.js'),
         fileName: NODE_CHECK,
       });
+      for (const entry of entries) {
+        const name = nameOf(entry);
+        this.emitFile({ type: 'asset', fileName: `require-${name}.cjs`, source: formatRequireTarget(name, entry) });
+      }
     },
     intro: ({ name, isEntry }) => (isEntry && name in input ? `require('./${NODE_CHECK}');` : ''),
     // A module gets the URL of its counterpart among the ES modules, so that both builds use the same worker scripts.
@@ -41,12 +56,8 @@ export function commonJsOptions(
     },
     footer({ facadeModuleId, exports }) {
       const entry = pathOf(facadeModuleId ?? compiled);
-      if (!entries.includes(entry)) return '';
-      return [
-        '// A deployment tool that ignores `module-sync` traces this file, but must also copy the one that Node.js loads.',
-        `function resolveEsModule() { return require.resolve('../${entry}'); }`,
-        exports.includes('module.exports') ? "module.exports = exports['module.exports'];" : '',
-      ].join('\n');
+      const isCallable = entries.includes(entry) && exports.includes('module.exports');
+      return isCallable ? "module.exports = exports['module.exports'];" : '';
     },
   };
   return {

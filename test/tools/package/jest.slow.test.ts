@@ -56,3 +56,14 @@ for (const flag of ['', '--experimental-vm-modules'])
     await using kv = await node.client();
     t.is(await kv.get('{report}.text'), 'from Jest');
   });
+
+// The jsdom environment sets `browser`, and projects that use Mock Service Worker replace it with an empty condition.
+for (const condition of ['browser', ''])
+  test.serial(`Jest loads keyval in an environment with the custom export condition '${condition}'`, async (t) => {
+    t.timeout(TIMEOUT_MS);
+    const options = JSON.stringify({ customExportConditions: [condition] });
+    const args = ['--runInBand', '--json', `--testEnvironmentOptions=${options}`, '-t', 'values and errors', 'sandbox'];
+    const env = { ...commandEnvironment(app), TMPDIR: app };
+    const { stdout } = await run('jest', args, { cwd: app, env, timeout: TIMEOUT_MS / 2 });
+    t.like(JSON.parse(stdout), { success: true, numPassedTests: 1 });
+  });
