@@ -1,9 +1,6 @@
 /**
  * The `Namespace` class. Each method translates keys and values, and leaves everything else to the client. It submits
  * its request before it returns, so the client's order of operations on a key also holds across namespaces.
- *
- * Reads have overloads with and without a type parameter. TypeScript cannot call the generic one on a union of
- * namespaces, and would reject a stub that returns `V` if there were no other.
  */
 
 import { KeyvalError } from '../../errors.ts';
@@ -14,6 +11,7 @@ import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { InPlaceOfOptions, LockOptions } from '../input/lock-options.ts';
 import * as tables from '../input/option-tables.ts';
+import type { Read, Reader } from '../input/read-types.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
@@ -120,18 +118,18 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns the value of a key, or null if the key does not exist. */
-  get(key: Key, options?: ReadOptions): Promise<V | null>;
-  /** Like the first form, with an unchecked type for the values. */
-  get<T extends V = V>(key: Key, options?: ReadOptions): Promise<Stated<T> | null>;
+  get<T = unknown, R = unknown>(this: Reader<V, T>, key: Key, options?: ReadOptions): Promise<Read<V, T, R> | null>;
   async get(key: Key, options?: ReadOptions): Promise<V | null> {
     const fullKey = this.#scope.keyOf(key);
     return readValue(this.#host, this.#scope, fullKey, await this.#host.bytes.get(fullKey, options), options);
   }
 
   /** Returns the value of a key with its revision and remaining TTL, or null if the key does not exist. */
-  getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null>;
-  /** Like the first form, with an unchecked type for the values. */
-  getEntry<T extends V = V>(key: Key, options?: ReadOptions): Promise<Entry<Stated<T>> | null>;
+  getEntry<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    key: Key,
+    options?: ReadOptions,
+  ): Promise<Entry<Read<V, T, R>> | null>;
   async getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
     const fullKey = this.#scope.keyOf(key);
     const entry = await this.#host.bytes.getEntry(fullKey, options);
@@ -139,9 +137,11 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Returns the values of several keys in their order, with null for each key that does not exist. */
-  getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]>;
-  /** Like the first form, with an unchecked type for the values. */
-  getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]>;
+  getMany<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    keys: readonly Key[],
+    options?: ReadOptions,
+  ): Promise<(Read<V, T, R> | null)[]>;
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
     const fullKeys = this.#scope.keysOf(keys);
     const values = this.#scope.decodeAll(fullKeys, await this.#host.bytes.getMany(fullKeys, options));
@@ -200,9 +200,11 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Deletes a key and returns its value, or null if the key does not exist. An invalid value is not deleted. */
-  getAndDelete(key: Key, options?: WriteOptions): Promise<V | null>;
-  /** Like the first form, with an unchecked type for the values. */
-  getAndDelete<T extends V = V>(key: Key, options?: WriteOptions): Promise<Stated<T> | null>;
+  getAndDelete<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    key: Key,
+    options?: WriteOptions,
+  ): Promise<Read<V, T, R> | null>;
   async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
     const fullKey = this.#scope.keyOf(key);
     let value: V | null = null;
@@ -236,14 +238,11 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Pipelines several operations, not atomically, and returns their results in the same order. */
-  batch(operations: readonly BatchOperation<Input>[], options?: RequestOptions): Promise<BatchResult<V>[]>;
-  /** Like the first form, for a union of namespaces, whose operations cannot contain values. */
-  batch(operations: readonly BatchOperation<never>[], options?: RequestOptions): Promise<BatchResult<V>[]>;
-  /** Like the first form, with an unchecked type for the values. */
-  batch<T extends V = V>(
+  batch<T = unknown, R = unknown>(
+    this: Reader<V, T>,
     operations: readonly BatchOperation<Input>[],
     options?: RequestOptions,
-  ): Promise<BatchResult<Stated<T>>[]>;
+  ): Promise<BatchResult<Read<V, T, R>>[]>;
   async batch(operations: readonly BatchOperation<Input>[], options?: RequestOptions): Promise<BatchResult<V>[]> {
     validateOptions(tables.batch, options);
     return runBatch<V, Input>(this, operations, options);
@@ -254,14 +253,11 @@ export class Namespace<V = string, Input = V> {
    * `value` check reads the key, and passes if the result is deeply equal to the value.
    * @throws KeyvalError KV_USAGE if a checked value is an instance of a class, or the schema's output varies.
    */
-  atomic(operations: readonly AtomicOperation<Input, V>[], options?: WriteOptions): Promise<AtomicResult<V>>;
-  /** Like the first form, for a union of namespaces, whose operations cannot contain values. */
-  atomic(operations: readonly AtomicOperation<never, never>[], options?: WriteOptions): Promise<AtomicResult<V>>;
-  /** Like the first form, with an unchecked type for the values. */
-  atomic<T extends V = V>(
+  atomic<T = unknown, R = unknown>(
+    this: Reader<V, T>,
     operations: readonly AtomicOperation<Input, V>[],
     options?: WriteOptions,
-  ): Promise<AtomicResult<Stated<T>>>;
+  ): Promise<AtomicResult<Read<V, T, R>>>;
   async atomic(operations: readonly AtomicOperation<Input, V>[], options?: WriteOptions): Promise<AtomicResult<V>> {
     using _running = this.#host.core.drain.enter([]);
     return await runScopedAtomic(this.#host, this.#scope, operations, options);
@@ -277,17 +273,16 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Iterates over the keys, in no particular order. An entry with an invalid value has `error` set. */
-  scan(options?: ScanOptions): AsyncIterable<ScannedEntry<V>>;
-  /** Like the first form, with an unchecked type for the values. */
-  scan<T extends V = V>(options?: ScanOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
+  scan<T = unknown, R = unknown>(this: Reader<V, T>, options?: ScanOptions): AsyncIterable<ScannedEntry<Read<V, T, R>>>;
   scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return this.#list('scan', options);
   }
 
   /** Iterates over the keys in byte order. An entry with an invalid value has `error` set. */
-  range(options?: RangeOptions): AsyncIterable<ScannedEntry<V>>;
-  /** Like the first form, with an unchecked type for the values. */
-  range<T extends V = V>(options?: RangeOptions): AsyncIterable<ScannedEntry<Stated<T>>>;
+  range<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    options?: RangeOptions,
+  ): AsyncIterable<ScannedEntry<Read<V, T, R>>>;
   range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return this.#list('range', options);
   }
@@ -299,18 +294,18 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Watches a key, a prefix, or by default the entire namespace. An event with an invalid value has `error` set. */
-  watch(options?: Partial<WatchOptions>): Watch<V>;
-  /** Like the first form, with an unchecked type for the values. */
-  watch<T extends V = V>(options?: Partial<WatchOptions>): Watch<Stated<T>>;
+  watch<T = unknown, R = unknown>(this: Reader<V, T>, options?: Partial<WatchOptions>): Watch<Read<V, T, R>>;
   watch(options: Partial<WatchOptions> = {}, extra?: unknown): Watch<V> {
     rejectExtraArgument('watch(options)', extra, 'write for await (const update of namespace.watch())');
     return scopeWatch(this.#scope, this.#host.bytes.watch(this.#scope.withRange(options, 'key') as WatchOptions));
   }
 
   /** Returns a read-only `Map` that follows the keys with `prefix`, by default all, and holds only valid values. */
-  mirror(prefix?: Key, options?: MirrorOptions): Promise<Mirror<V>>;
-  /** Like the first form, with an unchecked type for the values. */
-  mirror<T extends V = V>(prefix?: Key, options?: MirrorOptions): Promise<Mirror<Stated<T>>>;
+  mirror<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    prefix?: Key,
+    options?: MirrorOptions,
+  ): Promise<Mirror<Read<V, T, R>>>;
   async mirror(prefix: Key = '', options: MirrorOptions = {}): Promise<Mirror<V>> {
     return this.#host.bytes.mirrorOf(this.watch(mirrorWatchOptions(prefix, options)));
   }
@@ -323,9 +318,10 @@ export class Namespace<V = string, Input = V> {
   }
 
   /** Subscribes to a channel, a prefix, or by default all channels. A message with an invalid value has `error` set. */
-  subscribe(options?: Partial<SubscribeOptions>): Promise<Subscription<V>>;
-  /** Like the first form, with an unchecked type for the values. */
-  subscribe<T extends V = V>(options?: Partial<SubscribeOptions>): Promise<Subscription<Stated<T>>>;
+  subscribe<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    options?: Partial<SubscribeOptions>,
+  ): Promise<Subscription<Read<V, T, R>>>;
   async subscribe(options: Partial<SubscribeOptions> = {}, extra?: unknown): Promise<Subscription<V>> {
     rejectExtraArgument('subscribe(options)', extra, 'write for await (const update of await namespace.subscribe())');
     const full = this.#scope.withRange(options, 'channel') as SubscribeOptions;

@@ -12,6 +12,13 @@ declare const handle: Lock | LockGroup;
 declare const fakeLock: Lock & LockGroup;
 `;
 
+const GENERIC_HEAD = `${HEAD}
+import type * as keyval from 'keyval';
+import { Namespace as Base } from 'keyval';
+interface Admin extends User { level: number }
+type Equal<A, B> = (<X>() => X extends A ? 1 : 2) extends <X>() => X extends B ? 1 : 2 ? true : false;
+`;
+
 /** Maps the reads of a namespace to valid arguments. */
 const READS = {
   get: "'a'",
@@ -25,6 +32,21 @@ const READS = {
   watch: "{ key: 'a' }",
   mirror: "'a'",
   subscribe: "{ channel: 'a' }",
+};
+
+/** Maps the reads to their results for values of the type `V`. */
+const RESULTS: Readonly<Record<string, string>> = {
+  get: 'Promise<V | null>',
+  getEntry: 'Promise<keyval.Entry<V> | null>',
+  getMany: 'Promise<(V | null)[]>',
+  getAndDelete: 'Promise<V | null>',
+  batch: 'Promise<keyval.BatchResult<V>[]>',
+  atomic: 'Promise<keyval.AtomicResult<V>>',
+  scan: 'AsyncIterable<keyval.ScannedEntry<V>>',
+  range: 'AsyncIterable<keyval.ScannedEntry<V>>',
+  watch: 'keyval.Watch<V>',
+  mirror: 'Promise<keyval.Mirror<V>>',
+  subscribe: 'Promise<keyval.Subscription<V>>',
 };
 
 function forEachRead(write: (method: string, args: string) => string): string {
@@ -60,6 +82,59 @@ const mocks = forEachRead(
   either.${method}(${args});`,
 );
 
+/** Declares `Result<V>` as the result of a read, for a view that is a namespace or a client. */
+function forEachView(views: readonly string[], write: (method: string, args: string) => string): string {
+  const declare = (view: string, method: string): string => `
+  type View<V> = ${view}<V>;
+  type Result<V> = ${RESULTS[method]};
+  type Method<V> = View<V>['${method}'];
+  const [typed, untyped, loose] = [] as unknown as [View<User>, View<unknown>, View<any>];`;
+  return views.map((view) => forEachRead((method, args) => declare(view, method) + write(method, args))).join('\n');
+}
+
+const wrappers = forEachView(
+  ['Namespace', 'Client'],
+  (method) => `
+  const wrapper: Method<User> = (first) => typed.${method}(first);
+  const spread: Method<User> = (...args) => typed.${method}(...args);
+  const wrap = <V>(view: View<V>): Pick<View<V>, '${method}'> => ({ ${method}: (first) => view.${method}(first) });`,
+);
+
+const genericCode = forEachView(
+  ['Namespace', 'Client'],
+  (method, args) => `
+  const results = [typed.${method}(${args}), typed.${method}<Admin>(${args}), loose.${method}<User>(${args})] as const;
+  const exact: Equal<typeof results, readonly [Result<User>, Result<Admin>, Result<User>]> = true;
+  const unchecked = untyped.${method}<any>(${args});
+  const isAny: Equal<typeof unchecked, Result<any>> = true;
+  const plain = <V>(view: View<V>): Result<V> => view.${method}(${args});
+  const stated = <V, T extends V>(view: View<V>): Result<T> => view.${method}<T>(${args});
+  const bounded = <T extends User>(): Result<T> => typed.${method}<T>(${args});
+  const bound: Result<Admin> = typed.${method}.bind(typed)<Admin>(${args});
+  const { ${method}: detached } = typed;
+  detached(${args});
+  const stub: Method<User> = <T extends User = User>() => null! as Result<T>;
+  const counting: Pick<View<User>, '${method}'> & { calls: number } = { calls: 0, ${method}() { throw this.calls++; } };
+  const asClient: Pick<Client<User>, '${method}'> = typed;
+  const asNamespace: Pick<Namespace<User>, '${method}'> = typed;
+  // @ts-expect-error: the values are users
+  typed.${method}<User | number>(${args});
+  // @ts-expect-error: a type argument is never inferred
+  const inferred: Result<User> = untyped.${method}(${args});`,
+);
+
+const interfacesAndSubclasses = forEachView(
+  ['Namespace'],
+  (method, args) => `
+  const store: { ${method}<T>(first: never): Result<T> } = untyped;
+  const read = <V>(view: Pick<View<V>, '${method}'>) => view.${method}(${args});
+  const result = read(typed);
+  const exact: Equal<typeof result, Result<User>> = true;
+  abstract class Logged extends Base<User> {
+    override ${method}(...args: Parameters<Method<User>>) { return super.${method}(...args); }
+  }`,
+);
+
 /** The programs, indexed by the releases against which they compile. */
 export const RELEASED_PROGRAMS: Readonly<Record<string, string>> = {
   '0.2.0': `${HEAD}${unionsAndStubs}
@@ -93,5 +168,27 @@ const lock = (...args: Parameters<Client['lock']>): Promise<Lock | LockGroup> =>
 const stub: Pick<Client, 'get' | 'close'> = { get: async (key) => null, close: async () => {} };
 const locks: readonly Lock[] = 'locks' in handle ? handle.locks : [handle];
 const causes: Partial<Record<LossCause, string>> = { lease: 'expired' };
+`,
+  '0.3.0-wrappers': `${GENERIC_HEAD}${wrappers}
+const stub: Pick<Namespace<User>, 'getMany'> = { getMany: async (keys) => keys.map(() => null) };
+const get: Namespace<User>['get'] = (key, options) => users.get(key, { timeoutMs: 100, ...options });
+const empty: Pick<Namespace<User>, 'scan'> = { async *scan(options) {} };
+declare const source: Namespace<User> | keyval.Transaction<User>;
+const admin: Admin | null = await source.get<Admin>('a');
+`,
+  '0.4.0': `${GENERIC_HEAD}${unionsAndStubs}${interfacesAndSubclasses}
+const options: Parameters<Client['cached']>[1] = { ttlMs: (result) => (result === null ? 1 : 2) };
+const isLast = (...[, run]: Parameters<NonNullable<keyval.ScheduleOptions['onError']>>): boolean => run.isLastAttempt;
+const items: keyval.DistributedItems<string> = async (signal) => ['a'];
+`,
+  '0.3.0-and-0.4.0': `${GENERIC_HEAD}${genericCode}${typedReads}${mocks}
+declare const source: Client<User> | Namespace<User> | keyval.Transaction<User>;
+await Promise.all([source.get('a'), source.getEntry('a'), source.getMany(['a'])]);
+const names = async <T extends User[]>() => (await json.get<T>('a'))?.map((user) => user.name);
+const narrowed = async (lists: Namespace<unknown[]>) => (await lists.get<User[]>('a'))?.map((user) => user.name);
+const cached: Client['cached'] = (key, options: keyval.CachedOptions, compute) => kv.cached(key, options, compute);
+const closable: { close(options?: { timeoutMs?: number }): Promise<void> } = kv;
+const locking: { lock<T>(key: string, body: (lock: Lock) => Promise<T>): Promise<T> } = kv;
+const onError: keyval.ScheduleOptions['onError'] = (error, run: Pick<keyval.ScheduledRun, 'key' | 'attempt'>) => {};
 `,
 };
