@@ -51,6 +51,7 @@ import {
 } from './input/lock-options.ts';
 import * as tables from './input/option-tables.ts';
 import type { ClientSettings } from './input/options.ts';
+import type { Read, Reader } from './input/read-types.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
@@ -231,7 +232,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * const name = await kv.get('user:1:name');
    * ```
    */
-  get<T extends V = V>(key: Key, options?: ReadOptions): Promise<Stated<T> | null> {
+  get<T = unknown, R = unknown>(this: Reader<V, T>, key: Key, options?: ReadOptions): Promise<Read<V, T, R> | null>;
+  get(key: Key, options?: ReadOptions): Promise<V | null> {
     return this.#requester.read(key, Shape.value, options, tables.get);
   }
 
@@ -244,7 +246,12 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * if (entry !== null) console.log(entry.value, entry.revision, entry.ttlMs);
    * ```
    */
-  getEntry<T extends V = V>(key: Key, options?: ReadOptions): Promise<Entry<Stated<T>> | null> {
+  getEntry<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    key: Key,
+    options?: ReadOptions,
+  ): Promise<Entry<Read<V, T, R>> | null>;
+  getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
     return this.#requester.read(key, Shape.entry, options, tables.getEntry);
   }
 
@@ -258,10 +265,15 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * const [host, port] = await kv.getMany(['db:host', 'db:port']);
    * ```
    */
-  async getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]> {
+  getMany<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    keys: readonly Key[],
+    options?: ReadOptions,
+  ): Promise<(Read<V, T, R> | null)[]>;
+  async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
     validateOptions(tables.getMany, options);
     validateKeys('getMany', keys);
-    return this.#requester.readMany<T>(keys, options);
+    return this.#requester.readMany<V>(keys, options);
   }
 
   /**
@@ -387,7 +399,11 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * const userId = await kv.getAndDelete('login-token:3f9a');
    * ```
    */
-  getAndDelete<T extends V = V>(key: Key, options?: WriteOptions): Promise<Stated<T> | null>;
+  getAndDelete<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    key: Key,
+    options?: WriteOptions,
+  ): Promise<Read<V, T, R> | null>;
   /** @internal The key is deleted only if `accept` resolves for its value. */
   getAndDelete(key: Key, options: WriteOptions | undefined, accept: (value: V) => Promise<void>): Promise<V | null>;
   async getAndDelete(key: Key, options?: WriteOptions, accept?: (value: V) => Promise<void>): Promise<V | null> {
@@ -503,12 +519,14 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * for (const result of results) if (!result.ok) console.error(result.error.code);
    * ```
    */
-  async batch<T extends V = V>(
+  batch<T = unknown, R = unknown>(
+    this: Reader<V, T>,
     operations: readonly BatchOperation<V>[],
     options?: RequestOptions,
-  ): Promise<BatchResult<Stated<T>>[]> {
+  ): Promise<BatchResult<Read<V, T, R>>[]>;
+  async batch(operations: readonly BatchOperation<V>[], options?: RequestOptions): Promise<BatchResult<V>[]> {
     validateOptions(tables.batch, options);
-    return runBatch<V, V>(this, operations, options) as Promise<BatchResult<T>[]>;
+    return runBatch<V, V>(this, operations, options);
   }
 
   /** @internal Sends a RATE request, and returns the body of its reply. */
@@ -543,10 +561,11 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * ]);
    * ```
    */
-  atomic<T extends V = V>(
+  atomic<T = unknown, R = unknown>(
+    this: Reader<V, T>,
     operations: readonly AtomicOperation<V>[],
     options?: WriteOptions,
-  ): Promise<AtomicResult<Stated<T>>>;
+  ): Promise<AtomicResult<Read<V, T, R>>>;
   /** @internal The writes are applied only if `accept` resolves for the results of the gets. */
   atomic(
     operations: readonly AtomicOperation<V>[],
@@ -624,7 +643,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * }
    * ```
    */
-  subscribe<T extends V = V>(options: SubscribeOptions): Promise<Subscription<Stated<T>>>;
+  subscribe<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    options: SubscribeOptions,
+  ): Promise<Subscription<Read<V, T, R>>>;
   async subscribe(options: SubscribeOptions, extra?: unknown): Promise<Subscription<V>> {
     const advice = "write for await (const update of await kv.subscribe({ channel: 'news' }))";
     rejectExtraArgument('subscribe(options)', extra, advice);
@@ -660,8 +682,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);
    * ```
    */
-  scan<T extends V = V>(options: ScanOptions = {}): AsyncIterable<ScannedEntry<Stated<T>>> {
-    return listEntries('scan', this.#requester, options) as AsyncIterable<ScannedEntry<T>>;
+  scan<T = unknown, R = unknown>(this: Reader<V, T>, options?: ScanOptions): AsyncIterable<ScannedEntry<Read<V, T, R>>>;
+  scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
+    return listEntries('scan', this.#requester, options) as AsyncIterable<ScannedEntry<V>>;
   }
 
   /**
@@ -676,8 +699,12 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * for await (const { key } of kv.range({ prefix: 'event:', reverse: true, limit: 10 })) console.log(key);
    * ```
    */
-  range<T extends V = V>(options: RangeOptions = {}): AsyncIterable<ScannedEntry<Stated<T>>> {
-    return listEntries('range', this.#requester, options) as AsyncIterable<ScannedEntry<T>>;
+  range<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    options?: RangeOptions,
+  ): AsyncIterable<ScannedEntry<Read<V, T, R>>>;
+  range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
+    return listEntries('range', this.#requester, options) as AsyncIterable<ScannedEntry<V>>;
   }
 
   /** @internal Like `scan` or `range`, for the entries that `includes` accepts. Only those count towards `limit`. */
@@ -733,7 +760,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * }
    * ```
    */
-  watch<T extends V = V>(options: WatchOptions): Watch<Stated<T>>;
+  watch<T = unknown, R = unknown>(this: Reader<V, T>, options: WatchOptions): Watch<Read<V, T, R>>;
   watch(options: WatchOptions, extra?: unknown): Watch<V> {
     rejectExtraArgument('watch(options)', extra, "write for await (const update of kv.watch({ prefix: 'cfg/' }))");
     return new Watch(this.#streamParts(), options);
@@ -757,8 +784,13 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * console.log([...services.values()]);
    * ```
    */
-  async mirror<T extends V = V>(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<Stated<T>>> {
-    return this.mirrorOf(this.watch<T>(mirrorWatchOptions(prefix, options)));
+  mirror<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    prefix: Key,
+    options?: MirrorOptions,
+  ): Promise<Mirror<Read<V, T, R>>>;
+  async mirror(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<V>> {
+    return this.mirrorOf(this.watch(mirrorWatchOptions(prefix, options)));
   }
 
   /** @internal Opens the mirror that follows `watch`. */

@@ -2,9 +2,10 @@
 import { describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import { ATOMIC_LIMITS, AtomicKind } from '../../protocol/atomic-codec.ts';
-import { bufferCodec, type Codec, decodeValue, type Stated } from '../input/codecs.ts';
+import { bufferCodec, type Codec, decodeValue } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
+import type { Read, Reader } from '../input/read-types.ts';
 import { rejectExtraArgument, validateOptions } from '../input/request-options.ts';
 import type { Namespace } from '../namespaces/namespace.ts';
 import type { Scope } from '../namespaces/scope.ts';
@@ -119,7 +120,7 @@ export class Transaction<V = string, Input = V> {
    * const name = await kv.transaction((tx) => tx.get('{user:1}/name'));
    * ```
    */
-  get<T extends V = V>(key: Key): Promise<Stated<T> | null>;
+  get<T = unknown, R = unknown>(this: Reader<V, T>, key: Key): Promise<Read<V, T, R> | null>;
   get(key: Key, extra?: unknown): Promise<V | null> {
     return this.#track(this.#read([key], 'tx.get(key)', extra), ([value]) => value as V | null);
   }
@@ -133,7 +134,7 @@ export class Transaction<V = string, Input = V> {
    * const [a, b] = await shop.transaction((tx) => tx.getMany(['a', 'b']));
    * ```
    */
-  getMany<T extends V = V>(keys: readonly Key[]): Promise<(Stated<T> | null)[]>;
+  getMany<T = unknown, R = unknown>(this: Reader<V, T>, keys: readonly Key[]): Promise<(Read<V, T, R> | null)[]>;
   getMany(keys: readonly Key[], extra?: unknown): Promise<(V | null)[]> {
     return this.#track(this.#read(keys, 'tx.getMany(keys)', extra));
   }
@@ -150,7 +151,7 @@ export class Transaction<V = string, Input = V> {
    * });
    * ```
    */
-  getEntry<T extends V = V>(key: Key): Promise<TransactionEntry<Stated<T>> | null>;
+  getEntry<T = unknown, R = unknown>(this: Reader<V, T>, key: Key): Promise<TransactionEntry<Read<V, T, R>> | null>;
   getEntry(key: Key, extra?: unknown): Promise<TransactionEntry<V> | null> {
     return this.#track(this.#readEntry(key, extra));
   }
