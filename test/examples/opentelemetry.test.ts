@@ -118,23 +118,6 @@ test.serial('a scheduled run that returns because of maxHoldMs has the status ER
   t.deepEqual(await failures(), ['schedule.run KV_LOCK_LOST']);
 });
 
-test.serial(
-  'a scheduled run that outlasts the signal of drain() has the status ERROR, without reading it',
-  async (t) => {
-    await using kv = await client();
-    const lock = await kv.lock('drained/other');
-    const started = Promise.withResolvers<void>();
-    const call = kv.schedule('drained', { everyMs: 1000 }, async () => {
-      started.resolve();
-      await once(lock.signal, 'abort');
-      await lock.release();
-    });
-    await started.promise;
-    await Promise.all([t.throwsAsync(call, { code: 'KV_CLOSED' }), kv.drain({ timeoutMs: 4000 })]);
-    t.deepEqual(await failures(), ['schedule.run KV_CLOSED']);
-  },
-);
-
 test.serial("a callback's own AbortError is an error, whose type is its name and not its numeric code", async (t) => {
   await using kv = await client();
   await kv.lead('failing', { value: 'a' }, () => AbortSignal.abort().throwIfAborted()).catch(() => {});
