@@ -51,6 +51,60 @@ for (const [name, [setup, impair]] of Object.entries(SURVIVABLE)) {
   });
 }
 
+const DURING_DRAIN: typeof SURVIVABLE = {
+  ...SURVIVABLE,
+  'the round trip is 10 ms': [network(5), () => undefined],
+  'the primary loses power beside a witness': [{ witness: 2, replicas: 2 }, (c) => c.sim.crashNode(c.primary, true)],
+};
+
+for (const [name, [setup, impair]] of Object.entries(DURING_DRAIN))
+  scenario(`drain() lets 20 callbacks finish if ${name}`, { ...network(0.2), ...setup }, async (t, c) => {
+    const { client: kv, process } = await connected(c);
+    const value = 'x'.repeat(name.includes('narrow') ? 100 : 100_000);
+    const [started, impaired] = [new Set<number>(), Promise.withResolvers<void>()];
+    const calls = Array.from({ length: 20 }, (_, index) =>
+      kv.oncePer(`{jobs}/${index}`, { periodMs: 1e10 }, async (run) => {
+        started.add(index);
+        await impaired.promise;
+        await kv.lock('{jobs}/count', async (lock) => kv.incr('{jobs}/count', 1, { fence: lock }));
+        await kv.put(`{jobs}/${index}/result`, value, { fence: run });
+      }),
+    );
+    await c.until(() => started.size === calls.length);
+    const drained = kv.drain({ timeoutMs: 120_000 });
+    await impair(c, process.host);
+    impaired.resolve();
+    t.deepEqual(await Promise.all(calls), Array(calls.length).fill(true));
+    await drained;
+    t.is(await c.client.get('{jobs}/count'), '20');
+    t.false(await c.client.oncePer('{jobs}/0', { periodMs: 1e10 }, () => t.fail()));
+  });
+
+scenario('drain() ends as soon as its callback has returned during a long outage', network(0.2), async (t, c) => {
+  const { client: kv } = await connected(c);
+  const call = t.throwsAsync(
+    kv.lock('job', ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve))),
+    { code: 'KV_LOCK_LOST' },
+  );
+  await c.sleep(100);
+  c.kill();
+  const { ms } = await timed(c, () => kv.drain({ timeoutMs: 120_000 }));
+  await call;
+  t.true(ms > 5000 && ms < 12_000, `${ms} ms`);
+});
+
+scenario('drain() lets a callback outlast a restart from the store', { stores: THROUGH }, async (t, c) => {
+  const { client: kv } = await connected(c);
+  const restarted = Promise.withResolvers<void>();
+  const call = kv.cached('report', { ttlMs: 600_000, waitMs: 100_000 }, () => restarted.promise.then(() => 'done'));
+  await c.sleep(500);
+  const drained = kv.drain({ timeoutMs: 120_000 });
+  await c.killAndStart();
+  restarted.resolve();
+  await drained;
+  t.deepEqual([await call, await c.client.get('report')], ['done', 'done']);
+});
+
 scenario('close() takes a second if most machines lose power', network(0.2), async (t, c) => {
   const { client: kv } = await connected(c);
   for (const seat of [c.primary, c.backups[0]]) c.sim.crashNode(seat, true);
