@@ -47,6 +47,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly user: boolean;
   readonly roundTrip: number;
   readonly aged: boolean;
+  readonly releasedClient: boolean;
   readonly seed: number;
   readonly port: number;
   /** The base name of the history files. If it is null, the histories are deleted after a successful run. */
@@ -118,6 +119,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     longestOutage: integer('service: length of the longest outage in seconds', 60, 1, 600),
     roundTrip: integer('service: round-trip time in ms of the connections to the nodes and to nginx', 2, 0, 1000),
     aged: flag('service: start the counters and clocks of all processes just below limits that the seed chooses'),
+    releasedClient: flag('service: run the example and the client of the last release against the current nodes'),
     seed: seed('random seed that selects the faults and operations'),
     port: integer('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
     history: text('save the histories as FILE-1, FILE-2, …, FILE-locks and FILE-redis, for `npm run judge`', null),
@@ -147,6 +149,8 @@ export function selectScenarios(options: ChaosOptions, operands: readonly string
     throw usage(`--one-partition applies only to the memory, durability and sick scenarios, got '${selected}'`);
   if (options.aged && selected.some((name) => name !== 'service'))
     throw usage(`--aged applies only to the service scenario, got '${selected}'`);
+  if (options.releasedClient && selected.some((name) => name !== 'service'))
+    throw usage(`--released-client applies only to the service scenario, got '${selected}'`);
   const unsupported = (['tls', 'balancer', 'user'] as const).find((option) => options[option]);
   if (unsupported === undefined || !selected.includes('service')) return selected;
   throw usage(`the service scenario does not support --${unsupported}; run it separately, without that option`);

@@ -23,6 +23,8 @@ export interface CopyOptions {
   readonly eventsOrigin: string;
   /** The folder for the service instance's logs. */
   readonly folder: string;
+  /** The built checkout whose example and client run. The default is the current one. */
+  readonly checkout?: string;
   /** Further Node.js options. */
   readonly execArgv?: readonly string[];
 }
@@ -51,7 +53,7 @@ export class Copy implements AsyncDisposable {
   /** Starts a process unless one is running. Resolves when it serves, has crashed or has taken too long. */
   async start(): Promise<void> {
     if (this.#process !== null) return;
-    const { name, shop, host, port, endpoints, eventsOrigin, folder } = this.options;
+    const { name, shop, host, port, endpoints, eventsOrigin, folder, checkout = root } = this.options;
     const environment = {
       HOST: host,
       PORT: `${port}`,
@@ -66,7 +68,7 @@ export class Copy implements AsyncDisposable {
     this.#logFile = join(folder, `${name}-${this.exits.length + 1}.log`);
     this.#logFiles.push(this.#logFile);
     this.#process = new NodeProcess({
-      entry: join(root, 'examples', 'service', 'service.ts'),
+      entry: join(checkout, 'examples', 'service', 'service.ts'),
       args: [],
       execArgv: [...(this.options.execArgv ?? []), '--import', new URL('preload.ts', import.meta.url).href],
       env: { CHAOS_SERVICE_ENVIRONMENT: JSON.stringify(environment) },

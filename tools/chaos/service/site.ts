@@ -7,16 +7,23 @@
  *     nginx-1, nginx-2 ──► relay ──► nginx (WebSocket) ──┘
  */
 
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { startNginx } from '../../../test/helpers/nginx.ts';
 import { Child } from '../../child.ts';
-import { buildEntry } from '../../cluster/checkout.ts';
+import { buildEntry, root } from '../../cluster/checkout.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { PostgresServer } from '../../postgres.ts';
 import { startThread, type Thread } from '../../thread.ts';
-import { library, released as provideRelease, RELEASED_VERSION_7 } from '../../upgrade/versions.ts';
+import {
+  extract,
+  library,
+  released as provideRelease,
+  RECENT_RELEASES,
+  RELEASED_VERSION_7,
+} from '../../upgrade/versions.ts';
 import { BALANCER_HOST, hostsOf } from '../hosts.ts';
 import type { RelayNetwork } from '../relay.ts';
 import type { Course } from '../scene.ts';
@@ -31,6 +38,17 @@ export const LOCAL_HOST = '127.0.0.1';
 const SHOPS = ['direct', 'nginx'] as const;
 const OPERATOR_REQUEST_MS_MAX = 2000;
 const SERVES_POLL_MS = 100;
+const RELEASE_PARTS = ['package.json', 'tsconfig.json', 'src', 'tools', 'examples'];
+
+/**
+ * Extracts and builds the last release, and returns its folder, which `started` deletes. The release's example imports
+ * the package by its name, which resolves to that build.
+ */
+async function buildLastRelease(started: AsyncDisposableStack): Promise<string> {
+  const release = started.use(await extract(RECENT_RELEASES[0], tmpdir(), RELEASE_PARTS));
+  await buildEntry(release.root);
+  return release.root;
+}
 
 export class Site implements AsyncDisposable {
   readonly postgres: PostgresServer;
@@ -46,10 +64,12 @@ export class Site implements AsyncDisposable {
   #turn = 0;
 
   /** Starts all servers, and resolves when the browser has loaded each service instance's page. Throws on failure. */
-  static async start({ options: { port, storeMode, roundTrip }, folder }: Course, aged: AgedRun | null): Promise<Site> {
+  static async start({ options, folder }: Course, aged: AgedRun | null): Promise<Site> {
+    const { port, storeMode, roundTrip, releasedClient } = options;
     const entry = await buildEntry();
     await using started = new AsyncDisposableStack();
     const released = await library(started.use(await provideRelease(RELEASED_VERSION_7)));
+    const checkout = releasedClient ? await buildLastRelease(started) : root;
     const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
     const upstreams = hosts.nodes.map(({ address }) => address);
     const postgres = started.use(await PostgresServer.create({ syncs: false }));
@@ -85,7 +105,7 @@ export class Site implements AsyncDisposable {
           : { endpoints: upstreams.join(), eventsOrigin: `http://${upstreams[index]}` };
       const execArgv = aged?.execArgv('service') ?? [];
       return started.use(
-        new Copy({ name: `${shop}-${(index % 2) + 1}`, shop, host, port, folder, execArgv, ...route }),
+        new Copy({ name: `${shop}-${(index % 2) + 1}`, shop, host, port, folder, checkout, execArgv, ...route }),
       );
     });
     await Promise.all(copies.map((copy) => copy.start()));
