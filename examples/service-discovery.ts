@@ -80,5 +80,5 @@ try {
 } catch (error) {
   if (!stop.signal.aborted) throw error;
 } finally {
-  await kv.close();
+  await kv.drain();
 }

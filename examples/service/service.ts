@@ -103,7 +103,7 @@ app.get('/prices/:id', async (request, response) => {
 });
 
 app.post('/views/:id', (request, response) => {
-  // The response does not wait for this write, but kv.close() does.
+  // The response does not wait for this write, but kv.drain() does.
   shop.incr(`views/${request.params.id}`, 1, { ttlMs: DAY_MS }).catch((error) => console.error(error.message));
   response.sendStatus(202);
 });
@@ -206,7 +206,7 @@ async function updateRates(): Promise<void> {
 async function bill(): Promise<void> {
   // If a run fails, another copy retries it before the next one is due.
   await shop.schedule('billing', { everyMs: 5000, retryDelaysMs: [250] }, async (run) => {
-    const time = run.scheduledAt.toISOString(); // Charge your customers here, with this as the idempotency key.
+    const time = run.scheduledAt.toISOString(); // Compute the invoice here. To charge for it, see docs/guide/schedules.md.
     const total = new Intl.NumberFormat('en', { style: 'currency', currency: CURRENCY }).format(4);
     await shop.put(`invoices/${time}`, total, { fence: run, ttlMs: DAY_MS });
     console.log(`billed for ${time}`);
@@ -247,9 +247,9 @@ try {
   await Promise.race([stopSignal, ...tasks]);
 } finally {
   for (const response of responses) if (!response.headersSent) response.setHeader('Connection', 'close');
-  // Requests in flight get half a second. Closing the client then signals the tasks, waits for the current
-  // runs and the pending writes, and releases the locks.
+  // Requests in flight get half a second. Draining then signals the leader's and the warehouses' loops, waits for
+  // the current runs and the pending writes, and closes the client.
   await Promise.race([once(server.close(), 'close'), sleep(500)]);
-  await kv.close({ allowNestedLocks: true });
+  await kv.drain({ timeoutMs: 5000 });
   server.closeAllConnections();
 }

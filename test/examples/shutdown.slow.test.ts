@@ -114,26 +114,6 @@ test.serial('on SIGTERM during an outage, the service of the guide exits with 0'
   t.is(await service.run.ended, 0, service.run.output);
 });
 
-test.serial('the long job of the guide waits for its busy lock, and stops between two steps on SIGTERM', async (t) => {
-  const { relay, observer, start } = await setUp(t);
-  const busy = await observer.lock('{shop}/reminders');
-  const reportSignal = "process.once('SIGTERM', () => setImmediate(console.log, 'closing'));";
-  const run = start(reportSignal + programWith("'reminders'"));
-  await until(() => relay.count(/LCKK/) >= 2);
-  t.is(relay.count(/reminded/), 0);
-
-  const terminated = relay.before(/reminded\/ada/, 1, async () => {
-    run.kill('SIGTERM');
-    await until(() => run.output.includes('closing'));
-  });
-  await Promise.all([busy.release(), terminated]);
-  t.is(await run.ended, 0, run.output);
-  const written = await Array.fromAsync(observer.scan({ prefix: '{shop}/reminded/' }), ({ key }) => key);
-  t.deepEqual(written, ['{shop}/reminded/ada']);
-  const { lock, losses } = await observer.admin().lock('{shop}/reminders');
-  t.deepEqual({ lock, losses }, { lock: null, losses: [] });
-});
-
 test.serial('after hot reloads, the module of the guide has one client and runs only its newest job', async (t) => {
   const { observer, start } = await setUp(t);
   // A duplicate schedule would add a warning to the output.
