@@ -61,6 +61,37 @@ for (const [marker, key, value] of [
   });
 }
 
+for (const [workMs, runs] of [
+  [19_000, 1],
+  [20_000, 2],
+] as const) {
+  const outcome = runs === 1 ? 'is done' : 'outlasts its signal, and is repeated';
+  test.serial(`a run of the cron example that ends ${workMs} ms after SIGTERM ${outcome}`, async (t) => {
+    await using cluster = await testCluster({ now: new Date('2030-01-15T01:29:59Z'), callbackWaitMs: 100 });
+    const sales = Promise.withResolvers<void>();
+    let requests = 0;
+    const fetch = async (): Promise<object> => {
+      requests += 1;
+      await sales.promise;
+      return { text: () => 'sales' };
+    };
+    const code = findExample('schedules.md', "schedule('report'");
+    const process = new EventEmitter();
+    const ended = run(code, await cluster.client(), { process, fetch });
+    await cluster.advance(1000);
+    process.emit('SIGTERM');
+    await cluster.advance(workMs);
+    sales.resolve();
+    await ended;
+    const successor = run(code, await cluster.client(), { process, fetch });
+    await cluster.advance(HOUR_MS);
+    t.is(requests, runs);
+    t.is(await (await cluster.client()).get('{shop}/reports/latest'), 'sales');
+    process.emit('SIGTERM');
+    await successor;
+  });
+}
+
 const BOTH_NAMES = findExample('schedules.md', 'switchAt');
 
 /** Returns the renaming example without one of its schedules, and without the checks of the time. */
@@ -128,6 +159,7 @@ test.serial('the outage example retries a failed invalidation until the old valu
     reader.cached('prices/tea', { ttlMs: HOUR_MS }, async () => inDatabase);
   await readPrice('4');
   const kv = await connect(`keyval://${advertise}`, { renewal: 'main' });
+  t.teardown(() => kv.close());
   let retry = (): void => t.fail('the example has started no timer');
 
   relay.close();

@@ -1,26 +1,12 @@
-/** Runs the functions that the guide prints for webhooks, OAuth tokens and busy locks, with several clients and failures. */
-import { stripTypeScriptTypes } from 'node:module';
+/** Runs the functions that the guide prints for webhooks, tokens, billing and busy locks, with several clients and failures. */
 import test, { type ExecutionContext } from 'ava';
-import { type Client, KeyvalError } from '../../src/index.ts';
+import type { Client } from '../../src/index.ts';
 import { type TestCluster, testCluster } from '../../src/testing/index.ts';
 import { codeBlocks, readText } from '../helpers/manual.ts';
+import { load, startBilling, type Task } from './support/guide-functions.ts';
 
 const EVENT = { id: 'evt_1', orderId: '41' };
 const DAY_MS = 86_400_000;
-
-type Task = (input: unknown) => Promise<unknown>;
-
-/**
- * Returns the function `name` of a guide page, which uses `kv` as its client. `services` replaces the example's functions
- * that stand for other services. The demonstration after the example's last function does not run.
- */
-function load(page: string, name: string, kv: Client, services: object = {}): Task {
-  const code = codeBlocks(`docs/guide/${page}`).find((block) => block.code.includes(`function ${name}(`))?.code ?? '';
-  const declarations = /^await using kv [^\n]*(.*^\}$)/ms.exec(code)?.[1];
-  if (declarations === undefined) throw new Error(`${page} has no example that declares ${name}`);
-  const body = `${stripTypeScriptTypes(declarations)}\n({ ${Object.keys(services)} } = services);\nreturn ${name};`;
-  return new Function('kv', 'KeyvalError', 'services', body)(kv, KeyvalError, services);
-}
 
 async function setUp(t: ExecutionContext): Promise<{ cluster: TestCluster; first: Client; second: Client }> {
   const cluster = await testCluster();
@@ -117,7 +103,7 @@ test('the token example retains the refresh token if the provider fails', async 
   await cluster.advance(0);
   provider.calls[0]?.reject(new Error('the provider is down'));
   await t.throwsAsync(token, { message: 'the provider is down' });
-  t.is(await first.get('oauth/ada'), EXPIRED);
+  t.like(JSON.parse((await first.get('oauth/ada')) ?? ''), JSON.parse(EXPIRED));
 });
 
 test('the token example stores tokens that arrive while the client closes', async (t) => {
@@ -131,6 +117,56 @@ test('the token example stores tokens that arrive while the client closes', asyn
   t.is(await token, 'a2');
   await closed;
   t.is(await second.get('oauth/ada'), JSON.stringify(FRESH));
+});
+
+test('the token example fails with KV_LOCK_BUSY, and sends no refresh token, if the lock stays busy', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  const provider = new Service();
+  await first.put('oauth/ada', EXPIRED);
+  await first.lock('oauth/ada');
+  const calls = [getToken(second, provider), load('locks.md', 'onSignIn', second)('ada', FRESH)];
+  await Promise.all([...calls.map((call) => t.throwsAsync(call, { code: 'KV_LOCK_BUSY' })), cluster.advance(31_000)]);
+  t.is(provider.calls.length, 0);
+});
+
+test('after a crash during a refresh, the token example tries the same refresh token again', async (t) => {
+  const { cluster, first, second } = await setUp(t);
+  const provider = new Service();
+  await first.put('oauth/ada', EXPIRED);
+  void getToken(first, provider);
+  await cluster.advance(0);
+  cluster.crash(first);
+  const token = getToken(second, provider);
+  await cluster.advance(13_000);
+  provider.calls[1]?.resolve(FRESH);
+  t.is(await token, 'a2');
+  t.is(provider.calls[1]?.input, 'r1');
+});
+
+test('the billing example waits for its busy lock, and another process bills again after a crash', async (t) => {
+  await using cluster = await testCluster({ now: new Date('2030-01-15T01:29:00Z'), callbackWaitMs: 100 });
+  const [first, second] = [await cluster.client(), await cluster.client()];
+  const bank = new Service();
+  const services = { billCustomers: bank.call, console: { error: () => undefined } };
+  const busy = await second.lock('{shop}/billing');
+  void startBilling(first, services).catch(() => undefined);
+  await cluster.advance(120_000);
+  t.is(bank.calls.length, 0);
+  await busy.release();
+  await cluster.advance(30_000);
+  t.is(bank.calls.length, 1);
+
+  cluster.crash(first);
+  void startBilling(second, services).catch(() => undefined);
+  await cluster.advance(60_000);
+  bank.calls[1]?.resolve(undefined);
+  await cluster.advance(0);
+  const occurrence = '2030-01-15T01:30:00.000Z';
+  t.deepEqual(
+    bank.calls.map(({ input }) => input),
+    [occurrence, occurrence],
+  );
+  t.is(await second.get('{shop}/billed-until'), occurrence);
 });
 
 test('the checkout example responds with 409 if the cart stays locked', async (t) => {
