@@ -206,7 +206,7 @@ async function updateRates(): Promise<void> {
 async function bill(): Promise<void> {
   // If a run fails, another copy retries it before the next one is due.
   await shop.schedule('billing', { everyMs: 5000, retryDelaysMs: [250] }, async (run) => {
-    const time = run.scheduledAt.toISOString(); // Compute the invoice here. To charge for it, see docs/guide/schedules.md.
+    const time = run.scheduledAt.toISOString(); // Compute the invoice here. docs/guide/schedules.md shows a charge.
     const total = new Intl.NumberFormat('en', { style: 'currency', currency: CURRENCY }).format(4);
     await shop.put(`invoices/${time}`, total, { fence: run, ttlMs: DAY_MS });
     console.log(`billed for ${time}`);
