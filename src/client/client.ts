@@ -1543,9 +1543,9 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return this.close();
   }
 
-  /** Closes the client at the end of an `await using` block. See {@link Client.close}. */
+  /** Closes the client at the end of an `await using` block, or waits for a {@link Client.drain} that has started. */
   [Symbol.asyncDispose](): Promise<void> {
-    return this.close();
+    return this.#core.drain.isGraceful ? this.drain() : this.close();
   }
 }
 

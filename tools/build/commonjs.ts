@@ -11,11 +11,12 @@ const NODE_CHECK = 'check-node.cjs';
 
 /**
  * Returns the target of an entry point's `require` condition. The conditions cannot distinguish Jest from esbuild with
- * `--conditions`, so the choice is made at run time. Deployment tools that trace this file copy the ES modules.
+ * `--conditions`, so the choice is made at run time. Deployment tools that trace this file copy both builds.
  */
 function formatRequireTarget(name: string, entry: string): string {
   return `// A bundled module has no file name. Bundlers do not follow the indirect call, so they include only the ES modules.
 module.exports = module.filename ? Reflect.apply(module.require, module, ['./${name}.cjs']) : require('../${entry}');
+function resolveForTracers() { return require.resolve('./${name}.cjs'); }
 `;
 }
 

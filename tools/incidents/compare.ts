@@ -60,7 +60,7 @@ function hasRisen({ harms }: Family, harm: string, now: Harm, before: Harm): boo
 
 /** Returns true if the outcome may lack the harm of the last event, because a story stops when it is not normal. */
 function mayBeCutShort({ events }: AnyStory, { problems }: Outcome): boolean {
-  return events.length > 1 && problems.some(({ rule }) => rule !== 'keys');
+  return problems.some(({ rule }) => rule === 'stalled' || (events.length > 1 && rule !== 'keys'));
 }
 
 /** Plays a story on all sources, and repeats it with other random numbers for as long as it does more harm. */

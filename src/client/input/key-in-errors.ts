@@ -17,8 +17,7 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
  * key. The result has the property `key`.
  */
 export function withKeyInMessage(error: KeyvalError, key: Key): KeyvalError {
-  const named = withNameInMessage(error, key);
-  return typeof key === 'string' || key instanceof Uint8Array ? withKey(named, key) : named;
+  return withKey(withNameInMessage(error, key), key);
 }
 
 /** Like `withKeyInMessage` without the property, for the first of several keys. */

@@ -102,7 +102,12 @@ class Member<V, I extends string | number> {
   readonly #overdue: Set<I> = new Set();
   #items: Map<I, number> = new Map();
   #share: Set<number> = new Set();
-  #duties: Duties = { assigned: new Map(), withheld: new Set(), failingEverywhere: new Set() };
+  #duties: Duties = {
+    assigned: new Map(),
+    withheld: new Set(),
+    failingEverywhere: new Set(),
+    sharedFailures: new Map(),
+  };
   /** An item that the stored share omits, so that the next plan gives it to a newcomer. */
   #offered: number | undefined;
   /** The members' current keys. */
@@ -291,7 +296,7 @@ class Member<V, I extends string | number> {
     if (this.#plannedFrom !== this.#snapshot) this.#replan();
     const { withheld } = this.#duties;
     this.#duties = assignDuties(this.#state, this.#plan, this.#identity.id);
-    this.#failures.onOthersChanged(this.#duties.failingEverywhere);
+    this.#failures.onOthersChanged(this.#duties, this.#call.signal);
     if (haveDifferentKeys(withheld, this.#duties.withheld)) this.#announce();
     const moved = new KeyvalError('KV_ABORTED', `${this.#setup.subject} no longer assigns the item to this caller`);
     const surplus = [...this.#workers].filter(([item]) => !this.#isAssigned(item));
@@ -347,7 +352,7 @@ class Member<V, I extends string | number> {
         const onError = options.onError?.bind(undefined, cause, item);
         reportFailure(warn, `the callback for ${formatKey(String(item))} failed`, cause, onError);
         if (!worker.signal.aborted && this.#items.has(item))
-          this.#failures.onError(hash, clock.monotonicMs() - startMs);
+          this.#failures.onError(hash, clock.monotonicMs() - startMs, this.#call.signal);
         await this.#failures.backOff(hash, worker.signal);
       }
     }

@@ -1,6 +1,7 @@
 /** Decides which items of `distribute` count as failing in this process, and when it tries them again. */
 import type { Random, Timers } from '../../base/ports.ts';
 import { afterOrOnAbort, Backoff, type BackoffPolicy, delay } from '../../waiting.ts';
+import type { Duties } from './distribution-group.ts';
 
 const RESTART_BACKOFF: BackoffPolicy = { baseMs: 500, capMs: 30_000 };
 /**
@@ -21,14 +22,27 @@ const RECOVERY_MS = 10_000;
 const HEALTHY_RUN_MS = 150_000;
 const TRIAL_BACKOFF: BackoffPolicy = { baseMs: 25_000, capMs: 3_600_000 };
 
+/** The recent errors of one item. */
+interface Series {
+  errors: number;
+  /** The length of the last failed run. */
+  runMs: number;
+  isRunning: boolean;
+  /** How many more times the item returns to this member without a trial. */
+  returns: number;
+  readonly backoff: Backoff;
+}
+
 /** The errors of one member's callbacks, by the hashes of the items. */
 export class Failures {
   /** The failing items, in the order in which they get a trial. */
   readonly failing: Set<number> = new Set();
-  readonly #series: Map<number, { errors: number; runMs: number; isRunning: boolean; readonly backoff: Backoff }> =
-    new Map();
+  readonly #series: Map<number, Series> = new Map();
   readonly #trials: Backoff = new Backoff(TRIAL_BACKOFF);
   #failingEverywhere: ReadonlySet<number> = new Set();
+  #sharedFailures: Duties['sharedFailures'] = new Map();
+  /** For each own item that has also failed in other members, the function that cancels its return to this one. */
+  readonly #returns: Map<number, () => void> = new Map();
   /** Ends the wait for the next trial. */
   #skipWait: (() => void) | null = null;
   readonly #timers: Timers;
@@ -56,11 +70,12 @@ export class Failures {
     };
   }
 
-  onError(hash: number, runMs: number): void {
+  onError(hash: number, runMs: number, signal: AbortSignal): void {
     const series = this.#series.get(hash) ?? {
       errors: 0,
       runMs: 0,
       isRunning: false,
+      returns: 0,
       backoff: new Backoff(RESTART_BACKOFF, this.#random),
     };
     this.#series.set(hash, series);
@@ -70,6 +85,7 @@ export class Failures {
     series.runMs = runMs;
     if (series.errors < ERRORS_MAX - (isTimeout ? 1 : 0) || this.failing.has(hash)) return;
     this.failing.add(hash);
+    this.#planReturn(hash, signal);
     this.#onChange();
   }
 
@@ -82,11 +98,42 @@ export class Failures {
     for (const hash of this.#series.keys()) if (!listed.has(hash) && this.#series.delete(hash)) this.#clear(hash);
   }
 
-  /** Takes note of the items that fail in all members. Such a failure says nothing about this process. */
-  onOthersChanged(failingEverywhere: ReadonlySet<number>): void {
+  /** Takes note of the items that also fail in other members. Such a failure says nothing about this process. */
+  onOthersChanged({ failingEverywhere, sharedFailures }: Duties, signal: AbortSignal): void {
     const wasShared = this.#isFailureShared;
+    for (const hash of new Set([...sharedFailures.keys(), ...this.#sharedFailures.keys()])) {
+      const hasSpread = (sharedFailures.get(hash) ?? 0) > (this.#sharedFailures.get(hash) ?? 1);
+      const series = this.#series.get(hash);
+      if (series === undefined || failingEverywhere.has(hash)) this.#cancelReturn(hash);
+      else if (hasSpread || this.#failingEverywhere.has(hash)) {
+        // A slow run may start just before the recovery and still fail, and a trial would then take minutes.
+        series.returns = series.runMs > LONG_RUN_MS ? 2 : 1;
+        this.#planReturn(hash, signal);
+      }
+    }
     this.#failingEverywhere = failingEverywhere;
+    this.#sharedFailures = sharedFailures;
     if (this.#isFailureShared && !wasShared) this.#skipWait?.();
+  }
+
+  /** Takes an item back without a trial, once its substitute has had the time to fail as this member did. */
+  #planReturn(hash: number, signal: AbortSignal): void {
+    this.#cancelReturn(hash);
+    const series = this.#series.get(hash);
+    if (!series?.returns || !this.failing.has(hash)) return;
+    const ms = Math.max(RECOVERY_MS, Math.ceil((1 + 2 * TIMEOUT_TOLERANCE) * series.runMs));
+    const cancel = afterOrOnAbort(this.#timers, ms, signal, (isAborted) => {
+      if (isAborted) return;
+      series.returns -= 1;
+      this.#clear(hash);
+      this.#trials.reset();
+    });
+    this.#returns.set(hash, cancel);
+  }
+
+  #cancelReturn(hash: number): void {
+    this.#returns.get(hash)?.();
+    this.#returns.delete(hash);
   }
 
   get #isFailureShared(): boolean {
@@ -124,6 +171,7 @@ export class Failures {
   }
 
   #clear(hash: number): void {
+    this.#cancelReturn(hash);
     if (this.failing.delete(hash)) this.#onChange();
   }
 }

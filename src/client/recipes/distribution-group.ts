@@ -107,6 +107,11 @@ export interface Duties {
   readonly withheld: Set<number>;
   /** The items that fail in every member that lists them. */
   readonly failingEverywhere: Set<number>;
+  /**
+   * For each failing item of the member's own share, the number of members in which it fails. It omits an item that does
+   * not fail everywhere, if some member has a share and no failing item.
+   */
+  readonly sharedFailures: Map<number, number>;
 }
 
 /**
@@ -119,6 +124,7 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
     assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])),
     withheld: new Set(),
     failingEverywhere: new Set(),
+    sharedFailures: new Map(),
   };
   const members = [...plan.keys()].map((id) => ({
     id,
@@ -132,12 +138,15 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
     hashes: new Set(hashesIn(Buffer.from(list, 'latin1'))),
     group,
   }));
+  const isNoneHealthy = members.every(({ id, failing }) => failing.size > 0 || plan.get(id)?.length === 0);
   for (const owner of members)
     for (const hash of plan.get(owner.id) ?? []) {
       if (!owner.failing.has(hash) && !own.failing.has(hash)) continue;
       const candidates = lists.flatMap(({ hashes, group }) => (hashes.has(hash) ? group : []));
       const healthy = candidates.filter(({ failing }) => !failing.has(hash));
       if (healthy.length === 0) duties.failingEverywhere.add(hash);
+      if (owner === own && (isNoneHealthy || healthy.length === 0))
+        duties.sharedFailures.set(hash, candidates.length - healthy.length);
       const substitutes = healthy.filter(({ id }) => isCooperative(id));
       if (own.failing.has(hash) && healthy.length > 0 && substitutes.length === 0) duties.withheld.add(hash);
       if (!owner.failing.has(hash) || !candidates.includes(own)) continue;

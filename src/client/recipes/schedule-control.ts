@@ -38,6 +38,10 @@ export class ControlReader implements Disposable, Polled {
     onAbort(signal, () => this.#wake());
   }
 
+  get hasWatch(): boolean {
+    return this.#watching !== null;
+  }
+
   /** Returns true if `value` may be outdated. Only changes after this call end the next sleep. */
   takeChange(): boolean {
     if (this.#hasChanged) this.#outdatedAtMs = -Infinity;

@@ -46,6 +46,8 @@ export class ScheduleRecords {
   readonly #view: View;
   readonly keys: ReturnType<typeof scheduleKeys>;
   readonly #options: RequestOptions | undefined;
+  /** The state as the current run has written it, which saves a read and a conflict between the run's own changes. */
+  #state: Reading | undefined;
   /** The history as the current run has read or written it. */
   #history: Reading | undefined;
 
@@ -83,7 +85,14 @@ export class ScheduleRecords {
   }
 
   changeState(change: (state: ScheduleState | null) => ScheduleState | null): Reading {
-    return this.#change(this.keys.state, (value) => change(parseState(value)));
+    const first = this.#state?.catch(() => this.#read(this.keys.state));
+    this.#state = undefined;
+    return this.#change(this.keys.state, (value) => change(parseState(value)), first);
+  }
+
+  /** Takes note of the state with which an attempt has started. */
+  onAttemptStarted(value: string, revision: bigint): void {
+    this.#state = Promise.resolve({ value, revision });
   }
 
   changeControl(change: (control: Control) => Control | null): Reading {
@@ -112,9 +121,10 @@ export class ScheduleRecords {
 
   /** Notes that a shutdown has interrupted the attempt, so that it does not count if it never gets a result. */
   markInterrupted(attempt: ScheduleAttempt, nowMs: number): Reading {
-    return this.changeState((state) =>
+    this.#state = this.changeState((state) =>
       state?.last?.result === 'running' && isSameAttempt(attempt, state.last) ? { ...state, retryAtMs: nowMs } : null,
     );
+    return this.#state;
   }
 
   /** Stores the result of a manual run. If it has completed the latest occurrence, that is not retried any more. */

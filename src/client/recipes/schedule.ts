@@ -2,6 +2,7 @@
  * Implements `schedule`. Each process sleeps until something is due, waits for its turn, and then tries the lock on the
  * name without queueing. Every write of a key is conditional on the revision that it was derived from.
  */
+import { smallestOf } from '../../base/arrays.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { Backoff, instantAt } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
@@ -19,6 +20,7 @@ import { ControlReader } from './schedule-control.ts';
 import { parsePolicy, pickLockOptions, type ScheduleOptions } from './schedule-options.ts';
 import {
   type Caller,
+  DEFAULT_POLICY,
   decide,
   failed,
   observe,
@@ -47,6 +49,8 @@ import type { StateView } from './state-view.ts';
 export type { FailedRun, ScheduledRun, ScheduleOptions } from './schedule-options.ts';
 
 const MINUTE_MS = 60_000;
+/** The shortest interval at which a process checks an attempt of another one. */
+const POLL_MS_MIN = 250;
 const SILENT_TRIES_MAX = 12;
 /** The age at which a request for a manual run expires, so that a forgotten one does not run at a later deployment. */
 const REQUEST_AGE_MS_MAX = 24 * 60 * MINUTE_MS;
@@ -132,7 +136,7 @@ class Scheduler {
 
   async run(): Promise<never> {
     const { core, call } = this.#job;
-    const polls = new Backoff({ baseMs: 250, capMs: 10_000, growsFirstDelay: true }, this.#ports.random);
+    const polls = new Backoff({ baseMs: POLL_MS_MIN, capMs: 10_000, growsFirstDelay: true }, this.#ports.random);
     using control = this.#control;
     call.endOnDrain(core, () => this.#isRunning);
     for (let wasBusy = false; ; ) {
@@ -140,11 +144,17 @@ class Scheduler {
       call.lastOutage = undefined; // An idle schedule must not retain an error with its stack.
       wasBusy = next === 'busy';
       if (next !== 'continue') this.#turns.end();
-      if (!wasBusy || !(await control.sleep(polls.next()))) polls.reset();
+      if (!wasBusy || !(await control.sleep(Math.min(polls.next(), this.#pollMsMax)))) polls.reset();
       // The turn precedes the next read, so that most processes need only that one request.
       if (typeof next === 'object' && (await control.sleepUntil(next.untilMs)))
         await this.#awaitTurn(this.#decide(next.state));
     }
+  }
+
+  /** Without a watch, only the poll of a running attempt shows its failure, which must be known before the retry. */
+  get #pollMsMax(): number {
+    const { retryDelaysMs } = this.#caller.policy ?? DEFAULT_POLICY;
+    return this.#control.hasWatch ? Infinity : smallestOf(retryDelaysMs) + POLL_MS_MIN;
   }
 
   readonly #isTemporary = (error: unknown): boolean => {
@@ -226,7 +236,8 @@ class Scheduler {
     revision: bigint,
   ): Promise<void> {
     if (step.kind === 'run') this.#records.prefetchHistory();
-    await this.#job.view.put(this.#records.keys.state, JSON.stringify(step.state), {
+    const value = JSON.stringify(step.state);
+    const written = await this.#job.view.put(this.#records.keys.state, value, {
       fence: hold.lock,
       ifRevision: revision,
     });
@@ -240,7 +251,10 @@ class Scheduler {
     if (before?.last?.result === 'failed' && before.last.scheduledAtMs !== last.scheduledAtMs)
       await this.#leaveFailure(before as Started, last.scheduledAtMs);
     if (before?.spec === step.state.spec) await this.#recordSkipped(before, last.scheduledAtMs);
-    if (step.kind === 'run') return this.#runOccurrence(hold, step.state);
+    if (step.kind === 'run') {
+      this.#records.onAttemptStarted(value, written);
+      return this.#runOccurrence(hold, step.state);
+    }
     const lateText = `no attempt may start later than maxLateMs (${this.#job.options.maxLateMs}); ${RUN_ADVICE}`;
     const error =
       step.kind === 'crash' ? new KeyvalError('KV_LOCK_LOST', CRASH_TEXT) : new KeyvalError('KV_DEADLINE', lateText);

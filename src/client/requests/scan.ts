@@ -75,7 +75,15 @@ export async function* listEntries<V>(
   if (span === null) return;
   const largeRead: ReadOptions = isCachedRead(readFlags) ? { ...read, reads: 'lease' } : read;
   let wanted = limit;
-  for await (const entries of pagesOf(requester.core.dispatcher, reader, span, method === 'range', () => wanted)) {
+  // The pages grow with the number of omitted entries, so that a small limit does not take a page for each of them.
+  let omitted = 0;
+  for await (const entries of pagesOf(
+    requester.core.dispatcher,
+    reader,
+    span,
+    method === 'range',
+    () => wanted + omitted,
+  )) {
     const readAhead = createReadAhead(entries, includes, (entry) => fetchValue(requester, entry, largeRead));
     for (const [index, listed] of entries.entries()) {
       const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
@@ -85,7 +93,10 @@ export async function* listEntries<V>(
         const complete = await readAhead(entry, index);
         inclusion = complete && (includes?.(complete) ?? null);
       }
-      if (inclusion !== true && !(await inclusion)) continue;
+      if (inclusion !== true && !(await inclusion)) {
+        omitted += 1;
+        continue;
+      }
       yield entry;
       wanted -= 1;
       if (wanted === 0) return;

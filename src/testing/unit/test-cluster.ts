@@ -97,8 +97,10 @@ function wrapResult<K extends string, T extends Record<K, (...args: never[]) => 
   name: K,
   wrap: (call: Promise<Awaited<ReturnType<T[K]>>>) => Promise<unknown>,
 ): T {
-  const method = target[name];
-  const value = (...args: never[]): Promise<unknown> => wrap(method.apply(target, args) as Parameters<typeof wrap>[0]);
+  // A test may stub the prototype's method later.
+  const owner: T = Object.hasOwn(target, name) ? { [name]: target[name] } : Object.getPrototypeOf(target);
+  const value = (...args: never[]): Promise<unknown> =>
+    wrap(owner[name].apply(target, args) as Parameters<typeof wrap>[0]);
   return Object.defineProperty(target, name, { value, configurable: true, writable: true });
 }
 
