@@ -107,3 +107,8 @@ scenario('a rejection has the key that caused it, as a property that is not enum
   t.deepEqual((await errorOf(kv.incr(binary))).key, Buffer.from(binary));
   t.is((await errorOf(released.release())).key, '{t}released');
 });
+
+scenario('a lock call with a value that is not a key fails with KV_USAGE and no key', ONE_NODE, async (t, c) => {
+  for (const key of [5, {}, null])
+    t.like(await errorOf(c.client.lock(key as never)), { code: 'KV_USAGE', key: undefined });
+});

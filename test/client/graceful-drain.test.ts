@@ -199,3 +199,12 @@ scenario('drain() rejects an unknown option, and leaves the client open', ONE_NO
   await t.throwsAsync(kv.drain({ timeout: 1 } as never), { code: 'KV_USAGE' });
   t.is(await kv.get('a'), null);
 });
+
+scenario('the end of an await using block waits for a drain, and does not cut it short', ONE_NODE, async (t, c) => {
+  const kv = await connect(c);
+  const result = kv.lock('job', ({ signal }) => c.sleep(2000).then(() => signal.aborted));
+  await c.sleep(200);
+  void kv.drain(LIMIT);
+  await kv[Symbol.asyncDispose]();
+  t.false(await result);
+});

@@ -273,7 +273,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
 
   /**
    * A signal that aborts with KV_LOCK_LOST when the lock is lost or reaches `maxHoldMs`, and with KV_CLOSED when
-   * `close` starts to wait for the lock's callback. Pass it to any work that must stop then.
+   * a shutdown signals the holder. Pass it to any work that must stop then.
    *
    * Reading this property checks the lease, so a synchronous loop should read it, or `held`, in every iteration.
    */

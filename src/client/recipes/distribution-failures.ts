@@ -121,7 +121,7 @@ export class Failures {
     this.#cancelReturn(hash);
     const series = this.#series.get(hash);
     if (!series?.returns || !this.failing.has(hash)) return;
-    const ms = Math.max(RECOVERY_MS, Math.ceil((1 + 2 * TIMEOUT_TOLERANCE) * series.runMs));
+    const ms = Math.max(RESTART_BACKOFF.capMs, Math.ceil((1 + 2 * TIMEOUT_TOLERANCE) * series.runMs));
     const cancel = afterOrOnAbort(this.#timers, ms, signal, (isAborted) => {
       if (isAborted) return;
       series.returns -= 1;

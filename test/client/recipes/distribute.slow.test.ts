@@ -1,6 +1,8 @@
 /** `distribute` under faults. The tests with 1,000 items omit the replication observer, which is slow with many locks. */
+import test from 'ava';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
+import { testCluster } from '../../../src/testing/index.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
@@ -211,3 +213,41 @@ scenario('a member whose watch is reset after it has missed a join agrees with t
   await c.sleep(3000);
   fleet.assertEven(30);
 });
+
+for (const [processes, items, failsAfterMs] of [
+  [3, 40, 0],
+  [24, 5, 0],
+  [3, 12, 30_000],
+  [3, 12, 45_000],
+] as const)
+  test.serial(
+    `${items} items in ${processes} processes even out within two minutes after runs have failed everywhere in ${failsAfterMs} ms`,
+    async (t) => {
+      await using c = await testCluster();
+      const owned = range(0, processes).map(() => new Set<(error: Error) => void>());
+      let isDown = false;
+      for (const own of owned) {
+        const kv = await c.client();
+        const work = async (_: number, { signal }: { signal: AbortSignal }): Promise<void> => {
+          const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+          signal.addEventListener('abort', resolve);
+          if (isDown) kv.dispatcher.ports.timers.after(failsAfterMs, () => reject(new Error('the query has failed')));
+          else own.add(reject);
+          await promise.finally(() => own.delete(reject));
+        };
+        kv.distribute('sync', range(0, items), { onError() {} }, work).catch(() => {});
+      }
+      await c.advance(5000);
+      const shares = (): number[] => owned.map(({ size }) => size).sort();
+      const even = shares();
+      for (const outageMs of [600_000, 613_000, 627_000, 641_000]) {
+        isDown = true;
+        for (const own of owned) for (const fail of own) fail(new Error('the database is down'));
+        await c.advance(outageMs);
+        isDown = false;
+        await c.advance(120_000);
+        t.deepEqual(shares(), even, `after an outage of ${outageMs} ms`);
+        await c.advance(300_000);
+      }
+    },
+  );

@@ -255,3 +255,58 @@ scenario(
     t.true(c.sim.world.nowMs - startMs < 300);
   },
 );
+
+scenario(
+  'a listing with a limit of one passes the keys of 100 schedules in a few pages',
+  { network: SLOW_NETWORK, isObserved: false },
+  async (t, c) => {
+    const shop = c.client.namespace('{shop}/');
+    for (let id = 0; id < 100; id += 1) shop.schedule(`job/${id}`, { cron: '0 3 29 2 *' }, () => {}).catch(() => {});
+    await c.sleep(3000);
+    await shop.put('settings', 'x');
+    const startMs = c.sim.world.nowMs;
+    t.deepEqual(await Array.fromAsync(shop.range({ values: false, limit: 1 }), ({ key }) => key), ['settings']);
+    t.true(c.sim.world.nowMs - startMs < 300);
+  },
+);
+
+scenario(
+  'a run that returns just after close() is recorded within three round trips, and is not repeated',
+  { network: { ...SLOW_NETWORK, quality: { ...SLOW_NETWORK.quality, delayMs: 50 } }, isObserved: false },
+  async (t, c) => {
+    const [{ client }, job, next] = [c.sim.addClient(), new Recorder(), new Recorder()];
+    const options = { everyMs: 600_000, attempts: 1 };
+    const closing = Promise.withResolvers<void>();
+    void job.start(client, options, () => closing.promise.then(() => c.sleep(10)));
+    while (job.runs.length === 0) await c.sleep(1000);
+    closing.resolve();
+    await client.close({ timeoutMs: 400 });
+    void next.start(c.client, options);
+    await c.sleep(60_000);
+    t.deepEqual([next.runs, next.warnings], [[], []]);
+  },
+);
+
+scenario(
+  'a healthy process gets the quick retries of schedules for which it has no watch',
+  { isObserved: false },
+  async (t, c) => {
+    const options = { everyMs: 600_000, retryDelaysMs: [1000], onError() {} };
+    const [failed, completed] = [new Set<number>(), new Set<number>()];
+    for (const isBroken of [false, true]) {
+      const { client } = c.sim.addClient();
+      const run = async (id: number, attempt: number): Promise<void> => {
+        if (!isBroken) return void completed.add(id);
+        t.is(attempt, 1);
+        failed.add(id);
+        await c.sleep(15_000);
+        throw new Error('broken');
+      };
+      for (let id = 0; id < 120; id += 1)
+        client.schedule(`job/${id}`, options, ({ attempt }) => run(id, attempt)).catch(() => {});
+    }
+    while (completed.size === 0) await c.sleep(1000);
+    await c.sleep(60_000);
+    t.deepEqual([completed.size, [...failed].some((id) => id >= 50)], [120, true]);
+  },
+);

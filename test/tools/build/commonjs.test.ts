@@ -5,6 +5,7 @@ import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { nodeFileTrace } from '@vercel/nft';
 import test from 'ava';
 
 const root = fileURLToPath(new URL('../../..', import.meta.url));
@@ -37,4 +38,9 @@ test('the CommonJS build contains no import(), which Jest rejects', (t) => {
   const folder = join(root, '.dist', 'cjs');
   for (const file of readdirSync(folder))
     t.is(readFileSync(join(folder, file), 'utf8').match(/(?<![\w.])import\(["'`].*/), null, file);
+});
+
+test('a deployment tool that traces the target of require() finds both builds', async (t) => {
+  const { fileList } = await nodeFileTrace([join(root, '.dist', 'cjs', 'require-client.cjs')], { base: root });
+  for (const file of ['.dist/cjs/client.cjs', '.dist/client.js']) t.true(fileList.has(file), file);
 });
