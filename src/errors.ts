@@ -582,10 +582,10 @@ export function withCaller<E>(error: E): E {
   return withReason(captureStack(withKey(Object.assign(copy, error), error.key), withCaller), reasonOf(error));
 }
 
-/** @internal Sets the `key` of `error`, unless it has one or `key` is empty or not a key, and returns the error. */
-export function withKey<E extends KeyvalError>(error: E, key: unknown): E {
-  if (error.key !== undefined || !(typeof key === 'string' || key instanceof Uint8Array) || key.length === 0)
-    return error;
+/** @internal Sets the `key` of a KeyvalError that has none, unless `key` is empty or not a key. Returns `error`. */
+export function withKey<E>(error: E, key: unknown): E {
+  if (!(error instanceof KeyvalError) || error.key !== undefined) return error;
+  if (!(typeof key === 'string' || key instanceof Uint8Array) || key.length === 0) return error;
   // The bytes are copied, because the caller may reuse its buffer.
   const bytes = typeof key === 'string' ? null : Buffer.from(key);
   const text = String(bytes ?? key);

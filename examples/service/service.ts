@@ -224,7 +224,7 @@ async function countStock(): Promise<void> {
   });
 }
 
-const stopSignal = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+const stopSignal = new Promise((resolve) => process.on('SIGTERM', resolve).on('SIGINT', resolve));
 const server = app.listen(Number(PORT), HOST);
 // During a shutdown, each response ends its keep-alive connection, which server.close() would continue to serve.
 const responses = new Set<ServerResponse>();

@@ -82,6 +82,15 @@ scenario('in an outage, only the error of a call for one key has that full key',
   );
 });
 
+scenario("the error of a rate limiter has its counter's key", ONE_NODE, async (t, c) => {
+  const limiter = (kv: Client) => kv.rateLimiter('logins', { limit: 5, windowMs: 1000 });
+  const errors = await failInOutage(c, {
+    consume: (kv) => limiter(kv).consume('ada'),
+    reset: (kv) => limiter(kv).reset('ada'),
+  });
+  for (const [name, { key }] of errors) t.is(key, 'logins/rate/ada/.keep', name);
+});
+
 scenario('a rejection has the key that caused it, as a property that is not enumerable', ONE_NODE, async (t, c) => {
   const [kv, other] = [c.client, c.sim.addClient({}).client];
   const [key, binary] = ['{t}größe', Uint8Array.of(0xff, 1)];

@@ -1,7 +1,7 @@
 /** Implements `rateLimiter`. Each ID has one key with a TTL, which holds a counter or a token bucket (C27). */
 import { readBigU64 } from '../../base/bytes.ts';
 import { describeValue, flag, number, OptionTable, text } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, withKey } from '../../errors.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import {
   type BucketShape,
@@ -129,7 +129,7 @@ export class RateLimiter {
       const { sum } = await this.#view.atomic([{ incr: key, by: cost, max: limit, ttlMs: windowMs }], request);
       return { allowed: true, remaining: limit - Number(sum), retryAfterMs: 0 };
     } catch (error) {
-      if ((error as KeyvalError).code !== 'KV_CONFLICT') throw withoutIndex(error);
+      if ((error as KeyvalError).code !== 'KV_CONFLICT') throw withKey(withoutIndex(error), key);
     }
     // The window may have ended since the denial.
     const counter = await this.#view.getEntryUnordered(key, request);

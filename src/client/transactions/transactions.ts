@@ -1,7 +1,7 @@
 /** Sends the requests of the transactions of a client or a view, and holds the state that those transactions share. */
 
 import { KeyQueues } from '../../base/key-queues.ts';
-import { KeyvalError, usage, withKey } from '../../errors.ts';
+import { usage, withKey } from '../../errors.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
 import { Shape } from '../connection/reply-decoders.ts';
@@ -48,7 +48,7 @@ export class Transactions<V> {
     try {
       return await this.commit(operations, request);
     } catch (error) {
-      throw error instanceof KeyvalError ? withKey(error, key) : error;
+      throw withKey(error, key);
     }
   }
 
