@@ -160,11 +160,6 @@ export class Drain {
     else for (const { locks } of sessions) for (const held of locks.held.all()) held.interrupt(true);
   }
 
-  /** Aborts the signal of a new lock if `Client.drain` has already aborted the others. */
-  onGranted(held: HeldLock): void {
-    if (this.isGraceful && this.hasSignalled) held.interrupt(true);
-  }
-
   /** Returns a function that reports whether the current caller may acquire locks although the client is closing. */
   trackCaller(): () => boolean {
     const caller = contexts.getStore()?.call;

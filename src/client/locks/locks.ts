@@ -162,7 +162,7 @@ export class Locks<V> implements LockHost<V> {
       if (!this.#register(held, settings, GRANT_LEASE_SHARE * leaseMs))
         await this.#registerAfterRenewal(held, settings);
       if (suspicions !== this.#breakSuspicions) void this.#verifyHeld(held);
-      this.#drain.onGranted(held);
+      if (this.#drain.isGraceful && this.#drain.hasSignalled) held.interrupt(true);
       const lock = new Lock(this, held, grant.content);
       if (settings.maxHoldMs !== Number.POSITIVE_INFINITY) this.limitHold(lock, settings.maxHoldMs);
       return settings.fetch && grant.content === null

@@ -104,6 +104,7 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     writes: 1,
     result: { 'carts/ada': /^ordered$/ },
   },
+  { page: 'docs/guide/locks.md', marker: "'reminder'", locks: ['reminder'], writes: 1, result: { reminder: /^mailed$/ } },
   {
     page: 'docs/guide/locks.md',
     marker: "'sitemap'",
