@@ -2,8 +2,9 @@
  * Detects that the cluster map has been rolled back because the nodes' state directories were restored from an earlier
  * copy. The client would otherwise ignore every routing table until the cluster reaches the old version again.
  *
- * A node that has just restarted also reports an older table for a moment. So a table counts as rolled back only if its
- * node had reported a newer one before, and no connected node has reported the client's version for several seconds.
+ * A node that has just restarted also reports an older table for a moment. So a table counts as rolled back only if no
+ * connected node has reported the client's version for several seconds. In addition, its node must have reported a newer
+ * one before, or the client's version must have come only from members that the older table lacks.
  */
 import type { TimerHandle, Timers } from '../../base/ports.ts';
 import { haveSameRoutes, type RoutingTable } from '../../protocol/hello-codec.ts';
@@ -41,9 +42,18 @@ export class TableRollback {
   /** Records a table that a node has sent. Call it after the router has seen the table. */
   onTable(link: NodeLink, table: RoutingTable): void {
     const highestVersion = Math.max(table.version, this.#reported.get(link)?.highestVersion ?? 0);
-    this.#reported.set(link, { latest: table, highestVersion });
+    const reported = { latest: table, highestVersion };
+    this.#reported.set(link, reported);
     if (table.version >= this.#router.version) this.stop();
-    else if (table.version < highestVersion) this.#checkLater();
+    else if (this.#suggestsRollback(reported)) this.#checkLater();
+  }
+
+  #suggestsRollback({ latest, highestVersion }: Reported): boolean {
+    if (latest.version < highestVersion) return true;
+    const { version, links } = this.#router;
+    const sources = [...this.#links].filter((link) => (this.#reported.get(link)?.highestVersion ?? 0) >= version);
+    const isOmitted = (link: NodeLink): boolean => links.includes(link) && !latest.members.includes(link.endpoint);
+    return latest.version > 0 && sources.length > 0 && sources.every(isOmitted);
   }
 
   #checkLater(): void {
@@ -55,7 +65,7 @@ export class TableRollback {
     const connected = [...this.#links].flatMap((link) => this.#credibleReportOf(link) ?? []);
     const [newest] = connected.map(({ latest }) => latest).sort((one, other) => other.version - one.version);
     if (newest === undefined || newest.version === 0) return;
-    if (!connected.some(({ latest, highestVersion }) => latest.version < highestVersion)) return;
+    if (!connected.some((reported) => this.#suggestsRollback(reported))) return;
     if (newest.version >= this.#router.version) {
       if (connected.every(({ latest }) => haveSameRoutes(latest, newest))) return;
       // The nodes that reported the client's current routing table may be down, and an idle connection would not reveal

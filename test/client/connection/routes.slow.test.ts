@@ -225,3 +225,7 @@ for (const [seed, what] of [
     t.is((await runScenario(runOptions(seed, { ...DEFAULT_MIX, routing: 'balancer' }))).breach, null);
   });
 }
+
+test("after the nodes' disks are restored, a client discards the routing table of a node that had joined later", async (t) => {
+  t.is((await runScenario(runOptions(100_069_046, DEFAULT_MIX))).breach, null);
+});

@@ -5,7 +5,9 @@
 
 import { origins } from '../../../src/base/origins.ts';
 import { compareRevisions, type Revision, revisionText } from '../../../src/base/revision.ts';
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { memberOf } from '../../../src/cluster/electorate.ts';
+import { isStandIn } from '../../../src/cluster/stand-ins.ts';
 import type { BatchPart } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
@@ -128,10 +130,11 @@ export class CopyWatch extends RunPart<RunContext> {
 
   /** Describes a partition whose stored copy differs from its replica in memory, or is null if there is none. */
   get unstored(): string | null {
-    for (const { host, node, store } of this.cluster.seats) {
+    for (const { address, host, node, store } of this.cluster.seats) {
       for (const replica of node?.context.replicas ?? []) {
         if (
           replica === null ||
+          (replica.core.isEmpty && isUnfinishedStandIn(committedMapOf(this.cluster), replica.id, address)) ||
           rowsDigest(store.database.copyOf(replica.id).rows.values()) === keysDigest(replica.state)
         )
           continue;
@@ -140,4 +143,12 @@ export class CopyWatch extends RunPart<RunContext> {
     }
     return null;
   }
+}
+
+/** Returns true if the node still waits for its copy as a stand-in. That copy may never fit in its memory (H33). */
+function isUnfinishedStandIn(clusterMap: ClusterMap | null, partition: number, address: string): boolean {
+  const entry = clusterMap?.partitions[partition];
+  if (!clusterMap || entry === undefined) return false;
+  const slot = clusterMap.members.findIndex((member) => member?.address === address);
+  return isStandIn(clusterMap, entry, slot) && !entry.isr.includes(slot);
 }

@@ -14,3 +14,7 @@ test('a simulation with a write-behind store that merges by size passes, and dif
   t.is(bySize.breach, null);
   t.notDeepEqual(bySize.counters.happened, (await runSeed(runOptions(4, mix), false)).counters.happened);
 });
+
+test('H33: a stand-in whose copy does not fit need not match the shared store', async (t) => {
+  t.is((await runSeed(runOptions(100_069_202, DEFAULT_MIX), false)).breach, null);
+});
