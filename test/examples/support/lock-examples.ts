@@ -104,7 +104,13 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     writes: 1,
     result: { 'carts/ada': /^ordered$/ },
   },
-  { page: 'docs/guide/locks.md', marker: "'reminder'", locks: ['reminder'], writes: 1, result: { reminder: /^mailed$/ } },
+  {
+    page: 'docs/guide/locks.md',
+    marker: "'reminder'",
+    locks: ['reminder'],
+    writes: 1,
+    result: { reminder: /^mailed$/ },
+  },
   {
     page: 'docs/guide/locks.md',
     marker: "'sitemap'",
