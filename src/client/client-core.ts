@@ -1,6 +1,6 @@
 /**
- * The session behind a `Client`: its connections, and its locks and their renewal. The client and its
- * views send their requests through it, and recipes are built on it.
+ * The session behind a `Client`: its connections, its locks and their renewal. The client and its views send their
+ * requests through it, and recipes are built on it.
  */
 
 import type { EventEmitter } from 'node:events';

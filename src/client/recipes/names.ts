@@ -132,7 +132,7 @@ export function statePart(state: StateName, id = ''): string {
 
 /** Returns a key of the recipe with this name. */
 export function stateKey(name: string, state: StateName, id = ''): string {
-  // Unlike `+`, `join` returns a flat string, which takes a third of the memory for as long as a recipe retains it.
+  // Unlike `+`, `join` returns a flat string, so a recipe that retains the key does not also retain its parts.
   return [statePrefix(name, STATE_FORMS[state].kind), statePart(state, id)].join('');
 }
 
