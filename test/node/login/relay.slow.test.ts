@@ -1,14 +1,15 @@
-/** R25 over real sockets: what works through a relaying node, and what a relay must not allow. Ports 21750 to 21753. */
+/** R25 over real sockets: what works through a relaying node, and what a relay must not allow. Ports 21750 and 21753. */
 
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { createServer } from 'node:net';
+import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type NodeOptions, startNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { reservePort } from '../../../tools/reserve-port.ts';
 import { until } from '../../../tools/until.ts';
 import { library, RELEASED_VERSION_4, released } from '../../../tools/upgrade/versions.ts';
 import { hello, OWNER, text8 } from '../../helpers/bodies.ts';
@@ -148,9 +149,10 @@ test.serial('a relaying node buffers only a limited amount of replies for a clie
 test.serial(
   'a client does not switch clusters when its node advertises an address that belongs to another cluster',
   async (t) => {
-    const unrelated = await readyNode(t, { listen: '127.0.0.1:21751' });
-    const hidden = await readyNode(t, { listen: '127.0.0.1:21752', advertise: unrelated.address });
-    await using kv = await connect('127.0.0.1:21752');
+    const unrelated = await readyNode(t);
+    const listen = `127.0.0.1:${await reservePort()}`;
+    const hidden = await readyNode(t, { listen, advertise: unrelated.address });
+    await using kv = await connect(listen);
     await kv.withLock('k', (lock) => kv.put('k', 'mine', { fence: lock }));
     await hidden.close();
     await t.throwsAsync(kv.put('k', 'lost', { timeoutMs: 2000 }));
@@ -165,9 +167,12 @@ test.serial('a client that reaches an HTTP server is told to use WebSocket', asy
       .resume()
       .end('HTTP/1.1 400 Bad Request\r\n\r\n'),
   );
-  await once(server.listen(21_751, '127.0.0.1'), 'listening');
+  await once(server.listen(0, '127.0.0.1'), 'listening');
   t.teardown(() => void server.close());
-  await t.throwsAsync(connect('127.0.0.1:21751', { connectTimeoutMs: 2000 }), { message: /is an HTTP server; .* ws:/ });
+  const { port } = server.address() as AddressInfo;
+  await t.throwsAsync(connect(`127.0.0.1:${port}`, { connectTimeoutMs: 2000 }), {
+    message: /is an HTTP server; .* ws:/,
+  });
 });
 
 needs('git-history').serial(
