@@ -3,6 +3,7 @@
  * server code.
  */
 
+export type { VersionHold } from './base/version-hold.ts';
 export type { ClusterAdmin, ClusterView, PartitionsOptions } from './client/admin/cluster-admin.ts';
 export type {
   ClusterStatus,
@@ -134,6 +135,7 @@ export type {
   TransferAnswer,
 } from './protocol/cluster-facts.ts';
 export type {
+  CloneFacts,
   ConnectionFacts,
   DiskFacts,
   GossipFacts,

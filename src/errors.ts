@@ -525,6 +525,11 @@ export type ErrorReason =
   | { readonly kind: 'operation'; readonly problem: string }
   /** The endpoint is an HTTP server, or accepted a connection but did not complete the WebSocket handshake. */
   | { readonly kind: 'http-server' }
+  /**
+   * The node at `original` has this node's identity (H37). `isServing` is null if the peer is too old to report whether
+   * that node serves.
+   */
+  | { readonly kind: 'same-identity'; readonly original: string; readonly isServing: boolean | null }
   /** An operator has removed this node from the cluster (H12). */
   | { readonly kind: 'removed' };
 

@@ -160,8 +160,14 @@ export const TOP_VERSION = 8;
 /** Raises the limits on a transaction's operations and bytes again, for Redis scripts and blocks. */
 export const BULK_TRANSACTIONS_VERSION = 8;
 
+/** A commander respects the members' `--hold-version` (H36). */
+export const HOLD_VERSION = 9;
+/** The upgrade entry and the cluster map have encodings that make earlier releases exit instead of wait (H19). */
+export const GUARDED_UPGRADE_VERSION = 9;
+
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.
 export const VERSION_5 = 5;
 export const VERSION_6 = 6;
 export const VERSION_7 = 7;
 export const VERSION_8 = 8;
+export const VERSION_9 = 9;

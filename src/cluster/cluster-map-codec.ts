@@ -9,6 +9,7 @@
 
 import {
   DOWNTIME_VERSION,
+  GUARDED_UPGRADE_VERSION,
   HEALING_VERSION,
   LEASE_BOUNDS_VERSION,
   MERGE_BY_SIZE_VERSION,
@@ -59,11 +60,16 @@ import { itemsOfStore, readStore } from './store-codec.ts';
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 
 const FORMAT_OLDEST = 1;
-const FORMAT: number = OPTIONAL_SETTINGS_VERSION;
+const FORMAT: number = GUARDED_UPGRADE_VERSION;
 const LIST_MAX: number = SLOT_MAX;
 
+/** Format 9 has the fields of format 5. Its number makes the releases that cannot join such a cluster reject the map. */
+function formatOf({ clusterVersion }: MapSettings): number {
+  return clusterVersion >= FORMAT ? FORMAT : Math.min(OPTIONAL_SETTINGS_VERSION, clusterVersion);
+}
+
 export function encodeMap(clusterMap: ClusterMap): Uint8Array {
-  const format = Math.min(FORMAT, clusterMap.settings.clusterVersion);
+  const format = formatOf(clusterMap.settings);
   const members = clusterMap.members.map((member) => (member === null ? 0 : itemsOfMember(member, format)));
   const partitions = clusterMap.partitions.map((partition) => itemsOfPartition(partition, format));
   const items = [format, clusterMap.version, itemsOfSettings(clusterMap.settings, format), members, partitions];
@@ -86,6 +92,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const store = format < STORE_VERSION ? null : readStore(fields);
   const leases = format < LEASE_BOUNDS_VERSION ? null : readLeaseBounds(fields, version);
   if (!fields.isComplete || settings === null) return null;
+  if (format > OPTIONAL_SETTINGS_VERSION && format !== formatOf(settings)) return null;
   const members = rows.map((row) => row.member);
   const clusterMap: ClusterMap = {
     version,

@@ -8,7 +8,7 @@
 
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { decodeStoreMerge, encodeStoreMerge } from '../base/merge-delay.ts';
-import { HEALING_VERSION } from '../base/versions.ts';
+import { GUARDED_UPGRADE_VERSION, HEALING_VERSION } from '../base/versions.ts';
 import { type MapSettings, NO_MEMBER, SICK_REASONS, SLOW_NODE_POLICIES } from './cluster-map.ts';
 import type { Command, InSyncCommand, PartitionCommand, PlaceCommand } from './commands.ts';
 import { isPartitionCommand, type MemberIncarnation, type PartitionVersion, versionNeededBy } from './commands.ts';
@@ -31,6 +31,9 @@ import {
   ZONE,
 } from './record-fields.ts';
 import { itemsOfStoreCommand, readStoreCommand } from './store-codec.ts';
+
+/** The kind under which an upgrade to version 9 or later is written. Earlier releases cannot decode it, and exit. */
+const GUARDED_UPGRADE = 'raise-version';
 
 export function encodeCommand(command: Command): Uint8Array {
   return bytesOfJson(itemsOf(command));
@@ -95,7 +98,8 @@ function itemsOf(command: Command): readonly unknown[] {
         incarnation,
         protocolVersion,
       ]);
-      const fields = [command.kind, command.clusterVersion, members, command.min, command.onLoss];
+      const kind = command.clusterVersion < GUARDED_UPGRADE_VERSION ? command.kind : GUARDED_UPGRADE;
+      const fields = [kind, command.clusterVersion, members, command.min, command.onLoss];
       return command.without === undefined ? fields : [...fields, command.without];
     }
     case 'settings': {
@@ -110,7 +114,7 @@ function itemsOf(command: Command): readonly unknown[] {
 }
 
 function readCommand(fields: JsonFields): Command | null {
-  const kind = fields.any() as Command['kind'];
+  const kind = fields.any() as Command['kind'] | typeof GUARDED_UPGRADE;
   switch (kind) {
     case 'join': {
       const id = fields.integer(NODE_ID_MAX);
@@ -161,14 +165,15 @@ function readCommand(fields: JsonFields): Command | null {
       return readLeaseBoundsCommand(fields);
     case 'touch':
       return { kind, ...readVersion(fields) };
-    case 'upgrade': {
-      const clusterVersion = fields.integer(VERSION_MAX, 2);
+    case 'upgrade':
+    case GUARDED_UPGRADE: {
+      const clusterVersion = fields.integer(VERSION_MAX, kind === GUARDED_UPGRADE ? GUARDED_UPGRADE_VERSION : 2);
       const members = fields.records(SLOT_MAX, (one) => ({
         ...readMember(one),
         protocolVersion: one.integer(VERSION_MAX, 1),
       }));
       const command = {
-        kind,
+        kind: 'upgrade' as const,
         clusterVersion,
         members,
         min: fields.integer(SLOT_MAX),

@@ -28,6 +28,8 @@ export interface ObservedMember {
 export interface OwnOptions {
   /** The newest protocol version that this node supports. */
   readonly protocolVersion: number;
+  /** The node's `--hold-version` option, if it was specified. */
+  readonly holdVersion?: number;
   /** The node's `--min` option, or null if it was not specified. */
   readonly min: number | null;
   readonly onLoss: LossPolicy | null;

@@ -1,17 +1,18 @@
 /**
  * Decides when to raise the cluster version, which happens as soon as the current incarnation of every member has
  * advertised a newer protocol version. A cluster can therefore be upgraded node by node, and rolled back as long as one
- * node runs the old version.
+ * node runs the old version or holds it (H36).
  *
  * The upgrade waits for a member that is down until `replace-after` has passed, and for as long as that member holds
  * the last replica of a partition (H19).
  */
 import { smallestOf } from '../base/arrays.ts';
-import { HEALING_VERSION } from '../base/versions.ts';
+import { holdAdvice, holdOf, type VersionHold } from '../base/version-hold.ts';
+import { HEALING_VERSION, HOLD_VERSION } from '../base/versions.ts';
 import type { Absentee } from './absence.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { UpgradeCommand } from './commands.ts';
-import { electorateOf, isAlive } from './electorate.ts';
+import { allMembers, electorateOf, isAlive } from './electorate.ts';
 import type { Observation } from './failure-detector.ts';
 import { REPLACE_AFTER_MS } from './healing.ts';
 
@@ -32,7 +33,11 @@ export function upgradeOf(
       ? []
       : [{ ...nameOf(member), protocolVersion: versionOf(member, observation) }];
   });
-  const clusterVersion = smallestOf(members.map(({ protocolVersion }) => protocolVersion));
+  const holds = own.protocolVersion < HOLD_VERSION ? [] : holdsOf(clusterMap).map(({ version }) => version);
+  const clusterVersion = smallestOf(
+    [...members.map(({ protocolVersion }) => protocolVersion), ...holds],
+    own.holdVersion,
+  );
   if (clusterVersion <= settings.clusterVersion) return [];
   const isDefault = own.min === null && settings.min === Math.min(DEFAULT_MIN, settings.replicas);
   const command: UpgradeCommand = {
@@ -44,6 +49,19 @@ export function upgradeOf(
   };
   if (without.length === 0) return [command];
   return clusterVersion < HEALING_VERSION ? [] : [{ ...command, without }];
+}
+
+/** Returns the members that were started with `--hold-version`, including those that are down. */
+export function holdsOf(clusterMap: ClusterMap): VersionHold[] {
+  return allMembers(clusterMap)
+    .map(({ address, incarnation }) => ({ address, version: holdOf(incarnation) }))
+    .filter(({ version }) => Number.isFinite(version));
+}
+
+/** Returns a clause that names the holds that block a feature of the version `needed`, or '' if there are none. */
+export function blockingHolds(clusterMap: ClusterMap | null, needed: number): string {
+  const isBlocked = clusterMap !== null && clusterMap.settings.clusterVersion < needed;
+  return isBlocked ? holdAdvice(holdsOf(clusterMap), needed) : '';
 }
 
 /**

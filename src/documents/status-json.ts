@@ -27,6 +27,8 @@ export const WARNING_SEVERITIES = {
   'option-mismatch': 'warning',
   'certificate-expiring': 'warning',
   'ca-expiring': 'warning',
+  'node-cloned': 'warning',
+  'hold-too-low': 'warning',
   'state-directory-missing': 'critical',
   'lock-stuck': 'info',
   rebalancing: 'info',
@@ -38,6 +40,7 @@ export const WARNING_SEVERITIES = {
   'redis-collection-large': 'info',
   'store-excess-writes': 'info',
   'upgrade-in-progress': 'info',
+  'version-held': 'info',
   'no-store': 'info',
 } as const;
 

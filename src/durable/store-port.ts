@@ -248,13 +248,16 @@ export interface LocalStore extends StorePort {
   writeRosters(rosters: readonly Roster[]): Promise<void>;
 }
 
+/** Ends the address in the heartbeat row of a node that is shutting down (H37). */
+export const STOPPING_SUFFIX = ' (stopping)';
+
 export interface SharedStore extends StorePort {
   readonly kind: 'shared';
   /**
    * Increments this node's heartbeat counter in the database if `serves` is true, and returns the heartbeat rows of all
-   * nodes (S9).
+   * nodes (S9). With `isStopping`, the address in this node's row gets the suffix `STOPPING_SUFFIX`.
    */
-  beat(serves: boolean): Promise<readonly HeartbeatRow[]>;
+  beat(serves: boolean, isStopping?: boolean): Promise<readonly HeartbeatRow[]>;
 }
 
 export type Store = LocalStore | SharedStore;

@@ -6,7 +6,9 @@
 
 import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
+import { HOLD_VERSION } from '../base/versions.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
+import { blockingHolds } from '../cluster/upgrade.ts';
 import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
 import { FeedBudget, feedBytesFor } from '../state/feeds/feed-budget.ts';
 import { AcceptedSecretLog } from './access/accepted-secret-log.ts';
@@ -25,6 +27,7 @@ import type { PartitionPrimary } from './partition/partition-primary.ts';
 import type { PartitionReplica } from './partition/partition-replica.ts';
 import { SessionShares } from './partition/session-shares.ts';
 import { TransactionStats } from './partition/transaction-stats.ts';
+import { CloneGuard } from './peers/clone-guard.ts';
 import { KnownMembers } from './peers/known-members.ts';
 import { OptionAgreement } from './peers/option-agreement.ts';
 import type { Peer } from './peers/peer.ts';
@@ -69,6 +72,7 @@ export class NodeContext {
   readonly members: KnownMembers;
   /** The options that the other nodes have announced, and how they differ from this node's. */
   readonly agreement: OptionAgreement = new OptionAgreement(this);
+  readonly clones: CloneGuard = new CloneGuard(this);
 
   /**
    * The cluster map that the local partitions currently follow, or null before the first map arrives. `Partitions`
@@ -92,6 +96,10 @@ export class NodeContext {
    */
   nowMs: number;
   #tickedAtMs: number;
+  /** True from the start of a shutdown, during which the node first hands over its partitions. */
+  isStopRequested = false;
+  /** True once a peer has rejected `versionForPeers`, which shows that the cluster version is above this node's hold. */
+  isBeyondHold = false;
   /** True while the node is shutting down and accepts no new work. */
   stopping = false;
   #table: RoutingTable | null = null;
@@ -171,6 +179,22 @@ export class NodeContext {
       this.#table = tableOf(this.clusterMap, this.members.self, this.settings);
     }
     return this.#table;
+  }
+
+  /**
+   * The protocol version that this node offers to a node that may not know holds. A commander of such a release could
+   * raise the cluster version above a hold of 7 or less, so this node then presents itself as an older one (H36).
+   */
+  get versionForPeers(): number {
+    const { protocolVersion, holdVersion } = this.settings.own;
+    if (holdVersion === undefined || this.isBeyondHold) return protocolVersion;
+    const limit = Math.max(holdVersion, this.control.clusterMap?.settings.clusterVersion ?? 1);
+    return limit < HOLD_VERSION - 1 ? Math.min(limit, protocolVersion) : protocolVersion;
+  }
+
+  /** Returns a clause that names the holds that block a feature of the version `needed`, or '' if there are none. */
+  blockingHolds(needed: number): string {
+    return blockingHolds(this.clusterMap, needed);
   }
 
   /** The identity that this node presents to other nodes during login. */

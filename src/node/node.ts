@@ -5,6 +5,7 @@
  */
 
 import type { Channel, ChannelHandler } from '../base/ports.ts';
+import { markHold } from '../base/version-hold.ts';
 import { FIRST_VERSION } from '../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
@@ -84,6 +85,7 @@ export class Node implements ControlHost, PeerHost {
   constructor(settings: NodeSettings, ports: NodePorts) {
     const incarnation = new Uint8Array(INCARNATION_BYTES);
     ports.random.fill(incarnation);
+    markHold(incarnation, settings.own.holdVersion);
     const control = new ControlPlane(ports, ports.disk, identityOf(settings, incarnation, null), this);
     const context = new NodeContext(settings, ports, incarnation, control);
     this.context = context;
@@ -201,6 +203,7 @@ export class Node implements ControlHost, PeerHost {
     const { context, connections } = this;
     const { clock, turn } = context.ports;
     if (context.stopping) return null;
+    context.isStopRequested = true;
     const deadline = clock.monotonicMs() + graceMs;
     await new Departure(context, this.dataPlane.handOvers).leave(deadline);
     context.stopping = true;
@@ -295,6 +298,7 @@ export class Node implements ControlHost, PeerHost {
     const { context } = this;
     context.touch();
     context.members.clusterMapChanged(clusterMap, this.#links);
+    context.clones.clusterMapChanged(clusterMap);
     if (before === null) this.#requests.resize(clusterMap.partitions.length);
     const isBootstrapped = before === null && clusterMap.members[context.members.self]?.joinedAt === FIRST_VERSION;
     if (isBootstrapped) context.agreement.onBootstrapped();

@@ -8,6 +8,7 @@
  *
  * `keyval cluster recover` sends `reform`.
  */
+import type { VersionHold } from '../base/version-hold.ts';
 
 export type ClusterRequest =
   | { readonly command: 'status' }
@@ -227,6 +228,8 @@ export interface ClusterSummary {
   };
   /** The protocol version in use, which every member supports. Nodes at version 1 omit this field. */
   readonly clusterVersion?: number;
+  /** The members that were started with `--hold-version`. The field is omitted if there are none. */
+  readonly holds?: readonly VersionHold[];
   /** The number of arbitrary nodes that can fail without the loss of any committed write. */
   readonly canLose: number;
   /** The number of nodes that can fail at the same time while every partition remains writable after failover. */

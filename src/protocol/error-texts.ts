@@ -15,6 +15,9 @@ const RESTARTED = 'KV_RESTARTED';
 const REPEATED_CODE = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 const UNKNOWN_FIELD = /^there is no member '(.*)'/s;
 const CATCHING_UP = /^\d+ partitions? assigned to this node /;
+const OLD_PEER = ' supports only protocol version ';
+const SAME_NODE_ID = /^\S+ and (\S+) have the same node id: /;
+const ORIGINAL_STATE = /; the node at (\S+) is (serving|starting or stopping)$/;
 const MEMORY_ADVICE = '; delete keys or raise the limit';
 const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
 /** The remedy for a node whose arena is full. */
@@ -75,6 +78,29 @@ export function notStringText(name: string): string {
   return `'${name}' must be a string`;
 }
 
+/** Returns the rejection of a login from `address` with the node ID of the node at `original`, which may be the same address. */
+export function sameIdentityText(address: string, original: string, isServing: boolean): string {
+  const problem =
+    address === original
+      ? addressInUseText(address)
+      : `${address} and ${original} have the same node id: a state directory was copied; give one of them a new one (--data)`;
+  return `${problem}; the node at ${original} is ${isServing ? 'serving' : 'starting or stopping'}`;
+}
+
+/** Returns the rejection of a node whose protocol version is below the cluster version. */
+export function oldPeerText(address: string, version: number, clusterVersion: number): string {
+  return `${address}${OLD_PEER}${version}, but the cluster requires version ${clusterVersion}; upgrade that node`;
+}
+
+/** Returns true if `error` rejects the node at `address` for its protocol version. */
+export function rejectsVersionOf({ code, message }: KeyvalError, address: string): boolean {
+  return code === 'KV_VERSION' && message.startsWith(`${address}${OLD_PEER}`);
+}
+
+export function addressInUseText(address: string): string {
+  return `another process is connected as ${address} and is still sending heartbeats`;
+}
+
 /** Creates the error for a code and a message that a node has sent, with the reason that the message states. */
 export function receivedError(code: Code, message: string): KeyvalError {
   return withReason(new KeyvalError(code, message), parseReason(code, message));
@@ -83,6 +109,7 @@ export function receivedError(code: Code, message: string): KeyvalError {
 /** @internal Returns the reason that a node's message states, or undefined if its code is all that is known. */
 export function parseReason(code: Code, message: string): ErrorReason | undefined {
   if (code === 'KV_NO_QUORUM') return parseNoQuorum(message);
+  if (code === 'KV_CONFIG_MISMATCH') return parseSameIdentity(message);
   return code === 'KV_BAD_REQUEST' ? parseBadRequest(message) : undefined;
 }
 
@@ -99,6 +126,12 @@ function parseNoQuorum(message: string): ErrorReason | undefined {
   if (message.endsWith(ARENA_ADVICE)) return { kind: 'full-replica', problem: message.slice(0, -ARENA_ADVICE.length) };
   if (!message.endsWith(FULL_REPLICA)) return undefined;
   return { kind: 'full-replica', problem: message.slice(0, -MEMORY_ADVICE.length) };
+}
+
+function parseSameIdentity(message: string): ErrorReason | undefined {
+  const [, original, state] = ORIGINAL_STATE.exec(message) ?? SAME_NODE_ID.exec(message) ?? [];
+  if (original === undefined) return undefined;
+  return { kind: 'same-identity', original, isServing: state === undefined ? null : state === 'serving' };
 }
 
 function parseBadRequest(message: string): ErrorReason | undefined {

@@ -10,7 +10,7 @@ import { secretVariants } from '../base/secret.ts';
 import { codeOfWire, KeyvalError } from '../errors.ts';
 import { FAIL_CODE, FAIL_TEXT } from './client-codec.ts';
 import { splitFailText } from './deadlock-cycle.ts';
-import { receivedError } from './error-texts.ts';
+import { oldPeerText, receivedError } from './error-texts.ts';
 import type { FrameDecoder } from './frame-decoder.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import {
@@ -145,9 +145,7 @@ export class Caller {
  * @throws KeyvalError KV_VERSION if the peer is too old.
  */
 export function checkPeerVersion(address: string, version: number, clusterVersion: number): void {
-  if (version >= clusterVersion) return;
-  const text = `${address} supports only protocol version ${version}, but the cluster requires version ${clusterVersion}; upgrade that node`;
-  throw new KeyvalError('KV_VERSION', text);
+  if (version < clusterVersion) throw new KeyvalError('KV_VERSION', oldPeerText(address, version, clusterVersion));
 }
 
 /**

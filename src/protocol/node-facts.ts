@@ -274,6 +274,14 @@ export interface DiskFacts {
   readonly isLow: boolean;
 }
 
+/** A node that was started from a copy of a member's state directory. */
+export interface CloneFacts {
+  /** The clone's advertised address. */
+  readonly address: string;
+  /** The address of the member whose identity it has. */
+  readonly original: string;
+}
+
 /** An open-file limit (`ulimit -n`) that allows fewer connections than --max-connections. */
 export interface FileLimitFacts {
   /** The number of client connections that fit within the limit. */

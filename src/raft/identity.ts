@@ -89,5 +89,5 @@ function decodeIdentity(path: string, bytes: Uint8Array): Identity {
  * still being written when the process exited.
  */
 function isKeyvalFile(name: string): boolean {
-  return /^(?:identity|lock.*|progress|rescued-.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(name);
+  return /^(?:identity|clone|lock.*|progress|rescued-.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(name);
 }

@@ -58,12 +58,16 @@ const PREFIXES: Partial<Record<Code, string>> = {
   KV_FORBIDDEN: 'NOPERM',
 };
 
-/** Returns the reply for an error, or null if the error is a bug. */
-export function replyOfError(error: unknown): ReplyError | null {
+/**
+ * Returns the reply for an error, or null if the error is a bug.
+ * @param holds the clause that names the holds of the cluster version, for the errors that a higher version may prevent
+ */
+export function replyOfError(error: unknown, holds = ''): ReplyError | null {
   if (error instanceof ReplyError) return error;
   if (!(error instanceof KeyvalError)) return null;
   const { code, outcome, cause } = error;
-  const problem = bytesOfText(error.message);
+  const isBlocked = (code === 'KV_VERSION' || code === 'KV_TOO_LARGE') && !error.message.includes(holds);
+  const problem = bytesOfText(isBlocked ? error.message + holds : error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
   if (error instanceof LimitError) return new TooLargeError(problem, error.logReason);
   if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);

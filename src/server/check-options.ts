@@ -120,6 +120,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     throw usage('--new cannot be used with only --join, because the node joins an existing cluster; remove --new');
   }
   const storeMergeMs = parseStoreMerge(explicitValue(options, 'storeMerge') ?? '');
+  const holdVersion = explicitValue(options, 'holdVersion');
   const settings: NodeSettings = {
     cluster: valueOrDefault(options, 'cluster'),
     address,
@@ -150,6 +151,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
       min: options.min ?? null,
       onLoss,
       replaceAfterMs: explicitValue(options, 'replaceAfterMs') ?? null,
+      ...(holdVersion !== undefined && { holdVersion }),
       ...(options.eviction !== undefined && { eviction: valueOrDefault(options, 'eviction') }),
       ...(storeMergeMs !== null && { storeMergeMs }),
     },

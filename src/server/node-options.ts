@@ -35,6 +35,7 @@ import {
   type OnLoss,
   type Reads,
 } from '../node/settings.ts';
+import { PROTOCOL_VERSION } from '../protocol/limits.ts';
 
 /** The options of `startNode`. Most of them correspond to a `keyval-node` flag of the same name. */
 export interface NodeOptions {
@@ -160,6 +161,12 @@ export interface NodeOptions {
    * Default: 60,000.
    */
   readonly replaceAfterMs?: number;
+  /**
+   * The highest cluster version that the cluster may use while this node is a member, even if it is down. All nodes can
+   * then run a new release, and still return to the previous one. Default: none, so the version rises as soon as every
+   * member supports it.
+   */
+  readonly holdVersion?: number;
   /**
    * Which keys a node evicts when its memory is nearly full. `lru` evicts the least recently used keys first, and is
    * recommended for caches. `ttl` evicts the keys that expire soonest. Keys without a TTL are never evicted. This is a
@@ -574,6 +581,11 @@ export const nodeOptions: NodeOptionTable = {
     type: duration(1000, 30 * DAY_MS),
     defaultText: '1m',
     describe: 'how long a node may be down before its replicas are rebuilt on other nodes, at least 1s',
+  },
+  holdVersion: {
+    name: 'hold-version',
+    type: integer(1, PROTOCOL_VERSION),
+    describe: 'do not let the cluster version rise above this number, so that an upgrade can be rolled back',
   },
   eviction: {
     name: 'eviction',

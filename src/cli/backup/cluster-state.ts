@@ -3,7 +3,9 @@
  * tolerated as long as one replica of each partition is up at all times; otherwise the partition may have been reset to
  * empty during the operation.
  */
+
 import type { TimerHandle } from '../../base/ports.ts';
+import type { VersionHold } from '../../base/version-hold.ts';
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemTimers } from '../../io/process/clock.ts';
@@ -14,6 +16,7 @@ import type { BytesClient } from '../shared/connection.ts';
 export interface ClusterState {
   readonly id: string;
   readonly clusterVersion: number;
+  readonly holds?: readonly VersionHold[];
   readonly members: readonly MemberFacts[];
   /** The partitions, indexed by partition number. */
   readonly partitions: readonly PartitionFacts[];
@@ -41,6 +44,7 @@ async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
   return {
     id: newest.id,
     clusterVersion: newest.clusterVersion ?? 1,
+    ...(newest.holds && { holds: newest.holds }),
     members: (await node.members()).members,
     partitions: await node.partitions(),
   };

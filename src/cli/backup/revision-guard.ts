@@ -4,6 +4,7 @@
  * decrease. The guard asks the cluster to raise its epochs, which form the high bits of a revision. If the cluster
  * cannot do that, the guard only checks that they are already high enough (S26).
  */
+import { holdAdvice } from '../../base/version-hold.ts';
 import { RAISED_EPOCHS_VERSION } from '../../base/versions.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -36,7 +37,8 @@ export class RevisionGuard {
     this.#client = client;
     this.#cluster = cluster;
     this.#options = options;
-    this.#raiseFailure = cluster.clusterVersion < RAISED_EPOCHS_VERSION ? OLD_CLUSTER : null;
+    const isOld = cluster.clusterVersion < RAISED_EPOCHS_VERSION;
+    this.#raiseFailure = isOld ? OLD_CLUSTER + holdAdvice(cluster.holds ?? [], RAISED_EPOCHS_VERSION) : null;
   }
 
   /** Registers a partition of the backup. */

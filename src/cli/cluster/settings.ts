@@ -179,14 +179,19 @@ export const settingsAction: Action = {
   },
 };
 
-export function settingsText({ settings, partitions, clusterVersion = 1 }: ClusterSummary): string {
+export function settingsText({ settings, partitions, clusterVersion = 1, holds = [] }: ClusterSummary): string {
+  const holders = holds.filter(({ version }) => version <= clusterVersion).map(({ address }) => address);
   const fixed = 'fixed at bootstrap';
   return table([
     ['SETTING', 'VALUE', ''],
     ...clusterSettings.map(({ name, shown, origin }) => [name, shown(settings), origin?.(settings) ?? '']),
     ['partitions', `${partitions.total}`, fixed],
     ['max-lease', `${settings.maxLeaseMs / 1000}s`, fixed],
-    ['protocol', `${clusterVersion}`, 'supported by every member'],
+    [
+      'protocol',
+      `${clusterVersion}`,
+      holders.length > 0 ? `held by ${holders.join(', ')}` : 'supported by every member',
+    ],
   ]);
 }
 

@@ -4,6 +4,7 @@ import { StatusOf } from '../../protocol/client-codec.ts';
 import { isCompleteDisplayText } from '../../protocol/deadlock-cycle.ts';
 import type {
   CertificateFacts,
+  CloneFacts,
   ConnectionFacts,
   CounterFacts,
   DiskFacts,
@@ -86,6 +87,8 @@ export interface NodeFacts {
   readonly disks?: readonly DiskFacts[];
   /** Present if the node's state directory was deleted or replaced. Nodes before protocol version 8 omit it. */
   readonly isStateDirectoryMissing?: boolean;
+  /** The clones whose logins the node has rejected in the last hour, if any. Nodes before 0.5.0 omit it. */
+  readonly clones?: readonly CloneFacts[];
   /** Present on the commander while replicas are moving, temporary or unevenly placed. Nodes before 0.5.0 omit it. */
   readonly placement?: PlacementFacts;
   /** The status of the node's worker threads. */

@@ -224,6 +224,10 @@ export function upgradeLines(
   );
   if (newest <= clusterVersion) return [];
   const older = nodes.filter(({ protocolVersion = 1 }) => protocolVersion < newest).map(({ address }) => address);
+  if (cluster?.holds?.some(({ version }) => version < newest))
+    return older.length === 0
+      ? []
+      : [`an upgrade is in progress: the earlier release still runs on ${older.join(', ')}`];
   const condition =
     older.length === 0
       ? 'every member has reported its version'

@@ -220,7 +220,7 @@ export class RateLimiter {
       const { code } = cause as KeyvalError;
       if (code !== 'KV_VERSION') throw code === 'KV_NOT_INTEGER' ? foreignValueError(key) : cause;
       const feature = `${span === 0 ? 'the token bucket' : 'block'} of the rate limiter ${formatKey(this.#fullName)}`;
-      const advice = "upgrade every node first (see 'keyval cluster status')";
+      const advice = "upgrade every node first (see 'keyval cluster status'), and remove any --hold-version";
       throw new KeyvalError(code, `${feature} requires cluster version 6; ${advice}`, { cause });
     }
   }

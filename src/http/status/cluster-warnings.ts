@@ -85,6 +85,8 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
     ...nodes
       .flatMap(({ placement }) => (placement ? placementFindings(placement) : []))
       .map(([code, message, action]) => warning(code, null, message, action)),
+    ...cloneWarnings(nodes),
+    ...(summary === null ? [] : holdWarnings(summary)),
     ...setupWarnings(reports),
   ]);
 }
@@ -236,6 +238,31 @@ function lockWarnings({ endpoint, stuckLocks = [] }: UpNode): WarningDocument[] 
 
 function redisWarnings(facts: UpNode): WarningDocument[] {
   return redisProblems(facts).map(({ code, text, fix }) => warning(code, facts.endpoint, `${text}.`, toSentence(fix)));
+}
+
+function cloneWarnings(nodes: readonly UpNode[]): WarningDocument[] {
+  const originals = new Map(nodes.flatMap(({ clones = [] }) => clones.map((one) => [one.address, one.original])));
+  const action =
+    'Stop the clone, or restart it with an empty state directory (`--data`) to add it as a new node. This warning ends an hour after its last attempt.';
+  return [...originals].map(([address, original]) => {
+    const clone = address === original ? 'A second process with the same address' : address;
+    const message = `${clone} has tried to join with a copy of the state directory of ${original}.`;
+    return warning('node-cloned', original, message, action);
+  });
+}
+
+function holdWarnings({ holds = [], clusterVersion = 1 }: ClusterSummary): WarningDocument[] {
+  return [...Map.groupBy(holds, ({ version }) => version)].map(([version, group]) => {
+    const hold = `--hold-version ${version} on ${group.map(({ address }) => address).join(', ')}`;
+    const release =
+      'remove the option (KEYVAL_HOLD_VERSION) from each of these nodes, and restart or remove them one at a time.';
+    if (version >= clusterVersion) {
+      const message = `The cluster version is ${clusterVersion}, and ${hold} keeps it from rising above ${version}.`;
+      return warning('version-held', null, message, `When you no longer need a rollback, ${release}`);
+    }
+    const message = `The cluster version is already ${clusterVersion}, so ${hold} cannot take it back, and only keeps it from rising further.`;
+    return warning('hold-too-low', null, message, `Specify ${clusterVersion}, or ${release}`);
+  });
 }
 
 function setupWarnings({ summary, nodes, witnesses = [], versions }: ClusterReports): WarningDocument[] {

@@ -46,7 +46,7 @@ export function perform(store: SqlStore, { database, journal }: StoreParts, call
     case 'setAside':
       return (database as Sqlite).setAside();
     case 'beat':
-      return (database as Postgres).beat(store.user, call.serves);
+      return (database as Postgres).beat(store.user, call.serves, call.isStopping);
     case 'close':
       return database.close();
   }

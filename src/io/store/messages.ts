@@ -101,7 +101,7 @@ export type Call =
   | { readonly kind: 'read'; readonly partition: number }
   | { readonly kind: 'drop'; readonly partition: number; readonly rescueAbove: Revision | null }
   | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
-  | { readonly kind: 'beat'; readonly serves: boolean }
+  | { readonly kind: 'beat'; readonly serves: boolean; readonly isStopping: boolean }
   | { readonly kind: 'mergeJournal'; readonly records: Generation; readonly deferMs: number }
   | { readonly kind: 'mergeLog'; readonly deferMs: number; readonly isPaused: boolean }
   | { readonly kind: 'endJournal'; readonly deferMs: number }

@@ -2,8 +2,10 @@
  * The PostgreSQL driver of the durable store (S13, S23). A small batch takes two round trips: one to advance its
  * watermarks, and one to write its rows and commit.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { BatchPart, HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
+import { STOPPING_SUFFIX } from '../../durable/store-port.ts';
 import type { Database, Locked, MayOwn, Row, ScanChunk, Value } from './database.ts';
 import { stateOf } from './libpq/failures.ts';
 import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
@@ -64,7 +66,8 @@ const LOCK = `${SELECT_COPIES} WHERE partition = ANY (?::int8[]) ORDER BY partit
 const OWNER = prepared('owner', SELECT_OWNER);
 const NOW_MS = '(extract(epoch FROM now()) * 1000)::int8';
 const BEAT = `INSERT INTO keyval_nodes (incarnation, address, beats, unix_ms) VALUES (?, ?, 1, ${NOW_MS})
-  ON CONFLICT (incarnation) DO UPDATE SET beats = keyval_nodes.beats + 1, unix_ms = excluded.unix_ms`;
+  ON CONFLICT (incarnation) DO UPDATE SET beats = keyval_nodes.beats + 1, unix_ms = excluded.unix_ms,
+  address = excluded.address`;
 const PRUNE = `DELETE FROM keyval_nodes WHERE unix_ms < ${NOW_MS} - ${NODE_ROW_MS}`;
 
 interface Advanced {
@@ -244,8 +247,10 @@ export class Postgres implements Database {
    * Increments this node's heartbeat counter if `serves` is true, and returns the heartbeat rows of all nodes (S9).
    * Each node process adds one row, so it is enough for each to prune old rows once.
    */
-  async beat({ incarnation, address }: StoreIdentity, serves: boolean): Promise<HeartbeatRow[]> {
-    const statements: Statement[] = serves ? [[BEAT, incarnation, address]] : [];
+  async beat({ incarnation, address }: StoreIdentity, serves: boolean, isStopping: boolean): Promise<HeartbeatRow[]> {
+    const statements: Statement[] = serves
+      ? [[BEAT, incarnation, isStopping ? address + STOPPING_SUFFIX : address]]
+      : [];
     if (serves && !this.#hasPruned) statements.push([PRUNE]);
     statements.push(['SELECT incarnation, address, beats FROM keyval_nodes ORDER BY incarnation'], ['COMMIT']);
     try {

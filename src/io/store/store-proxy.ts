@@ -133,8 +133,8 @@ export class StoreProxy implements StorePort {
     return this.call({ kind: 'setAside' });
   }
 
-  beat(serves: boolean): Promise<readonly HeartbeatRow[]> {
-    return this.call({ kind: 'beat', serves });
+  beat(serves: boolean, isStopping = false): Promise<readonly HeartbeatRow[]> {
+    return this.call({ kind: 'beat', serves, isStopping });
   }
 
   close(): Promise<void> {

@@ -22,6 +22,7 @@ import {
 } from '../../cluster/electorate.ts';
 import { replaceAfterOf } from '../../cluster/healing.ts';
 import { regularsOf } from '../../cluster/stand-ins.ts';
+import { holdsOf } from '../../cluster/upgrade.ts';
 import { usage } from '../../errors.ts';
 import type {
   ClusterSummary,
@@ -73,6 +74,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       },
     ];
   });
+  const holds = holdsOf(clusterMap);
   return {
     id: settings.clusterId,
     name: settings.clusterName,
@@ -116,6 +118,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       ],
     },
     clusterVersion: settings.clusterVersion,
+    ...(holds.length > 0 && { holds }),
     canLose: canLose(clusterMap),
     goesOnWithout: goesOnWithout(clusterMap, voters),
     criticalZones: criticalZones(members, voters),

@@ -17,6 +17,7 @@ import { isUpDataMember, memberAt, successorOf } from '../../cluster/electorate.
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
+import { blockingHolds } from '../../cluster/upgrade.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -333,7 +334,7 @@ function proposeIfNeeded(host: ClusterHost, command: Command | null, isTrial = f
   if (command === null) return { isDone: true };
   if (clusterMap.settings.clusterVersion < versionNeededBy(command)) {
     const text = `this command requires cluster version ${versionNeededBy(command)}, but the cluster is at version ${clusterMap.settings.clusterVersion}; upgrade every node first (see keyval cluster status)`;
-    throw new KeyvalError('KV_VERSION', text);
+    throw new KeyvalError('KV_VERSION', text + blockingHolds(clusterMap, versionNeededBy(command)));
   }
   const { clusterMap: after, refused } = applyCommand(clusterMap, command);
   if (refused !== null) throw usage(refused);

@@ -25,6 +25,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const hot = hotFacts(node.dataPlane.hotKeys, user);
   const stuckLocks = node.dataPlane.lockAges.read(user).stuck;
   const mismatches = context.agreement.mismatches();
+  const clones = context.clones.facts();
   const placement = node.placementFacts();
   const { connectionsMax, connectionsFit = Number.POSITIVE_INFINITY } = settings;
   return {
@@ -47,6 +48,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(mismatches.length === 0 ? {} : { mismatches }),
     ...(disks.length === 0 ? {} : { disks }),
     ...(ports.isStateDirectoryMissing?.() && { isStateDirectoryMissing: true }),
+    ...(clones.length === 0 ? {} : { clones }),
     ...(placement && { placement }),
     ...(gossip && { gossip }),
     ...(certificate && { certificate: certificateStatus(certificate) }),

@@ -4,8 +4,9 @@
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
-import { PATCH_VERSION, TRANSACTION_TTL_VERSION } from '../../base/versions.ts';
+import { BULK_TRANSACTIONS_VERSION, PATCH_VERSION, TRANSACTION_TTL_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { blockingHolds } from '../../cluster/upgrade.ts';
 import type { Code } from '../../errors.ts';
 import { ATOMIC_LIMITS, describeExcess, isBulk, versionOfOperations } from '../../protocol/atomic-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
@@ -100,7 +101,7 @@ export function rejectIfStepsUnsupported(
   }
   const excess = clusterMap && describeExcess(clusterMap.settings.clusterVersion, bytes, start, end);
   if (excess !== null) {
-    replyFail(to, messageId, 'KV_TOO_LARGE', excess);
+    replyFail(to, messageId, 'KV_TOO_LARGE', excess + blockingHolds(clusterMap, BULK_TRANSACTIONS_VERSION));
     return true;
   }
   if (supports(clusterMap, PATCH_VERSION)) return false;
@@ -126,7 +127,7 @@ export function rejectIfOlder(
 ): boolean {
   if (supports(clusterMap, version)) return false;
   const text = `${feature} requires cluster version ${version}; upgrade all nodes first (keyval cluster status lists their versions)`;
-  replyFail(to, messageId, 'KV_VERSION', text);
+  replyFail(to, messageId, 'KV_VERSION', text + blockingHolds(clusterMap, version));
   return true;
 }
 

@@ -43,7 +43,7 @@ export function sessionsText(partition: number, sessions: number): string {
 }
 
 export function otherLimitText(limit: number): string {
-  return `the semaphore is in use with a limit of ${limit}; different limits require cluster version 6, so upgrade all nodes, or change the limit while the semaphore is idle`;
+  return `the semaphore is in use with a limit of ${limit}; different limits require cluster version 6, so upgrade all nodes and remove any --hold-version, or change the limit while the semaphore is idle`;
 }
 
 export const NOT_HOLDER_TEXT =

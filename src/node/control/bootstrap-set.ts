@@ -6,6 +6,7 @@
 import { haveSameItems, smallestOf } from '../../base/arrays.ts';
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
+import { holdOf } from '../../base/version-hold.ts';
 import { BOOTSTRAP_MERGE_VERSION, SETTINGS_VERSION } from '../../base/versions.ts';
 import { bootstrapMap } from '../../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -49,10 +50,11 @@ export function proposedSettings(
   return { ...settingsOf(identity), ...(isSupported && storeMergeMs !== undefined && { storeMergeMs }) };
 }
 
+/** Describes this node for a bootstrap. It reports its hold as its version, which limits the first cluster version. */
 export function founderOf({ identity, nodeId, isVolatile }: Own): Founder {
   const { address, zone, role, isNew, own } = identity;
   const incarnation = hexOf(identity.incarnation);
-  const asked = { isMinAsked: own.min !== null, protocolVersion: own.protocolVersion };
+  const asked = { isMinAsked: own.min !== null, protocolVersion: Math.min(own.protocolVersion, holdOf(incarnation)) };
   return { address, nodeId, incarnation, zone, role, isVolatile, mayVote: !isVolatile || isNew, ...asked };
 }
 
@@ -95,9 +97,15 @@ export function isCurrent(set: BootstrapSet, own: Own, peers: LinkedPeers): bool
   if (differingSettings(set, identity) !== '' || set.settings.isNew !== identity.isNew) return false;
   return set.founders.every(
     ({ address, nodeId, protocolVersion }) =>
-      nodeId === (nodeAt(address, own, peers) ?? nodeId) &&
-      protocolVersion <= (peers.at(address)?.protocolVersion ?? identity.own.protocolVersion),
+      nodeId === (nodeAt(address, own, peers) ?? nodeId) && protocolVersion <= versionAt(address, own, peers),
   );
+}
+
+/** Returns the highest version with which the node at `address` may bootstrap, as far as this node knows. */
+function versionAt(address: string, own: Own, peers: LinkedPeers): number {
+  if (address === own.identity.address) return founderOf(own).protocolVersion;
+  const peer = peers.at(address);
+  return peer === null ? own.identity.own.protocolVersion : Math.min(peer.protocolVersion, holdOf(peer.incarnation));
 }
 
 function nodeAt(address: string, { identity, nodeId }: Own, peers: LinkedPeers): number | null {

@@ -5,7 +5,7 @@
 
 import { haveSameItems } from '../../base/arrays.ts';
 import { assert } from '../../base/assert.ts';
-import { COMMAND_BATCHES_VERSION } from '../../base/versions.ts';
+import { COMMAND_BATCHES_VERSION, GUARDED_UPGRADE_VERSION } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
@@ -21,6 +21,7 @@ import { type Entry, EntryKind, type Message, NO_NODE, type NodeId, type Snapsho
 import type { RaftStatus } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
 import type { ControlPlane } from './control-plane.ts';
+import { mapAfter } from './forced-recovery.ts';
 import type { ControlPorts } from './host.ts';
 import { JoinRequests } from './join-requests.ts';
 import { Joining } from './joining.ts';
@@ -72,7 +73,7 @@ export class ClusterMember {
     this.#host = host;
     this.#storedCommit = opened.state.hardState.commit;
     const { data } = opened.state.snapshot;
-    if (data.length > 0) this.clusterMap = decodeMap(data);
+    if (data.length > 0) this.clusterMap = this.#decodeSupportedMap(data);
     if (data.length > 0 && this.clusterMap === null) throw newerVersionError('the cluster map');
     this.#driver = new RaftDriver(this, keeper.nodeId, opened);
     this.#notices = new RemovalNotices(peers);
@@ -197,12 +198,20 @@ export class ClusterMember {
   }
 
   #append(command: Command): void {
+    // Even a rejected upgrade entry would stop the nodes of earlier releases, and prevent a rollback (H19).
+    if (command.kind === 'upgrade' && !this.#willApply(command)) return;
     const bytes = encodeCommand(command);
     // An entry that cannot be decoded would stop every member, and again after each restart.
     const result = decodeCommand(bytes) === null ? { refused: 'a field is out of range' } : this.#driver.propose(bytes);
     if (!('refused' in result)) return;
     if (result.refused === 'unconfirmed' && this.#unconfirmed.length < UNCONFIRMED_MAX) this.#unconfirmed.push(command);
     else this.ports.log.write('debug', 'proposal lost', { kind: command.kind, why: result.refused });
+  }
+
+  /** Returns true if the reducer will accept `command` after all entries that are in the log now. */
+  #willApply(command: Command): boolean {
+    const clusterMap = this.clusterMap && mapAfter(this.clusterMap, this.unapplied);
+    return clusterMap !== null && applyCommand(clusterMap, command).refused === null;
   }
 
   /**
@@ -282,7 +291,7 @@ export class ClusterMember {
   }
 
   #requestJoin(): void {
-    const { ports, waiting, self, keeper } = this.#host;
+    const { ports, waiting, joiner, keeper } = this.#host;
     const { hasJoined } = this;
     if (this.isRemoved) return waiting.for(`shutdown: ${removalText(keeper.path)}`);
     if (this.wasEvicted)
@@ -291,9 +300,9 @@ export class ClusterMember {
     else waiting.for(this.#absenceText());
     if (hasJoined && !this.#joining.wantsVote(this.configuration)) return;
     if (!this.#joining.isDue(ports.clock.monotonicMs(), hasJoined)) return;
-    if (this.raft.role === 'leader') return this.#joinRequests.onRequest(self, this.clusterMap);
+    if (this.raft.role === 'leader') return this.#joinRequests.onRequest(joiner, this.clusterMap);
     const address = this.#joining.nextRecipient(keeper.clusterId, this.leaderAddress);
-    if (address !== '') this.#host.send(address, op.JOIN, (frames) => encodeFounder(frames, self));
+    if (address !== '') this.#host.send(address, op.JOIN, (frames) => encodeFounder(frames, joiner));
   }
 
   #absenceText(): string {
@@ -352,7 +361,7 @@ export class ClusterMember {
   /** Replaces the replicated state with a snapshot from the leader. */
   load({ data }: Snapshot): void {
     this.isReplaying = false;
-    const clusterMap = decodeMap(data);
+    const clusterMap = this.#decodeSupportedMap(data);
     if (clusterMap === null) this.#host.failed(newerVersionError('the cluster map'));
     else this.#onMapChanged(clusterMap, this.clusterMap);
   }
@@ -365,8 +374,19 @@ export class ClusterMember {
     const command = decodeCommand(data);
     if (command === null) return this.#host.failed(newerVersionError(`Raft log entry ${index}`));
     const { clusterMap, refused } = applyCommand(before, command);
+    if (!this.#supports(clusterMap)) return this.#host.failed(newerVersionError(`Raft log entry ${index}`));
     if (refused !== null) this.#logRejection(command, refused);
     if (clusterMap.version !== before.version) this.#onMapChanged(clusterMap, before);
+  }
+
+  #decodeSupportedMap(data: Uint8Array): ClusterMap | null {
+    const clusterMap = decodeMap(data);
+    return clusterMap !== null && this.#supports(clusterMap) ? clusterMap : null;
+  }
+
+  /** Returns false if the cluster has risen to a version that this node does not know, even if it can decode the map. */
+  #supports({ settings: { clusterVersion } }: ClusterMap): boolean {
+    return clusterVersion < GUARDED_UPGRADE_VERSION || clusterVersion <= this.#host.identity.own.protocolVersion;
   }
 
   #logRejection(command: Command, why: string): void {
@@ -421,7 +441,8 @@ export class ClusterMember {
 }
 
 function newerVersionError(what: string): KeyvalError {
-  return new KeyvalError('KV_VERSION', `${what} was written by a newer version of keyval; upgrade this node`);
+  const advice = 'upgrade this node, or roll the entire cluster back through its store or a backup';
+  return new KeyvalError('KV_VERSION', `${what} was written by a newer version of keyval; ${advice}`);
 }
 
 /**

@@ -16,6 +16,7 @@ import { BOOTSTRAP_MERGE_VERSION, SETTINGS_VERSION } from '../../base/versions.t
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeMap, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import type { Command } from '../../cluster/commands.ts';
+import { blockingHolds } from '../../cluster/upgrade.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/control-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
@@ -47,8 +48,10 @@ export class ControlPlane {
   readonly keeper: StateKeeper;
   readonly peers: LinkedPeers = new LinkedPeers();
   readonly waiting: Waiting;
-  /** This node's identity, as sent in its join requests. */
+  /** This node's identity, as sent to the other initial members of a new cluster. */
   readonly self: codec.Founder;
+  /** This node's identity in a request to join an existing cluster, whose version may be above this node's hold. */
+  readonly joiner: codec.Founder;
   /**
    * A message for operators about what prevents the discovery of other nodes, or '' if nothing does. Peer discovery
    * updates it.
@@ -85,6 +88,7 @@ export class ControlPlane {
     this.keeper = new StateKeeper(disk, ports, (error) => this.failed(error));
     this.waiting = new Waiting(ports.clock, ports.log);
     this.self = founderOf({ identity, nodeId: this.keeper.nodeId, isVolatile: this.keeper.isVolatile });
+    this.joiner = { ...this.self, protocolVersion: identity.own.protocolVersion };
     this.#bootstrap = new Bootstrap(this);
     if (this.keeper.clusterId === '') return;
     const opened = this.keeper.open();
@@ -165,6 +169,16 @@ export class ControlPlane {
     );
   }
 
+  /**
+   * Leaves the cluster, records durably that this node is a clone of `original`, and then fails (H37). It has no effect
+   * during a write to the state directory, so the caller must repeat it.
+   */
+  failAsClone(original: string): void {
+    if (this.#isStopped || this.keeper.isBusy) return;
+    this.#member?.stop();
+    this.keeper.markAsClone(original, (error) => this.failed(error));
+  }
+
   unlinked(address: string): void {
     this.peers.remove(address);
     this.#bootstrap.unlinked(address);
@@ -188,7 +202,7 @@ export class ControlPlane {
       // While an older node bootstraps the cluster, it repeats its proposal forever if a member reports a higher
       // protocol version than their connection uses. This node therefore reports at most that version.
       const founder =
-        clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : self;
+        clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : this.joiner;
       this.send(address, op.JOIN, (frames) => {
         codec.encodeFounder(frames, founder);
         if (protocolVersion >= BOOTSTRAP_MERGE_VERSION) codec.writeStoreMerge(frames, this.identity.own.storeMergeMs);
@@ -403,7 +417,8 @@ export class ControlPlane {
   }
 
   /** Logs a warning for each command-line option that is ignored because it differs from the cluster's setting. */
-  #compareOptions({ settings }: ClusterMap): void {
+  #compareOptions(clusterMap: ClusterMap): void {
+    const { settings } = clusterMap;
     const { partitions, replicas, maxLeaseMs, own } = this.identity;
     const storeMerge = own.storeMergeMs === undefined ? null : formatStoreMerge(own.storeMergeMs);
     const options = [
@@ -418,9 +433,17 @@ export class ControlPlane {
     ] as const;
     for (const [option, given, kept] of options)
       if (given !== null && given !== kept) this.ports.log.write('warn', 'option ignored', { option, given, kept });
+    if (own.holdVersion !== undefined && own.holdVersion < settings.clusterVersion) {
+      const reason = `the cluster is already at version ${settings.clusterVersion}, and a hold cannot lower it`;
+      this.ports.log.write('warn', 'option not in effect', {
+        option: '--hold-version',
+        given: own.holdVersion,
+        reason,
+      });
+    }
     const needed = own.eviction === undefined ? 0 : versionOfEviction(own.eviction);
     if (settings.eviction === undefined && settings.clusterVersion < needed) {
-      const reason = `it requires cluster version ${needed}, but the cluster is at version ${settings.clusterVersion}; upgrade all nodes`;
+      const reason = `it requires cluster version ${needed}, but the cluster is at version ${settings.clusterVersion}; upgrade all nodes${blockingHolds(clusterMap, needed)}`;
       this.ports.log.write('warn', 'option not in effect', { option: '--eviction', given: own.eviction, reason });
     }
   }

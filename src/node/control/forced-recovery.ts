@@ -68,14 +68,20 @@ export function recoveredMap(
   unapplied: readonly Entry[],
   recovered: RecoveredCluster,
 ): ClusterMap | null {
+  const last = mapAfter(clusterMap, unapplied);
+  return last && newHistory(withoutOthers(last, recovered), recovered);
+}
+
+/** Returns the cluster map that results from the log entries, or null if one was written by a newer version. */
+export function mapAfter(clusterMap: ClusterMap, entries: readonly Entry[]): ClusterMap | null {
   let last = clusterMap;
-  for (const { kind, data } of unapplied) {
+  for (const { kind, data } of entries) {
     if (kind !== EntryKind.command) continue;
     const command = decodeCommand(data);
     if (command === null) return null;
     last = applyCommand(last, command).clusterMap;
   }
-  return newHistory(withoutOthers(last, recovered), recovered);
+  return last;
 }
 
 /**

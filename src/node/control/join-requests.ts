@@ -54,6 +54,8 @@ export class JoinRequests {
     const linked = this.#peers.at(address);
     const isOther = linked !== null && (linked.incarnation !== incarnation || linked.nodeId !== id);
     if (isOther || this.#previous.has(incarnation)) return; // The request is from a previous incarnation.
+    // A member that has lost contact with the original may have forwarded the request of a clone (H37).
+    if (linked === null && this.#peers.withNode(id) !== null) return;
     const nowMs = this.#clock.monotonicMs();
     if (mayVote) this.#voteAskedMs.set(id, nowMs);
     const member = clusterMap?.members.find((one) => one?.id === id);

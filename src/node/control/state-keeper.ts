@@ -11,6 +11,8 @@ import { type Identity, identityStep, readIdentity } from '../../raft/identity.t
 import { type DurableState, NO_NODE, type RaftStorage, type Snapshot } from '../../raft/messages.ts';
 import type { ControlPorts } from './host.ts';
 
+/** The file that marks the directory as a clone (H37). It holds the node ID and the original's address, as a line of text. */
+const CLONE_FILE = 'clone';
 const NOTHING: Uint8Array = new Uint8Array(0);
 /**
  * The Raft storage of a node without a state directory. It persists nothing, which is safe because the node gets a new
@@ -40,8 +42,8 @@ export class StateKeeper {
   #isFresh = false;
 
   /**
-   * @throws KeyvalError if the directory is damaged, was written by a newer version, or is not a keyval state
-   *   directory.
+   * @throws KeyvalError if the directory is damaged, was written by a newer version, is marked as a clone, or is not a
+   *   keyval state directory.
    */
   constructor(disk: Disk | null, { clock, random }: ControlPorts, failed: (error: KeyvalError) => void) {
     this.#disk = disk === null ? null : new WatchedDisk(disk, clock);
@@ -49,6 +51,16 @@ export class StateKeeper {
     const known = this.#disk === null ? null : readIdentity(this.#disk);
     this.#isFresh = known === null;
     this.#identity = known ?? { node: randomNodeId(random), cluster: '', promise: NOTHING };
+    const [node, original = ''] = new TextDecoder().decode(this.#disk?.read(CLONE_FILE) ?? NOTHING).split(/\s/);
+    if (node === `${this.nodeId}`) throw cloneError(this.path, original);
+  }
+
+  /** Marks the directory as a clone of the node at `original`, and passes the error that every start now throws. */
+  markAsClone(original: string, done: (error: KeyvalError) => void): void {
+    const bytes = new TextEncoder().encode(`${this.nodeId} ${original}\n`);
+    this.#disk?.write([{ kind: 'create', name: CLONE_FILE, bytes }], (error) =>
+      error === null ? done(cloneError(this.path, original)) : this.#fail(error),
+    );
   }
 
   get nodeId(): number {
@@ -159,6 +171,14 @@ export function stateError(error: Error, path: string): KeyvalError {
   const text = `the state directory ${path} could not be written: ${error.message}`;
   const fix = 'check that the disk is healthy and has free space, then restart the node';
   return new KeyvalError('KV_STATE', `${text}; ${fix}`, { cause: error });
+}
+
+function cloneError(path: string, original: string): KeyvalError {
+  const problem = `the state directory ${path} is a clone: its identity was serving at ${original} while this node started`;
+  const asNew =
+    'to use this machine as a new node, start it with an empty state directory, and never with the store of another cluster';
+  const asOriginal = `to let it take over, stop the original permanently, delete ${path}/${CLONE_FILE} and start this node again`;
+  return new KeyvalError('KV_STATE', `${problem}; ${asNew}; ${asOriginal}`);
 }
 
 /** Returns a random, non-zero 48-bit node ID. */

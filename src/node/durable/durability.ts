@@ -390,10 +390,11 @@ export class Durability implements Flushable {
   }
 
   #runRound(clusterMap: ClusterMap): void {
-    const { control, nowMs } = this.#context;
+    const { clones, control, nowMs } = this.#context;
     const status = this.status();
-    if (status !== null)
-      this.#log.update(status, this.#activeStore?.unstoredMs ?? 0, this.#configurationProblem, this.#awaitsFirstStore);
+    // A clone logs an error only once it has marked itself (H37).
+    const problem = clones.seesOriginal ? null : this.#configurationProblem;
+    if (status !== null) this.#log.update(status, this.#activeStore?.unstoredMs ?? 0, problem, this.#awaitsFirstStore);
     if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
     if (nowMs - this.#obstaclesAtMs > REPORT_TTL_MS && this.#obstacles.size > 0) this.#obstacles = new Map();

@@ -2,7 +2,7 @@
  * Writes this node's heartbeat to a shared store, and watches for heartbeats from nodes outside the cluster (S9). Such
  * a node exists only if this cluster's state directories were copied and started as a second cluster.
  */
-import { type HeartbeatRow, type SharedStore, StoreError } from '../../durable/store-port.ts';
+import { type HeartbeatRow, type SharedStore, STOPPING_SUFFIX, StoreError } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
 import type { StoreSession } from './store-session.ts';
 
@@ -82,7 +82,7 @@ export class SharedWatch {
    */
   async #beat(): Promise<readonly HeartbeatRow[] | null> {
     try {
-      const rows = await this.#store.beat(true);
+      const rows = await this.#store.beat(true, this.#context.isStopRequested);
       this.wroteAtMs = this.#sentAtMs;
       this.#session.onWritten();
       return rows;
@@ -98,11 +98,16 @@ export class SharedWatch {
     const members = this.#context.clusterMap?.members.flatMap((one) => (one === null ? [] : [one.incarnation])) ?? [];
     const before = this.#beats;
     this.#beats = new Map(rows.map(({ incarnation, beats }) => [incarnation, beats]));
-    const outsider =
-      before &&
-      rows.find(({ incarnation, beats }) => before.get(incarnation) !== beats && !members.includes(incarnation));
+    const outsiders = rows.filter(
+      ({ incarnation, beats }) =>
+        before !== null && before.get(incarnation) !== beats && !members.includes(incarnation),
+    );
+    const [outsider] = outsiders;
     if (before === null || outsider) this.#quietSinceMs = this.#context.touch();
     this.isAlone = this.#sentAtMs - this.#quietSinceMs >= QUIET_MS;
     this.foreignNode = this.isAlone ? null : (outsider?.address ?? this.foreignNode);
+    const serving = outsiders.map(({ address }) => address).filter((address) => !address.endsWith(STOPPING_SUFFIX));
+    const hasServed = Number.isFinite(this.wroteAtMs);
+    if (serving.length > 0 && !hasServed) this.#context.clones.onForeignHeartbeats(serving);
   }
 }

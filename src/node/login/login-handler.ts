@@ -12,6 +12,7 @@ import {
   AUDIT_VERSION,
   BULK_TRANSACTIONS_VERSION,
   CONNECTION_RELAY_VERSION,
+  HOLD_VERSION,
   TICKETS_VERSION,
 } from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
@@ -151,9 +152,15 @@ export class LoginHandler implements FrameHandler {
         ? new UserCallee(hello.user, connection.channel, access, ports.random)
         : new Callee(secret, ports.crypto, ports.random, settings.acceptSecret);
     // From protocol version 2 on, a node's proof includes the address that it dialled. Clients use the version 1 proof.
-    const version = hello.peer === null ? 1 : Math.min(hello.version, settings.own.protocolVersion);
+    const version = hello.peer === null ? 1 : this.#versionFor(hello);
     this.#pending.set(connection.id, { callee, hello, isProven: false });
     if (callee.hello(body, version, connection.frames)) this.#welcome(connection, callee, hello);
+  }
+
+  /** Returns the protocol version of the connection. */
+  #versionFor({ peer, version }: Hello): number {
+    const { settings, versionForPeers } = this.#context;
+    return Math.min(version, peer !== null && version < HOLD_VERSION ? versionForPeers : settings.own.protocolVersion);
   }
 
   #welcome(connection: Connection, callee: Callee | UserCallee, hello: Hello): void {
@@ -177,7 +184,7 @@ export class LoginHandler implements FrameHandler {
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
     const { nodeId, clusterId, address } = identity;
-    const version = Math.min(hello.version, settings.own.protocolVersion);
+    const version = this.#versionFor(hello);
     connection.version = version;
     connection.decoder.acceptsLongFrames = connection.actor === null && version >= BULK_TRANSACTIONS_VERSION;
     const commander = control.commanderAddress ?? '';
@@ -188,7 +195,7 @@ export class LoginHandler implements FrameHandler {
       connection.frames,
     );
     if (hello.peer === null) this.#welcomeClient(connection);
-    else this.#welcomePeer(connection, hello);
+    else this.#welcomePeer(connection, { ...hello, version });
     this.#pending.delete(connection.id);
   }
 

@@ -3,7 +3,8 @@
  * stopped. This is also how a node waits for peers that start later.
  */
 
-import { KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError } from '../../errors.ts';
+import { rejectsVersionOf } from '../../protocol/error-texts.ts';
 import type { Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS, PEER_CONNECT_TIMEOUT_MS } from '../../protocol/limits.ts';
 import { Caller, type HelloFields } from '../../protocol/login.ts';
@@ -93,7 +94,10 @@ export class Dialer implements FrameHandler {
   #onRejected(error: KeyvalError): void {
     if (this.#loggedRejection !== error.message) {
       this.#loggedRejection = error.message;
-      this.#context.log.write('error', 'peer refuses', {
+      const { log, settings } = this.#context;
+      // A clone logs an error only once it has marked itself (H37), and a hold that is too low only warns (H36).
+      const isTooLow = settings.own.holdVersion !== undefined && rejectsVersionOf(error, settings.address);
+      log.write(isTooLow || hasReason(error, 'same-identity') ? 'warn' : 'error', 'peer refuses', {
         peer: this.#peer.name,
         code: error.code,
         message: error.message,

@@ -8,6 +8,7 @@ import { assert } from '../../base/assert.ts';
 import { BULK_KEEP_ALIVE_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
+import { addressInUseText, rejectsVersionOf, sameIdentityText } from '../../protocol/error-texts.ts';
 import { type Hello, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import type { HelloFields } from '../../protocol/login.ts';
@@ -182,7 +183,7 @@ export class Links {
       name: settings.address,
       owner: null,
       peer: { incarnation, ...identity },
-      version: settings.own.protocolVersion,
+      version: this.#context.versionForPeers,
       clusterVersion: identity.clusterVersion,
     };
   }
@@ -217,7 +218,7 @@ export class Links {
     const { incarnation, nodeId, clusterId, version } = other;
     const known = peer.incarnation !== null && sameIncarnation(peer.incarnation, 0, incarnation);
     this.#checkDuplicateNodeId(peer, nodeId);
-    if (!known) this.#onNewIncarnation(peer, incarnation);
+    if (!known) this.#onNewIncarnation(peer, incarnation, nodeId);
     peer.nodeId = nodeId;
     peer.protocolVersion = Math.min(version, this.#context.settings.own.protocolVersion);
     connection.handler = this.#handler;
@@ -234,14 +235,21 @@ export class Links {
    * @throws KeyvalError KV_CONFIG_MISMATCH
    */
   #checkDuplicateNodeId(peer: Peer, nodeId: number): void {
-    const { identity, settings } = this.#context;
-    const twin = this.#context.peers.find((one) => one !== peer && one.nodeId === nodeId && one.healthy)?.name;
-    const name = identity.nodeId === nodeId ? settings.address : twin;
-    if (name === undefined) return;
-    throw new KeyvalError(
-      'KV_CONFIG_MISMATCH',
-      `${peer.name} and ${name} have the same node id: a state directory was copied; give one of them a new one (--data)`,
-    );
+    const { control, peers, settings } = this.#context;
+    const original =
+      control.nodeId === nodeId ? null : peers.find((one) => one !== peer && one.nodeId === nodeId && one.healthy);
+    if (original === undefined) return;
+    if (peer.slot === NO_MEMBER && !settings.members.includes(peer.name)) this.forget(peer.name);
+    throw this.#rejectClone(peer, original);
+  }
+
+  /** Returns the error for a login as `peer` with the node ID of `original`, or with this node's ID if that is null. */
+  #rejectClone({ name }: Peer, original: Peer | null): KeyvalError {
+    const { clones, settings } = this.#context;
+    const address = original?.name ?? settings.address;
+    const isServing = clones.isServing(original);
+    if (isServing) clones.onCloneRejected(name, address);
+    return new KeyvalError('KV_CONFIG_MISMATCH', sameIdentityText(name, address, isServing));
   }
 
   /**
@@ -249,14 +257,13 @@ export class Links {
    * @throws KeyvalError KV_CONFIG_MISMATCH if the previous process is still sending, which means that two processes use
    *   one address.
    */
-  #onNewIncarnation(peer: Peer, incarnation: Uint8Array): void {
+  #onNewIncarnation(peer: Peer, incarnation: Uint8Array, nodeId: number): void {
     if (peer.control !== null && this.#context.nowMs - peer.silentSinceMs < SILENCE_MS) {
       peer.isInUse = true;
-      throw new KeyvalError(
-        'KV_CONFIG_MISMATCH',
-        `another process is connected as ${peer.name} and is still sending heartbeats`,
-      );
+      if (nodeId === peer.nodeId) throw this.#rejectClone(peer, peer);
+      throw new KeyvalError('KV_CONFIG_MISMATCH', addressInUseText(peer.name));
     }
+    this.#context.clones.onAccepted(peer.name);
     disconnect(peer);
     peer.incarnation = incarnation.slice();
     peer.stalledUntilMs = Number.NEGATIVE_INFINITY;
@@ -310,6 +317,8 @@ export class Links {
   }
 
   #onRejected(peer: Peer, error: KeyvalError): void {
+    if (rejectsVersionOf(error, this.#context.settings.address)) this.#context.isBeyondHold = true;
+    this.#context.clones.onRejected(peer, error);
     if (peer.control === null) this.#setState(peer, 'refused', `${error.code}: ${error.message}`);
   }
 
@@ -371,11 +380,16 @@ export class Links {
   }
 
   #tickPeer(peer: Peer): void {
-    const { nowMs } = this.#context;
+    const { nowMs, startedAtMs, settings, clusterMap, versionForPeers } = this.#context;
     if (peer.control === null) {
-      if (nowMs - peer.lostAtMs > FALLBACK_DIAL_MS) this.#dial(peer);
+      // Only a node that dials learns that the version that it offers is too low, so such a node always dials.
+      const offersLess = versionForPeers < settings.own.protocolVersion;
+      if (nowMs - (offersLess ? startedAtMs : peer.lostAtMs) > FALLBACK_DIAL_MS) this.#dial(peer);
       return;
     }
+    const isHeld = settings.own.holdVersion !== undefined;
+    // The hold has come too late, and the next login offers a higher version.
+    if (isHeld && peer.protocolVersion < (clusterMap?.settings.clusterVersion ?? 0)) return disconnect(peer);
     const silentMs = Math.round(nowMs - peer.silentSinceMs);
     if (silentMs > GIVE_UP_MS) return disconnect(peer);
     if (silentMs > PROBE_AFTER_MS && !this.#stopped && !this.#probed.has(peer)) void this.#replaceIfForgotten(peer);

@@ -13,7 +13,6 @@ import { hasReason, KeyvalError } from '../../errors.ts';
 import { partitionWithoutPrimary } from '../../node/admin/readiness.ts';
 import type { Node } from '../../node/node.ts';
 import { defaultSettings } from '../../node/settings.ts';
-import { PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
 import { appliedMapOf } from '../observers/newest-state.ts';
 import { MachineStore } from '../store/machine-store.ts';
 import { SimDatabase } from '../store/sim-database.ts';
@@ -23,6 +22,7 @@ import { SimNetwork } from '../world/sim-network.ts';
 import { SimProcess } from '../world/sim-process.ts';
 import { simCrypto } from '../world/sim-random.ts';
 import type { World } from '../world/world.ts';
+import { type Build, buildOf } from './builds.ts';
 import { type NodeIncarnation, startIncarnation } from './sim-node.ts';
 import { SimOperator } from './sim-operator.ts';
 import type { ClusterSettings } from './swarm.ts';
@@ -64,6 +64,10 @@ export class Seat {
   incarnations = 0;
   /** The protocol version of the build that was started last. */
   protocolVersion = 0;
+  /** Replaces the build that the cluster's settings choose for the next start. */
+  build: Build | null = null;
+  /** True for a copy of a machine that is not among the cluster's machines, so that no check observes its node. */
+  isClone = false;
   /** True if the machine is permanently out of service, so its node is never started again. */
   isRetired = false;
   /** True if the operator will switch the machine off once its node has been removed. */
@@ -211,6 +215,26 @@ export class SimCluster {
     return seat;
   }
 
+  /** Returns a machine with a new address and a copy of the state directory of `original`. Its node is not started. */
+  cloneSeat(original: Seat): Seat {
+    const seat = this.#createSeat(original.zone);
+    seat.isClone = true;
+    seat.build = original.build;
+    for (const [name, bytes] of original.disk.files) seat.disk.files.set(name, bytes.slice());
+    return seat;
+  }
+
+  /** Replaces a machine whose node has stopped with one that has a new address and the same files. */
+  moveSeat(original: Seat): Seat {
+    const seat = this.cloneSeat(original);
+    seat.isClone = false;
+    seat.store.local = original.store.local;
+    this.removeSeat(original);
+    this.seats = [...this.seats, seat];
+    this.startNode(seat);
+    return seat;
+  }
+
   /** Powers off a node's machine and removes it permanently. */
   removeSeat(seat: Seat): void {
     seat.isRetired = true;
@@ -236,9 +260,10 @@ export class SimCluster {
     try {
       this.#launchNode(seat);
     } catch (error) {
-      if (!(error instanceof KeyvalError && seat.disk.isDamaged)) throw error;
+      if (!(error instanceof KeyvalError && (seat.disk.isDamaged || seat.isClone))) throw error;
       this.world.trace.line(seat.host, error.message);
-      this.replaceDisk(seat);
+      if (seat.isClone) this.world.schedule(null, RESTART_MS, () => this.startNode(seat));
+      else this.replaceDisk(seat);
     }
   }
 
@@ -260,19 +285,12 @@ export class SimCluster {
     seat.incarnations += 1;
     this.network.machineUp(seat.host);
     const process = this.#createProcess(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
-    const {
-      clusterMap,
-      isUpgraded,
-      upgradedFrom = PROTOCOL_VERSION_OLDEST,
-      isCareful,
-      comparedKeysMax,
-    } = this.settings;
+    const { clusterMap, isCareful, comparedKeysMax } = this.settings;
     const { store, isWitness } = seat;
     const isInitialMember = this.#initialMembers.includes(seat.address);
     const hasMemberList = isInitialMember && expect === 0;
-    const protocolVersion =
-      isUpgraded && isInitialMember && seat.incarnations === 1 ? upgradedFrom : clusterMap.own.protocolVersion;
-    seat.protocolVersion = protocolVersion;
+    const build = seat.build ?? buildOf(this.settings, seat.index, seat.incarnations);
+    seat.protocolVersion = build.protocolVersion;
     // Every second start passes a different on-loss option, to test that a node's own options do not override the
     // cluster-wide setting.
     const onLoss =
@@ -282,7 +300,7 @@ export class SimCluster {
       ...clusterMap,
       ...this.settings.hot,
       ...(comparedKeysMax !== undefined && { comparedKeysMax }),
-      own: { ...clusterMap.own, protocolVersion, onLoss },
+      own: { ...clusterMap.own, ...build, onLoss },
       cluster,
       address: seat.address,
       zone: seat.zone,
@@ -301,16 +319,16 @@ export class SimCluster {
     };
     this.world.trace.line(process.name, 'starts');
     try {
-      seat.incarnation = startIncarnation(this, seat, process, settings, (event, fields) =>
-        this.#events.nodeError(seat, event, fields),
-      );
+      seat.incarnation = startIncarnation(this, seat, process, settings, (event, fields) => {
+        if (!seat.isClone) this.#events.nodeError(seat, event, fields);
+      });
     } catch (error) {
       process.crash(false);
       throw error;
     }
     const { incarnation } = seat;
     incarnation.node.onFailure = (error): void => this.#onFatalError(seat, incarnation, error);
-    this.#events.started(seat, incarnation.node);
+    if (!seat.isClone) this.#events.started(seat, incarnation.node);
   }
 
   /**
@@ -334,7 +352,7 @@ export class SimCluster {
   crashNode(seat: Seat, silently: boolean): void {
     if (seat.incarnation === null) return;
     this.world.trace.line(seat.incarnation.process.name, silently ? 'loses power' : 'is killed');
-    this.#events.ended(seat.incarnation.node);
+    if (!seat.isClone) this.#events.ended(seat.incarnation.node);
     seat.lastMap = appliedMapOf(seat);
     seat.incarnation.process.crash(silently);
     seat.incarnation = null;

@@ -14,6 +14,7 @@ import type { HotSettings, NodeSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import { majorityOf } from '../../raft/quorum.ts';
 import type { NetworkOptions } from '../world/sim-network.ts';
+import type { HoldKind } from './builds.ts';
 
 export interface ClusterSettings {
   readonly cluster: string;
@@ -35,6 +36,8 @@ export interface ClusterSettings {
   readonly isUpgraded: boolean;
   /** Replaces the oldest protocol version for `isUpgraded`. */
   readonly upgradedFrom?: number;
+  /** How the nodes hold the old version with `isUpgraded`. By default, they do not. */
+  readonly hold?: HoldKind;
   /** Clients dial only a round-robin load balancer. */
   readonly viaBalancer?: boolean;
   /**

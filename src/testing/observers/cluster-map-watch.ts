@@ -2,6 +2,7 @@
  * Observes the cluster map in a simulation and counts changes such as elections, joins and failovers. It also checks
  * that a lost partition restarts empty only if the `on-loss` policy allows it.
  */
+import { holdOf } from '../../base/version-hold.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
@@ -52,10 +53,12 @@ export class MapWatch {
   }
 
   #compare(clusterMap: ClusterMap, before: ClusterMap): void {
-    if (clusterMap.settings.clusterVersion > before.settings.clusterVersion) this.#counters.count('upgrades');
+    if (clusterMap.settings.clusterVersion > before.settings.clusterVersion) this.#onUpgraded(clusterMap, before);
     for (const member of clusterMap.members) {
       const previous = before.members[member?.slot ?? -1] ?? null;
       if (member === null || member === previous) continue;
+      if (previous?.incarnation !== member.incarnation && Number.isFinite(holdOf(member.incarnation)))
+        this.#counters.count('heldJoins');
       if (previous === null || previous.id !== member.id) this.#counters.count('joins');
       else if (previous.incarnation !== member.incarnation) this.#counters.count('fencedRestarts');
     }
@@ -73,6 +76,16 @@ export class MapWatch {
       if (hasRestarted && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
         this.#fail(`partition ${partition} restarted empty although the cluster's on-loss policy is stop`);
     });
+  }
+
+  #onUpgraded({ members, settings: { clusterVersion } }: ClusterMap, before: ClusterMap): void {
+    this.#counters.count('upgrades');
+    const holder = members.find(
+      (one) =>
+        one && one.incarnation === before.members[one.slot]?.incarnation && holdOf(one.incarnation) < clusterVersion,
+    );
+    if (holder)
+      this.#fail(`the cluster version has risen to ${clusterVersion} although ${holder.address} holds it (H36)`);
   }
 
   #comparePartition(partition: number, entry: MapPartition, previous: MapPartition): void {

@@ -3,6 +3,7 @@
  * node can change state, pause or crash in the middle of a batch. A commit that has been sent completes even if the
  * node dies.
  */
+
 import { pushAll } from '../../base/arrays.ts';
 import type { Revision } from '../../base/revision.ts';
 import {
@@ -14,6 +15,7 @@ import {
   type ReadResult,
   type Rescue,
   type Roster,
+  STOPPING_SUFFIX,
   type Store,
   type StoredCopy,
   StoreError,
@@ -216,8 +218,9 @@ class SimStore<Kind extends StoreKind> {
     return `${this.name}.damaged`;
   }
 
-  async beat(serves: boolean): Promise<readonly HeartbeatRow[]> {
-    const { incarnation, address } = this.#user as StoreIdentity;
+  async beat(serves: boolean, isStopping = false): Promise<readonly HeartbeatRow[]> {
+    const { incarnation, address: own } = this.#user as StoreIdentity;
+    const address = isStopping ? own + STOPPING_SUFFIX : own;
     const { nodes } = this.#database;
     await this.#step();
     if (serves) this.#checkWritable();

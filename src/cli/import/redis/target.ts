@@ -1,5 +1,7 @@
 /** Checks the cluster that receives an import from Redis. */
+
 import { DATABASE_PREFIXES } from '../../../base/redis-databases.ts';
+import { holdAdvice } from '../../../base/version-hold.ts';
 import { COLLECTIONS_VERSION } from '../../../base/versions.ts';
 import { KeyvalError } from '../../../errors.ts';
 import { clusterStateOf } from '../../backup/cluster-state.ts';
@@ -19,10 +21,10 @@ export async function checkTarget(
   options: LoaderOptions,
   warn: (text: string) => void,
 ): Promise<void> {
-  const { clusterVersion } = await clusterStateOf(client, options);
+  const { clusterVersion, holds = [] } = await clusterStateOf(client, options);
   if (clusterVersion < COLLECTIONS_VERSION) {
     const problem = `an import from Redis requires cluster version ${COLLECTIONS_VERSION}, but the cluster is at version ${clusterVersion}`;
-    throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes first`);
+    throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes first${holdAdvice(holds, COLLECTIONS_VERSION)}`);
   }
   const name = `keyval's database ${database}`;
   try {

@@ -1,0 +1,111 @@
+/**
+ * Keeps a node that was started from a copy of a state directory from replacing its original (H37). A starting node
+ * watches for signs that its identity is serving elsewhere, and a member remembers the clones that it has rejected.
+ */
+import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { dataMembers, memberOf } from '../../cluster/electorate.ts';
+import { type KeyvalError, reasonOf } from '../../errors.ts';
+import type { CloneFacts } from '../../protocol/node-facts.ts';
+import type { NodeContext } from '../context.ts';
+import type { Peer } from './peer.ts';
+
+/** How long the original must serve beside a starting node. A shorter overlap is taken for a move. */
+const OVERLAP_MS = 10_000;
+/** The overlap starts again after this long without a sign of the original, because older signs may be outdated. */
+const GAP_MS = 5000;
+/** How long a member reports a clone after its last login. The clone exits, so the report must outlast it. */
+const REPORT_MS = 3_600_000;
+
+export class CloneGuard {
+  readonly #context: NodeContext;
+  /** The address at which the cluster map listed this node's ID before this process joined. */
+  #listedAddress = '';
+  #hasJoined = false;
+  #firstSeenMs = 0;
+  #lastSeenMs: number = Number.NEGATIVE_INFINITY;
+  /** The clones that have tried to log in, by address. */
+  readonly #rejected: Map<string, { readonly original: string; readonly atMs: number }> = new Map();
+
+  constructor(context: NodeContext) {
+    this.#context = context;
+  }
+
+  clusterMapChanged(clusterMap: ClusterMap): void {
+    const { control, members } = this.#context;
+    this.#hasJoined ||= members.self !== NO_MEMBER;
+    if (!this.#hasJoined) this.#listedAddress = memberOf(clusterMap, control.nodeId)?.address ?? '';
+  }
+
+  // ---- on the clone
+
+  /** True if this node has just seen its identity serving elsewhere. */
+  get seesOriginal(): boolean {
+    return this.#context.nowMs - this.#lastSeenMs <= GAP_MS;
+  }
+
+  /** Handles a peer's rejection of this node's login. */
+  onRejected(peer: Peer, error: KeyvalError): void {
+    const reason = reasonOf(error);
+    if (this.#hasJoined || reason?.kind !== 'same-identity') return;
+    // A release before 0.5.0 does not report whether the original is stopping, but a stopping node accepts no logins.
+    const isOriginal = reason.original === peer.name && peer.name === this.#listedAddress;
+    if (reason.isServing ?? isOriginal) this.#onOriginalSeen(reason.original);
+  }
+
+  /**
+   * Handles the addresses of non-members that serve from the shared store, from which this node has never served. They
+   * belong to the original cluster if this cluster serves nothing, and they are more than one removed member.
+   */
+  onForeignHeartbeats(addresses: readonly string[]): void {
+    const { clusterMap, control, nowMs } = this.#context;
+    // An outdated cluster map would make the restarted members of this very cluster look foreign.
+    if (clusterMap === null || !control.isMember || nowMs - control.commanderHeardMs > GAP_MS) return;
+    if (clusterMap.partitions.some(({ primary }) => primary !== NO_MEMBER)) return;
+    if (addresses.includes(this.#listedAddress)) this.#onOriginalSeen(this.#listedAddress);
+    else if (2 * addresses.length > dataMembers(clusterMap).length) this.#onOriginalSeen(addresses[0] as string);
+  }
+
+  #onOriginalSeen(original: string): void {
+    const { control, log, nowMs, isStopRequested } = this.#context;
+    if (control.keeper.isVolatile || isStopRequested) return;
+    if (!this.seesOriginal) {
+      this.#firstSeenMs = nowMs;
+      const effect = `unless it stops within ${OVERLAP_MS / 1000} s, this node exits as a clone`;
+      log.write('warn', 'identity is serving elsewhere', { original, effect });
+    }
+    this.#lastSeenMs = nowMs;
+    if (nowMs - this.#firstSeenMs >= OVERLAP_MS) control.failAsClone(original);
+  }
+
+  // ---- on the members
+
+  /** Returns true if `peer`, or this node for null, is a member that serves and is not about to stop. */
+  isServing(peer: Peer | null): boolean {
+    const { clusterMap, control, isStopRequested } = this.#context;
+    if (peer === null) return control.isMember && !isStopRequested;
+    // Without a commander, the cluster map cannot show that a member is leaving.
+    return peer.isNamed && control.commanderAddress !== null && clusterMap?.members[peer.slot]?.health === 'up';
+  }
+
+  /** Records that the node at `address` was rejected for having the identity of the serving member `original`. */
+  onCloneRejected(address: string, original: string): void {
+    this.#dropExpired();
+    this.#rejected.set(address, { original, atMs: this.#context.nowMs });
+  }
+
+  /** Forgets a clone at `address`, because a node there has logged in with an identity of its own. */
+  onAccepted(address: string): void {
+    this.#rejected.delete(address);
+  }
+
+  /** Returns the clones that this node has recently rejected. */
+  facts(): CloneFacts[] {
+    this.#dropExpired();
+    return [...this.#rejected].map(([address, { original }]) => ({ address, original }));
+  }
+
+  #dropExpired(): void {
+    for (const [address, { atMs }] of this.#rejected)
+      if (this.#context.nowMs - atMs > REPORT_MS) this.#rejected.delete(address);
+  }
+}

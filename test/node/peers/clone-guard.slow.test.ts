@@ -1,0 +1,177 @@
+/** H37 in the simulator: a clone never replaces an original that it has seen serving, and a move needs no operator. */
+import { VERSION_8 } from '../../../src/base/versions.ts';
+import { nodeStatus } from '../../../src/node/admin/status.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { commanderOf } from '../../../tools/simulate/scenario/wholeness.ts';
+import {
+  LOCAL_BEHIND,
+  SHARED_BEHIND,
+  SHARED_THROUGH,
+  type StoredCluster,
+  scenario,
+} from '../support/stored-cluster.ts';
+
+const SINGLE = { nodes: 1, store: SHARED_THROUGH };
+
+const isMarked = ({ disk }: Seat): boolean => disk.files.has('clone');
+const first = (c: StoredCluster): Seat => c.seats[0] as Seat;
+const addressesIn = (c: StoredCluster) => commanderOf(c.sim)?.node?.clusterMap?.members.map((one) => one?.address);
+
+function startClone(c: StoredCluster, original: Seat = first(c)): Seat {
+  const clone = c.sim.cloneSeat(original);
+  c.sim.startNode(clone);
+  return clone;
+}
+
+function errorsOf(c: StoredCluster, { host }: Seat): string[] {
+  return c.sim.world.trace.lines.filter((line) => new RegExp(` ${host}\\.\\d+\\W+(error|fatal): `).test(line));
+}
+
+for (const [name, setup] of [
+  ['a member', {}],
+  ['a single node with a shared store', SINGLE],
+] as const)
+  scenario(`a clone of ${name} logs its first error after marking itself, and stays out`, setup, async (t, c) => {
+    await c.client.put('k', 'v');
+    const clone = startClone(c);
+    await c.sleep(9000);
+    t.deepEqual([isMarked(clone), errorsOf(c, clone)], [false, []]);
+    await c.until(() => errorsOf(c, clone).length > 0);
+    t.true(isMarked(clone));
+    t.regex(
+      errorsOf(c, clone).join(),
+      /KV_STATE.* serving at n1:7001 .* stop the original permanently, delete \/n\d\/clone /,
+    );
+    await c.stop([first(c)]);
+    await c.sleep(30_000);
+    t.is(clone.node, null);
+    await c.start([first(c)]);
+    t.deepEqual(addressesIn(c), c.sim.addresses);
+    t.is(await c.client.get('k'), 'v');
+    t.false(c.seats.some(isMarked));
+  });
+
+scenario(
+  'a clone takes over once the operator has deleted its mark',
+  { ...SINGLE, isObserved: false },
+  async (t, c) => {
+    await c.client.put('k', 'v');
+    const clone = startClone(c);
+    await c.until(() => isMarked(clone));
+    await c.stop();
+    clone.disk.files.delete('clone');
+    await c.until(() => clone.node?.isServing === true);
+    t.is(await c.sim.addClient({}, 1, [clone.address]).client.get('k'), 'v');
+  },
+);
+
+scenario('the members report a clone until its machine joins with an empty directory', {}, async (t, c) => {
+  const reports = () => c.seats.map(({ node }) => node && nodeStatus(node).clones);
+  const clone = startClone(c);
+  await c.until(() => isMarked(clone));
+  await c.sleep(60_000);
+  t.deepEqual(reports(), Array(3).fill([{ address: clone.address, original: 'n1:7001' }]));
+  clone.disk.wipe();
+  await c.until(() => clone.node?.isServing === true);
+  await c.sleep(3000);
+  t.deepEqual(reports(), [undefined, undefined, undefined]);
+});
+
+scenario('a clone that cannot reach its original learns of it from the other members', {}, async (t, c) => {
+  const clone = startClone(c);
+  c.sim.network.cut(clone.host, first(c).host);
+  await c.sleep(15_000);
+  t.true(isMarked(clone));
+});
+
+scenario('a member that is cut off from the original does not get its clone admitted', {}, async (t, c) => {
+  const [original, member] = c.seats.filter((seat) => seat !== commanderOf(c.sim)) as [Seat, Seat];
+  c.sim.network.cut(original.host, member.host);
+  c.sim.network.cut(member.host, original.host);
+  await c.sleep(2000);
+  const clone = startClone(c, original);
+  await c.sleep(20_000);
+  t.deepEqual([addressesIn(c), isMarked(clone)], [c.sim.addresses, true]);
+});
+
+scenario('a clone whose original has restarted since the copy marks itself', SINGLE, async (t, c) => {
+  const clone = c.sim.cloneSeat(first(c));
+  await c.killAndStart();
+  c.sim.startNode(clone);
+  await c.sleep(5000);
+  // The clone's own cluster map now lists its new address.
+  c.sim.crashNode(clone, false);
+  c.sim.startNode(clone);
+  await c.sleep(15_000);
+  t.true(isMarked(clone));
+});
+
+scenario(
+  'a clone sees an original of an earlier release in the store',
+  { ...SINGLE, isUpgraded: true, upgradedFrom: VERSION_8 },
+  async (t, c) => {
+    const clone = c.sim.cloneSeat(first(c));
+    clone.build = { protocolVersion: PROTOCOL_VERSION };
+    c.sim.startNode(clone);
+    await c.sleep(15_000);
+    t.true(isMarked(clone));
+  },
+);
+
+for (const nodes of [1, 3])
+  scenario(
+    `a predecessor that takes long to stop does not mark its successor in a cluster of ${nodes}`,
+    { nodes, store: SHARED_BEHIND, isObserved: false },
+    async (t, c) => {
+      const original = first(c);
+      const successor = startClone(c);
+      await c.sleep(7000);
+      // The final flush lasts until its deadline, while the heartbeats continue.
+      const { flush } = (original.node as NonNullable<Seat['node']>).dataPlane.durability.orderlyStop;
+      flush.wait = () => c.sleep(25_000);
+      await c.stop([original]);
+      await c.sleep(10_000);
+      t.deepEqual([isMarked(successor), successor.node?.isServing], [false, true]);
+    },
+  );
+
+scenario(
+  'a copy of a single node with a store of its own serves as a separate cluster',
+  { nodes: 1, store: LOCAL_BEHIND },
+  async (t, c) => {
+    const clone = startClone(c);
+    await c.sleep(30_000);
+    t.deepEqual([isMarked(clone), clone.node?.context.control.isMember, first(c).node?.isServing], [false, true, true]);
+  },
+);
+
+scenario(
+  'a node that starts while cut off takes no restarted member for a clone',
+  { store: SHARED_BEHIND },
+  async (t, c) => {
+    const [late, ...others] = c.seats as [Seat, Seat, Seat];
+    await c.stop([late]);
+    c.kill(others);
+    await c.start(others);
+    const heal = c.cutOff(late);
+    c.boot([late]);
+    await c.sleep(30_000);
+    heal();
+    await c.served();
+    t.deepEqual([isMarked(late), c.logged('identity is serving elsewhere')], [false, []]);
+  },
+);
+
+scenario(
+  'a serving node does not mark itself when a copy uses its store',
+  { ...SINGLE, isObserved: false },
+  async (t, c) => {
+    for (let beats = 1; beats <= 30; beats += 1) {
+      c.sim.database.nodes.set('f'.repeat(16), { incarnation: 'f'.repeat(16), address: 'other:7001', beats });
+      await c.sleep(1000);
+    }
+    t.regex(`${c.facts().failure}`, /other:7001 is using this store/);
+    t.deepEqual([isMarked(first(c)), c.logged('identity is serving elsewhere')], [false, []]);
+  },
+);
