@@ -20,7 +20,7 @@ export interface Access {
 const OPEN_ACCESS: Access = { nodeArgs: [], backupArgs: [] };
 
 /** Creates a cluster secret, a user who may access only the keys under `root`, and a user who may only read. */
-async function createUsers(folder: string, root: string): Promise<Access> {
+export async function createUsers(folder: string, root: string): Promise<Access> {
   const [secret, password] = [randomBytes(24).toString('hex'), randomBytes(24).toString('hex')];
   const secretFile = join(folder, 'secret');
   const passwordFile = join(folder, 'password');

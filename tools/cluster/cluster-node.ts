@@ -61,6 +61,8 @@ export interface LaunchOptions {
   readonly entry?: string;
   /** More options, for this process only. */
   readonly args?: readonly string[];
+  /** More environment variables, for this process only. */
+  readonly env?: Readonly<Record<string, string>>;
 }
 
 export class ClusterNode {
@@ -108,7 +110,7 @@ export class ClusterNode {
   }
 
   /** Starts a process without waiting for it. The previous process must have ended. */
-  launch({ forget = false, entry = this.#entry, args: extraArgs = [] }: LaunchOptions = {}): void {
+  launch({ forget = false, entry = this.#entry, args: extraArgs = [], env: extraEnv }: LaunchOptions = {}): void {
     const { args = [], ownArgs, wrapperOf, execPath, execArgv = [], hasState = false, isNew = true } = this.#settings;
     const { address, listen, directory, logFile } = this;
     if (forget) rmSync(directory, { recursive: true, force: true });
@@ -117,7 +119,7 @@ export class ClusterNode {
     this.#entry = entry;
     const own = ['--listen', listen, '--data', hasState ? directory : 'none', ...(ownArgs?.(directory) ?? [])];
     if (address !== listen) own.push('--advertise', address);
-    const env = { KEYVAL_MAX_MEMORY: `${this.#memoryLimit}`, ...(isNew && { KEYVAL_NEW: '1' }) };
+    const env = { KEYVAL_MAX_MEMORY: `${this.#memoryLimit}`, ...(isNew && { KEYVAL_NEW: '1' }), ...extraEnv };
     const all = [...this.peerArgs, ...own, ...args, ...extraArgs];
     this.#process = new NodeProcess({
       entry,

@@ -6,6 +6,8 @@ import { isWebSocketEndpoint } from '../../src/base/endpoint.ts';
 import { clientSettings as asGiven } from '../../src/client/input/options.ts';
 import { requestRelay } from './relays.ts';
 
+export * from '../../src/client/input/options.ts';
+
 export const clientSettings: typeof asGiven = (given, options, defaultName) => {
   const settings = asGiven(given, options, defaultName);
   if (options.directRouting !== undefined || settings.endpoints.some(isWebSocketEndpoint)) return settings;

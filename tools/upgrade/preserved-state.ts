@@ -4,6 +4,7 @@
  */
 import type { Client, Lock } from '../../src/index.ts';
 import { type Check, expectNone } from '../chaos/check.ts';
+import type { Login } from '../chaos/client.ts';
 import { library, type Version } from './versions.ts';
 
 const KEYS = 300;
@@ -30,11 +31,12 @@ interface PreservedState extends AsyncDisposable {
 export async function createPreservedState(
   versions: readonly [Version, Version],
   endpoints: readonly string[],
+  login?: Login,
 ): Promise<PreservedState> {
   await using started = new AsyncDisposableStack();
   const connected = versions.map(async (version) => {
     const { connect } = await library(version);
-    const options = { timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS, name: `keeps, ${version.name}` };
+    const options = { timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS, name: `keeps, ${version.name}`, ...login };
     return started.adopt(await connect(endpoints, options), (client) => client.close());
   });
   const clients = (await Promise.all(connected)) as [Client, Client];

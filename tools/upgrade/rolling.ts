@@ -15,7 +15,7 @@ import { Programs } from '../chaos/locks/programs.ts';
 import { loadFailures, requestsOf } from '../chaos/report.ts';
 import { PARTITIONS, type Say, Scene } from '../chaos/scene.ts';
 import { nodeEntry } from '../cluster/checkout.ts';
-import type { ClusterNode } from '../cluster/cluster-node.ts';
+import type { ClusterNode, LaunchOptions } from '../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { rounded } from '../figures.ts';
 import { untilUpgraded, versionIn } from './cluster-version.ts';
@@ -26,10 +26,8 @@ import { present, type Version } from './versions.ts';
 const NODES = 3;
 const HOT_KEYS = 2;
 const LOCK_LOOPS = 3;
-const LOAD_LOOPS = 200;
-const KEYS = 128;
-/** The first key index for the current client's workload. The released client's workload uses lower indexes. */
-const FIRST_KEY = 100_000;
+/** The current client's workload. That of the released client uses the key indexes below `firstKey`. */
+export const WORKLOAD = { keys: 128, loops: 200, firstKey: 100_000 } as const;
 const RECOVERY_MS_MAX = 60_000;
 const STAYS_OUT_MS = 8000;
 const END_MS_MAX = 60_000;
@@ -63,7 +61,7 @@ interface Seen {
 export async function rollingUpgrade(released: Version, options: RollingOptions): Promise<Check[]> {
   const { folder, port, rate, seed, say } = options;
   say(`starting 3 released nodes${options.store ? ` (${options.store.store}, ${options.store.mode})` : ''}`);
-  const load = { keys: KEYS, loops: LOAD_LOOPS, rate, seed, firstKey: FIRST_KEY, history: join(folder, 'present') };
+  const load = { ...WORKLOAD, rate, seed, history: join(folder, 'present') };
   await using store = await TestStore.prepare(options.store ?? { store: 'none', mode: 'behind' });
   const place = { nodes: NODES, programs: 3, port, folder, entry: nodeEntry(released.root), ownArgs: store.argsOf };
   await using scene = await Scene.start({ ...place, ...load });
@@ -75,15 +73,7 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
   const { endpoints } = scene;
   const [host = '', ...hosts] = scene.programHosts;
   await using preserved = await createPreservedState([released, present], endpoints);
-  const task = {
-    endpoints,
-    hosts: [host],
-    keys: KEYS,
-    rate,
-    loops: LOAD_LOOPS,
-    seed,
-    history: join(folder, 'released'),
-  };
+  const task = { ...WORKLOAD, firstKey: 0, endpoints, hosts: [host], rate, seed, history: join(folder, 'released') };
   await using old = await releasedLoad(released, task);
   await using programs = await Programs.start({
     endpoints,
@@ -107,7 +97,7 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
     const version = isPresent.delete(index) ? released : present;
     if (version === present) isPresent.add(index);
     const node = scene.cluster.node(index);
-    const blocker = await changeVersion(scene, node, version);
+    const blocker = await changeVersion(scene, node, { entry: nodeEntry(version.root) });
     say(`${node.address} is of the ${version.name} version${blocker === null ? '' : `: ${blocker}`}`);
     if (blocker !== null) changes.push(`${node.address}, ${version.name}: ${blocker}`);
     if (blocker !== null) break;
@@ -139,7 +129,7 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
 }
 
 /** Starts the chaos workload from the released version's source tree, so that it uses that version's client library. */
-async function releasedLoad({ root }: Version, task: Parameters<typeof Load.start>[0]): Promise<ReleasedLoad> {
+export async function releasedLoad({ root }: Version, task: Parameters<typeof Load.start>[0]): Promise<ReleasedLoad> {
   const module = await import(join(root, 'tools', 'chaos', 'load.ts'));
   const load = await module.Load.start(task, PARTITIONS);
   return {
@@ -158,13 +148,13 @@ async function releasedLoad({ root }: Version, task: Parameters<typeof Load.star
 type ReleasedLoad = Pick<Load, 'begin' | 'end' | typeof Symbol.asyncDispose>;
 
 /**
- * Stops a node gracefully and restarts it in `version`, with the same directory and options. Returns the problem, or
+ * Stops a node gracefully and restarts it as `launch` specifies, with the same directory and options. Returns the problem, or
  * null.
  */
-async function changeVersion(scene: Scene, node: ClusterNode, version: Version): Promise<string | null> {
+export async function changeVersion(scene: Scene, node: ClusterNode, launch: LaunchOptions): Promise<string | null> {
   const { code, signal } = await node.signal('SIGTERM');
   if (code !== 0) return `ended with ${signal ?? code} instead of 0`;
-  node.launch({ entry: nodeEntry(version.root) });
+  node.launch(launch);
   return await scene.untilRecovered(node, RECOVERY_MS_MAX);
 }
 
@@ -187,20 +177,27 @@ async function goBackTooLate(scene: Scene, released: Version, say: Say): Promise
 
 async function judged({ ends, locks, checks }: Seen, { say }: RollingOptions): Promise<Check[]> {
   say('judging what the clients saw');
+  const granted = [...locks.grants.values()].flat().length;
+  return [
+    ...checks,
+    ...(await judgeLoads(ends)),
+    expectNone(`${rounded(granted)} locks were granted, none twice`, lockFailures(locks)),
+  ];
+}
+
+/** Checks the results of the released and the current client's workloads. */
+export async function judgeLoads(ends: readonly LoadEnd[]): Promise<Check[]> {
   const judgements = await judgeHistories(ends.flatMap(({ histories }) => histories));
   const unread = ends.reduce((sum, end) => sum + end.unread, 0);
-  const granted = [...locks.grants.values()].flat().length;
   const failed = ends.flatMap(({ errors }) =>
     errors.map(({ code, count, message }) => `${count} × ${code}: ${message}`),
   );
   const requests = ends.map((end) => rounded(requestsOf(end)));
   return [
-    ...checks,
     expectNone(`${requests.join(' and ')} requests of released and present clients: none failed for good`, failed),
     expectNone(
       'all histories are linearizable, and nothing acknowledged is lost',
       loadFailures({ unread }, judgements),
     ),
-    expectNone(`${rounded(granted)} locks were granted, none twice`, lockFailures(locks)),
   ];
 }

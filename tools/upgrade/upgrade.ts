@@ -1,5 +1,6 @@
 /**
- * `npm run upgrade`: tests backward compatibility with a released version. It upgrades a cluster under load, opens the
+ * `npm run upgrade`: tests backward compatibility with a released version. It upgrades a cluster under load and
+ * rolls it back, opens the
  * release's state directories, stores and backups, and runs programs written for the release with the current library.
  *
  * Exit codes: 0 if all checks passed; 1 if a check failed or could not run; 2 for invalid options.
@@ -13,6 +14,7 @@ import { STORE_KINDS, type StoreSetup } from '../cluster/store.ts';
 import { decimal, integer, runTool, seed, someOf, text } from '../options.ts';
 import { openDirectories } from './directories.ts';
 import { runPrograms } from './programs.ts';
+import { rollBackStopped, rollBackUnderLoad } from './rollback.ts';
 import { rollingUpgrade } from './rolling.ts';
 import { openStores } from './stores.ts';
 import { RECENT_RELEASES, RELEASED, RELEASED_VERSION_4, type ReleasedVersion, released } from './versions.ts';
@@ -21,7 +23,7 @@ import { RECENT_RELEASES, RELEASED, RELEASED_VERSION_4, type ReleasedVersion, re
 const ORDER: readonly number[] = [0, 0, 0, 1, 1, 1, 0, 0, 2];
 const MS_PER_SECOND = 1000;
 
-const parts = ['rolling', 'directories', 'stores', 'programs'] as const;
+const parts = ['rolling', 'rollback', 'directories', 'stores', 'programs'] as const;
 type Part = (typeof parts)[number];
 
 interface Options {
@@ -36,10 +38,12 @@ function setupsOf(part: Part, from: string): (StoreSetup | undefined)[] {
   const modes = from === RELEASED ? [] : (['behind', 'through'] as const);
   const setups = STORE_KINDS.flatMap((store) => modes.map((mode) => ({ store, mode })));
   if (part === 'stores') return setups;
-  return part === 'rolling' ? [undefined, ...setups] : [undefined];
+  // Earlier releases cannot adopt a store or raise their revisions.
+  if (part === 'rollback' && !RECENT_RELEASES.includes(from)) return [];
+  return part === 'rolling' || part === 'rollback' ? [undefined, ...setups] : [undefined];
 }
 
-function run(
+async function run(
   part: Part,
   store: StoreSetup | undefined,
   version: ReleasedVersion,
@@ -51,16 +55,14 @@ function run(
   if (part === 'stores' && store) return openStores(version, { ...common, store, port: port + 30 });
   if (part === 'directories') return openDirectories(version, { ...common, port: port + 10 });
   if (part === 'programs') return runPrograms(version, { ...common, port: port + 20, all: true });
-  return rollingUpgrade(version, {
-    ...common,
-    port,
-    rate,
-    seed,
-    store,
-    order: ORDER,
-    dwellMs: seconds * MS_PER_SECOND,
-    triesTooLate: true,
-  });
+  const underLoad = { ...common, port, rate, seed, store, dwellMs: seconds * MS_PER_SECOND };
+  if (part !== 'rollback') return rollingUpgrade(version, { ...underLoad, order: ORDER, triesTooLate: true });
+  const checks = await rollBackUnderLoad(version, underLoad);
+  for (const nodes of store ? [1, 3] : []) {
+    const place = { ...common, folder: `${common.folder}-${nodes}`, port: port + 30 };
+    checks.push(...(await rollBackStopped(version, { ...place, store: store as StoreSetup, nodes })));
+  }
+  return checks;
 }
 
 await runTool(

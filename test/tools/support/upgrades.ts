@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
 import type { Check } from '../../../tools/chaos/check.ts';
+import { rollBackStopped, rollBackUnderLoad } from '../../../tools/upgrade/rollback.ts';
 import { rollingUpgrade } from '../../../tools/upgrade/rolling.ts';
 import { openStores } from '../../../tools/upgrade/stores.ts';
 import { released, type Version } from '../../../tools/upgrade/versions.ts';
@@ -44,6 +45,20 @@ export function testUpgradeFrom(commit: string, port: number): void {
         triesTooLate: false,
         seed: 1,
       }),
+  );
+
+  needs('git-history').serial(
+    `a cluster whose version is held returns to release ${commit} under load`,
+    passes,
+    commit,
+    (version, place) => rollBackUnderLoad(version, { ...place, store, port, dwellMs: 200, rate: 200, seed: 1 }),
+  );
+
+  needs('git-history').serial(
+    `a single node returns to release ${commit} with a hold, and later through its store or a backup`,
+    passes,
+    commit,
+    (version, place) => rollBackStopped(version, { ...place, store, port: port + 10, nodes: 1 }),
   );
 
   needs('git-history').serial(

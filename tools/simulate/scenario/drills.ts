@@ -10,10 +10,11 @@ import type { FaultKind } from '../../../src/testing/cluster/faults.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type ClusterSettings, chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { DrillSteps } from './drill-steps.ts';
+import { cloneAndMove, drawOldVersion, rollBack } from './operator-drills.ts';
 import { commanderOf, healthProblemOf, zoneProblemOf } from './wholeness.ts';
 import type { Workload } from './workload.ts';
 
-export const drillKinds = ['replace', 'zones', 'upgrade', 'outage', 'size'] as const;
+export const drillKinds = ['replace', 'zones', 'upgrade', 'outage', 'size', 'rollback', 'clone'] as const;
 export type DrillKind = (typeof drillKinds)[number];
 
 export interface Drill {
@@ -22,7 +23,7 @@ export interface Drill {
   readonly nodesMin: number;
   /** The kinds of faults that are injected during this membership scenario. */
   readonly kinds: readonly FaultKind[];
-  settings(nodes: number): Partial<ClusterSettings>;
+  settings(nodes: number, random: Prng): Partial<ClusterSettings>;
   run(steps: DrillSteps, random: Prng, load: Workload): Promise<void>;
 }
 
@@ -77,10 +78,18 @@ export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
     settings: (nodes) => ({ nodes: nodes - LATECOMERS, partitions: defaultPartitionCount(nodes), expect: 0 }),
     run: growAndHeal,
   },
+  rollback: {
+    nodes: [3, 4],
+    nodesMin: 3,
+    kinds: [],
+    settings: (_, random) => ({ isUpgraded: true, upgradedFrom: drawOldVersion(random), expect: 0 }),
+    run: rollBack,
+  },
+  clone: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: [], settings: () => ({}), run: cloneAndMove },
 };
 
 /** Adapts the settings for a membership scenario: three replicas (two in sync), no memory limit and a fast network. */
-export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: number): ClusterSettings {
+export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: number, random: Prng): ClusterSettings {
   const { clusterMap, network, expect } = chosen;
   return {
     ...chosen,
@@ -93,7 +102,7 @@ export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: numb
     expect: expect === 0 ? 0 : nodes,
     clusterMap: { ...clusterMap, own: { ...clusterMap.own, min: null, onLoss: null }, minInSync: 2, onLoss: 'stop' },
     network: { ...network, quality: { ...network.quality, bytesPerMs: 100_000 } },
-    ...drill.settings(nodes),
+    ...drill.settings(nodes, random),
   };
 }
 

@@ -312,7 +312,8 @@ class Scenario {
       return combinedSettings(this.#world.random('combined'), this.#ingredients, chosen, nodes);
     if (this.#sick !== null) return sickSettings(this.#sick, { ...chosen, nodes: nodes ?? 3 });
     if (this.#drill === null) return withNodes(chosen, nodes ?? chosen.nodes);
-    return drillSettings(this.#drill, chosen, nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes));
+    const size = nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes);
+    return drillSettings(this.#drill, chosen, size, this.#world.random('drill settings'));
   }
 
   #storeChoice({ store }: RunOptions): StoreChoice | null {

@@ -30,7 +30,8 @@ export function drawRun(draws: Draws, options: RunOptions): RunOptions {
     ...times(2, ['lasting']),
     'drill',
   ]);
-  const drill = kind === 'drill' ? draws.pick('drill', ['replace', 'zones', 'upgrade', 'outage']) : null;
+  const drill =
+    kind === 'drill' ? draws.pick('drill', ['replace', 'zones', 'upgrade', 'outage', 'rollback', 'clone']) : null;
   const storeKind = drill === 'upgrade' ? 'none' : draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
   const load = kind === 'faults' ? draws.pick('load', [...times(9, ['all']), 'popular', 'popular', 'locks']) : 'all';
   return {
@@ -67,6 +68,7 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
   const older = Array.from({ length: PROTOCOL_VERSION - oldest }, (_, at) => oldest + at);
   const version = draws.pick('version', [...older, ...times(older.length + 2, [PROTOCOL_VERSION])]);
   const isUpgraded = version < PROTOCOL_VERSION && draws.pick('upgrade', ['rolling', 'rolling', 'none']) === 'rolling';
+  const hold = isUpgraded ? draws.pick('hold', [...times(4, ['none']), 'one', 'all', 'bootstrap', 'rollback']) : 'none';
   const mayDiscover = layout.nodes > 1 && version >= VERSION_5;
   const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, ['peers']), 'majority', 'all']) : 'peers';
   const isCareful = mayDiscover && !options.ingredients && draws.pick('operator', [false, false, true]);
@@ -80,6 +82,7 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
     replicas,
     isUpgraded,
     upgradedFrom: version,
+    ...(hold !== 'none' && { hold }),
     isCareful,
     expect: { peers: 0, majority: majorityOf(layout.nodes), all: layout.nodes }[bootstrap],
     clusterMap: {
