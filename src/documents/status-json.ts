@@ -31,6 +31,7 @@ export const WARNING_SEVERITIES = {
   'hold-too-low': 'warning',
   'state-directory-missing': 'critical',
   'lock-stuck': 'info',
+  'client-certificate-expiring': 'info',
   rebalancing: 'info',
   unbalanced: 'info',
   'critical-zone': 'info',

@@ -294,11 +294,11 @@ export interface FileLimitFacts {
 export interface CertificateFacts {
   /** The Unix time in milliseconds at which the certificate expires. */
   readonly expiresAtMs: number;
-  /** True if less than 5 % of the certificate's lifetime remains, or if it has expired. */
+  /** True if the certificate is due for renewal, or has expired. */
   readonly expiresSoon: boolean;
   /**
-   * The CA of the certificate's chain that expires first. Absent if the node knows no issuer of its certificate, and on
-   * nodes before protocol version 8.
+   * The CA of the certificate's chain that expires first, preferring one that is due for renewal. Absent if the node
+   * knows no issuer of its certificate, and on nodes before protocol version 8.
    */
   readonly authority?:
     | {
@@ -306,8 +306,17 @@ export interface CertificateFacts {
         readonly subject: string;
         /** The Unix time in milliseconds at which the CA expires. */
         readonly expiresAtMs: number;
-        /** True if the CA expires within 30 days, or has expired. */
+        /** True if the CA is due for renewal, usually 30 days before it expires, or has expired. */
         readonly expiresSoon: boolean;
+      }
+    | undefined;
+  /** The certificates of the node's clients that are due for renewal, if any. Only the node's log names them. */
+  readonly expiringClients?:
+    | {
+        /** The number of distinct subjects. */
+        readonly count: number;
+        /** The Unix time in milliseconds at which the first certificate expires. */
+        readonly expiresAtMs: number;
       }
     | undefined;
 }

@@ -105,6 +105,11 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
     'store-excess-writes',
     { facts: { store: { ...STORE, excessWrites: { bytesPerSecond: 2e6, factor: 70 } } } },
   ],
+  [
+    'healthy',
+    'client-certificate-expiring',
+    { facts: { certificate: { expiresAtMs: 1, expiresSoon: false, expiringClients: { count: 2, expiresAtMs: 1 } } } },
+  ],
   ['healthy', 'file-limit-low', { facts: { lowFileLimit: { connections: 900, maxConnections: 10_000 } } }],
   ['healthy', 'redis-collection-large', { facts: { hasLargeCollection: true } }],
   ['healthy', 'redis-rejections', { facts: { redisRejections: 2 } }],

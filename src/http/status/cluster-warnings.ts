@@ -71,6 +71,7 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
       ...storeWarnings(facts),
       ...certificateWarnings(facts, unixMs),
       ...authorityWarnings(facts, unixMs),
+      ...clientCertificateWarnings(facts, unixMs),
       ...diskWarnings(facts),
       ...fileLimitWarnings(facts),
       ...redisWarnings(facts),
@@ -202,8 +203,18 @@ function authorityWarnings({ endpoint, certificate }: UpNode, unixMs: number): W
   const { subject, expiresAtMs } = certificate.authority;
   const message = `The CA '${subject}' in the TLS certificate chain of ${endpoint} ${expiryText(expiresAtMs, unixMs)}.`;
   const action =
-    'New connections need a valid chain. Make all nodes and clients trust a new CA, then replace the certificates with ones that it has issued.';
+    'New connections need a valid chain. Make all nodes and clients trust a new CA, then replace the certificates with ones that it has issued. If an intermediate CA was renewed with the same key, replace its copies in `--tls-cert` and `--tls-ca` instead.';
   return [warning('ca-expiring', endpoint, message, action)];
+}
+
+function clientCertificateWarnings({ endpoint, certificate }: UpNode, unixMs: number): WarningDocument[] {
+  if (certificate?.expiringClients === undefined) return [];
+  const { count, expiresAtMs } = certificate.expiringClients;
+  const which = count === 1 ? 'A client certificate' : `The first of ${count} expiring client certificates`;
+  const message = `${which} that ${endpoint} has accepted ${expiryText(expiresAtMs, unixMs)}.`;
+  const action =
+    "Search the node's log for 'TLS client certificate expires soon', which names the client. Renew its certificate, and restart the client so that the node sees the new one.";
+  return [warning('client-certificate-expiring', endpoint, message, action)];
 }
 
 function expiryText(expiresAtMs: number, unixMs: number): string {

@@ -1,25 +1,38 @@
-/** Finds the certificate authority (CA) whose expiry ends the validity of a node's certificate chain. */
+/** Finds the certificate authorities (CAs) whose expiry ends the validity of a node's certificate chain. */
 
 import type { X509Certificate } from 'node:crypto';
 
 /**
- * Returns the first CA to expire on the path from a certificate to its root, or null if none of its issuers is known.
- * Like OpenSSL, it prefers a trusted issuer to one that the node serves. The path continues above a trusted
- * intermediate, because clients may trust only the root.
+ * Returns the known CAs on the paths from a certificate to its root, starting with the first to expire.
+ * There are two paths, because nodes prefer a trusted copy of an intermediate, as OpenSSL does, while clients that trust
+ * only the root depend on the served copy.
  * @param chain The node's certificate, followed by the CAs that the node serves with it.
  */
-export function firstExpiringAuthority(
+export function authoritiesByExpiry(
   [leaf, ...served]: readonly [X509Certificate, ...X509Certificate[]],
   trusted: readonly X509Certificate[],
-): X509Certificate | null {
+): X509Certificate[] {
+  const ofNodes = pathFrom(leaf, (subject) => findIssuer(subject, trusted) ?? findIssuer(subject, served));
+  const ofClients = pathFrom(leaf, (subject) => {
+    const known = findIssuer(subject, trusted);
+    return known !== undefined && isIssuedBy(known, known) ? known : (findIssuer(subject, served) ?? known);
+  });
+  return [...ofNodes, ...ofClients].sort(compareExpiry);
+}
+
+/** Returns the CAs above `leaf`, up to a root or to the last one whose issuer is unknown. */
+function pathFrom(
+  leaf: X509Certificate,
+  issuerOf: (subject: X509Certificate) => X509Certificate | undefined,
+): X509Certificate[] {
   const path: X509Certificate[] = [];
   for (let subject = leaf; !isIssuedBy(subject, subject); ) {
-    const issuer = findIssuer(subject, trusted) ?? findIssuer(subject, served);
+    const issuer = issuerOf(subject);
     if (issuer === undefined || path.includes(issuer)) break;
     path.push(issuer);
     subject = issuer;
   }
-  return path.sort(compareExpiry)[0] ?? null;
+  return path;
 }
 
 /**

@@ -9,7 +9,7 @@ import { parseAddress } from '../../base/address.ts';
 import type { NodeTlsFiles, TlsTexts } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type { NamedFile } from '../fs/watched-file.ts';
-import { firstExpiringAuthority } from './chain-expiry.ts';
+import { authoritiesByExpiry } from './chain-expiry.ts';
 import {
   certificateFault,
   certificatesIn,
@@ -31,8 +31,8 @@ export interface NodeAddresses {
 export interface NodeCertificate {
   readonly texts: TlsTexts;
   readonly certificate: X509Certificate;
-  /** The CA of the certificate's chain that expires first, or null if the node knows none of its issuers. */
-  readonly authority: X509Certificate | null;
+  /** The known CAs of the certificate's chain, starting with the first to expire. */
+  readonly authorities: readonly X509Certificate[];
   /** The reason why another node would reject the certificate, or null if it would be accepted. */
   readonly rejectionReason: string | null;
   /** The result of each check; null means that it passed. */
@@ -83,8 +83,8 @@ export async function nodeCertificate(
   };
   const rejectionReason = faults.name ?? faults.trust;
   if (rejectionReason !== null && !hasNoPeers(addresses)) throw usage(rejectionReason);
-  const authority = firstExpiringAuthority(chain, trustedAuthorities(ca));
-  return { texts, certificate, authority, rejectionReason, faults };
+  const authorities = authoritiesByExpiry(chain, trustedAuthorities(ca));
+  return { texts, certificate, authorities, rejectionReason, faults };
 }
 
 /**

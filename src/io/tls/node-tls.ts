@@ -7,6 +7,8 @@ import type { Log, NodeTlsFiles, TlsSettings, Transport } from '../../base/ports
 import type { CertificateFacts } from '../../protocol/node-facts.ts';
 import { readNamedFile, WatchedFiles } from '../fs/watched-file.ts';
 import { tcpTransportOf } from '../net/tcp-transport.ts';
+import { ClientExpiry } from './client-expiry.ts';
+import { authorityWarningStartMs, warningStartMs } from './expiry-warnings.ts';
 import {
   checkRenewal,
   type NodeAddresses,
@@ -18,9 +20,6 @@ import {
 import { TlsServer } from './tls-server.ts';
 
 const EXPIRY_CHECK_MS = 3_600_000;
-/** The fraction of a certificate's lifetime that remains when the node starts to warn about its expiry. */
-const EXPIRY_WARNING_FRACTION = 0.05;
-const AUTHORITY_WARNING_MS = 30 * 86_400_000;
 /** The maximum number of peers remembered in order to log the warning about an unencrypted link only once. */
 const PLAIN_NODES_MAX = 1000;
 
@@ -29,6 +28,7 @@ export class NodeTls {
   readonly #files: NodeTlsFiles;
   readonly #log: Log;
   readonly #watched: WatchedFiles<NodeCertificate>;
+  readonly #clients: ClientExpiry;
   readonly #timer: NodeJS.Timeout;
   readonly #plainNodes: Set<string> = new Set();
   #outgoingSettings: TlsSettings;
@@ -69,15 +69,15 @@ export class NodeTls {
       },
       refused: (message) => log.write('error', 'TLS files refused: the former ones stay in force', { message }),
     });
-    this.server = new TlsServer(this.#watched.current.texts, files.isRequired);
+    this.#clients = new ClientExpiry(log, Date.now);
+    this.server = new TlsServer(this.#watched.current.texts, files.isRequired, this.#clients);
     this.#outgoingSettings = { ...this.settings(), files: {} };
     this.#timer = setInterval(() => this.#logExpiry(), EXPIRY_CHECK_MS).unref();
   }
 
   /** True if the current certificate is near the end of its lifetime, or has expired. */
   get expiresSoon(): boolean {
-    const lifetimeMs = this.expiresAtMs - this.#watched.current.certificate.validFromDate.getTime();
-    return this.expiresAtMs - Date.now() < EXPIRY_WARNING_FRACTION * lifetimeMs;
+    return Date.now() > warningStartMs(this.#watched.current.certificate);
   }
 
   /** The expiry of the current certificate, as Unix time in milliseconds. */
@@ -85,14 +85,20 @@ export class NodeTls {
     return this.#watched.current.certificate.validToDate.getTime();
   }
 
-  /** The CA of the current certificate's chain that expires first. */
+  /** The first CA of the current chain that expires soon, or else the one that expires first. */
   get authority(): CertificateFacts['authority'] {
-    const { authority } = this.#watched.current;
-    if (authority === null) return undefined;
+    const { authorities, certificate } = this.#watched.current;
+    const expiring = authorities.find((one) => Date.now() > authorityWarningStartMs(one, certificate));
+    const authority = expiring ?? authorities[0];
+    if (authority === undefined) return undefined;
     const { subject = '', validToDate } = authority;
     const expiresAtMs = validToDate.getTime();
-    const expiresSoon = expiresAtMs - Date.now() < AUTHORITY_WARNING_MS;
+    const expiresSoon = expiring !== undefined;
     return { subject: subject.replaceAll('\n', ', '), expiresAtMs, expiresSoon };
+  }
+
+  get expiringClients(): CertificateFacts['expiringClients'] {
+    return this.#clients.check();
   }
 
   /** True if the node's own certificate would pass verification when the node connects to its own address. */
@@ -140,6 +146,7 @@ export class NodeTls {
   }
 
   #logExpiry(): void {
+    this.#clients.logAgain();
     const { validToDate: expires } = this.#watched.current.certificate;
     const leftMs = this.expiresAtMs - Date.now();
     const fields = { file: this.#files.cert, expires };

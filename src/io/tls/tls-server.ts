@@ -4,6 +4,7 @@ import type { Socket } from 'node:net';
 import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
 import type { TlsTexts } from '../../base/ports.ts';
 import type { SocketChannel, SocketParts } from '../net/socket-channel.ts';
+import type { ClientExpiry } from './client-expiry.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
 
 /**
@@ -21,6 +22,7 @@ export class TlsServer {
   /** True if the node rejects connections without TLS. */
   readonly isRequired: boolean;
   readonly #server: Server;
+  readonly #clients: ClientExpiry | null;
   readonly #handshakes: WeakMap<Socket, Handshake> = new WeakMap();
   /**
    * Sockets waiting for a handshake, grouped by remote host. Hosts are served round-robin, so that a flood from one
@@ -30,8 +32,9 @@ export class TlsServer {
   readonly #inProgress: Set<Socket> = new Set();
   #isScheduled = false;
 
-  constructor(texts: TlsTexts, isRequired: boolean) {
+  constructor(texts: TlsTexts, isRequired: boolean, clients: ClientExpiry | null = null) {
     this.isRequired = isRequired;
+    this.#clients = clients;
     this.#server = createServer({
       ...serverOptions(texts),
       // Request client certificates only if a CA is configured. Public CAs must not be able to authenticate users.
@@ -113,7 +116,7 @@ export class TlsServer {
     channel.isInHandshake = false;
     channel.tlsFault = null;
     channel.moveTo(secured);
-    identify(secured, channel);
+    identify(secured, channel, this.#clients);
     done(secured);
   }
 }
@@ -138,13 +141,14 @@ function trustIntermediates(server: Server, { ca }: TlsTexts): void {
   if (ca !== undefined) (server as unknown as ServerInternals)._sharedCreds.context.setAllowPartialTrustChain();
 }
 
-function identify(secured: TLSSocket, channel: SocketChannel): void {
+function identify(secured: TLSSocket, channel: SocketChannel, clients: ClientExpiry | null): void {
   const certificate = secured.getPeerX509Certificate();
   if (certificate === undefined) return;
   if (!secured.authorized) {
     channel.tlsFault = `the client's certificate ${certificateFault(String(secured.authorizationError), "the node's --tls-ca")}`;
     return;
   }
+  clients?.add(certificate, secured);
   // A certificate with several common names identifies no user.
   const name: unknown = certificate.toLegacyObject().subject?.CN;
   channel.certificateName = typeof name === 'string' ? name : null;

@@ -124,6 +124,21 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
     (ports.certificate?.authority?.expiresAtMs ?? 0) / 1000,
   );
   out.gauge(
+    'keyval_tls_certificate_expires_soon',
+    'Whether the TLS certificate is due for renewal, as keyval status reports.',
+    ports.certificate?.expiresSoon ?? false,
+  );
+  out.gauge(
+    'keyval_tls_ca_expires_soon',
+    'Whether a CA in the chain of the TLS certificate is due for renewal, as keyval status reports.',
+    ports.certificate?.authority?.expiresSoon ?? false,
+  );
+  out.gauge(
+    'keyval_tls_expiring_client_certificates',
+    'Certificates of current and recent clients that are due for renewal. The log of this node names them.',
+    ports.certificate?.expiringClients?.count ?? 0,
+  );
+  out.gauge(
     'keyval_state_directory_missing',
     'Whether the state directory was deleted or replaced while the node was running.',
     ports.isStateDirectoryMissing?.() ?? false,

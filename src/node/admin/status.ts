@@ -79,8 +79,13 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   };
 }
 
-function certificateStatus({ expiresAtMs, expiresSoon, authority }: CertificateFacts): CertificateFacts {
-  return { expiresAtMs, expiresSoon, ...(authority && { authority }) };
+function certificateStatus({
+  expiresAtMs,
+  expiresSoon,
+  authority,
+  expiringClients,
+}: CertificateFacts): CertificateFacts {
+  return { expiresAtMs, expiresSoon, ...(authority && { authority }), ...(expiringClients && { expiringClients }) };
 }
 
 function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes: number): object {
