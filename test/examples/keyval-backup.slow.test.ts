@@ -4,15 +4,19 @@ import { readdirSync, readFileSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
 import { startNode } from '../../src/index.ts';
+import { connect } from '../helpers/connect.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { cleanEnvironment } from '../helpers/processes.ts';
 
-test('the commands in keyval-backup.service create a backup, verify it, record its time and delete old backups', async (t) => {
+/** Runs the service once beside an old and a recent backup, and returns what it has printed, recorded and left. */
+async function runService(t: ExecutionContext, keys: number): Promise<Record<'stdout' | 'metrics' | 'files', string>> {
   const node = await startNode({ port: 0, logLevel: 'silent', partitions: 4 });
   t.teardown(() => node.close());
   await node.ready();
+  await using kv = await connect(node.address);
+  for (let key = 0; key < keys; key++) await kv.put(`${key}`, 'value');
   const [bin, cwd, cache] = [folderFor(t), folderFor(t), folderFor(t)];
   const root = fileURLToPath(new URL('../..', import.meta.url));
   const launcher = `#!/bin/sh\nexec "${process.execPath}" "${root}src/cli/keyval.ts" "$@" --timeout 30s\n`;
@@ -25,10 +29,20 @@ test('the commands in keyval-backup.service create a backup, verify it, record i
     cwd,
     env: { ...env, CACHE_DIRECTORY: cache },
   });
-  t.regex(stdout, /is valid: 0 keys in 4 partitions, from cluster [0-9a-f]+ at /);
-  t.regex(
-    readFileSync(join(cache, 'keyval-backup.prom'), 'utf8'),
-    /^keyval_backup_last_success_timestamp_seconds \d+$/m,
-  );
-  t.regex(readdirSync(cwd).sort().join(' '), /^keyval-\d{8}T\d{6}Z\.kvb keyval-recent\.kvb$/);
+  const metrics = readFileSync(join(cache, 'keyval-backup.prom'), 'utf8');
+  return { stdout, metrics, files: readdirSync(cwd).sort().join(' ') };
+}
+
+test('the commands in keyval-backup.service create a backup, verify it, record its time and delete old backups', async (t) => {
+  const { stdout, metrics, files } = await runService(t, 10);
+  t.regex(stdout, /is valid: 10 keys in 4 partitions, from cluster [0-9a-f]+ at /);
+  t.regex(metrics, /^keyval_backup_last_success_timestamp_seconds\{.*\} \d+$/m);
+  t.regex(files, /^keyval-\d{8}T\d{6}Z\.kvb keyval-recent\.kvb$/);
+});
+
+test('after an empty backup, keyval-backup.service succeeds and records it, but deletes no old backup', async (t) => {
+  const { metrics, files } = await runService(t, 0);
+  t.regex(metrics, /^keyval_backup_last_success_timestamp_seconds\{.*\} \d+$/m);
+  t.regex(metrics, /^keyval_backup_keys\{.*\} 0$/m);
+  t.regex(files, /^keyval-\d{8}T\d{6}Z\.kvb keyval-old\.kvb keyval-recent\.kvb$/);
 });

@@ -33,7 +33,7 @@ Use keyval restore to load the backup. With --store, the cluster does not need t
   options: {
     prefix: valueOption('include only keys that start with this prefix'),
     force: flag('overwrite an existing FILE once the new file is complete'),
-    'metrics-file': valueOption('after a complete backup, write its time to this file as a Prometheus metric'),
+    'metrics-file': valueOption('after a complete backup, write its time and key count to this file for Prometheus'),
     rate: valueOption('maximum number of keys per second'),
     'retry-for': valueOption('how long to retry when a node does not reply', '1m'),
     store: valueOption('read from this durable store instead of a running cluster: sqlite:PATH or postgres://…'),
@@ -83,7 +83,7 @@ async function run({ operands: [path = ''], values, format }: Invocation): Promi
   const metricsPath = values.text('metrics-file');
   if (metricsPath !== undefined) {
     if (isUnmatched) note('--metrics-file was not updated, because the backup is empty');
-    else if (partitions === partitionsTotal) await recordSuccess(metricsPath, path);
+    else if (partitions === partitionsTotal) await recordSuccess(metricsPath, path, keys);
     else note('--metrics-file was not updated, because the backup lacks partitions');
   }
   return ExitCode.ok;

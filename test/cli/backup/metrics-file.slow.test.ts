@@ -1,7 +1,7 @@
 /** Tests when and how `keyval backup --metrics-file` records a success. */
 import { execFileSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import test from 'ava';
 import { recordSuccess } from '../../../src/cli/backup/metrics-file.ts';
@@ -18,16 +18,17 @@ needs('promtool').serial(
   async (t) => {
     const { address } = await shared.node();
     const folder = folderFor(t);
-    const path = join(folder, 'backup.prom');
+    const name = 'a "backup"\\\n\x1b.prom';
+    const path = join(folder, name);
     const start = Math.floor(Date.now() / 1000);
     const nodeArgs = ['--import', 'data:text/javascript,process.umask(0o077)'];
     t.is((await keyval(t, address, ['backup', '--metrics-file', path, join(folder, 'all.kvb')], { nodeArgs })).code, 0);
     const input = readFileSync(path, 'utf8');
     execFileSync('promtool', ['check', 'metrics'], { input });
-    const time = Number(/^keyval_backup_last_success_timestamp_seconds (\d+)$/m.exec(input)?.[1]);
+    const time = Number(/^keyval_backup_last_success_timestamp_seconds\{.*\} (\d+)$/m.exec(input)?.[1]);
     t.true(time >= start && time <= Date.now() / 1000);
     t.is(statSync(path).mode & 0o777, 0o644);
-    t.deepEqual(readdirSync(folder).sort(), ['all.kvb', 'backup.prom']);
+    t.deepEqual(readdirSync(folder).sort(), [name, 'all.kvb']);
   },
 );
 
@@ -54,12 +55,25 @@ test.serial('a backup that fails, matches no key or lacks partitions records no 
   t.false(existsSync(path));
 });
 
+test("the series are labelled with the absolute path of the metrics file, whatever the backup's name", async (t) => {
+  const path = join(folderFor(t), 'shop.prom');
+  for (const [given, backup, keys] of [
+    [path, 'monday.kvb', 3],
+    [relative('.', path), 'tuesday.kvb', 0],
+  ] as const) {
+    await recordSuccess(given, backup, keys);
+    const [time, count] = readFileSync(path, 'utf8').match(/^\w.*/gm) ?? [];
+    t.true(time?.startsWith(`keyval_backup_last_success_timestamp_seconds{metrics_file="${path}"} `));
+    t.is(count, `keyval_backup_keys{metrics_file="${path}"} ${keys}`);
+  }
+});
+
 test('an unusable metrics path causes an error, and never replaces the backup', async (t) => {
   const folder = folderFor(t);
   const [backup, link] = [join(folder, 'all.kvb'), join(folder, 'link')];
   writeFileSync(backup, 'keys');
   symlinkSync(backup, link);
   for (const path of [backup, link, folder, join(folder, 'absent/backup.prom')])
-    await t.throwsAsync(recordSuccess(path, backup), { message: /^the backup is complete, but --metrics-file/ });
+    await t.throwsAsync(recordSuccess(path, backup, 1), { message: /^the backup is complete, but --metrics-file/ });
   t.is(readFileSync(backup, 'utf8'), 'keys');
 });
