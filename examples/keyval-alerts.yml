@@ -3,12 +3,34 @@
 groups:
   - name: keyval
     rules:
+      # A cluster whose targets have vanished is remembered for a day. Silence that day when you retire or rename a job.
+      - alert: KeyvalClusterDown
+        expr: max by (job) (up{job=~"keyval(-.*)?"}) == 0 or (max by (job) (max_over_time(keyval_is_commander[1d])) unless on (job) keyval_is_commander)
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: 'No node of {{ $labels.job }} is responding, or all of them have vanished from service discovery.'
+          runbook_url: docs/operations/incidents.md#all-nodes-are-down
+      - alert: KeyvalNotScraped
+        expr: absent_over_time(keyval_is_commander[1d])
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Prometheus has no recent metrics of any keyval node. Check the nodes and the scrape configuration.'
+          runbook_url: docs/operations/incidents.md#all-nodes-are-down
       - alert: KeyvalNodeDown
         expr: up{job=~"keyval(-.*)?"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} is not responding.'
+          runbook_url: docs/operations/incidents.md#a-node-is-down
+      - alert: KeyvalNodeVanished
+        expr: max by (job) (keyval_cluster_members{health="down"}) > 0 unless on (job) up{job=~"keyval(-.*)?"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.job }} reports a member as down, although no scrape fails. keyval cluster status names it.'
           runbook_url: docs/operations/incidents.md#a-node-is-down
       - alert: KeyvalNodeSick
         expr: max by (job, member, reason, action) (keyval_cluster_sick_member_round_trip_seconds)
@@ -157,20 +179,28 @@ groups:
         annotations:
           summary: 'The durable store has rejected some keys, so they exist only in memory. Run keyval status to list them.'
           runbook_url: docs/operations/incidents.md#a-disk-fills-up-or-the-store-fails
+      # The nodes decide what expires soon. In this rule and the next, the fixed time applies to nodes that do not say.
       - alert: KeyvalCertificateExpires
-        expr: (keyval_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
-        for: 5m
+        expr: keyval_tls_certificate_expires_soon == 1 or ((keyval_tls_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400 unless keyval_tls_certificate_expires_soon)
+        for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'The certificate of {{ $labels.instance }} expires in less than 14 days. Replace the certificate files; the node reloads them automatically.'
+          summary: 'The certificate of {{ $labels.instance }} expires soon or has expired. Replace the certificate files; the node reloads them automatically.'
           runbook_url: docs/operations/incidents.md#a-certificate-or-ca-expires
       - alert: KeyvalCaExpires
-        expr: (keyval_tls_ca_expiry_timestamp_seconds > 0) - time() < 30 * 86400
-        for: 5m
+        expr: keyval_tls_ca_expires_soon == 1 or ((keyval_tls_ca_expiry_timestamp_seconds > 0) - time() < 30 * 86400 unless keyval_tls_ca_expires_soon)
+        for: 1m
         labels: { severity: warning }
         annotations:
-          summary: 'A CA in the certificate chain of {{ $labels.instance }} expires in less than 30 days. keyval status names it.'
+          summary: 'A CA in the certificate chain of {{ $labels.instance }} expires soon or has expired. keyval status names it.'
           runbook_url: docs/operations/incidents.md#a-certificate-or-ca-expires
+      - alert: KeyvalClientCertificateExpires
+        expr: max by (job) (keyval_tls_expiring_client_certificates) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The certificate of a client of {{ $labels.job }} expires soon or has expired. The node logs name the client.'
+          runbook_url: docs/operations/incidents.md#a-client-certificate-expires
       - alert: KeyvalRedisRejections
         expr: increase(keyval_redis_rejections_total[1h]) > 0
         for: 1m
@@ -191,13 +221,21 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'The last successful backup on {{ $labels.instance }} was {{ $value | humanizeDuration }} ago.'
+          summary: 'The last successful backup on {{ $labels.instance }}{{ with $labels.metrics_file }} ({{ . }}){{ end }} was {{ $value | humanizeDuration }} ago.'
           runbook_url: docs/operations/incidents.md#backups-have-stopped
-      # With several clusters, repeat this rule with a selector for each backup machine. Remove it if you need no backups.
+      # A job whose backups are always empty, as for a cluster that only holds locks, raises no alert.
+      - alert: KeyvalBackupEmpty
+        expr: keyval_backup_keys == 0 and max_over_time(keyval_backup_keys[14d]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The last backup on {{ $labels.instance }} ({{ $labels.metrics_file }}) is empty, but earlier ones had keys. Protect those from deletion.'
+          runbook_url: docs/operations/incidents.md#a-backup-is-empty
+      # This fires if no job reports, or fewer than during the last week. Remove it if you need no backups.
       - alert: KeyvalBackupMissing
-        expr: absent(keyval_backup_last_success_timestamp_seconds)
+        expr: absent(keyval_backup_last_success_timestamp_seconds) or count(keyval_backup_last_success_timestamp_seconds) < max_over_time(count(keyval_backup_last_success_timestamp_seconds)[7d:1h])
         for: 26h
         labels: { severity: warning }
         annotations:
-          summary: 'No successful backup is recorded. Check the backup job and its --metrics-file.'
+          summary: 'The metrics of a backup job are missing. Check the job, its --metrics-file and node_exporter.'
           runbook_url: docs/operations/incidents.md#backups-have-stopped

@@ -16,8 +16,9 @@ import { folderFor } from '../../helpers/notes.ts';
 
 const ALERTS = 'examples/keyval-alerts.yml';
 const INCIDENTS = 'docs/operations/incidents.md';
-/** `keyval backup` writes this metric, so nodes do not serve it. */
+/** `keyval backup` writes these metrics, so nodes do not serve them. */
 const BACKUP_METRIC = 'keyval_backup_last_success_timestamp_seconds';
+const BACKUP_KEYS_METRIC = 'keyval_backup_keys';
 
 async function scrape({ address }: RunningNode) {
   const text = await (await fetch(`http://${address}/metrics`)).text();
@@ -101,7 +102,8 @@ test('the alert rules and the manual mention only metrics that exist', async (t)
   const names = [ALERTS, 'docs/operations/metrics.md'].flatMap(
     (file) => readFileSync(file, 'utf8').match(/\bkeyval_\w+/g) ?? [],
   );
-  for (const name of names.filter((one) => one !== BACKUP_METRIC)) t.regex(text, new RegExp(`\\b${name}\\b`));
+  for (const name of names.filter((one) => one !== BACKUP_METRIC && one !== BACKUP_KEYS_METRIC))
+    t.regex(text, new RegExp(`\\b${name}\\b`));
 });
 
 needs('promtool')('promtool accepts the metrics and the alert rules', async (t) => {
@@ -160,6 +162,7 @@ needs('promtool')(
         state('b', 'overdue', 'digest', '_x4 1x2 stale'),
         state('a', 'overdue', 'brief', '1 1 stale'),
         state('b', 'paused', 'cleanup', '_x4 1x1500'),
+        { series: 'keyval_is_commander{job="keyval",instance="b"}', values: '1x1500' },
         { series: 'keyval_schedules_checked{job="keyval",instance="a"}', values: '1x2 0x40' },
         { series: 'keyval_schedules_checked{job="keyval",instance="b"}', values: '0x3 1x16 0x20' },
       ],
@@ -175,8 +178,22 @@ needs('promtool')(
 );
 
 const DAY = 86_400;
-/** Each case has a sample for each minute, and the hours at which the alert is quiet, fires and has cleared. */
+/**
+ * Each case has a sample for each minute, and the hours at which the alert is quiet, fires and has cleared. The expiry
+ * times come without the gauges `…_expires_soon`, as from a node of release 0.4.0.
+ */
 const ALERT_CASES = [
+  ['KeyvalClusterDown', 'keyval_is_commander', '1x120 stale', [1, 2], 25, 27],
+  ['KeyvalNotScraped', 'keyval_is_commander', '1x120 _x1560 1x180', [1, 25], 27, 29],
+  [
+    'KeyvalCertificateExpires',
+    'keyval_tls_certificate_expiry_timestamp_seconds',
+    `0x120 ${14.25 * DAY}x360 ${365 * DAY}x180`,
+    [1, 5],
+    7,
+    10,
+  ],
+  ['KeyvalBackupEmpty', BACKUP_KEYS_METRIC, '0x120 5x120 0x120 5x120', [1, 3], 5, 7],
   [
     'KeyvalCaExpires',
     'keyval_tls_ca_expiry_timestamp_seconds',
@@ -204,6 +221,23 @@ for (const [alert, metric, values, quiet, fires, clears] of ALERT_CASES)
       promql_expr_test: [...quiet.map((hour) => at(hour, 0)), at(fires, 1), at(clears, 0)],
     });
   });
+
+needs('promtool')('a backup job that changes its labels is not missing, unlike one that stops reporting', (t) => {
+  const at = (hour: number, count: number) => ({
+    expr: 'count(ALERTS{alertname="KeyvalBackupMissing",alertstate="firing"}) or vector(0)',
+    eval_time: `${hour}h`,
+    exp_samples: [{ labels: '{}', value: count }],
+  });
+  testRules(t, {
+    interval: '1m',
+    input_series: [
+      { series: BACKUP_METRIC, values: '0x119 stale' },
+      { series: `${BACKUP_METRIC}{metrics_file="upgraded"}`, values: '_x120 0x3600' },
+      { series: `${BACKUP_METRIC}{metrics_file="stopped"}`, values: '0x1800 stale' },
+    ],
+    promql_expr_test: [at(29, 0), at(55, 0), at(57, 1)],
+  });
+});
 
 test('every alert links to a section of the page of incidents', (t) => {
   const headings = readFileSync(INCIDENTS, 'utf8').match(/(?<=^## ).*/gm) ?? [];
