@@ -31,6 +31,7 @@ export const CONCURRENT_FILES: readonly string[] = [
   'test/adapters/outages.slow.test.ts',
   'test/client/locks/real-leases.slow.test.ts',
   'test/client/web-socket-nginx.slow.test.ts',
+  'test/examples/keyval-alerts.slow.test.ts',
   'test/http/event-source.slow.test.ts',
   'test/server/stopped-node.slow.test.ts',
 ];

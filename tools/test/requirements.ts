@@ -41,6 +41,7 @@ export type RequirementName =
   | 'linux'
   | 'loopback-addresses'
   | 'nginx'
+  | 'node-exporter'
   | 'openssl'
   | 'pgbouncer'
   | 'pgrep'
@@ -48,6 +49,7 @@ export type RequirementName =
   | 'phpredis'
   | 'postgres'
   | 'predis'
+  | 'prometheus'
   | 'promtool'
   | 'ps'
   | 'python-limits'
@@ -96,6 +98,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     advice: 'run the tests on Linux, where all of 127.0.0.0/8 can be bound',
   },
   nginx: { isMet: () => isOnPath('nginx', PATH_WITH_SBIN), debianPackage: 'nginx-light' },
+  'node-exporter': program('prometheus-node-exporter', 'prometheus-node-exporter'),
   openssl: program('openssl', 'openssl'),
   pgbouncer: { isMet: () => isOnPath('pgbouncer', PATH_WITH_SBIN), debianPackage: 'pgbouncer' },
   pgrep: program('pgrep', 'procps'),
@@ -103,6 +106,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   phpredis: { isMet: () => succeeds('php', '-r', 'new Redis();'), debianPackage: 'php-redis' },
   postgres: { isMet: () => postgresProgram('initdb') !== 'initdb' || isOnPath('initdb'), debianPackage: 'postgresql' },
   predis: phpLibrary('Predis', 'php-predis'),
+  prometheus: program('prometheus', 'prometheus'),
   promtool: program('promtool', 'prometheus'),
   ps: program('ps', 'procps'),
   'python-limits': { isMet: () => pythonWith('limits') !== undefined, debianPackage: 'python3-limits' },
