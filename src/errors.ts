@@ -125,7 +125,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     error,
     'The two sides have no protocol version in common; upgrade the older one.',
   ),
-  KV_WRONG_CLUSTER: row(8, false, 'not-done', error, 'The node belongs to a different cluster; check --cluster.'),
+  KV_WRONG_CLUSTER: row(
+    8,
+    false,
+    'not-done',
+    error,
+    'The node belongs to a different cluster; check --cluster. As a warning, the endpoints lead to separate clusters; list those of only one.',
+  ),
   KV_UNAUTHORIZED: row(
     9,
     false,

@@ -31,7 +31,8 @@ export interface ClientEvents {
    * Emitted once if the worker thread that renews locks fails. The client then renews locks from the main thread only.
    * Also emitted for the error of a mirror or registration that has no `error` listener, for an invalid value in a
    * mirror that has no `invalid` listener, and when an outage makes `lead` campaign again. Lock calls emit it when
-   * they seem to wait for their own caller, or re-enter a lock in a way that may be unsafe.
+   * they seem to wait for their own caller, or re-enter a lock in a way that may be unsafe. It is emitted once, with
+   * KV_WRONG_CLUSTER, if the endpoints lead to separate clusters.
    */
   warning: [KeyvalError];
 }

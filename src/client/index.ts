@@ -122,7 +122,9 @@ export function systemSettings<V>(
 /** Creates a client that uses real sockets. It starts to connect immediately. */
 export function systemClient<V>(settings: ClientSettings<V>): Client<V> {
   if (settings.tls !== null) loadTls(settings.tls);
-  return new Client<V>(settings, systemPorts());
+  const client = new Client<V>(settings, systemPorts());
+  client.dispatcher.checksEndpoints = true;
+  return client;
 }
 
 /**

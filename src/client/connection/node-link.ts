@@ -201,7 +201,7 @@ export class NodeLink implements ConnectionReader {
    * @throws KeyvalError if the node belongs to another cluster or is not this link's node.
    */
   #check({ endpoint, target }: Route, welcome: Welcome, isSeed = false): void {
-    this.#owner.admit(welcome, this.#owner.isGiven(endpoint) || endpoint === this.routes.directEndpoint);
+    this.#owner.admit(endpoint, welcome, this.#owner.isGiven(endpoint) || endpoint === this.routes.directEndpoint);
     if (isSeed || welcome.address === '' || welcome.address === this.endpoint) return;
     const advice = target === undefined ? '' : ', which is too old to relay; upgrade it';
     throw new KeyvalError('KV_UNREACHABLE', `${endpoint} leads to the node ${welcome.address}${advice}`);
@@ -482,11 +482,11 @@ export interface LinkOwner {
   /** Returns true if the link's connection can be replaced now without failing a request. */
   canSwitch(link: NodeLink): boolean;
   /**
-   * Checks that a node belongs to the expected cluster. `isTrusted` is true if the endpoint was passed to `connect` or
-   * has led to this cluster before.
+   * Checks that the node at `endpoint` belongs to the expected cluster. `isTrusted` is true if the endpoint was passed
+   * to `connect` or has led to this cluster before.
    * @throws KeyvalError KV_WRONG_CLUSTER if the node belongs to another cluster.
    */
-  admit(welcome: Welcome, isTrusted: boolean): void;
+  admit(endpoint: string, welcome: Welcome, isTrusted: boolean): void;
   /**
    * Called when a seed endpoint turns out to lead to the member at `address`. `handOver` transfers the connection to
    * that member's link.

@@ -14,6 +14,7 @@ import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { RoutingTable, Welcome } from '../../protocol/hello-codec.ts';
 import { ATCH, KEEP, PING } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
+import { type ClusterIdentity, EndpointSurvey } from '../connection/endpoint-survey.ts';
 import { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { LinkSet } from '../connection/link-set.ts';
 import { type ClientPorts, type LinkOptions, type LinkOwner, NodeLink } from '../connection/node-link.ts';
@@ -53,7 +54,10 @@ export interface DispatcherEvents {
   connectedChanged?(isConnected: boolean): void;
   /** Called when the session's lease has been lowered to the cluster's limit. */
   leaseLowered?(): void;
-  /** Called when a fenced write is valid only because its key and its lock happen to share a partition. */
+  /**
+   * Called when a fenced write is valid only because its key and its lock happen to share a partition, and when the
+   * endpoints lead to separate clusters.
+   */
   warning?(warning: KeyvalError): void;
   /** Called when the session is no longer attached to `partition`. Its locks in that partition are lost. */
   attachmentLost(partition: number, reason: string): void;
@@ -101,11 +105,14 @@ export class Dispatcher implements LinkOwner {
   readonly availability: Availability;
   readonly silence: SilenceChecks;
   readonly order: CallOrder;
+  readonly survey: EndpointSurvey;
   closed = false;
   /** True if the client's `failFast` option is set. */
   failsFast = false;
   /** True to connect to all members in advance. If false, a member is dialled only when a request needs it. */
   dialsAll = true;
+  /** True to warn if the endpoints lead to separate clusters. */
+  checksEndpoints = false;
   /** The number of exports in progress. A node ties each export to the connection that started it. */
   openExports = 0;
   /** The ID of the cluster whose routing table the client uses. Empty until it is known. */
@@ -184,6 +191,7 @@ export class Dispatcher implements LinkOwner {
     this.#waiting = waiting;
     this.#endings = endings;
     this.#links = links;
+    this.survey = new EndpointSurvey(endpoints, { ports, options }, () => this.#currentCluster());
     this.#retries = new Retries(parts);
     this.#sender = new Sender(parts, this.#retries);
     this.#replies = new Replies(parts, this.#retries);
@@ -308,9 +316,10 @@ export class Dispatcher implements LinkOwner {
     return this.openExports === 0 && [...link.pending].every(survivesNewConnection);
   }
 
-  admit({ clusterId, maxLeaseMs }: Welcome, isTrusted: boolean): void {
-    this.#checkCluster(clusterId, isTrusted);
-    this.session.leaseLimitMs = maxLeaseMs || Number.POSITIVE_INFINITY;
+  admit(endpoint: string, welcome: Welcome, isTrusted: boolean): void {
+    this.survey.onWelcome(endpoint, welcome);
+    this.#checkCluster(welcome.clusterId, isTrusted);
+    this.session.leaseLimitMs = welcome.maxLeaseMs || Number.POSITIVE_INFINITY;
   }
 
   /**
@@ -320,12 +329,29 @@ export class Dispatcher implements LinkOwner {
    */
   #checkCluster(clusterId: string, isTrusted: boolean): void {
     if (clusterId === '' || this.#clusterId === '' || clusterId === this.#clusterId) return;
-    // A node that belonged to no cluster at its login does not count as a node of the known cluster.
-    if (isTrusted && !this.links.some((link) => link.up && link.clusterId === this.#clusterId)) return;
+    if (isTrusted && !this.#isClusterConnected()) return this.survey.forget(this.#clusterId);
     throw new KeyvalError(
       'KV_WRONG_CLUSTER',
       `the node belongs to cluster ${clusterId}, but this client is using cluster ${this.#clusterId}; check the endpoints`,
     );
+  }
+
+  /** A node that belonged to no cluster at its login does not count as a node of the known cluster. */
+  #isClusterConnected(): boolean {
+    return this.links.some((link) => link.up && link.clusterId === this.#clusterId);
+  }
+
+  #currentCluster(): ClusterIdentity {
+    const { version, links } = this.router;
+    return { id: this.#clusterId, members: version > 0 ? links.map(({ endpoint }) => endpoint) : [] };
+  }
+
+  #scheduleSurvey(): void {
+    if (!this.checksEndpoints || this.router.version === 0) return;
+    this.survey.schedule((warning) => {
+      // If the client has lost its cluster, the other one may be its successor.
+      if (this.#isClusterConnected()) this.#events.warning?.(warning);
+    });
   }
 
   seedResolved(seed: NodeLink, address: string, handOver: (member: NodeLink) => void): void {
@@ -417,6 +443,7 @@ export class Dispatcher implements LinkOwner {
   #updateRouter(table: RoutingTable, acceptOlder: boolean): readonly number[] | null {
     const isFirst = !this.router.known;
     const changed = this.router.learn(table, (address) => this.#links.to(address), acceptOlder);
+    this.#scheduleSurvey();
     if (changed === null || isFirst) return changed;
     this.#missingPrimaries.clear();
     this.#waiting.failureSeen();
@@ -493,6 +520,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   linkRefused(link: NodeLink, error: KeyvalError): void {
+    this.survey.onFailure(link.endpoint, error);
     this.linkFailed(link, error);
     this.#events.linkChanged(link, 'refused', error);
   }
@@ -506,6 +534,7 @@ export class Dispatcher implements LinkOwner {
     this.closed = true;
     this.#deadlines.stop();
     this.#rollback.stop();
+    this.survey.stop();
     this.availability.stop();
     for (const operation of [...this.#waiting.all(), ...this.#links.drain()]) this.#endings.abandon(operation);
     await this.#links.close(flushMs);
