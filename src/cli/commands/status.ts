@@ -12,6 +12,7 @@ import {
   upNodes,
 } from '../../client/admin/health.ts';
 
+import { clusterText, type SurveyResult, separateClustersText } from '../../client/connection/endpoint-survey.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
@@ -22,6 +23,7 @@ import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { type Document, printResults } from '../shared/output.ts';
+import { note } from '../shared/streams.ts';
 import {
   bytesText,
   durationText,
@@ -37,7 +39,7 @@ export const status: Command = {
   operands: [],
   summary: 'show the state, keys, locks and memory use of every node',
   details:
-    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary. Failed, overdue and paused schedules are named, but do not change the exit code.',
+    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary. Failed, overdue and paused schedules are named, and so are separate clusters behind the endpoints, but neither changes the exit code.',
   options: { hot: flag('show the hot keys instead, with their read rates and where they are cached') },
   examples: [
     ['keyval status', 'show one row per node'],
@@ -46,7 +48,10 @@ export const status: Command = {
   ],
   async run({ values, format }) {
     await using client = await openClient(values);
-    const [found, views] = await Promise.all([client.status(), client.admin().views()]);
+    const { survey } = client.dispatcher;
+    const probed = survey.probe({ isAwaited: true });
+    const [found, views] = await Promise.all([client.status(), client.admin().views(), probed]);
+    const endpoints = survey.result();
     const best = bestView(views);
     const partitions = countPartitions(found);
     const acceptsWrites = partitions.serving === partitions.total;
@@ -56,13 +61,16 @@ export const status: Command = {
       const hot = hotGroups(found).flat();
       const width = reportWidth();
       const problems = found.nodes.flatMap((node) => problemOf(node, found) ?? []);
-      const text = wrapLines([hotText(hot, width), ...problems].join('\n'), width);
+      const text = wrapLines([hotText(hot, width), ...problems, ...endpointLines(endpoints, found)].join('\n'), width);
       await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
     } else {
       const schedules = await checkSchedules(client, acceptsWrites, values.durationMs('timeout'));
-      const text = statusText(found, best, reportWidth(), schedules);
-      await printResults(format, { document: { ...document, schedules }, lines: found.nodes, text });
+      const text = statusText(found, best, reportWidth(), schedules, endpoints);
+      const details = { schedules, ...endpointFields(endpoints) };
+      await printResults(format, { document: { ...document, ...details }, lines: found.nodes, text });
     }
+    const separateClusters = separateClustersText(endpoints);
+    if (format !== 'table' && separateClusters !== null) note(separateClusters);
     return acceptsWrites ? ExitCode.ok : ExitCode.noQuorum;
   },
 };
@@ -74,6 +82,31 @@ export const status: Command = {
 function faultToleranceFields(best: StatusAnswer | null): Document {
   const { canLose = null, goesOnWithout = null, sick } = best?.cluster ?? {};
   return { commander: best?.node.commander || null, canLose, goesOnWithout, ...(sick && { sick }) };
+}
+
+function endpointFields({ clusters, unidentified }: SurveyResult): Document {
+  const unidentifiedEndpoints = unidentified.map(({ endpoint, error }) => ({
+    endpoint,
+    error: error && { code: error.code, message: error.message },
+  }));
+  return { clusters, unidentifiedEndpoints };
+}
+
+/** Returns the lines about separate clusters, and about the endpoints that the table of nodes does not cover. */
+function endpointLines(result: SurveyResult, { nodes }: ClusterStatus): string[] {
+  const hasRow = (address: string): boolean => nodes.some(({ endpoint }) => endpoint === address);
+  const unidentified = result.unidentified
+    .filter(({ endpoint }) => !hasRow(endpoint))
+    .map(({ endpoint, error }) =>
+      error === null
+        ? `the endpoint ${endpoint} belongs to no cluster yet`
+        : `the cluster of the endpoint ${endpoint} is unknown: ${error.code}: ${error.message}`,
+    );
+  const separateClusters = separateClustersText(result);
+  if (separateClusters !== null) return [separateClusters, ...unidentified];
+  // The table omits the only cluster if a node that has none replied first.
+  const omitted = result.clusters.filter(({ members, endpoints }) => ![...members, ...endpoints].some(hasRow));
+  return [...omitted.map((cluster) => `the table omits a cluster: ${clusterText(cluster)}`), ...unidentified];
 }
 
 function faultToleranceText(best: StatusAnswer | null): string {
@@ -91,6 +124,7 @@ export function statusText(
   best: StatusAnswer | null = null,
   width: number = reportWidth(),
   schedules: ScheduleCheck | null = null,
+  endpoints: SurveyResult | null = null,
 ): string {
   const { total, serving } = countPartitions(found);
   const up = upNodes(found);
@@ -101,6 +135,7 @@ export function statusText(
   const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
   const paragraphs = [
     headline,
+    endpoints === null ? '' : endpointLines(endpoints, found).join('\n'),
     nodes,
     up.map(workersOf).join('\n'),
     up.flatMap(gossipOf).join('\n'),

@@ -39,3 +39,17 @@ test('the status output fits a narrow terminal without losing any number, addres
     }
   }
 });
+
+test('the status output names the only cluster behind the endpoints if its table shows other nodes', async (t) => {
+  await using client = await (await readyNode(t)).client({ timeoutMs: 60_000 });
+  const found = await client.status();
+  const textWith = (member: string): string =>
+    statusText(found, null, 100, null, {
+      clusters: [{ id: 'c2', members: [member], endpoints: ['db2:6234'] }],
+      unidentified: [{ endpoint: 'db3:6234', error: null }],
+    });
+  t.regex(textWith('10.0.0.2:6234'), /^the table omits a cluster: c2 at db2:6234$/m);
+  const shown = textWith(found.nodes[0]?.endpoint as string);
+  t.notRegex(shown, /c2 at/);
+  t.regex(shown, /^the endpoint db3:6234 belongs to no cluster yet$/m);
+});
