@@ -3,7 +3,6 @@
  * server code.
  */
 
-export type { VersionHold } from './base/version-hold.ts';
 export type { ClusterAdmin, ClusterView, PartitionsOptions } from './client/admin/cluster-admin.ts';
 export type {
   ClusterStatus,
@@ -133,6 +132,7 @@ export type {
   SickMember,
   StatusAnswer,
   TransferAnswer,
+  VersionHold,
 } from './protocol/cluster-facts.ts';
 export type {
   CloneFacts,

@@ -10,6 +10,8 @@
  */
 import type { VersionHold } from '../base/version-hold.ts';
 
+export type { VersionHold };
+
 export type ClusterRequest =
   | { readonly command: 'status' }
   | { readonly command: 'members' }

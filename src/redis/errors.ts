@@ -1,6 +1,8 @@
 /** Converts keyval's errors to Redis error replies, and has the errors that several commands share. */
+
 import { isUnavailable } from '../client/requests/error-classification.ts';
 import { type Code, KeyvalError } from '../errors.ts';
+import { withClause } from '../protocol/error-texts.ts';
 import { bytesOfText, type Reply, ReplyError, RestrictionError, TooLargeError } from './reply.ts';
 
 export { RestrictionError, TooLargeError };
@@ -66,8 +68,8 @@ export function replyOfError(error: unknown, holds = ''): ReplyError | null {
   if (error instanceof ReplyError) return error;
   if (!(error instanceof KeyvalError)) return null;
   const { code, outcome, cause } = error;
-  const isBlocked = (code === 'KV_VERSION' || code === 'KV_TOO_LARGE') && !error.message.includes(holds);
-  const problem = bytesOfText(isBlocked ? error.message + holds : error.message);
+  const isBlocked = code === 'KV_VERSION' || code === 'KV_TOO_LARGE';
+  const problem = bytesOfText(isBlocked ? withClause(error.message, holds) : error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
   if (error instanceof LimitError) return new TooLargeError(problem, error.logReason);
   if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);

@@ -35,7 +35,6 @@ import {
   type OnLoss,
   type Reads,
 } from '../node/settings.ts';
-import { PROTOCOL_VERSION } from '../protocol/limits.ts';
 
 /** The options of `startNode`. Most of them correspond to a `keyval-node` flag of the same name. */
 export interface NodeOptions {
@@ -584,7 +583,7 @@ export const nodeOptions: NodeOptionTable = {
   },
   holdVersion: {
     name: 'hold-version',
-    type: integer(1, PROTOCOL_VERSION),
+    type: integer(1, defaultSettings.own.protocolVersion),
     describe: 'do not let the cluster version rise above this number, so that an upgrade can be rolled back',
   },
   eviction: {

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { HEALING_VERSION, SETTINGS_VERSION, VERSION_7, VERSION_8 } from '../../src/base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, VERSION_7, VERSION_8, VERSION_9 } from '../../src/base/versions.ts';
 import { type Bootstrap, bootstrapMap } from '../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
@@ -99,6 +99,22 @@ for (const version of [SETTINGS_VERSION, VERSION_7, VERSION_8])
     replaysLogs,
     version,
   );
+
+test('H20: the upgrade to version 9 and its cluster map have encodings that earlier releases reject', (t) => {
+  const decoded = (bytes: Uint8Array): unknown[] => JSON.parse(Buffer.from(bytes).toString());
+  const starts = [VERSION_8, VERSION_9].map((protocolVersion) => {
+    const clusterMap = formerMap(1);
+    const [command] = upgradeOf(clusterMap, seen(clusterMap, [protocolVersion], { ...usual, protocolVersion }));
+    const next = after(clusterMap, command as Command);
+    t.deepEqual(decodeCommand(encodeCommand(command as Command)), command);
+    t.deepEqual(decodeMap(encodeMap(next)), next);
+    return [decoded(encodeCommand(command as Command))[0], decoded(encodeMap(next))[0]];
+  });
+  t.deepEqual(starts, [
+    ['upgrade', 5],
+    ['raise-version', 9],
+  ]);
+});
 
 test('a cluster upgraded via protocol version 2 has the same settings as one upgraded directly', (t) => {
   const between = upgraded(formerMap(3), { ...usual, protocolVersion: SETTINGS_VERSION });

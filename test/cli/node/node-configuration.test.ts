@@ -64,6 +64,7 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
   'store-adopt': [same('0a'), same('0b~1-4f'), same('12')],
   new: [same(true), ['0', false], same(true)],
   'on-loss': [same('stop'), same('empty'), same('stop')],
+  'hold-version': [['6', 6], ['7', 7], same(8)],
   'replace-after': [
     ['2m', 120_000],
     ['30s', 30_000],
