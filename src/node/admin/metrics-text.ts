@@ -46,7 +46,7 @@ export function metricsText(node: Node, user: User | null = null, schedules: Sch
   const out = new Exposition();
   node.context.touch();
   writeProcessMetrics(out, node);
-  writeRequestMetrics(out, node);
+  writeRequestMetrics(out, node, user);
   writeKeyAndLockMetrics(out, node);
   writeLockAgeMetrics(out, node, user);
   writeScheduleMetrics(out, schedules, user);
@@ -148,7 +148,7 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
     out.gauge(name, help, ['use', Object.fromEntries(disks.map((disk) => [disk.use, Number(disk[field])]))]);
 }
 
-function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogins }: Node): void {
+function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogins }: Node, user: User | null): void {
   const requests = METRIC_KINDS.map((kind, index) => [kind, stats.requests[index]]);
   out.counter('keyval_requests_total', 'Requests that clients sent to this node, retries included.', [
     'kind',
@@ -178,8 +178,12 @@ function writeRequestMetrics(out: Exposition, { requestStats: stats, refusedLogi
     'Well-formed HTTP requests that were rejected or failed, excluding health probes.',
     ['status', Object.fromEntries(stats.httpErrors)],
   );
-  out.counter('keyval_user_requests_total', 'Native, Redis and HTTP requests by user.', stats.users.series('requests'));
-  out.counter('keyval_user_errors_total', 'Native, Redis and HTTP errors by user.', stats.users.series('errors'));
+  out.counter(
+    'keyval_user_requests_total',
+    'Native, Redis and HTTP requests by user.',
+    stats.users.series('requests', user),
+  );
+  out.counter('keyval_user_errors_total', 'Native, Redis and HTTP errors by user.', stats.users.series('errors', user));
   const { redis } = stats;
   out.gauge('keyval_redis_connections', 'Open connections of Redis clients.', redis.connections);
   out.counter('keyval_redis_commands_total', 'Commands received from Redis clients.', redis.commands);

@@ -1,9 +1,10 @@
 /** Counts the requests and errors of each user over all protocols, for a bounded number of metric series. */
+import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { SUPERUSER } from '../access/access.ts';
-import type { User } from '../access/user.ts';
+import { ALL_KEYS, type User } from '../access/user.ts';
 
 const NAMED_USERS_MAX = 100;
-/** The label of all further users. It is not a valid user name. */
+/** The label of all further users, and of those that a viewer may not see. It is not a valid user name. */
 const OTHER_USERS = '(other)';
 
 export class UserCounts {
@@ -25,8 +26,22 @@ export class UserStats {
     return counts;
   }
 
-  /** Returns the label's name, and the count for each of its values. */
-  series(field: keyof UserCounts): [string, Record<string, number>] {
-    return ['user', Object.fromEntries([...this.#counts].map(([name, counts]) => [name, counts[field]]))];
+  /**
+   * Returns the label's name, and the count for each of its values. The users whose names `viewer` may not see are added
+   * to `OTHER_USERS`, so every viewer gets the same total.
+   */
+  series(field: keyof UserCounts, viewer: User | null): [string, Record<string, number>] {
+    const seesAll = viewer === null || maySeeAllUsers(viewer);
+    const series = new Map<string, number>();
+    for (const [name, counts] of this.#counts) {
+      const label = seesAll || name === viewer.name ? name : OTHER_USERS;
+      series.set(label, (series.get(label) ?? 0) + counts[field]);
+    }
+    return ['user', Object.fromEntries(series)];
   }
+}
+
+/** A scraper qualifies by reading the index of schedules, which reveals names across all users but no values. */
+function maySeeAllUsers(viewer: User): boolean {
+  return viewer.may('admin', ALL_KEYS) || viewer.may('read', Buffer.from(SCHEDULE_INDEX_PREFIX));
 }
