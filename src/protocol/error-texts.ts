@@ -20,6 +20,8 @@ const SAME_NODE_ID = /^\S+ and (\S+) have the same node id: /;
 const ORIGINAL_STATE = /; the node at (\S+) is (serving|starting or stopping)$/;
 const MEMORY_ADVICE = '; delete keys or raise the limit';
 const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
+/** The start of the message for a login with a wrong cluster secret. */
+export const WRONG_SECRET = 'the secret is wrong';
 /** The remedy for a node whose arena is full. */
 export const ARENA_ADVICE = '; delete keys or add nodes, because a higher --max-memory does not raise that capacity';
 /** What the arena is called in messages. */
@@ -99,6 +101,11 @@ export function rejectsVersionOf({ code, message }: KeyvalError, address: string
 
 export function addressInUseText(address: string): string {
   return `another process is connected as ${address} and is still sending heartbeats`;
+}
+
+/** Returns true if a node has rejected a login because of its secret, rather than its user or certificate. */
+export function isWrongSecret({ code, message }: KeyvalError): boolean {
+  return code === 'KV_UNAUTHORIZED' && message.startsWith(WRONG_SECRET);
 }
 
 /** Creates the error for a code and a message that a node has sent, with the reason that the message states. */

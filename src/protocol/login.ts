@@ -7,10 +7,11 @@ import { readU16 } from '../base/bytes.ts';
 import { isPartitionCount } from '../base/hash-slot.ts';
 import type { Crypto, Random } from '../base/ports.ts';
 import { secretVariants } from '../base/secret.ts';
+import { secretHint } from '../base/white-space.ts';
 import { codeOfWire, KeyvalError } from '../errors.ts';
 import { FAIL_CODE, FAIL_TEXT } from './client-codec.ts';
 import { splitFailText } from './deadlock-cycle.ts';
-import { oldPeerText, receivedError } from './error-texts.ts';
+import { isWrongSecret, oldPeerText, receivedError, WRONG_SECRET } from './error-texts.ts';
 import type { FrameDecoder } from './frame-decoder.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import {
@@ -89,11 +90,16 @@ export class Caller {
     const body = frame.buffer.slice(frame.bodyStart, frame.bodyEnd);
     if (frame.opcode === CHAL) return this.#prove(body, writer);
     if (frame.opcode === WLCM) return this.#welcome(body);
-    if (frame.opcode === FAIL) throw decodeFail(body);
+    if (frame.opcode === FAIL) throw this.#withHint(decodeFail(body));
     throw new KeyvalError(
       'KV_BAD_FRAME',
       `expected WLCM, CHAL or FAIL during the login, got ${opcodeName(frame.opcode)}`,
     );
+  }
+
+  #withHint(error: KeyvalError): KeyvalError {
+    const hint = this.#secret !== null && isWrongSecret(error) ? secretHint(this.#secret) : '';
+    return hint === '' ? error : new KeyvalError(error.code, error.message + hint);
   }
 
   #prove(challenge: Uint8Array, writer: FrameWriter): null {
@@ -250,7 +256,7 @@ export class Callee {
 }
 
 export function wrongSecret(): KeyvalError {
-  return new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong; check --secret-file (or the secret option)');
+  return new KeyvalError('KV_UNAUTHORIZED', `${WRONG_SECRET}; check --secret-file (or the secret option)`);
 }
 
 const utf8 = new TextDecoder();

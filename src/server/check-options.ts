@@ -9,6 +9,7 @@ import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source
 import { parseStoreMerge } from '../base/merge-delay.ts';
 import type { Address, LogLevel, NodeTlsFiles } from '../base/ports.ts';
 import { normalizeSecret, redactCredentials } from '../base/secret.ts';
+import { isSpacedSecret } from '../base/white-space.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
 import { usage } from '../errors.ts';
 import type { HttpSettings } from '../http/browsers.ts';
@@ -332,4 +333,10 @@ function originOf(text: string): string {
   const url = URL.parse(text);
   if (url !== null && url.href === `${url.origin}/` && !text.includes('*')) return url.origin;
   throw usage(`--http-origins: '${redactCredentials(text)}' is not an origin like https://app.example.com`);
+}
+
+/** Returns the flags of the secrets that start or end with white space. */
+export function spacedSecretOptions({ secret, acceptSecret, sessionKey }: NodeSettings): string[] {
+  const secrets = { '--secret-file': secret, '--accept-secret-file': acceptSecret, '--session-key-file': sessionKey };
+  return Object.entries(secrets).flatMap(([flag, bytes]) => (bytes && isSpacedSecret(bytes) ? [flag] : []));
 }

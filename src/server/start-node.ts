@@ -8,6 +8,7 @@ import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
 import { isWeakSecret, WEAK_SECRET, WEAK_SECRET_ADVICE } from '../base/weak-secret.ts';
+import { SPACED_SECRET, SPACED_SECRET_ADVICE } from '../base/white-space.ts';
 import { bulkWriterOf } from '../client/bulk/put-rows.ts';
 import { waitForFirstConnection } from '../client/first-connection.ts';
 import type { KeyvalError } from '../errors.ts';
@@ -38,7 +39,7 @@ import type { BulkWriter } from '../node/ports.ts';
 import type { NodeSettings } from '../node/settings.ts';
 import { version } from '../version.ts';
 import { delay } from '../waiting.ts';
-import { type CheckedNodeOptions, checkNodeOptions } from './check-options.ts';
+import { type CheckedNodeOptions, checkNodeOptions, spacedSecretOptions } from './check-options.ts';
 import type { NodeOptions } from './node-options.ts';
 import { RunningNode } from './running-node.ts';
 import { type NodeGossip, startGossip } from './start-gossip.ts';
@@ -221,6 +222,8 @@ function logStartup({ settings }: CheckedNodeOptions, directory: StateDirectory 
     memoryBytesMax === 0 ? 'none: the operating system may kill the node if memory runs out' : memoryBytesMax;
   log.write('info', 'memory limit', { bytes: limit, machineBytes: machineMemoryBytes() });
   if (secret !== null && isWeakSecret(secret)) log.write('warn', WEAK_SECRET, { advice: WEAK_SECRET_ADVICE });
+  for (const option of spacedSecretOptions(settings))
+    log.write('warn', SPACED_SECRET, { option, advice: SPACED_SECRET_ADVICE });
   if (settings.acceptSecret !== undefined)
     log.write('warn', 'a second secret is accepted: remove --accept-secret-file when the rotation is complete', {});
   if (directory !== null) log.write('info', 'state directory', { path: directory.path });

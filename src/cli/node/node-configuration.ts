@@ -7,6 +7,7 @@
 import { resolve } from 'node:path';
 import { formatAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
+import { SPACED_SECRET, SPACED_SECRET_ADVICE } from '../../base/white-space.ts';
 import { storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
@@ -19,7 +20,12 @@ import { resolveSettings } from '../../io/store/libpq/settings.ts';
 import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';
 import { parseUsers } from '../../node/access/users-document.ts';
 import { optionsNamedIn } from '../../protocol/error-texts.ts';
-import { type CheckedNodeOptions, checkNodeOptions, withProcessDefaults } from '../../server/check-options.ts';
+import {
+  type CheckedNodeOptions,
+  checkNodeOptions,
+  spacedSecretOptions,
+  withProcessDefaults,
+} from '../../server/check-options.ts';
 import { NO_DATA } from '../../server/node-options.ts';
 import { version } from '../../version.ts';
 import { configurationOf, optionLabel, type ResolvedOption, sourceText } from '../config/configuration.ts';
@@ -83,11 +89,16 @@ export async function nodeConfiguration(
   const exposedSecrets = [...found.values()]
     .flatMap(({ option, value }) => (SECRET_FILES.has(option.name) && typeof value === 'string' ? [value] : []))
     .filter(isExposedFile);
+  const spacedSecrets = checked === null ? [] : spacedSecretOptions(checked.settings);
   return {
     options,
     found: checked === null ? [...found.values()] : withDerived(found, checked),
     problems: [...single, ...combined.problems, ...foreign, ...store.problems, ...(await tlsProblems(checked))],
-    warnings: [...exposedSecrets.map((path) => `${EXPOSED_SECRET} (${path})`), ...store.warnings],
+    warnings: [
+      ...exposedSecrets.map((path) => `${EXPOSED_SECRET} (${path})`),
+      ...spacedSecrets.map((flag) => `${SPACED_SECRET} (${flag}); ${SPACED_SECRET_ADVICE}`),
+      ...store.warnings,
+    ],
     exposedSecrets,
     unknownVariables: findUnknownVariables(environment),
     summary: checked === null ? '' : summaryOf(checked, found),

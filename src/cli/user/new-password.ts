@@ -1,11 +1,12 @@
 /** Reads a user's new password from `--password-file`, from standard input, or from a prompt on the terminal. */
 import { createInterface } from 'node:readline';
+import { hasOuterSpace } from '../../base/white-space.ts';
 import { validatePassword } from '../../client/input/user-login.ts';
 import { usage } from '../../errors.ts';
 import { systemCrypto, systemRandom } from '../../io/process/random.ts';
 import { formatHash } from '../../node/access/hash-text.ts';
 import { hashPassword, PASSWORD_BYTES_MAX, SALT_BYTES } from '../../protocol/password-proofs.ts';
-import { readInput } from '../shared/streams.ts';
+import { note, readInput } from '../shared/streams.ts';
 import { decodePassword, readPasswordFile } from '../shared/user-options.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -16,6 +17,10 @@ import type { Values } from '../shared/values.ts';
 export async function newPasswordHash(values: Values): Promise<string> {
   const password = await newPassword(values);
   if (password === '') throw usage('the password is empty; pass it on standard input or with --password-file');
+  if (hasOuterSpace(password))
+    note(
+      'the password starts or ends with white space, which every login must include; to remove it, run keyval user passwd',
+    );
   const salt = new Uint8Array(SALT_BYTES);
   systemRandom.fill(salt);
   return formatHash(await hashPassword(systemCrypto, validatePassword(password), salt));

@@ -1,13 +1,12 @@
 /** The client side of a password login on one connection; see protocol/password-proofs.ts. */
 import { hexOf } from '../../base/bytes.ts';
 import type { Crypto } from '../../base/ports.ts';
+import { passwordHint } from '../../base/white-space.ts';
 import { KeyvalError } from '../../errors.ts';
 import { NONCE_BYTES } from '../../protocol/hello-codec.ts';
 import { clientProof, hashOf, nodeProof, SALT_BYTES, type Transcript } from '../../protocol/password-proofs.ts';
 import type { UserLogin } from '../input/user-login.ts';
 
-const LINE_FEED = 0x0a;
-const LINE_BREAK_HINT = 'the password ends with a line break, so remove that if you read the password from a file';
 /**
  * The maximum number of cached scrypt results, one per salt. Nodes that share a users file have the same salt for a
  * user.
@@ -79,11 +78,11 @@ export class PasswordLogin {
     throw new KeyvalError('KV_UNAUTHORIZED', 'the node does not know the password of the user');
   }
 
-  /** Returns the error to report for a failed login. It has a hint if the password ends with a line break. */
+  /** Returns the error to report for a failed login. It has a hint if the password has white space around it. */
   refused(failure: KeyvalError): KeyvalError {
     if (this.#attempt === null || failure.code !== 'KV_UNAUTHORIZED') return failure;
-    const hasLineBreak = this.#user.password.at(-1) === LINE_FEED;
-    return hasLineBreak ? new KeyvalError(failure.code, `${failure.message}; ${LINE_BREAK_HINT}`) : failure;
+    const hint = passwordHint(new TextDecoder('utf-8', { ignoreBOM: true }).decode(this.#user.password));
+    return hint === '' ? failure : new KeyvalError(failure.code, failure.message + hint);
   }
 
   /** Discards the login attempt when the login has finished or the connection has closed. */

@@ -8,7 +8,9 @@ import type { Clock, Crypto } from '../../base/ports.ts';
 import { normalizeSecret } from '../../base/secret.ts';
 import { NO_USER } from '../../base/shares.ts';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
+import { passwordHint, secretHint } from '../../base/white-space.ts';
 import { KeyvalError } from '../../errors.ts';
+import { WRONG_SECRET } from '../../protocol/error-texts.ts';
 import { NO_PROOF, OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import type { AnnouncedOptions } from '../../protocol/options-codec.ts';
 import {
@@ -293,15 +295,16 @@ export class Access {
   }
 
   #bySecret(secret: string, from: string): User {
-    const given = this.#digest('secret', normalizeSecret(utf8.encode(secret)));
+    const bytes = normalizeSecret(utf8.encode(secret));
+    const given = this.#digest('secret', bytes);
     const attempt = this.#guesses.charge(sourceOf(from), SUPERUSER.name, hexOf(given));
-    if (attempt.isRepeat) throw wrongSecret();
+    if (attempt.isRepeat) throw wrongSecret(bytes);
     const matches = (known: Uint8Array | null): boolean =>
       known !== null && this.#crypto.equal(given, this.#digest('secret', known));
     if (!matches(this.#secret)) {
       if (!matches(this.#acceptSecret)) {
         attempt.onRejected();
-        throw wrongSecret();
+        throw wrongSecret(bytes);
       }
       this.onAcceptedSecret?.(from, 'HTTP or Redis');
     }
@@ -310,11 +313,11 @@ export class Access {
   }
 
   #byPassword(name: string, password: string, source: string): Promise<User> {
-    if (!this.hasUsers || !USER_NAME_FORM.test(name)) throw wrongLogin();
+    if (!this.hasUsers || !USER_NAME_FORM.test(name)) throw wrongLogin(password);
     const digest = this.#digest(`password ${name} `, utf8.encode(password));
     const key = `${source} ${hexOf(digest)}`;
     const attempt = this.#guesses.charge(source, name, hexOf(digest));
-    if (attempt.isRepeat) throw wrongLogin();
+    if (attempt.isRepeat) throw wrongLogin(password);
     let check = this.#checks.get(key);
     if (check === undefined) {
       check = this.#check(name, password, digest, source, attempt).finally(() => this.#checks.delete(key));
@@ -338,7 +341,7 @@ export class Access {
     const isKnown = crypto.equal(digest, account?.knownDigest ?? NO_PROOF);
     const isRight = isKnown || (await this.#queue.run(source, this.#guesses.isFamiliar(source, name), matchesHash));
     if (!isRight) attempt.onRejected();
-    if (!isRight || !account?.user.isValid) throw wrongLogin();
+    if (!isRight || !account?.user.isValid) throw wrongLogin(password);
     account.knownDigest = digest;
     attempt.onAccepted();
     return account.user;
@@ -384,10 +387,11 @@ function accountOf(entry: UserEntry): Account {
   return { user: new User(entry.name), hash, login: loginOf(entry), knownDigest: NO_PROOF };
 }
 
-function wrongSecret(): KeyvalError {
-  return new KeyvalError('KV_UNAUTHORIZED', 'the secret is wrong');
+function wrongSecret(given: Uint8Array): KeyvalError {
+  return new KeyvalError('KV_UNAUTHORIZED', WRONG_SECRET + secretHint(given));
 }
 
-function wrongLogin(): KeyvalError {
-  return new KeyvalError('KV_UNAUTHORIZED', 'the user name or the password is wrong');
+/** The hint depends only on the password that the caller has sent, so it reveals nothing about the user. */
+function wrongLogin(given = ''): KeyvalError {
+  return new KeyvalError('KV_UNAUTHORIZED', `the user name or the password is wrong${passwordHint(given)}`);
 }

@@ -200,6 +200,9 @@ withRedis('no error about the login or the URL contains the password', async (t)
   const { port } = await startRedis(t, '--rename-command', 'AUTH', '');
   const message = (text: string): boolean => !text.includes('hunter');
   await t.throwsAsync(read(port, {}, 'me:hunter@'), { code: 'KV_UNAUTHORIZED', message });
+  await t.throwsAsync(read(port, {}, 'me:hunter%20@'), {
+    message: /the given password starts or ends with white space/,
+  });
   for (const login of ['me:hunter/2', 'me:1#hunter', 'me:1/hunter', ':hunter?'])
     await t.throwsAsync(readRedisOptions(`redis://${login}@localhost`, new Values({ _: [] })), {
       code: 'KV_USAGE',

@@ -1,4 +1,5 @@
 /** Logs in to the Redis server of an import, and checks that its keys are complete. */
+import { passwordHint } from '../../../base/white-space.ts';
 import { KeyvalError, usage } from '../../../errors.ts';
 import { type RedisClient, RedisError, type RedisReply } from '../../../io/net/redis-client.ts';
 import type { RedisOptions } from './options.ts';
@@ -32,8 +33,10 @@ export async function openDatabase(
   const { name, credentials, database, force } = options;
   const [login] = credentials.length === 0 ? [] : await redis.send([['AUTH', ...credentials]]);
   // The text of this error can quote the password.
-  if (login instanceof RedisError)
-    throw new KeyvalError('KV_UNAUTHORIZED', `${name} rejected the login (${login.code}); ${LOGIN_ADVICE}`);
+  if (login instanceof RedisError) {
+    const hint = passwordHint(Buffer.from(credentials.at(-1) as string, 'latin1').toString());
+    throw new KeyvalError('KV_UNAUTHORIZED', `${name} rejected the login (${login.code}); ${LOGIN_ADVICE}${hint}`);
+  }
   const info = await readInfo(redis, name);
   for (const { problem, fix } of doubtsAbout(info, database)) {
     if (!force) throw usage(`${name} ${problem}; ${fix}`);

@@ -4,6 +4,7 @@ import { hostname } from 'node:os';
 import { formatAddress, isWildcard } from '../../../base/address.ts';
 import type { Address, Timers } from '../../../base/ports.ts';
 import { isWeakSecret, WEAK_SECRET_ADVICE } from '../../../base/weak-secret.ts';
+import { isSpacedSecret, SPACED_SECRET, SPACED_SECRET_ADVICE } from '../../../base/white-space.ts';
 import { lookUpsOf } from '../../../io/net/dns.ts';
 import { ownAddresses } from '../../../io/net/gossip-addresses.ts';
 import { systemCipher } from '../../../io/net/gossip-cipher.ts';
@@ -50,6 +51,7 @@ export class OwnMember {
     };
     this.gossip = new Gossip({ name, cluster, secret, addresses }, ports, listener);
     port.serve(this.gossip);
+    if (secret !== null && isSpacedSecret(secret)) log.write('warn', SPACED_SECRET, { advice: SPACED_SECRET_ADVICE });
     if (secret !== null && isWeakSecret(secret))
       log.write(
         'warn',

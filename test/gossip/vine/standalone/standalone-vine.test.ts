@@ -65,6 +65,12 @@ test('a vine with a weak secret logs how to create a secret file that only its o
   t.regex(JSON.stringify(lines), /easily guessed.*"advice":.*umask 077/);
 });
 
+test('a vine warns about white space after its secret', async (t) => {
+  const lines: unknown[] = [];
+  await listening(t, { secret: 'swordfish ', logLevel: 'warn', log: (...line) => lines.push(line) });
+  t.regex(JSON.stringify(lines), /a secret starts or ends with white space/);
+});
+
 test('V10: a gossip member with a different cluster name or secret cannot join', async (t) => {
   const refusals: string[] = [];
   const ours = { cluster: 'ours', secret: 'q7Zp1xW9vK3mB8nR5tY2' };
