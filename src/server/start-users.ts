@@ -4,7 +4,7 @@ import type { Log } from '../base/ports.ts';
 import { WatchedFiles } from '../io/fs/watched-file.ts';
 import { inSlices } from '../io/threads/threads.ts';
 import type { Access } from '../node/access/access.ts';
-import { parseUsers, parseUsersInSteps, type UsersDocument } from '../node/access/users-document.ts';
+import { parseUsers, parseUsersInSteps, type UsersDocument, wildcardWarning } from '../node/access/users-document.ts';
 
 export class WatchedUsers {
   readonly #path: string;
@@ -43,6 +43,8 @@ export class WatchedUsers {
 
   #logRead({ users }: UsersDocument): void {
     this.#log.write('info', 'users file read', { path: this.#path, users: users.length });
+    const message = wildcardWarning(users);
+    if (message !== null) this.#log.write('warn', 'a permission contains a literal *', { path: this.#path, message });
   }
 
   close(): void {

@@ -18,7 +18,7 @@ import { isOwnAddress } from '../../io/net/acceptor.ts';
 import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { resolveSettings } from '../../io/store/libpq/settings.ts';
 import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';
-import { parseUsers } from '../../node/access/users-document.ts';
+import { parseUsers, wildcardWarning } from '../../node/access/users-document.ts';
 import { optionsNamedIn } from '../../protocol/error-texts.ts';
 import {
   type CheckedNodeOptions,
@@ -80,7 +80,8 @@ export async function nodeConfiguration(
   const found = withoutInheritedStore(given, environment.KEYVAL_STORE === '');
   const secrets = await readSecrets(found);
   const options = { ...optionsOf(found), ...secrets.options };
-  const single = [...problems, ...secrets.problems, ...usersProblems(options.users), ...checkMemoryLimit(found)];
+  const users = checkUsers(options.users);
+  const single = [...problems, ...secrets.problems, ...users.problems, ...checkMemoryLimit(found)];
   // The combination of options can only be validated if each option is valid by itself.
   const combined = problems.length > 0 ? { checked: null, problems: [] } : await checkCombination(options, found);
   const { checked } = combined;
@@ -97,6 +98,7 @@ export async function nodeConfiguration(
     warnings: [
       ...exposedSecrets.map((path) => `${EXPOSED_SECRET} (${path})`),
       ...spacedSecrets.map((flag) => `${SPACED_SECRET} (${flag}); ${SPACED_SECRET_ADVICE}`),
+      ...users.warnings,
       ...store.warnings,
     ],
     exposedSecrets,
@@ -162,12 +164,13 @@ function checkMemoryLimit(found: FoundByName): readonly string[] {
   return [`${optionLabel(one)} must be at least 16M, or 0 for no limit, got ${bytes}`];
 }
 
-function usersProblems(file: string | undefined): readonly string[] {
+function checkUsers(path: string | undefined): Pick<NodeConfiguration, 'problems' | 'warnings'> {
+  if (path === undefined) return { problems: [], warnings: [] };
   try {
-    if (file !== undefined) parseUsers(readNamedFile({ option: '--users', path: file }), file);
-    return [];
+    const warning = wildcardWarning(parseUsers(readNamedFile({ option: '--users', path }), path).users);
+    return { problems: [], warnings: warning === null ? [] : [`--users: ${warning}`] };
   } catch (error) {
-    return [messageOf(error)];
+    return { problems: [messageOf(error)], warnings: [] };
   }
 }
 

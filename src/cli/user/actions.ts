@@ -6,7 +6,7 @@ import { KeyvalError, usage } from '../../errors.ts';
 import { editFile } from '../../io/fs/edited-file.ts';
 import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/fs/watched-file.ts';
 import { type Grants, RIGHTS } from '../../node/access/user.ts';
-import { parseUsers, type UserEntry, type UsersDocument } from '../../node/access/users-document.ts';
+import { parseUsers, type UserEntry, type UsersDocument, wildcardWarning } from '../../node/access/users-document.ts';
 import type { ActionDefinition } from '../shared/action-command.ts';
 import { type Format, printResult, printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
@@ -45,6 +45,7 @@ const add: UserAction = {
       const text = `${file.path} already contains the user '${name}'; edit the permissions in the file, or use keyval user passwd`;
       throw new KeyvalError('KV_CONFLICT', text);
     });
+    noteWildcards([{ name, ...grants }]);
     if (Object.keys(grants).length === 0)
       note(`user '${name}' can read the status and metrics; for access to keys, add permissions in ${file.path}`);
   },
@@ -82,6 +83,7 @@ const ls: UserAction = {
   options: ['users'],
   run({ file, format }) {
     const users = usersIn(file);
+    noteWildcards(users);
     const lines = users.map(({ passwordHash, ...user }) => ({ ...user, hasPassword: passwordHash !== undefined }));
     const text = table([['NAME', 'LOGIN', 'READ', 'WRITE', 'LOCK', 'ADMIN'], ...users.map(rowOf)]);
     return printResults(format, { document: { users: lines }, lines, text });
@@ -89,6 +91,11 @@ const ls: UserAction = {
 };
 
 export const actions: readonly UserAction[] = [add, passwd, rm, ls];
+
+function noteWildcards(users: readonly UserEntry[]): void {
+  const warning = wildcardWarning(users);
+  if (warning !== null) note(warning);
+}
 
 function rowOf(user: UserEntry): string[] {
   const logins = [user.passwordHash && 'password', user.certificate && `certificate ${user.certificate}`];

@@ -11,6 +11,9 @@ export type Right = (typeof RIGHTS)[number];
 /** The key prefixes for which each right is granted. */
 export type Grants = { readonly [right in Right]?: readonly string[] };
 
+export const WILDCARD_ADVICE =
+  'a * in a prefix matches only a literal *, so write "app/" instead of "app/*" in the users file, and "" for all keys';
+
 const RIGHT_BITS: Readonly<Record<Right, number>> = { read: 1, write: 2, lock: 4, admin: 8 };
 const RELAY_BYTES = Buffer.from(RELAY_PREFIX);
 
@@ -30,6 +33,8 @@ export class Permissions {
   #longest = 0;
   /** Bit `n % 32` is set if a prefix has `n` bytes. */
   #lengths = 0;
+  /** The part before the first `*` of each prefix that has one. It grants nothing, and only explains rejections. */
+  #stems: Permissions | null = null;
 
   /** Builds the index. The result never changes afterwards. */
   static *build(grants: Grants, counter: StepCounter): Steps<Permissions> {
@@ -37,6 +42,10 @@ export class Permissions {
     for (const right of RIGHTS) {
       for (const prefix of grants[right] ?? []) {
         permissions.#grant(RIGHT_BITS[right], byteString(prefix));
+        if (prefix.includes('*')) {
+          permissions.#stems ??= new Permissions();
+          permissions.#stems.#grant(RIGHT_BITS[right], byteString(prefix.slice(0, prefix.indexOf('*'))));
+        }
         if (counter.count()) yield;
       }
     }
@@ -74,6 +83,11 @@ export class Permissions {
       this.allows(right, name, start, end, lengthMin) ||
       this.allows(right, RELAY_BYTES, 0, RELAY_BYTES.length, lengthMin)
     );
+  }
+
+  /** Returns true if a prefix for `right` has a `*` that was probably meant as a wildcard for `key`. */
+  hasWildcardFor(right: Right, key: Uint8Array): boolean {
+    return this.#stems?.allows(right, key, 0, key.length) ?? false;
   }
 
   allowsAnywhere(right: Right): boolean {

@@ -5,7 +5,7 @@ import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { finish, StepCounter } from '../../base/steps.ts';
 import { displayKey, failText, splitFailText } from '../../protocol/deadlock-cycle.ts';
-import { type Grants, Permissions, type Right } from './permissions.ts';
+import { type Grants, Permissions, type Right, WILDCARD_ADVICE } from './permissions.ts';
 
 export { type Grants, RIGHTS, type Right } from './permissions.ts';
 
@@ -65,7 +65,8 @@ export class User {
 export function forbiddenText(user: User, right: Right, name: Uint8Array, noun?: 'channel'): string {
   const label = noun === undefined ? '' : `the ${noun} `;
   const what = name.length === 0 ? `all ${noun ?? 'key'}s (the prefix "")` : `${label}'${displayKey(name)}'`;
-  return `user '${user.name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file`;
+  const hint = user.permissions.hasWildcardFor(right, name) ? `; ${WILDCARD_ADVICE}` : '';
+  return `user '${user.name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file${hint}`;
 }
 
 /** Returns the KV_FORBIDDEN message for a channel or prefix that `Permissions.allowsRelayed` has rejected. */

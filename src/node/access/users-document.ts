@@ -3,12 +3,13 @@
  * never quote it, because it may be a password that was pasted by mistake.
  */
 import * as v from 'valibot';
+import { counted } from '../../base/counted.ts';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
 import { type KeyvalError, usage } from '../../errors.ts';
 import { type JsonPath, JsonSyntaxError, locateInJson, readJson, type TextPosition } from '../../json/json-text.ts';
 import { USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
 import { HASH_FORM } from './hash-text.ts';
-import { type Grants, RIGHTS } from './permissions.ts';
+import { type Grants, RIGHTS, WILDCARD_ADVICE } from './permissions.ts';
 
 export interface UserEntry extends Grants {
   readonly name: string;
@@ -72,6 +73,16 @@ export function* parseUsersInSteps(source: string, path: string): Steps<UsersDoc
   const problem = (yield* findProblem(value)) ?? (yield* findConflict(value as UsersDocument));
   if (problem !== null) throw usersFileError(path, yield* locateInJson(source, problem.at), problem.what);
   return value as UsersDocument;
+}
+
+/** Returns a warning if a prefix has a `*`, which is valid but usually meant as a wildcard. Otherwise returns null. */
+export function wildcardWarning(users: readonly UserEntry[]): string | null {
+  const [first, ...others] = users.filter((user) =>
+    RIGHTS.some((right) => user[right]?.some((prefix) => prefix.includes('*'))),
+  );
+  if (first === undefined) return null;
+  const more = others.length === 0 ? '' : ` and ${counted(others.length, 'other user')}`;
+  return `the permissions of user '${first.name}'${more} contain a *; ${WILDCARD_ADVICE}`;
 }
 
 function* jsonOf(source: string, path: string): Steps<unknown> {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
-import { type Ended, keyval } from '../../helpers/processes.ts';
+import { type Ended, keyval, servingNode, startKeyvalNode } from '../../helpers/processes.ts';
 import { secretFile } from '../../helpers/secret-file.ts';
 import { usersText } from '../../helpers/users.ts';
 
@@ -98,4 +98,26 @@ test.serial('user add fails if the users file would become larger than a node ca
   t.is(JSON.parse(before).users[1].name, 'anna');
   t.regex((await add('bert')).stderr, /^keyval: KV_TOO_LARGE: .* a node reads at most 4194304; the file is unchanged/);
   t.true(readFileSync(users, 'utf8') === before);
+});
+
+test.serial('`keyval user` and nodes warn about a * that stays in a prefix', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  const user = (line: string): Promise<Ended> => keyval(t, '', ['user', ...line.split(' '), '--users', users]);
+  t.like(await user('add anna --certificate a --read shop/* --lock *'), { code: 0, stderr: '' });
+  const args = ['--secret-file', secretFile(t, 's'), '--users', users];
+  const { run } = await servingNode(t, args);
+  t.notRegex(run.stdout + run.stderr, /literal/);
+  const added = await user('add bert --certificate b --write shop/*/cart');
+  t.like(added, { code: 0, stdout: "user 'bert' added\n" });
+  t.regex(added.stderr, /of user 'bert' contain a \*; a \* in a prefix matches only a literal \*/);
+  t.regex(`${(await run.logged('a permission contains a literal *')).message}`, /user 'bert'/);
+
+  writeFileSync(
+    users,
+    usersText([{ name: 'anna', read: ['shop/*'] }, { name: 'bert', admin: ['*'] }, { name: 'cleo' }]),
+  );
+  for (const { code, stderr } of [await user('ls'), await startKeyvalNode(t, ['--check-config', ...args]).ended]) {
+    t.is(code, 0);
+    t.regex(stderr, /of user 'anna' and 1 other user contain a \*/);
+  }
 });
