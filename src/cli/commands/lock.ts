@@ -15,6 +15,7 @@ import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/li
 import { LABEL_BYTES_MAX, PERMITS_MAX } from '../../protocol/write.ts';
 import { delay } from '../../waiting.ts';
 import { Job } from '../lock/job.ts';
+import { explainNesting, grantTag } from '../lock/nesting.ts';
 import { flushNotes, noteInBackground } from '../lock/notes.ts';
 import { type Catcher, catchSignals, FORWARDED, TERMINATING } from '../lock/signals.ts';
 import { waitAcrossOutages } from '../lock/wait.ts';
@@ -162,9 +163,10 @@ async function holdAndRun(
     limit === undefined
       ? client.lock(key, { ...options, waitMs: ms, fetch: false, ...(mode === undefined ? {} : { mode }) })
       : client.semaphore(key, limit).acquire({ ...options, waitMs: ms });
-  const held = await (values.isGiven('timeout')
+  const acquiring = values.isGiven('timeout')
     ? acquire(waitMs)
-    : waitAcrossOutages(acquire, waitMs, signals.stopWaiting));
+    : waitAcrossOutages(acquire, waitMs, signals.stopWaiting);
+  const held = await explainNesting(client, key, acquiring);
   const heldFromMs = systemClock.monotonicMs();
   if (await marker?.isDone(request)) {
     await held.release();
@@ -178,7 +180,7 @@ async function holdAndRun(
     ...(held instanceof Permit && { KEYVAL_SLOT: `${held.slots[0]?.index}` }),
     ...(marker !== null && { KEYVAL_PERIOD: `${marker.period}` }),
   };
-  const job = await Job.start(command, { variables, killAfterMs });
+  const job = await Job.start(command, { variables, tag: grantTag(client, key, held.token), killAfterMs });
   const { exitCode, wasInterrupted } = await supervise(job, held, signals);
   // A job may exit early with 0 when it is asked to stop, so that run does not use up the period.
   if (exitCode === 0 && !wasInterrupted) await marker?.finish(held).catch(throwUnrecorded);

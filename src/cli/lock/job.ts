@@ -33,6 +33,8 @@ const SIGNAL_EXIT_BASE = 128;
 export interface JobOptions {
   /** Added to the command's environment. */
   readonly variables: Readonly<Record<string, string>>;
+  /** Becomes part of the job's ID, by which a nested `keyval lock` recognizes the grant (nesting.ts). */
+  readonly tag: string;
   /** The time from a terminating signal to SIGKILL. Without it the job may take as long as it needs. */
   readonly killAfterMs: number | undefined;
 }
@@ -71,8 +73,8 @@ export class Job {
    * Starts the command together with its guard process.
    * @throws Failure with exit code 127 or 126 if the command cannot be started.
    */
-  static async start(command: readonly string[], { variables, killAfterMs }: JobOptions): Promise<Job> {
-    const id = randomUUID();
+  static async start(command: readonly string[], { variables, tag, killAfterMs }: JobOptions): Promise<Job> {
+    const id = `${randomUUID()}-${tag}`;
     const detached = process.platform !== 'win32' && !hasControllingTerminal();
     const guard = new Guard({ id }, detached);
     try {
