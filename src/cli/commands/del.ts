@@ -8,6 +8,7 @@ import { KeyvalError, usage } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
+import { previewDeletion } from '../shared/deletion-preview.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyNotFound, keyOf, keyOptions, prefixInsteadOf, quoted } from '../shared/key.ts';
 import { bytesField, type Document, documentText, type Format, jsonText, printResult } from '../shared/output.ts';
@@ -25,11 +26,12 @@ export const del: Command = {
   summary: 'delete one or more keys, or all keys with a prefix',
   details: [
     'Each key is deleted separately, not atomically. With --print, only one of several concurrent callers receives the value. The exit code is 3 if a key did not exist (the others are still deleted), 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
-    '--prefix skips ephemeral keys, prints the number of deleted keys, and exits with 0 even if there were none. The prefix is not a pattern and must not be empty. To see the keys first, run keyval scan --prefix P --keys-only.',
+    '--prefix skips ephemeral keys, prints the number of deleted keys, and exits with 0 even if there were none. The prefix is not a pattern and must not be empty.',
   ].join('\n\n'),
   options: {
     ...keyOptions,
     prefix: valueOption('delete all keys that start with this prefix, instead of KEY'),
+    'dry-run': flag('with --prefix, list the keys and delete nothing'),
     print: flag('print the deleted value'),
     'if-revision': valueOption('delete only if the key has this revision'),
     ...fenceOptions,
@@ -37,6 +39,7 @@ export const del: Command = {
   examples: [
     ['keyval del greeting', 'delete a key'],
     ['keyval del seat-1 seat-2 seat-3', 'delete several keys'],
+    ['keyval del --prefix cache/ --dry-run', 'list the keys that would be deleted'],
     ['keyval del --prefix cache/', 'delete all keys that start with cache/'],
     ['keyval del code --print', 'read and delete a one-time code atomically'],
   ],
@@ -44,6 +47,7 @@ export const del: Command = {
     values.rejectRepeated('prefix', 'run the command once for each prefix');
     const prefix = prefixInsteadOf('del', 'KEY', operands[0], values);
     if (prefix !== null) return deletePrefix(prefix, format, values);
+    if (values.flag('dry-run')) throw usage('--dry-run needs --prefix; to check named keys, use keyval get');
     const isSingle = operands.length === 1;
     const ifRevision = values.revision('if-revision');
     const prints = values.flag('print');
@@ -72,6 +76,7 @@ async function deletePrefix(prefix: string, format: Format, values: Values): Pro
   if (prefix === '') throw usage('--prefix must not be empty, because that would delete every key');
   const option = OPTIONS_FOR_NAMED_KEYS.find((name) => values.isGiven(name));
   if (option !== undefined) throw usage(`--${option} cannot be combined with --prefix; name the keys instead`);
+  if (values.flag('dry-run')) return withClient(values, (client) => previewDeletion(client, prefix, format));
   const deleted = await withClient(values, (client) =>
     client.deletePrefix(prefix).catch((cause: unknown) => {
       if (!(cause instanceof KeyvalError)) throw cause;

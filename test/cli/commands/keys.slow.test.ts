@@ -339,6 +339,11 @@ test.serial(
       await run(t, ['del', '--prefix', 'older', '--prefix', 'old/']),
       failure(2, 'KV_USAGE: --prefix can be given only once; run the command once for each prefix'),
     );
+    for (const args of [['older'], ['--prefix', '']])
+      t.like(await run(t, ['del', '--dry-run', ...args]), { code: 2, stdout: '' }, args.join(' '));
+    const preview = await run(t, ['del', '--prefix', 'old/', '--dry-run']);
+    t.like(preview, { code: 0, stderr: 'keyval: nothing was deleted; without --dry-run, this deletes 2 keys\n' });
+    t.deepEqual(preview.stdout.trim().split('\n').sort(), ['old/a', 'old/b/c']);
     t.deepEqual(await run(t, ['del', '--prefix', 'old/']), ok('deleted 2 keys\n'));
     const again = await run(t, ['del', '--prefix', 'old*', '--output', 'ndjson']);
     t.like(again, { code: 0, stdout: '{"prefix":"old*","deleted":0}\n' });
