@@ -28,6 +28,17 @@ needs('chromium')('the Top view shows names as text, and only what the user may 
   await page.getByRole('row', { name: '<i>web-1</i> No user Native' }).waitFor();
   await page.getByRole('row', { name: 'Unnamed shop Redis' }).waitFor();
   await page.getByRole('link', { name: '<b>private</b>\\n' }).waitFor();
+  const name = page.getByRole('row', { name: 'Unnamed shop Redis' }).getByText('shop', { exact: true });
+  // The column's heading is as wide as the real name, so a longer one takes its place during the measurement.
+  const lines = await name.evaluate((element) => {
+    const text = element.firstChild;
+    if (text === null) return 0;
+    text.nodeValue = 'payment-gateway-eu-west';
+    const { length } = element.getClientRects();
+    text.nodeValue = 'shop';
+    return length;
+  });
+  t.is(lines, 1, 'the name is on one line');
   await page.setViewportSize({ width: 375, height: 800 });
   t.deepEqual(await accessibilityProblems(page), []);
   t.false(await scrollsSideways(page));

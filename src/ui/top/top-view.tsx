@@ -63,7 +63,13 @@ const CLIENT_COLUMNS: Columns<TopJson<'client'>> = {
 };
 
 function userCell({ user }: TopJson<'user'>): ComponentChildren {
-  return user === null ? 'No user' : <UserText text={user} />;
+  return user === null ? (
+    'No user'
+  ) : (
+    <span class="one-line">
+      <UserText text={user} />
+    </span>
+  );
 }
 
 function keyCell(row: TopJson<'key'>): VNode {
