@@ -178,7 +178,15 @@ async function createAndEdit(scene: Scene): Promise<void> {
   const ttlMs = async (): Promise<number | null | undefined> => (await client.getEntry('app/config'))?.ttlMs;
   await link(page, 'Edit').click();
   await valueField(page).fill('edited');
-  await save(page);
+  await button(page, 'Save').click();
+  const question = page.getByRole('dialog', { name: 'Save invalid JSON?' });
+  await question.waitFor();
+  await checkLayout(scene);
+  await question.getByRole('button', { name: 'Cancel' }).click();
+  await page.locator('dialog').waitFor({ state: 'detached' });
+  t.is(await client.get('app/config'), '{"id":12345678901234567890}');
+  await button(page, 'Save').click();
+  await save(page, 'Save anyway');
   t.is(await client.get('app/config'), 'edited');
   const remaining = (await ttlMs()) ?? 0;
   t.true(remaining > HOUR_MS / 2 && remaining <= HOUR_MS);
@@ -192,10 +200,11 @@ async function createAndEdit(scene: Scene): Promise<void> {
   await shown(page, 'theirs');
   t.is(await client.get('app/config'), 'theirs');
   await checkLayout(scene);
-  await client.put('app/config', 'theirs again');
+  await client.put('app/config', '"theirs again"');
   await button(page, 'Overwrite it with my draft').click();
   await shown(page, 'theirs again');
-  await save(page, 'Overwrite it with my draft');
+  await button(page, 'Overwrite it with my draft').click();
+  await save(page, 'Save anyway');
   t.deepEqual([await client.get('app/config'), await ttlMs()], ['mine', null]);
 }
 

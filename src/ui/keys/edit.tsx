@@ -1,14 +1,15 @@
 /** The form that edits a key. It saves only over the revision that the user has seen, and never drops a draft itself. */
 import type { VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
+import { Confirm } from '../shared/confirm.tsx';
 import { formatBytes } from '../shared/format.ts';
-import { Card, Empty, Live, Notice, Page } from '../shared/page.tsx';
+import { Card, Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { type DraftSlot, useDraftSlot, useSession } from '../shared/session.ts';
 import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, useSave, ValueField } from './fields.tsx';
 import { isConflict, PREVIEW_BYTES_MAX, readDetails, readKey, type StoredKey, writeKey } from './key-requests.ts';
 import { Breadcrumbs, linkToKey, WriteError } from './parts.tsx';
 import { defaultFormat, KeyProperties, useStoredKey, Value } from './value.tsx';
-import { type Draft, hexDraft, textDraft } from './value-text.ts';
+import { type Draft, findBrokenJson, hexDraft, textDraft } from './value-text.ts';
 
 type Editable = StoredKey & { readonly value: Uint8Array };
 
@@ -90,6 +91,8 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
   };
   /** The key as it was after the last rejected write. It is not live, so the user overwrites only what is shown. */
   const [conflict, setConflict] = useState<{ readonly current: StoredKey | null } | null>(null);
+  /** The save that waits for confirmation, because it replaces valid JSON with invalid JSON. */
+  const [doubt, setDoubt] = useState<{ readonly expected: StoredKey | null; readonly problem: string } | null>(null);
   const { isRunning, error, save } = useSave();
 
   /** A write replaces the TTL, so keeping it means reading what remains of it just before the write. */
@@ -107,9 +110,14 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
         throw failure;
       }
     });
+  const checkAndSave = (expected: StoredKey | null): void => {
+    const problem = findBrokenJson(expected?.value ?? base.value, draft);
+    if (problem === null) saveOver(expected);
+    else if (!isRunning) setDoubt({ expected, problem });
+  };
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();
-    saveOver(base);
+    checkAndSave(base);
   };
   const form = useRef<HTMLFormElement>(null);
   const current = conflict?.current ?? null;
@@ -118,7 +126,7 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
   const keepLabel = (live ?? base).ttlMs ? 'Keep the remaining TTL' : 'Keep (no TTL)';
   const hasChanged = live !== undefined && live?.revision !== base.revision;
   const onOverwrite = (): void => {
-    if (form.current?.reportValidity()) saveOver(current);
+    if (form.current?.reportValidity()) checkAndSave(current);
   };
   return (
     <>
@@ -145,6 +153,19 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
           </Notice>
         )}
       </form>
+      {doubt !== null && (
+        <Confirm
+          title="Save invalid JSON?"
+          action="Save anyway"
+          onConfirm={async () => saveOver(doubt.expected)}
+          onClose={() => setDoubt(null)}
+        >
+          <p>The previous value is valid JSON, but your draft is not. Programs that read this key may fail.</p>
+          <p>
+            <UserText text={doubt.problem} />
+          </p>
+        </Confirm>
+      )}
       {conflict !== null && (
         <Card title="Current value">
           {current === null ? (

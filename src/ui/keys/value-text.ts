@@ -17,11 +17,7 @@ export interface Draft {
  * JSON or the result would be too long.
  */
 export function formatJson(text: string): string | null {
-  try {
-    JSON.parse(text);
-  } catch {
-    return null;
-  }
+  if (jsonErrorOf(text) !== null) return null;
   let formatted = '';
   let depth = 0;
   for (const [token] of text.matchAll(JSON_TOKEN)) {
@@ -34,6 +30,27 @@ export function formatJson(text: string): string | null {
     if (formatted.length > FORMATTED_LENGTH_MAX) return null;
   }
   return formatted;
+}
+
+/**
+ * Returns the syntax error of `draft` if it would replace a JSON object, array or string with invalid JSON, and otherwise
+ * null. A stored number or boolean may just as well be plain text.
+ */
+export function findBrokenJson(stored: Uint8Array, draft: Draft): string | null {
+  const before = decodeUtf8(stored) ?? '';
+  const bytes = draftToBytes(draft);
+  if (bytes === null || !/^\s*[{["]/.test(before) || jsonErrorOf(before) !== null) return null;
+  const after = decodeUtf8(bytes);
+  return after === null ? 'It is not valid UTF-8.' : jsonErrorOf(after);
+}
+
+function jsonErrorOf(text: string): string | null {
+  try {
+    JSON.parse(text);
+    return null;
+  } catch (error) {
+    return (error as SyntaxError).message;
+  }
 }
 
 /** Formats bytes like `hexdump -C`: each line has an offset, 16 bytes and their ASCII characters. */

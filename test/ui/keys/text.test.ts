@@ -2,7 +2,14 @@
 import test from 'ava';
 import { resolveEscapes } from '../../../src/base/raw-text.ts';
 import { describeEscapes, folderNamesOf, folderOf } from '../../../src/ui/keys/key-text.ts';
-import { draftToBytes, formatJson, hexDraft, hexDump, textDraft } from '../../../src/ui/keys/value-text.ts';
+import {
+  draftToBytes,
+  findBrokenJson,
+  formatJson,
+  hexDraft,
+  hexDump,
+  textDraft,
+} from '../../../src/ui/keys/value-text.ts';
 import { bytesToText } from '../../../src/ui/shared/bytes.ts';
 import { escapeText } from '../../../src/ui/shared/escape.ts';
 import fc from '../../helpers/fast-check.ts';
@@ -75,4 +82,15 @@ test('a hex dump has offsets, bytes and ASCII characters', (t) => {
 test('the key browser treats both a slash and a colon as folder separators', (t) => {
   t.deepEqual(['a/b:c', 'a:b/c', 'a:', 'a'].map(folderOf), ['a/b:', 'a:b/', 'a:', '']);
   t.deepEqual(['a/b::c', '/a:', 'a', ''].map(folderNamesOf), [['a/', 'b:', ':'], ['/', 'a:'], [], []]);
+});
+
+test('findBrokenJson() reports only a draft that replaces a JSON object, array or string with invalid JSON', (t) => {
+  const check = (stored: string, text: string, format: 'text' | 'hex' = 'text'): string | null =>
+    findBrokenJson(Buffer.from(stored), { format, text });
+  for (const stored of ['{"a":1}', ' [1]', '"a"']) t.regex(check(stored, '{"a":2,}') ?? '', /JSON/);
+  t.regex(check('{}', '7b', 'hex') ?? '', /JSON/);
+  t.regex(check('{}', 'ff', 'hex') ?? '', /UTF-8/);
+  t.is(check('{}', '[2]'), null);
+  t.is(check('{}', 'no hex', 'hex'), null);
+  for (const stored of ['42', 'true', '{tag}/1', '']) t.is(check(stored, 'text'), null);
 });
