@@ -62,6 +62,7 @@ export type RequirementName =
   | 'root-namespaces'
   | 'ruby-redis'
   | 'script'
+  | 'sqlite3'
   | 'symfony-lock'
   | 'systemd-analyze'
   | 'tun'
@@ -127,6 +128,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   'ruby-redis': { isMet: () => succeeds('ruby', '-e', 'require "redis"'), debianPackage: 'ruby-redis' },
   // The tests use the options of util-linux, which the `script` of macOS does not have.
   script: { isMet: () => succeeds('script', '--version'), debianPackage: 'bsdutils' },
+  sqlite3: program('sqlite3', 'sqlite3'),
   'symfony-lock': phpLibrary('Symfony/Component/Lock', 'php-symfony-lock'),
   'systemd-analyze': program('systemd-analyze', 'systemd'),
   tun: {
