@@ -536,6 +536,8 @@ export type ErrorReason =
    * that node serves.
    */
   | { readonly kind: 'same-identity'; readonly original: string; readonly isServing: boolean | null }
+  /** The state directory is marked as a clone (H37). */
+  | { readonly kind: 'clone' }
   /** An operator has removed this node from the cluster (H12). */
   | { readonly kind: 'removed' };
 

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../base/assert.ts';
 import type { Clock, Disk, DiskStep, Random } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, withReason } from '../../errors.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { DurableLog } from '../../raft/durable-log.ts';
 import { type Identity, identityStep, readIdentity } from '../../raft/identity.ts';
@@ -178,7 +178,7 @@ function cloneError(path: string, original: string): KeyvalError {
   const asNew =
     'to use this machine as a new node, start it with an empty state directory, and never with the store of another cluster';
   const asOriginal = `to let it take over, stop the original permanently, delete ${path}/${CLONE_FILE} and start this node again`;
-  return new KeyvalError('KV_STATE', `${problem}; ${asNew}; ${asOriginal}`);
+  return withReason(new KeyvalError('KV_STATE', `${problem}; ${asNew}; ${asOriginal}`), { kind: 'clone' });
 }
 
 /** Returns a random, non-zero 48-bit node ID. */

@@ -260,9 +260,10 @@ export class SimCluster {
     try {
       this.#launchNode(seat);
     } catch (error) {
-      if (!(error instanceof KeyvalError && (seat.disk.isDamaged || seat.isClone))) throw error;
+      const isMarked = hasReason(error, 'clone');
+      if (!(error instanceof KeyvalError && (seat.disk.isDamaged || isMarked))) throw error;
       this.world.trace.line(seat.host, error.message);
-      if (seat.isClone) this.world.schedule(null, RESTART_MS, () => this.startNode(seat));
+      if (isMarked) this.world.schedule(null, RESTART_MS, () => this.startNode(seat));
       else this.replaceDisk(seat);
     }
   }

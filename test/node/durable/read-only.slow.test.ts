@@ -84,7 +84,7 @@ scenario(
     await fill(c);
     twinOf(c);
     await c.sleep(30_000);
-    t.regex(String(c.logged('store is not in use')[0]?.why), /a copy of this cluster is running elsewhere/);
+    t.regex(String(c.logged('this node cannot go on')[0]?.message), /is a clone: its identity was serving at n1:7001/);
     t.deepEqual(c.logged('partitions loaded from the store'), []);
   },
 );

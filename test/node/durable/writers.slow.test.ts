@@ -97,11 +97,13 @@ scenario(
     const twin = c.another();
     for (const [name, bytes] of c.primary.disk.files) twin.seats[0]?.disk.files.set(name, bytes.slice());
     twin.boot();
-    t.regex(String((await c.untilLogged('store is not in use')).why), /a copy of this cluster is running elsewhere/);
-    await c.sleep(10_000);
+    await c.sleep(5000);
+    t.regex(`${twin.facts(twin.seats[0]).failure}`, /a copy of this cluster is running elsewhere/);
+    t.regex(String((await c.untilLogged('this node cannot go on')).message), /is a clone/);
     await c.client.put('a', '1');
     c.kill();
-    await twin.served();
+    twin.seats[0]?.disk.files.delete('clone');
+    await c.until(() => twin.seats[0]?.node?.isServing === true);
     t.is(await twin.client.get('a'), '1');
   },
 );

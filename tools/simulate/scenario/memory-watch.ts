@@ -87,9 +87,13 @@ export class MemoryWatch extends RunPart<RunContext> {
     };
   }
 
-  /** Returns true if `error` is KV_OUT_OF_MEMORY, and is acceptable for a request that started at `sinceMs`. */
+  /**
+   * Returns true if `error` is KV_OUT_OF_MEMORY, and is acceptable for a request that started at `sinceMs`. After an
+   * attempt without a reply, that error is the cause of a KV_AMBIGUOUS (R24).
+   */
   excuses(error: unknown, sinceMs: number): boolean {
-    return error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY' && this.#wasExcusedSince(sinceMs);
+    const last = error instanceof KeyvalError && error.code === 'KV_AMBIGUOUS' ? error.cause : error;
+    return last instanceof KeyvalError && last.code === 'KV_OUT_OF_MEMORY' && this.#wasExcusedSince(sinceMs);
   }
 
   /** True if the data currently fits a balanced placement on the available nodes. */
