@@ -7,7 +7,7 @@ import { normalizeSecret } from './secret.ts';
 /** The log event of a node or a gossip member whose own secret has such white space. */
 export const SPACED_SECRET = 'a secret starts or ends with white space';
 export const SPACED_SECRET_ADVICE =
-  'the white space is part of the secret, so all nodes and clients need it too; removing it changes the secret';
+  'the white space is part of the secret, so all nodes and clients need it too; to remove it from a running cluster, rotate the secret (docs/operations/rotating-the-secret.md)';
 
 /** Returns true if `text` starts or ends with white space, which includes line breaks. */
 export function hasOuterSpace(text: string): boolean {

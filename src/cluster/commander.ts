@@ -156,7 +156,9 @@ function ownSettings({ settings }: ClusterMap, { own }: Observation): Command[] 
  * Returns the policy for lost partitions. Below cluster version 2, the commander's own `--on-loss` option takes
  * precedence.
  */
-function lossPolicy(clusterMap: ClusterMap, { own }: Observation): LossPolicy | 'load' {
+function lossPolicy(clusterMap: ClusterMap, { own, mayShareStore }: Observation): LossPolicy | 'load' {
+  // An empty restart would delete the rows of the other cluster.
+  if (mayShareStore && clusterMap.store?.kind === 'shared') return 'stop';
   return (clusterMap.settings.clusterVersion < SETTINGS_VERSION ? own.onLoss : null) ?? lossPolicyOf(clusterMap);
 }
 

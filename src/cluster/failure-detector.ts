@@ -54,6 +54,8 @@ export interface Observation {
   readonly members: readonly (ObservedMember | null | undefined)[];
   /** The slots of the members that have reported that they run without the cluster's store (S27). */
   readonly withoutStore?: readonly number[];
+  /** True if a copy of this cluster may be serving from the shared store (S9). */
+  readonly mayShareStore?: boolean;
   /** The slots of the members that have reached their memory limit. */
   readonly full?: readonly number[];
   readonly reports?: HealthReports;

@@ -85,7 +85,7 @@ export function sameIdentityText(address: string, original: string, isServing: b
   const problem =
     address === original
       ? addressInUseText(address)
-      : `${address} and ${original} have the same node id: a state directory was copied; give one of them a new one (--data)`;
+      : `${address} and ${original} have the same node id: a state directory was copied; give the copy an empty one (--data)`;
   return `${problem}; the node at ${original} is ${isServing ? 'serving' : 'starting or stopping'}`;
 }
 

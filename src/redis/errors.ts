@@ -68,8 +68,10 @@ export function replyOfError(error: unknown, holds = ''): ReplyError | null {
   if (error instanceof ReplyError) return error;
   if (!(error instanceof KeyvalError)) return null;
   const { code, outcome, cause } = error;
+  const clause =
+    code === 'KV_TOO_LARGE' && holds !== '' ? `; a higher cluster version raises some limits${holds}` : holds;
   const isBlocked = code === 'KV_VERSION' || code === 'KV_TOO_LARGE';
-  const problem = bytesOfText(isBlocked ? withClause(error.message, holds) : error.message);
+  const problem = bytesOfText(isBlocked ? withClause(error.message, clause) : error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
   if (error instanceof LimitError) return new TooLargeError(problem, error.logReason);
   if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);

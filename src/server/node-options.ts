@@ -290,7 +290,7 @@ export interface NodeOptions {
 export type Syntax =
   | { readonly syntax: 'address' | 'addresses' | 'joinSources' | 'path' | 'secretFile' | 'directory' | 'storeUrl' }
   | { readonly syntax: 'onOff' | 'size' | 'partitionCount' }
-  | { readonly syntax: 'integer' | 'duration'; readonly min: number; readonly max: number }
+  | { readonly syntax: 'integer' | 'duration'; readonly min: number; readonly max: number; readonly meaning?: string }
   | { readonly syntax: 'choice'; readonly choices: readonly string[] }
   | { readonly syntax: 'pattern'; readonly rule: string; readonly pattern: RegExp }
   | { readonly syntax: 'list'; readonly rule: string };
@@ -327,6 +327,8 @@ export const DEFAULT_STORE_MODE = 'behind';
 const EXPECT_MIN = 2;
 const HOT_COPY_MS_MIN = 50;
 const HOT_COPY_MS_MAX = 60_000;
+const CLUSTER_VERSION_MEANING =
+  "the protocol version that 'keyval cluster settings' shows, such as 8 for release 0.4.0";
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 
@@ -372,10 +374,15 @@ function isWithin(value: number, min: number, max: number): boolean {
   return Number.isInteger(value) && value >= min && value <= max;
 }
 
-function integer(min: number, max: number, syntax: 'integer' | 'duration' = 'integer'): ValueType<number> {
+function integer(
+  min: number,
+  max: number,
+  syntax: 'integer' | 'duration' = 'integer',
+  meaning = '',
+): ValueType<number> {
   const check = (value: number): string | null =>
     isWithin(value, min, max) ? null : `an integer from ${min} to ${max}, got ${value}`;
-  return { syntax, min, max, jsType: anything, check };
+  return { syntax, min, max, ...(meaning && { meaning }), jsType: anything, check };
 }
 
 function duration(minMs: number, maxMs: number): ValueType<number> {
@@ -583,7 +590,7 @@ export const nodeOptions: NodeOptionTable = {
   },
   holdVersion: {
     name: 'hold-version',
-    type: integer(1, defaultSettings.own.protocolVersion),
+    type: integer(1, defaultSettings.own.protocolVersion, 'integer', CLUSTER_VERSION_MEANING),
     describe: 'do not let the cluster version rise above this number, so that an upgrade can be rolled back',
   },
   eviction: {

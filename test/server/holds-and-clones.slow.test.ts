@@ -10,8 +10,9 @@ import { reservePort } from '../../tools/reserve-port.ts';
 import { RELEASED_VERSION_8, released } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
+import { folderFor } from '../helpers/notes.ts';
 import { clusterFor } from '../helpers/process-cluster.ts';
-import { keyval } from '../helpers/processes.ts';
+import { keyval, startKeyvalNode } from '../helpers/processes.ts';
 import { inTurn, redisClient } from '../redis/support/clients.ts';
 
 async function prepare(t: ExecutionContext, nodes: number, settings: NodeSettings): Promise<ProcessCluster> {
@@ -40,9 +41,7 @@ test('keyval status reports the clone of a member', async (t) => {
   t.is(code, 0);
   t.regex(
     stdout,
-    new RegExp(
-      `${clone.address} has tried to join with a copy of the state directory of\\s+${cluster.node(0).address}`,
-    ),
+    new RegExp(`${clone.address} was started with a copy of the state directory of\\s+${cluster.node(0).address}`),
   );
 });
 
@@ -66,6 +65,26 @@ needs('postgres')('a clone takes over a PostgreSQL store only after the operator
   await clone.start();
   t.regex((await keyval(t, clone.address, ['get', 'order'])).stdout, /^paid/);
   await clone.stop();
+});
+
+test('a hold that is not a number is explained with the version of a release', async (t) => {
+  const { code, stderr } = await startKeyvalNode(t, ['--hold-version', '0.4.0', '--check-config']).ended;
+  t.is(code, 2);
+  t.regex(stderr, /such as 8 for release 0\.4\.0\), got '0\.4\.0'/);
+});
+
+test('backup, restore and cluster status note endpoints that lead to separate clusters', async (t) => {
+  const endpoints = (await Promise.all([readyNode(t), readyNode(t)])).map(({ address }) => address).join();
+  const file = join(folderFor(t), 'all.kvb');
+  for (const args of [
+    ['backup', file],
+    ['restore', file],
+    ['cluster', 'status'],
+  ]) {
+    const { code, stderr } = await keyval(t, endpoints, args);
+    t.is(code, 0);
+    t.regex(stderr, /the endpoints lead to 2 separate clusters/);
+  }
 });
 
 test('the status, the settings and a blocked Redis command name the hold', async (t) => {

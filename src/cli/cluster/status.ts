@@ -2,6 +2,7 @@
  * `keyval cluster status` shows the commander (Raft leader), the health of members and partitions, and how many node
  * failures the cluster tolerates.
  */
+
 import { counted } from '../../base/counted.ts';
 import { evictsKeys } from '../../base/eviction-policy.ts';
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
@@ -18,6 +19,7 @@ import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
+import { noteSeparateClusters } from '../shared/separate-clusters.ts';
 import { fittedTable, joinParagraphs, reportWidth, wrapLines } from '../shared/table.ts';
 import { nonZero, orDash, timestampText } from './text.ts';
 import { warningsText } from './warnings-text.ts';
@@ -28,7 +30,7 @@ export const statusAction: Action = {
   summary:
     'show the commander (Raft leader), the health of members and partitions, and how many node failures the cluster tolerates. The exit code is 5 if some partitions do not accept writes',
   async run({ client, format }) {
-    const [views, found] = await Promise.all([client.admin().views(), client.status()]);
+    const [views, found] = await Promise.all([client.admin().views(), client.status(), noteSeparateClusters(client)]);
     const partitions = countPartitions(found);
     const best = bestView(views);
     const cluster = best?.cluster ?? null;

@@ -18,6 +18,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { prefixOf, quoted } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
+import { noteSeparateClusters } from '../shared/separate-clusters.ts';
 import { print, ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -116,7 +117,10 @@ function validateArguments(path: string, hasStore: boolean, values: Values): voi
 function fromCluster(job: BackupJob, values: Values): Promise<boolean> {
   const rateLimiter = new RateLimiter(values.integerInRange('rate', 1));
   const limits = retryLimitsOf(values);
-  return withClient(values, (client) => backUpCluster({ ...job, ...limits, client, rateLimiter }));
+  return withClient(values, async (client) => {
+    await noteSeparateClusters(client);
+    return await backUpCluster({ ...job, ...limits, client, rateLimiter });
+  });
 }
 
 async function fromStores(urls: readonly string[], job: BackupJob, values: Values): Promise<boolean> {

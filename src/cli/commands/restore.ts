@@ -1,4 +1,5 @@
 /** `keyval restore` writes the keys of a backup file to a cluster or a new durable store, or compares them. */
+
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { counted } from '../../base/counted.ts';
 import { isPartitionCount, SLOTS } from '../../base/hash-slot.ts';
@@ -18,6 +19,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { prefixOf, quoted } from '../shared/key.ts';
 import { type Document, formatOf, printResult } from '../shared/output.ts';
+import { noteSeparateClusters } from '../shared/separate-clusters.ts';
 import { note, ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
 
@@ -159,6 +161,7 @@ async function compare(job: RestoreJob, values: Values): Promise<Result | null> 
 async function write(job: RestoreJob, values: Values): Promise<Result> {
   const limits = limitsOf(values);
   await using client = await openClient(values);
+  await noteSeparateClusters(client);
   client.dispatcher.announcements.add('restore', Buffer.concat([job.under, job.prefix]), job.source.name);
   using progress = new Progress('restore', job.counters);
   const { expiry } = job;

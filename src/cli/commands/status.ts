@@ -100,7 +100,7 @@ function endpointLines(result: SurveyResult, { nodes }: ClusterStatus): string[]
     .map(({ endpoint, error }) =>
       error === null
         ? `the endpoint ${endpoint} belongs to no cluster yet`
-        : `the cluster of the endpoint ${endpoint} is unknown: ${error.code}: ${error.message}`,
+        : `the endpoint ${endpoint} could not be checked: ${error.code}: ${error.message}`,
     );
   const separateClusters = separateClustersText(result);
   if (separateClusters !== null) return [separateClusters, ...unidentified];

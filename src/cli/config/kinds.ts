@@ -152,9 +152,10 @@ function entriesOf(found: unknown): unknown {
   return typeof found === 'string' ? splitEndpoints(found) : found;
 }
 
-export function integerRange(min: number, max: number): Kind {
+export function integerRange(min: number, max: number, meaning?: string): Kind {
   const rule = `${min} to ${max}`;
-  return number(`an integer from ${rule}`, rule, (found) => found >= min && found <= max, {
+  const words = `an integer from ${rule}${meaning === undefined ? '' : ` (${meaning})`}`;
+  return number(words, rule, (found) => found >= min && found <= max, {
     type: 'integer',
     minimum: min,
     maximum: max,

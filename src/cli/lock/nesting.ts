@@ -17,7 +17,7 @@ const NOTE_AFTER_MS = 3000;
 const QUERY_TIMEOUT_MS = 3000;
 const TAG_DIGITS = 16;
 const NESTED =
-  'this command runs inside another keyval lock that holds the same lock until its own command exits; remove the inner keyval lock, or use another key';
+  'this command runs inside another keyval lock that holds the same lock, so it cannot get the lock while that command runs; remove the inner keyval lock, or use another key';
 
 /** Returns a tag that identifies a grant. The token is not enough, because other keys and clusters can have the same. */
 export function grantTag(client: BytesClient, key: Key, token: bigint): string {

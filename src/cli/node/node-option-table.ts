@@ -31,7 +31,7 @@ export const nodeOptionTable: readonly NodeConfigOption[] = Object.entries(nodeO
 function kindOf(type: Syntax): kinds.Kind {
   switch (type.syntax) {
     case 'integer':
-      return kinds.integerRange(type.min, type.max);
+      return kinds.integerRange(type.min, type.max, type.meaning);
     case 'duration':
       // The parser only decides whether 0 is allowed. `checkNodeOptions` checks the range.
       return kinds.time(Math.min(type.min, 1));

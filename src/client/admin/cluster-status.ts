@@ -87,7 +87,7 @@ export interface NodeFacts {
   readonly disks?: readonly DiskFacts[];
   /** Present if the node's state directory was deleted or replaced. Nodes before protocol version 8 omit it. */
   readonly isStateDirectoryMissing?: boolean;
-  /** The clones whose logins the node has rejected in the last hour, if any. Nodes before 0.5.0 omit it. */
+  /** The clones that the node has rejected in the last hour, or the node itself if it is one. It is absent if empty. */
   readonly clones?: readonly CloneFacts[];
   /** Present on the commander while replicas are moving, temporary or unevenly placed. Nodes before 0.5.0 omit it. */
   readonly placement?: PlacementFacts;

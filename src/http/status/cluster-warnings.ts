@@ -3,7 +3,10 @@
  * follow from the cluster map and the nodes' reports, and each says what is wrong and what to do.
  */
 
+import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
+import { holdOf } from '../../base/version-hold.ts';
+import { HOLD_VERSION } from '../../base/versions.ts';
 import {
   criticalZoneText,
   EXCESS_WRITES_FIX,
@@ -62,7 +65,12 @@ export interface ClusterReports {
 
 /** Returns the warnings, the most severe first. */
 export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
-  const { summary, nodes, unixMs } = reports;
+  const { nodes, unixMs } = reports;
+  // The advice for a cluster that cannot load its keys would harm the original of a clone.
+  const isClone = ({ address, clones, partitions }: UpNode): boolean =>
+    partitions.serving === 0 && clones?.some((one) => one.address === address) === true;
+  if (nodes.length > 0 && nodes.every(isClone)) return cloneWarnings(nodes);
+  const summary = withHolds(reports.summary, nodes);
   return sortBySeverity([
     ...nodes.flatMap(lockWarnings),
     ...nodes.flatMap((facts) => [
@@ -87,8 +95,8 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
       .flatMap(({ placement }) => (placement ? placementFindings(placement) : []))
       .map(([code, message, action]) => warning(code, null, message, action)),
     ...cloneWarnings(nodes),
-    ...(summary === null ? [] : holdWarnings(summary)),
-    ...setupWarnings(reports),
+    ...(summary === null ? [] : holdWarnings(summary, nodes)),
+    ...setupWarnings({ ...reports, summary }),
   ]);
 }
 
@@ -254,25 +262,42 @@ function redisWarnings(facts: UpNode): WarningDocument[] {
 function cloneWarnings(nodes: readonly UpNode[]): WarningDocument[] {
   const originals = new Map(nodes.flatMap(({ clones = [] }) => clones.map((one) => [one.address, one.original])));
   const action =
-    'Stop the clone, or restart it with an empty state directory (`--data`) to add it as a new node. This warning ends an hour after its last attempt.';
+    'The clone exits by itself. To add its machine as a new node, empty its state directory (`--data`) and delete any SQLite store there. This warning ends an hour after its last attempt.';
   return [...originals].map(([address, original]) => {
     const clone = address === original ? 'A second process with the same address' : address;
-    const message = `${clone} has tried to join with a copy of the state directory of ${original}.`;
+    const message = `${clone} was started with a copy of the state directory of ${original}.`;
     return warning('node-cloned', original, message, action);
   });
 }
 
-function holdWarnings({ holds = [], clusterVersion = 1 }: ClusterSummary): WarningDocument[] {
+/** Returns the summary with the holds of the reporting nodes, which a summary from a node of 0.4.0 or older lacks. */
+function withHolds(summary: ClusterSummary | null, nodes: readonly UpNode[]): ClusterSummary | null {
+  const holds = nodes
+    .filter(({ protocol }) => protocol >= HOLD_VERSION)
+    .map(({ address, incarnation }) => ({ address, version: holdOf(incarnation) }))
+    .filter(({ version }) => Number.isFinite(version));
+  return summary && { holds, ...summary };
+}
+
+function holdWarnings({ holds = [], clusterVersion = 1 }: ClusterSummary, nodes: readonly UpNode[]): WarningDocument[] {
+  const remove = 'restart these nodes one at a time without the option (KEYVAL_HOLD_VERSION)';
+  // The summary's holds come from nodes that support at least HOLD_VERSION, even if they are down.
+  const isUpgradeHeld =
+    clusterVersion <
+    largestOf(
+      nodes.map(({ protocol }) => protocol),
+      HOLD_VERSION,
+    );
+  const action = isUpgradeHeld
+    ? `You can still return to a release with protocol version ${clusterVersion}. To make the upgrade final, ${remove}.`
+    : `The nodes can no longer return to a release with a lower protocol version. To let the next upgrade finish by itself, ${remove}.`;
   return [...Map.groupBy(holds, ({ version }) => version)].map(([version, group]) => {
     const hold = `--hold-version ${version} on ${group.map(({ address }) => address).join(', ')}`;
-    const release =
-      'remove the option (KEYVAL_HOLD_VERSION) from each of these nodes, and restart or remove them one at a time.';
-    if (version >= clusterVersion) {
-      const message = `The cluster version is ${clusterVersion}, and ${hold} keeps it from rising above ${version}.`;
-      return warning('version-held', null, message, `When you no longer need a rollback, ${release}`);
-    }
-    const message = `The cluster version is already ${clusterVersion}, so ${hold} cannot take it back, and only keeps it from rising further.`;
-    return warning('hold-too-low', null, message, `Specify ${clusterVersion}, or ${release}`);
+    const [code, effect]: [WarningCode, string] =
+      version < clusterVersion
+        ? ['hold-too-low', 'cannot lower it, but keeps it from rising']
+        : ['version-held', `keeps it from rising above ${version}`];
+    return warning(code, null, `The cluster version is ${clusterVersion}, and ${hold} ${effect}.`, action);
   });
 }
 

@@ -7,7 +7,7 @@ import type { X509Certificate } from 'node:crypto';
 import type { Duplex } from 'node:stream';
 import type { Log } from '../../base/ports.ts';
 import type { CertificateFacts } from '../../protocol/node-facts.ts';
-import { isShortLived, type Validity, warningStartMs } from './expiry-warnings.ts';
+import { isLongLived, isShortLived, type Validity, warningStartMs } from './expiry-warnings.ts';
 
 /** How long a handshake counts. This bridges the runs of a nightly job. */
 export const RECENT_MS: number = 26 * 3_600_000;
@@ -52,13 +52,14 @@ export class ClientExpiry {
       warningStartMs: warningStartMs(certificate),
       expiresAtMs: validToDate.getTime(),
     };
-    // Connections routinely outlive a short-lived certificate, whose renewal the node does not see.
-    if (!isShortLived(certificate) && !socket.destroyed) {
+    const isLate = presented.presentedAtMs > presented.warningStartMs;
+    // Connections routinely outlive a certificate that a program renews, and the node does not see that renewal.
+    if ((isLate ? !isShortLived(certificate) : isLongLived(certificate)) && !socket.destroyed) {
       this.#connected.add(presented);
       socket.once('close', () => this.#connected.delete(presented));
     }
     this.#recent.delete(presented.subject);
-    if (presented.presentedAtMs <= presented.warningStartMs) return;
+    if (!isLate) return;
     this.#recent.set(presented.subject, presented);
     const [oldest = ''] = this.#recent.keys();
     if (this.#recent.size > RECENT_MAX) this.#recent.delete(oldest);

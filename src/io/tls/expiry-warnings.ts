@@ -11,6 +11,7 @@ const DAY_MS = 86_400_000;
 /** The time that an operator gets to renew a certificate by hand. */
 const NOTICE_MS = 14 * DAY_MS;
 const AUTHORITY_NOTICE_MS = 30 * DAY_MS;
+const LONG_LIFETIME_MS = 100 * DAY_MS;
 /** Every certificate causes a warning during this last fraction of its lifetime. */
 const FRACTION_MIN = 0.05;
 /** Automatic renewal usually leaves a third of the lifetime, and must not cause a warning. */
@@ -23,6 +24,11 @@ function lifetimeMsOf({ validFromDate, validToDate }: Validity): number {
 /** Returns true if a certificate is valid so briefly that a program must be renewing it. */
 export function isShortLived(certificate: Validity): boolean {
   return lifetimeMsOf(certificate) <= NOTICE_MS;
+}
+
+/** Returns true if a certificate is valid for longer than those that programs usually renew, which is 90 days. */
+export function isLongLived(certificate: Validity): boolean {
+  return lifetimeMsOf(certificate) > LONG_LIFETIME_MS;
 }
 
 /** Returns the Unix time in milliseconds after which a node or client certificate expires soon. */

@@ -434,12 +434,8 @@ export class ControlPlane {
     for (const [option, given, kept] of options)
       if (given !== null && given !== kept) this.ports.log.write('warn', 'option ignored', { option, given, kept });
     if (own.holdVersion !== undefined && own.holdVersion < settings.clusterVersion) {
-      const reason = `the cluster is already at version ${settings.clusterVersion}, and a hold cannot lower it`;
-      this.ports.log.write('warn', 'option not in effect', {
-        option: '--hold-version',
-        given: own.holdVersion,
-        reason,
-      });
+      const effect = `the cluster stays at version ${settings.clusterVersion}, because a hold cannot lower it`;
+      this.ports.log.write('warn', 'hold is below the cluster version', { given: own.holdVersion, effect });
     }
     const needed = own.eviction === undefined ? 0 : versionOfEviction(own.eviction);
     if (settings.eviction === undefined && settings.clusterVersion < needed) {

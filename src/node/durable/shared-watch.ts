@@ -10,6 +10,9 @@ const HEARTBEAT_MS = 1000;
 /** Every node that serves from the shared store increments its heartbeat counter at least once within this time. */
 const QUIET_MS = 2500;
 
+/** How long after its start a node waits for its first polls of a store that has not failed, before `mayBeInUse` ends. */
+const FIRST_POLLS_MS = 10_000;
+
 export class SharedWatch {
   /** The address of a non-member node that is serving from the shared store, or null if none was seen recently. */
   foreignNode: string | null = null;
@@ -44,6 +47,16 @@ export class SharedWatch {
   get mayTakeOver(): boolean {
     const { wasReadOnly, writableSinceMs } = this.#session;
     return !wasReadOnly || (this.isAlone && this.#polledAtMs - writableSinceMs >= QUIET_MS);
+  }
+
+  /**
+   * True if another cluster serves from the store, or if this node has yet to find out. No partition may then restart
+   * empty, because that deletes its rows (S9). A store that fails does not delay the restart.
+   */
+  get mayBeInUse(): boolean {
+    const { nowMs, startedAtMs } = this.#context;
+    const isUnknown = !this.isAlone && this.#session.failure === null && nowMs - startedAtMs < FIRST_POLLS_MS;
+    return isUnknown || this.foreignNode !== null;
   }
 
   /** True if this node has recently written its heartbeat. */

@@ -80,6 +80,7 @@ export class CommanderDuties {
       self: known.self,
       members,
       withoutStore,
+      mayShareStore: this.#context.agreement.heartbeats?.mayBeInUse === true,
       full: [...members.keys()].filter((slot) => (slot === known.self ? memory.full : known.peerOf(slot)?.memoryFull)),
       reports,
       memory: reports.map((report, slot) => this.#health.memoryOf(slot, report)),

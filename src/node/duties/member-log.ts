@@ -11,6 +11,8 @@ import type { NodeContext } from '../context.ts';
 
 export function logMembers(log: Log, clusterMap: ClusterMap, before: ClusterMap | null): void {
   if (before === null || clusterMap.members === before.members) return;
+  const [from, to] = [before.settings.clusterVersion, clusterMap.settings.clusterVersion];
+  if (to > from) log.write('info', 'cluster version raised', { from, to, book: clusterMap.version });
   const slots = Math.max(clusterMap.members.length, before.members.length);
   for (let slot = 0; slot < slots; slot += 1) {
     const now = clusterMap.members[slot] ?? null;

@@ -84,6 +84,7 @@ export class Links {
     this.#handler = handler;
     this.#liveness = new LivenessLinks(context, handler);
     this.#discovery = new Discovery(context, connections, this);
+    context.clones.connections = connections;
   }
 
   start(): void {
@@ -380,11 +381,12 @@ export class Links {
   }
 
   #tickPeer(peer: Peer): void {
-    const { nowMs, startedAtMs, settings, clusterMap, versionForPeers } = this.#context;
+    const { nowMs, startedAtMs, settings, control, clusterMap, versionForPeers } = this.#context;
     if (peer.control === null) {
-      // Only a node that dials learns that the version that it offers is too low, so such a node always dials.
-      const offersLess = versionForPeers < settings.own.protocolVersion;
-      if (nowMs - (offersLess ? startedAtMs : peer.lostAtMs) > FALLBACK_DIAL_MS) this.#dial(peer);
+      // Only a node that dials learns why it is rejected, as a clone or for the version that it offers. The peer's own
+      // attempts would otherwise keep renewing `lostAtMs`.
+      const mayBeRejected = !control.isMember || versionForPeers < settings.own.protocolVersion;
+      if (nowMs - (mayBeRejected ? startedAtMs : peer.lostAtMs) > FALLBACK_DIAL_MS) this.#dial(peer);
       return;
     }
     const isHeld = settings.own.holdVersion !== undefined;

@@ -87,9 +87,7 @@ test.serial(
     const table = await keyval(t, endpoints, [...STATUS]);
     t.like(table, { code: 0, stderr: '' });
     t.notRegex(unwrapped(table.stdout), /separate clusters|omits a cluster/);
-    t.true(
-      unwrapped(table.stdout).includes(`the cluster of the endpoint ${silent.address} is unknown: KV_UNREACHABLE`),
-    );
+    t.true(unwrapped(table.stdout).includes(`the endpoint ${silent.address} could not be checked: KV_UNREACHABLE`));
     const json = await keyval(t, endpoints, [...STATUS, '--output', 'json']);
     t.like(json, { code: 0, stderr: '' });
     const { clusters, unidentifiedEndpoints } = JSON.parse(json.stdout);

@@ -22,7 +22,7 @@ function setUp() {
 
 test('a certificate starts to count while its connection is open, and stops when that closes', (t) => {
   const { clock, logged, clients, open } = setUp();
-  const close = open('shop', 0, 90);
+  const close = open('shop', -275, 90);
   t.is(clients.check(), undefined);
   clock.nowMs = 80 * DAY_MS;
   t.deepEqual(clients.check(), { count: 1, expiresAtMs: 90 * DAY_MS });
@@ -58,6 +58,13 @@ test('a short-lived certificate counts if it is presented late, but not if its c
   t.is(clients.check(), undefined);
   open('late', 2, 3);
   t.deepEqual(clients.check(), { count: 1, expiresAtMs: 3 * DAY_MS });
+});
+
+test('a connection that outlasts the automatic renewal of a 90-day certificate does not count', (t) => {
+  const { clock, clients, open } = setUp();
+  open('shop', 0, 90);
+  clock.nowMs = 89 * DAY_MS;
+  t.is(clients.check(), undefined);
 });
 
 test('many clients cause a bounded number of records and log events', (t) => {

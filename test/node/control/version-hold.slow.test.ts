@@ -1,7 +1,9 @@
 /** H36 in the simulator: `--hold-version` keeps the cluster version from rising. */
 import { VERSION_6, VERSION_7, VERSION_8, VERSION_9 } from '../../../src/base/versions.ts';
+import type { UpNode } from '../../../src/client/admin/health.ts';
 import { clusterWarnings } from '../../../src/http/status/cluster-warnings.ts';
 import { clusterSummary } from '../../../src/node/admin/cluster-facts.ts';
+import { nodeStatus } from '../../../src/node/admin/status.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { Build } from '../../../src/testing/cluster/builds.ts';
@@ -51,7 +53,21 @@ scenario('the hold of one member binds commanders that have never been connected
   await restart(c, [holder], CURRENT);
   t.is(versionOf(c), PROTOCOL_VERSION);
   t.deepEqual(warningsOf(c), []);
+  t.like(c.logged('cluster version raised')[0], { from: VERSION_8, to: PROTOCOL_VERSION });
 });
+
+scenario(
+  'the status finds the holds although a node of an earlier release supplies the summary',
+  FROM_8,
+  async (t, c) => {
+    await restart(c, [seatsOf(c)[0]], heldAt(VERSION_8));
+    const running = c.seats.map(({ node }) => node as Node);
+    const nodes = running.map((node) => ({ ...nodeStatus(node), endpoint: node.address, state: 'up' }) as UpNode);
+    const { holds: _, ...summary } = clusterSummary(c.map, (running[0] as Node).controlStatus());
+    const found = clusterWarnings({ summary, nodes, unixMs: 0 }).find(({ code }) => code === 'version-held');
+    t.regex(`${found?.action}`, /^You can still return to a release with protocol version 8\./);
+  },
+);
 
 scenario('removing a member that is down ends its hold', { ...FROM_8, nodes: 4 }, async (t, c) => {
   const [holder, ...others] = seatsOf(c);
@@ -128,8 +144,8 @@ for (const version of [VERSION_8, VERSION_9])
         holder.build = heldAt(VERSION_6);
         await c.start([holder]);
         t.is(versionOf(c), version);
-        t.like(await c.untilLogged('option not in effect'), { option: '--hold-version', given: VERSION_6 });
-        t.regex(warningsOf(c).join(), /hold-too-low: .* --hold-version 6 on n3:7001 cannot take it back/);
+        t.like(await c.untilLogged('hold is below the cluster version'), { given: VERSION_6 });
+        t.regex(warningsOf(c).join(), /hold-too-low: .* --hold-version 6 on n3:7001 cannot lower it/);
         t.true(holder.node?.context.peers.every(({ protocolVersion }) => protocolVersion >= version));
         t.deepEqual(
           c.sim.world.trace.lines.filter((line) => /n3\.2.* (error|fatal): /.test(line)),

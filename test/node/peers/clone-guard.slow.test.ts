@@ -1,6 +1,11 @@
 /** H37 in the simulator: a clone never replaces an original that it has seen serving, and a move needs no operator. */
 import { VERSION_8 } from '../../../src/base/versions.ts';
+import type { UpNode } from '../../../src/client/admin/health.ts';
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import { clusterWarnings } from '../../../src/http/status/cluster-warnings.ts';
+import { clusterSummary } from '../../../src/node/admin/cluster-facts.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
+import type { Node } from '../../../src/node/node.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../../tools/simulate/scenario/wholeness.ts';
@@ -78,6 +83,61 @@ scenario('the members report a clone until its machine joins with an empty direc
   t.deepEqual(reports(), [undefined, undefined, undefined]);
 });
 
+scenario('the old machine of a move marks itself when it returns, although its peers dial it', {}, async (t, c) => {
+  const old = c.seats[2] as Seat;
+  await c.stop([old]);
+  const moved = c.sim.moveSeat(old);
+  await c.served();
+  Object.assign(old, { isRetired: false, isClone: true });
+  c.sim.startNode(old);
+  await c.sleep(15_000);
+  t.deepEqual([isMarked(old), isMarked(moved)], [true, false]);
+});
+
+scenario('the status of a clone has no advice about its store or partitions', SINGLE, async (t, c) => {
+  const node = startClone(c).node as Node;
+  await c.sleep(7000);
+  const nodes = [{ ...nodeStatus(node), endpoint: node.address, state: 'up' } as UpNode];
+  const summary = clusterSummary(node.clusterMap as ClusterMap, node.controlStatus());
+  t.deepEqual(
+    clusterWarnings({ summary, nodes, unixMs: 0 }).map(({ code }) => code),
+    ['node-cloned'],
+  );
+});
+
+scenario('a clone with on-loss=empty deletes no rows of its original', SINGLE, async (t, c) => {
+  await c.client.admin().changeSettings({ onLoss: 'empty' });
+  await c.client.put('k', 'v');
+  const clone = startClone(c);
+  await c.sleep(20_000);
+  t.deepEqual([isMarked(clone), c.storedKeys()], [true, ['k']]);
+});
+
+scenario(
+  'on-loss=empty restarts the partitions while the store is down',
+  { ...SINGLE, store: SHARED_BEHIND },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ onLoss: 'empty' });
+    c.suffer('down');
+    c.kill();
+    c.boot();
+    await c.sleep(3000);
+    t.is(c.map.partitions[0]?.lost, null);
+  },
+);
+
+scenario('a new cluster that waits to adopt the store of a running one is not a clone', SINGLE, async (t, c) => {
+  await c.client.put('k', 'v');
+  const adopter = c.another();
+  first(adopter).store.adopts = c.map.settings.clusterId;
+  adopter.boot();
+  await c.sleep(60_000);
+  t.false(isMarked(first(adopter)));
+  await c.stop();
+  await adopter.served();
+  t.is(await adopter.client.get('k'), 'v');
+});
+
 scenario('a clone that cannot reach its original learns of it from the other members', {}, async (t, c) => {
   const clone = startClone(c);
   c.sim.network.cut(clone.host, first(c).host);
@@ -119,12 +179,20 @@ scenario(
   },
 );
 
-for (const nodes of [1, 3])
+for (const [nodes, upgradedFrom] of [
+  [1, PROTOCOL_VERSION],
+  [3, PROTOCOL_VERSION],
+  [1, VERSION_8],
+] as const)
   scenario(
-    `a predecessor that takes long to stop does not mark its successor in a cluster of ${nodes}`,
-    { nodes, store: SHARED_BEHIND, isObserved: false },
+    `a predecessor of version ${upgradedFrom} that takes long to stop does not mark its successor in a cluster of ${nodes}`,
+    { nodes, store: SHARED_BEHIND, isObserved: false, isUpgraded: true, upgradedFrom },
     async (t, c) => {
       const original = first(c);
+      const { context } = original.node as Node;
+      // A release before 0.5.0 does not mark its heartbeats.
+      if (upgradedFrom === VERSION_8)
+        Object.defineProperty(context, 'isStopRequested', { get: () => false, set: () => undefined });
       const successor = startClone(c);
       await c.sleep(7000);
       // The final flush lasts until its deadline, while the heartbeats continue.
