@@ -29,6 +29,15 @@ function startClone(c: StoredCluster, original: Seat = first(c)): Seat {
   return clone;
 }
 
+/** Writes the heartbeats of a node of another cluster to the shared store. */
+async function beatAs(c: StoredCluster, address: string, seconds: number): Promise<void> {
+  const incarnation = 'f'.repeat(16);
+  for (let beats = 1; beats <= seconds; beats += 1) {
+    c.sim.database.nodes.set(incarnation, { incarnation, address, beats });
+    await c.sleep(1000);
+  }
+}
+
 function errorsOf(c: StoredCluster, { host }: Seat): string[] {
   return c.sim.world.trace.lines.filter((line) => new RegExp(` ${host}\\.\\d+\\W+(error|fatal): `).test(line));
 }
@@ -130,10 +139,10 @@ scenario('a new cluster that waits to adopt the store of a running one is not a 
   await c.client.put('k', 'v');
   const adopter = c.another();
   first(adopter).store.adopts = c.map.settings.clusterId;
-  adopter.boot();
-  await c.sleep(60_000);
-  t.false(isMarked(first(adopter)));
   await c.stop();
+  adopter.boot();
+  await beatAs(c, 'old:7001', 60);
+  t.false(isMarked(first(adopter)));
   await adopter.served();
   t.is(await adopter.client.get('k'), 'v');
 });
@@ -235,10 +244,7 @@ scenario(
   'a serving node does not mark itself when a copy uses its store',
   { ...SINGLE, isObserved: false },
   async (t, c) => {
-    for (let beats = 1; beats <= 30; beats += 1) {
-      c.sim.database.nodes.set('f'.repeat(16), { incarnation: 'f'.repeat(16), address: 'other:7001', beats });
-      await c.sleep(1000);
-    }
+    await beatAs(c, 'other:7001', 30);
     t.regex(`${c.facts().failure}`, /other:7001 is using this store/);
     t.deepEqual([isMarked(first(c)), c.logged('identity is serving elsewhere')], [false, []]);
   },

@@ -28,6 +28,8 @@ const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as 
  */
 const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
+/** After this many rounds of one size, the largest is tried again, because a move may have freed much memory. */
+const FILL_ROUNDS_MAX = 100;
 const FILLER_MS = 25;
 const TOP_UP_MS = 200;
 
@@ -190,7 +192,10 @@ export class CoordinationProgress extends RunPart {
 
   /** Fills the memory with ever smaller values until all partitions reject writes, and then keeps the memory full. */
   async #fill(): Promise<void> {
-    for (const bytes of FILL_BYTES) while (await this.#putFillers(bytes));
+    for (let size = 0, rounds = 0; size < FILL_BYTES.length; ) {
+      if (!(await this.#putFillers(FILL_BYTES[size] as number))) [size, rounds] = [size + 1, 0];
+      else if (++rounds > FILL_ROUNDS_MAX) [size, rounds] = [0, 0];
+    }
     this.#isFilling = true;
     const topUp = async (): Promise<void> => {
       while (this.#isFilling) if (!(await this.#putFillers(FILL_BYTES[1] as number))) await this.#side.sleep(TOP_UP_MS);
