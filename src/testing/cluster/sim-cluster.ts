@@ -93,6 +93,11 @@ export class Seat {
     return this.incarnation?.node ?? null;
   }
 
+  /** True if the store is corrupt, and the node's cluster map is from before the cluster used a store. */
+  get hasUnknownFile(): boolean {
+    return this.store.database.isUnreadable && this.node?.clusterMap?.store === undefined;
+  }
+
   get process(): SimProcess | null {
     return this.incarnation?.process ?? null;
   }
@@ -341,6 +346,8 @@ export class SimCluster {
     this.world.schedule(null, 0, () => {
       if (seat.incarnation !== incarnation) return;
       if (hasReason(error, 'removed')) return seat.isLeaving ? this.removeSeat(seat) : this.replaceDisk(seat);
+      // The operator deletes a file that the node does not dare to replace (S24).
+      if (error.code === 'KV_STORE' && seat.hasUnknownFile) seat.store.database.wipe();
       this.crashNode(seat, false);
       this.world.schedule(null, RESTART_MS, () => this.startNode(seat));
     });

@@ -374,9 +374,11 @@ class Scenario {
     return planCombined(random, chosen, settings, { fromMs: Math.min(CALM_MS, untilMs / 2), untilMs }, ordinary);
   }
 
-  #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
+  #nodeError({ host, disk, hasUnknownFile }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
     if (disk.hasFailed || disk.isDamaged) return; // A node with a faulty disk is expected to log errors.
     if (this.#store?.mayLog(event)) return;
+    // After a restore of early state directories, a node cannot know that a corrupt file is its store, and exits (S24).
+    if (hasUnknownFile && fields.code === 'KV_STORE') return;
     // A node may log that partitions have lost their data. The simulator's `Observer` separately checks that the design
     // permits each such loss (R9).
     if (event === 'partitions lost') return;
