@@ -241,13 +241,15 @@ function lossRiskOf(
   if (mark === null) return awaited.length > 0 ? `${namesOf(awaited)} may have a copy` : null;
   if (best.isAdopted) return hasOwnCopies(stored) ? 'the best copy was written by another cluster' : null;
   if (compareRevisions(mark, floor) < 0) return 'the best copy is older than what the cluster has stored';
-  const vouches = ({ member, mark: own, isTruncated }: Candidate): boolean =>
-    durable.includes(member.id) &&
-    !isTruncated &&
-    own !== null &&
-    compareRevisions(own, floor) >= 0 &&
-    compareRevisions(mark, own) >= 0;
-  if (durable.length === 0 || all.some(vouches)) return null;
+  const confirming = all.filter(
+    ({ member, mark: own, isTruncated }) =>
+      durable.includes(member.id) && !isTruncated && own !== null && compareRevisions(mark, own) >= 0,
+  );
+  const vouches = ({ mark: own }: Candidate): boolean => compareRevisions(own as Reached, floor) >= 0;
+  if (durable.length === 0 || confirming.some(vouches)) return null;
+  // In `behind` mode, the floor can come from a member outside the durable set, while the set's own stores are failing.
+  const intact = confirming.filter(({ isDamaged, isAdopted }) => !isDamaged && !isAdopted);
+  if (clusterMap.store?.mode === 'behind' && intact.length === durable.length) return null;
   const names = durable.map((id) => memberOf(clusterMap, id)?.address ?? 'a removed node');
   return `none of the members that stored every write (${names.join(', ')}) is available with its copy`;
 }

@@ -207,6 +207,28 @@ scenario(
 );
 
 scenario(
+  'S16: the newest copy is loaded without an operator if the entire durable set is available but lags behind it',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    const { primary, backups } = c;
+    const mendPrimary = c.suffer('full', [primary]);
+    await c.client.put('a', '1');
+    await c.sleep(2 * FLOOR_MS);
+    const mendBackups = c.suffer('full', backups);
+    await c.client.put('a', '2');
+    await c.sleep(2 * FLOOR_MS);
+    mendPrimary();
+    await c.sleep(4 * FLOOR_MS);
+    t.is(c.map.store?.partitions[0]?.durable.length, 2);
+    c.kill();
+    mendBackups();
+    c.boot();
+    await c.sleep(100_000);
+    t.is(await c.client.get('a'), '2');
+  },
+);
+
+scenario(
   'S16: a partition is not loaded from an outdated replica while the up-to-date stores are unavailable',
   { store: LOCAL_THROUGH },
   async (t, c) => {
