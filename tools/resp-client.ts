@@ -9,7 +9,7 @@ import type { Address } from '../src/base/ports.ts';
 
 /** A decoded reply. A simple string starts with `+`, an error with `-` and a double with `,`. A map is a flat array. */
 export type Value = null | string | number | bigint | Value[];
-type Argument = string | number;
+export type Argument = string | number;
 
 export function encodeCommand(args: readonly Argument[]): string {
   return `*${args.length}\r\n${args.map((argument) => `$${`${argument}`.length}\r\n${argument}\r\n`).join('')}`;

@@ -164,6 +164,8 @@ export const BULK_TRANSACTIONS_VERSION = 8;
 export const HOLD_VERSION = 9;
 /** The upgrade entry and the cluster map have encodings that make earlier releases exit instead of wait (H19). */
 export const GUARDED_UPGRADE_VERSION = 9;
+/** Adds the checks of a transaction that a key passes by expiring (C44). */
+export const EXPIRY_CHECKS_VERSION = 9;
 /** A stopping node marks its heartbeats in a shared store (H37). */
 export const STOPPING_HEARTBEATS_VERSION = 9;
 

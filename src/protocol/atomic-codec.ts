@@ -11,6 +11,7 @@
  *   DONE   1 u8 | revision u64 | sum of the first increment i64
  *   MGOT   1 u8 | applied revision u64 | (revision u64 | valueLength u32 | value) for one or more of the gets, in order
  *          where a `getEntry` has deadline u48 | ttlMs u48 before its value, and omits or cuts a value above its limit
+ *          After checks that allow expiry, the values follow (index u16) for each such key that is gone | 0xffff
  *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
  */
 
@@ -19,6 +20,7 @@ import { ByteWriter } from '../base/byte-writer.ts';
 import { hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
 import {
   BULK_TRANSACTIONS_VERSION,
+  EXPIRY_CHECKS_VERSION,
   LARGE_TRANSACTIONS_VERSION,
   PATCH_VERSION,
   TRANSACTION_TTL_VERSION,
@@ -65,12 +67,26 @@ export const AtomicKind = {
   expire: 13,
   /** Builds a value from parts of the old one (patch-codec.ts). It requires cluster version 7. */
   patch: 14,
+  // The remaining kinds require cluster version 9. They also pass if the key is gone and the deadline has passed (C44).
+  /** revision u64 | deadline u48; otherwise like `checkRevision` */
+  checkRevisionOrExpired: 15,
+  /** revision u64 | deadline u48; otherwise like `checkEntry` */
+  checkEntryOrExpired: 16,
 } as const;
 
 /** Returns true if an operation of this kind has an effect: it changes a key or publishes a message. */
 export function isWriteKind(kind: number): boolean {
-  return kind > AtomicKind.get && kind !== AtomicKind.checkEntry && kind !== AtomicKind.getEntry;
+  const isRead = kind === AtomicKind.checkEntry || kind === AtomicKind.getEntry || allowsExpiry(kind);
+  return kind > AtomicKind.get && !isRead;
 }
+
+/** Returns true for a check that a key passes by expiring. */
+export function allowsExpiry(kind: number): boolean {
+  return kind >= AtomicKind.checkRevisionOrExpired;
+}
+
+/** Ends the list of expired keys in an MGOT. */
+export const EXPIRED_END = 0xffff;
 
 export function isGetKind(kind: number): boolean {
   return kind === AtomicKind.get || kind === AtomicKind.getEntry;
@@ -240,6 +256,7 @@ export function operationsIn(bytes: Uint8Array, start: number, limit: number): A
 export function versionOfOperations(bytes: Uint8Array, start: number, limit: number): number {
   let kind = 0;
   for (const operation = operationsIn(bytes, start, limit); operation.next(); ) kind = Math.max(kind, operation.kind);
+  if (allowsExpiry(kind)) return EXPIRY_CHECKS_VERSION;
   if (kind >= AtomicKind.patch) return PATCH_VERSION;
   return kind >= AtomicKind.checkEntry ? TRANSACTION_TTL_VERSION : TRANSACTIONS_VERSION;
 }
@@ -338,6 +355,9 @@ function hasValidArgument(operation: AtomicReader): boolean {
       return length === 8;
     case AtomicKind.checkEntry:
       return length === 8 + TTL_BYTES;
+    case AtomicKind.checkRevisionOrExpired:
+    case AtomicKind.checkEntryOrExpired:
+      return length === 8 + TTL_BYTES && readU48(bytes, keyEnd + 8) > 0;
     case AtomicKind.expire:
       return length === TTL_BYTES && readU48(bytes, keyEnd) < TTL_MS_LIMIT;
     case AtomicKind.getEntry:

@@ -2,7 +2,7 @@
  * One optimistic attempt of a transaction. Every request repeats the earlier reads as checks, so all reads of an attempt
  * come from one state, and its writes commit only in that state (C3).
  */
-import { readBigU64, readU32, readU48, writeU32 } from '../../base/bytes.ts';
+import { readBigU64, readU16, readU32, readU48, writeU32 } from '../../base/bytes.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
 import {
   ATOMIC_LIMITS,
@@ -10,6 +10,8 @@ import {
   ATOMIC_VALUE_BYTES_MAX,
   AtomicKind,
   type AtomicLimits,
+  allowsExpiry,
+  EXPIRED_END,
   FAILED_REASON,
   isGetKind,
   TTL_BYTES,
@@ -63,6 +65,8 @@ export interface TransactionLink {
   valueLimitOf?(key: string): number;
   /** Replaces ATOMIC_LIMITS. A node accepts more only from an internal client. */
   limits?: AtomicLimits;
+  /** If true, keys from `readEntries` may expire during later reads (C44). It requires cluster version 9. */
+  allowsExpiry?: boolean;
 }
 
 export interface Committed {
@@ -85,6 +89,7 @@ export interface ReadEntry {
 
 const ENTRY_HEAD_BYTES = 12;
 const ENTRY_TTL_BYTES: number = 2 * TTL_BYTES;
+export const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: 0 };
 const NO_KEYS: readonly string[] = [];
 
 export class Attempt {
@@ -185,12 +190,10 @@ export class Attempt {
       const gets = [...wanted, ...extra].map((key) => this.#stepOfGet(kind, key));
       try {
         const count = wanted.length;
-        this.#takeValues(
-          await this.#request(MGET, [...checks, ...gets], indexes, extra.length > 0),
-          wanted,
-          extra,
-          hasTtls,
-        );
+        const isCompletion = this.#completesEntries(wanted, hasTtls);
+        const earlier = this.#checksForRead(isCompletion);
+        const reply = await this.#request(MGET, earlier, [...checks, ...gets], indexes, extra.length > 0);
+        this.#takeValues(reply, this.#takeExpired(reply, earlier, isCompletion), wanted, extra, hasTtls);
         // The rest of the keys must come from a state with the same TTLs.
         if (hasTtls && wanted.length > 0)
           for (const { key } of gets.slice(0, count - wanted.length)) this.checkTtl(key);
@@ -207,6 +210,43 @@ export class Attempt {
   /** Returns true for a read of omitted values. It skips the checks of their TTLs, so it validates no newer state. */
   #completesEntries(wanted: readonly string[], hasTtls: boolean): boolean {
     return !hasTtls && this.#values.has(wanted[0] as string);
+  }
+
+  /**
+   * Returns the checks with which a read repeats the earlier ones. If the link allows it, a key may have expired since:
+   * a completion of omitted values still yields the earlier state, and any other read continues without that key.
+   */
+  #checksForRead(isCompletion: boolean): Step[] {
+    // A key that is read again must not count twice against the limit, so `#record` compares its revision instead.
+    const gets = this.hasRead ? new Set(this.#wanted) : null;
+    const checks = [...this.#checks.values()].filter(({ key }) => !gets?.has(key));
+    if (!this.#link.allowsExpiry) return checks;
+    return checks.map((check) => {
+      if (check.kind !== AtomicKind.checkEntry) return isCompletion ? this.#orExpired(check.key) : check;
+      return this.entryOf(check.key).deadlineMs ? { ...check, kind: AtomicKind.checkEntryOrExpired } : check;
+    });
+  }
+
+  /** Returns a check of a key's revision that the key also passes by expiring. */
+  #orExpired(key: string): Step {
+    const { revision, deadlineMs } = this.entryOf(key);
+    return deadlineMs
+      ? entryCheck(key, revision, deadlineMs, AtomicKind.checkRevisionOrExpired)
+      : revisionCheck(key, revision);
+  }
+
+  /** Records the keys that a reply lists as expired, and returns the offset of its values. */
+  #takeExpired(reply: Uint8Array, checks: readonly Step[], isCompletion: boolean): number {
+    let at = FAILED_REASON;
+    if (!this.#link.allowsExpiry || !checks.some(({ kind }) => allowsExpiry(kind))) return at;
+    for (; at + 2 <= reply.length && readU16(reply, at) !== EXPIRED_END; at += 2) {
+      const key = checks[readU16(reply, at)]?.key;
+      if (key === undefined) throw malformedError();
+      if (isCompletion) continue;
+      this.#values.set(key, ABSENT);
+      this.#checks.set(key, revisionCheck(key, 0n));
+    }
+    return at + 2;
   }
 
   #stepOfGet(kind: number, key: string): Step {
@@ -241,6 +281,11 @@ export class Attempt {
     this.#checks.set(key, entryCheck(key, revision, deadlineMs as number));
   }
 
+  /** Lets the commit succeed if a key from `readEntries` has expired, provided that the link allows that. */
+  allowExpiry(key: string): void {
+    if (this.#link.allowsExpiry) this.#checks.set(key, this.#orExpired(key));
+  }
+
   /** Lets the commit succeed even if a key has changed, because the caller has not used what it read. */
   ignore(key: string): void {
     this.#checks.delete(key);
@@ -257,8 +302,8 @@ export class Attempt {
       .slice(0, count);
   }
 
-  /** Records the values of a reply, and removes their keys from `wanted`. The values of `extra` follow those. */
-  #takeValues(reply: Uint8Array, wanted: string[], extra: readonly string[], hasTtls: boolean): void {
+  /** Records the values from `offset` on, and removes their keys from `wanted`. The values of `extra` follow those. */
+  #takeValues(reply: Uint8Array, offset: number, wanted: string[], extra: readonly string[], hasTtls: boolean): void {
     if (!this.#completesEntries(wanted, hasTtls)) {
       this.revision = readBigU64(reply, DONE_EPOCH);
       // The values that an earlier reply has read ahead were not checked in this state.
@@ -266,7 +311,7 @@ export class Attempt {
     }
     let taken = 0;
     let extras = 0;
-    let at = FAILED_REASON;
+    let at = offset;
     do {
       const start = at + ENTRY_HEAD_BYTES + (hasTtls ? ENTRY_TTL_BYTES : 0);
       const size = start > reply.length ? 0 : readU32(reply, at + 8);
@@ -274,8 +319,7 @@ export class Attempt {
       const limit = this.#link.valueLimitOf?.(key ?? '');
       const isCut = hasTtls && size > (limit ?? ATOMIC_VALUE_BYTES_MAX);
       const end = start + (isCut ? Math.min(size, limit === undefined ? 0 : VALUE_PREFIX_BYTES) : size);
-      if (key === undefined || end > reply.length)
-        throw new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
+      if (key === undefined || end > reply.length) throw malformedError();
       const entry = {
         revision: readBigU64(reply, at),
         value: reply.subarray(start, end),
@@ -311,7 +355,7 @@ export class Attempt {
    * @throws KeyvalError KV_CONFLICT, KV_NOT_INTEGER or KV_FENCED if the transaction did not commit.
    */
   async commit(steps: readonly Step[], indexes: readonly number[]): Promise<Committed> {
-    const reply = await this.#request(ATOM, steps, indexes);
+    const reply = await this.#request(ATOM, [...this.#checks.values()], steps, indexes);
     this.#contention?.onCommitted(writtenKeysOf(steps));
     return { revision: readBigU64(reply, DONE_EPOCH), sum: BigInt.asIntN(64, readBigU64(reply, DONE_PAYLOAD)) };
   }
@@ -326,13 +370,11 @@ export class Attempt {
 
   async #request(
     opcode: number,
+    checks: readonly Step[],
     steps: readonly Step[],
     indexes: readonly number[],
     readsAhead = false,
   ): Promise<Uint8Array> {
-    // A key that is read again must not count twice against the limit, so `#record` compares its revision instead.
-    const gets = opcode === MGET && this.hasRead ? new Set(this.#wanted) : null;
-    const checks = [...this.#checks.values()].filter(({ key }) => !gets?.has(key));
     const reads = checks.length;
     const all = reads === 0 ? steps : [...checks, ...steps];
     requireSharedTag(all, this.#link.partitions());
@@ -388,6 +430,10 @@ export class Attempt {
       localTurn?.onRequestEnded();
     }
   }
+}
+
+function malformedError(): KeyvalError {
+  return new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
 }
 
 function writtenKeysOf(steps: readonly Step[]): string[] {

@@ -209,10 +209,15 @@ export function revisionCheck(key: string, revision: bigint): Step {
 }
 
 /** Creates a check of both the revision and the deadline of a key, because a change of its TTL retains the revision. */
-export function entryCheck(key: string, revision: bigint, deadlineMs: number): Step {
+export function entryCheck(
+  key: string,
+  revision: bigint,
+  deadlineMs: number,
+  kind: number = AtomicKind.checkEntry,
+): Step {
   const argument = Buffer.allocUnsafe(8 + wire.TTL_BYTES);
   writeU48(argument, argument.writeBigUInt64BE(revision), deadlineMs);
-  return { kind: AtomicKind.checkEntry, key, ttlMs: 0, argument };
+  return { kind, key, ttlMs: 0, argument };
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if the value exceeds the limit for transactions, or KV_USAGE if it is invalid. */
@@ -460,7 +465,7 @@ function explain(failure: number, { kind, argument }: Step, revision: bigint): [
 
 function explainCheck(kind: number, revision: bigint): [Code, string] {
   if (revision === 0n) return ['KV_CONFLICT', 'failed its check because it does not exist'];
-  if (kind === AtomicKind.checkEntry)
+  if (kind === AtomicKind.checkEntry || kind === AtomicKind.checkEntryOrExpired)
     return ['KV_CONFLICT', 'failed its check because its value or its TTL has changed'];
   const found = kind === AtomicKind.checkValue ? 'another value' : `revision ${revision}`;
   return ['KV_CONFLICT', `failed its check because it has ${found}`];

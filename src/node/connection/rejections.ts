@@ -4,7 +4,12 @@
  */
 
 import { readU32, readU48 } from '../../base/bytes.ts';
-import { BULK_TRANSACTIONS_VERSION, PATCH_VERSION, TRANSACTION_TTL_VERSION } from '../../base/versions.ts';
+import {
+  BULK_TRANSACTIONS_VERSION,
+  EXPIRY_CHECKS_VERSION,
+  PATCH_VERSION,
+  TRANSACTION_TTL_VERSION,
+} from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { blockingHolds } from '../../cluster/upgrade.ts';
 import type { Code } from '../../errors.ts';
@@ -104,14 +109,18 @@ export function rejectIfStepsUnsupported(
     replyFail(to, messageId, 'KV_TOO_LARGE', excess + blockingHolds(clusterMap, BULK_TRANSACTIONS_VERSION));
     return true;
   }
-  if (supports(clusterMap, PATCH_VERSION)) return false;
+  if (supports(clusterMap, EXPIRY_CHECKS_VERSION)) return false;
   const version = versionOfOperations(bytes, start, end);
-  const feature =
-    version === PATCH_VERSION
-      ? 'a transaction that patches a value'
-      : 'a transaction that reads, retains or changes a TTL';
-  return version >= TRANSACTION_TTL_VERSION && rejectIfOlder(clusterMap, to, messageId, feature, version);
+  const feature = TRANSACTION_FEATURES[version];
+  return feature !== undefined && rejectIfOlder(clusterMap, to, messageId, feature, version);
 }
+
+/** The features that later versions have added to transactions, by the version that they need. */
+const TRANSACTION_FEATURES: Readonly<Record<number, string>> = {
+  [TRANSACTION_TTL_VERSION]: 'a transaction that reads, retains or changes a TTL',
+  [PATCH_VERSION]: 'a transaction that patches a value',
+  [EXPIRY_CHECKS_VERSION]: 'a transaction that lets its keys expire',
+};
 
 function supports(clusterMap: ClusterMap | null, version: number): boolean {
   return clusterMap === null || clusterMap.settings.clusterVersion >= version;

@@ -49,7 +49,10 @@ function counting(name: string, part: DataCommand): MultiKeyCommand {
   };
 }
 
-const existence = inspection('exists', false, (ttlMs) => (ttlMs === null ? 0 : 1));
+const existence: DataCommand = {
+  ...inspection('exists', false, (ttlMs) => (ttlMs === null ? 0 : 1)),
+  run: (overlay, [, key = '']) => Number(overlay.counts(key)),
+};
 
 const deletion: DataCommand = {
   form: 'data',

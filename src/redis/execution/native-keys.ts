@@ -6,7 +6,7 @@ import type { Codec } from '../../client/input/codecs.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
 import { putStreamed } from '../../client/requests/streamed-values.ts';
-import { Attempt } from '../../client/transactions/attempt.ts';
+import { ABSENT, Attempt } from '../../client/transactions/attempt.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { BUFFERED_BYTES_MAX, type Clients } from '../../gateway/clients.ts';
 import { storedValue, tryReadSync } from '../../gateway/local-reads.ts';
@@ -17,7 +17,8 @@ import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts'
 import type { Call } from '../commands/command.ts';
 import { latin1Of, OK, type Reply } from '../reply.ts';
 import { sourceOf } from './large-writes.ts';
-import { ABSENT, type Change, Overlay, stepOfChange } from './overlay.ts';
+import { type Change, Overlay, stepOfChange } from './overlay.ts';
+
 import { storedOf, stringOf } from './stored-values.ts';
 
 const NOT_ASCII = /[\x80-\xff]/;

@@ -4,7 +4,7 @@
  */
 
 import { COLLECTION_BYTES_MAX, type CollectionType, type ValueType } from '../../base/packed.ts';
-import type { ReadEntry } from '../../client/transactions/attempt.ts';
+import { ABSENT, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind, type AtomicLimits } from '../../protocol/atomic-codec.ts';
@@ -39,7 +39,6 @@ export interface Message {
 /** The state of a key at the time of WATCH. */
 export type Watched = Pick<ReadEntry, 'revision' | 'deadlineMs'>;
 
-export const ABSENT: ReadEntry = { revision: 0n, value: new Uint8Array(0), size: 0, deadlineMs: 0, ttlMs: NO_TTL };
 const DELETED: Change = { value: null, ttlMs: NO_TTL };
 
 export class Overlay {
@@ -51,6 +50,8 @@ export class Overlay {
   readonly writtenKeys: string[] = [];
   /** The keys whose snapshot the units have used. The flag is true if they have also used the TTL. */
   readonly used: Map<string, boolean> = new Map();
+  /** The used keys with a TTL that the units have only counted or deleted. These may expire before the commit (X3). */
+  counted: Set<string> | null = null;
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
   /** The size of the largest collection that the current command has saved. */
@@ -75,10 +76,13 @@ export class Overlay {
 
   #read(key: string, usesTtl = false): ReadEntry {
     if (usesTtl || !this.used.has(key)) this.used.set(key, usesTtl);
+    this.counted?.delete(key);
     return this.#snapshot.entryOf(key);
   }
 
   #change(key: string, change: Change): void {
+    // A script may write a key because it has found it, which must not bring an expired key back.
+    if (change !== DELETED && !this.changes.has(key)) this.counted?.delete(key);
     if (this.#savepoints > 0) this.#replaced.push([key, this.changes.get(key)]);
     if (change.value !== undefined && change.value !== this.#opened.get(key)?.collection) this.#opened.delete(key);
     this.changes.set(key, change);
@@ -87,6 +91,14 @@ export class Overlay {
   has(key: string): boolean {
     const written = this.changes.get(key)?.value;
     return written === undefined ? this.#read(key).revision !== 0n : written !== null;
+  }
+
+  /** Like `has`, for a reply that is a count. The count may include a key that expires before the commit. */
+  counts(key: string): boolean {
+    if (this.changes.has(key) || (this.used.has(key) && !this.counted?.has(key))) return this.has(key);
+    const { revision, deadlineMs } = this.#read(key);
+    if (deadlineMs) this.counted = (this.counted ?? new Set()).add(key);
+    return revision !== 0n;
   }
 
   /** Returns the length of the stored value of a key that exists. */
@@ -254,7 +266,7 @@ export class Overlay {
 
   /** Deletes a key, and returns whether it existed. */
   delete(key: string): boolean {
-    const existed = this.has(key);
+    const existed = this.counts(key);
     if (existed) this.#change(key, DELETED);
     return existed;
   }

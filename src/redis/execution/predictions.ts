@@ -2,9 +2,9 @@
  * Predicts the state of a key, so that a script can skip its read (X19). The prediction is what this node last committed,
  * or else that the key does not exist. That is right for the usual scripts that acquire and release a lock.
  */
-import type { ReadEntry } from '../../client/transactions/attempt.ts';
+import { ABSENT, type ReadEntry } from '../../client/transactions/attempt.ts';
 import type { Call } from '../commands/command.ts';
-import { ABSENT, bytesOfValue, type Change, sizeOfValue } from './overlay.ts';
+import { bytesOfValue, type Change, sizeOfValue } from './overlay.ts';
 
 const ENTRIES_MAX = 4096;
 /** The size limit of a remembered key together with its value. */

@@ -2,7 +2,7 @@
  * Runs a batch of reads and plain SETs on this node's replica, which saves its read from the primary (X25). The replica
  * may be outdated, so the commit checks the revision of each key that was read, as it does after any other read.
  */
-import { Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
+import { ABSENT, Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { revisionCheck, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type ReplicaReader, replicaReaderOf } from '../../gateway/local-reads.ts';
@@ -11,7 +11,8 @@ import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { OutageError, replyOfError } from '../errors.ts';
 import type { LargeValues } from './large-values.ts';
 import { bytesOf, inScratch, type NativeKeys } from './native-keys.ts';
-import { ABSENT, NO_TTL, stepOfChange } from './overlay.ts';
+import { NO_TTL, stepOfChange } from './overlay.ts';
+
 import type { Pacer } from './pacer.ts';
 import { Run, type Source } from './run.ts';
 import type { Scheduler } from './scheduler.ts';

@@ -1,13 +1,13 @@
 /** Reads the keys of a transaction's units, including their large values (Y8) and their undeclared keys (Y11). */
 
 import { hasMark } from '../../base/packed.ts';
-import type { Attempt, ReadEntry } from '../../client/transactions/attempt.ts';
+import { ABSENT, type Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_VALUE_BYTES_MAX, type AtomicLimits, VALUE_PREFIX_BYTES } from '../../protocol/atomic-codec.ts';
 import { usesValues, type ValueUse } from '../commands/command.ts';
 import { latin1Of } from '../reply.ts';
 import type { LargeValues } from './large-values.ts';
-import { ABSENT } from './overlay.ts';
+
 import { BATCH_REPLY_BYTES_MAX, type Source } from './run.ts';
 import { ScriptListings } from './script-listings.ts';
 import type { Unit } from './unit.ts';

@@ -1,6 +1,8 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
+
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
-import type { Attempt } from '../../client/transactions/attempt.ts';
+import { EXPIRY_CHECKS_VERSION } from '../../base/versions.ts';
+import { ABSENT, type Attempt } from '../../client/transactions/attempt.ts';
 import { type Step, tagOf } from '../../client/transactions/operations.ts';
 import { repeat, type TransactionParts } from '../../client/transactions/run.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -17,7 +19,8 @@ import { announceRelayUse } from '../pubsub/relay-use.ts';
 import type { Reply } from '../reply.ts';
 import { LargeValues } from './large-values.ts';
 import type { NativeKeys } from './native-keys.ts';
-import { ABSENT, NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
+import { NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
+
 import { Pacer } from './pacer.ts';
 import { Predictions } from './predictions.ts';
 import { Publisher } from './publisher.ts';
@@ -26,7 +29,7 @@ import { executeCall, Run } from './run.ts';
 import { Snapshot } from './snapshot.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
-const ADVICE = 'try again';
+const ADVICE = 'try again; if many of the keys are expiring, read them separately from the writes';
 /** The number of runs in which a script must have named all its undeclared keys (Y11). */
 const RUNS_MAX = 16;
 /** The pause before the last run that can guess values, because a backup applies a commit only after its reply. */
@@ -128,6 +131,7 @@ export class Transactions {
   #partsFor(fence: Unit['fence'], valueLimitOf: (key: string) => number): TransactionParts<string> {
     const parts = this.#keys.client.transactionParts(fence ? { fence } : undefined);
     parts.limits = BULK_LIMITS;
+    parts.allowsExpiry = (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= EXPIRY_CHECKS_VERSION;
     if (allowsLargeValues(this.limits)) parts.valueLimitOf = valueLimitOf;
     return parts;
   }
@@ -252,6 +256,7 @@ export class Transactions {
       // A commit needs at least one operation, so a fenced unit without writes checks all keys.
       if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
       for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
+      if (overlay.counted !== null) for (const key of overlay.counted) attempt.allowExpiry(key);
       const { revision } = await attempt.commit(steps, []);
       for (const [key, change] of overlay.changes) this.#large.onCommitted(key, change, revision);
       if (isPlain(units, keys)) this.#learn(firstCallOf(units), keys[0] as string, attempt, overlay, revision);

@@ -75,11 +75,17 @@ function revealedPosition(
   return isPersistent ? notes.lastChange : notes.lastRemovalOf(data, key.start, key.end);
 }
 
-/** Returns whether the key in `slot`, or a missing key if that is -1, passes a check. A get always passes. */
-export function passesCheck(keys: KeyTable, { bytes, kind, keyEnd, end }: AtomicReader, slot: number): boolean {
+/**
+ * Returns whether the key in `slot`, or a missing key if that is -1, passes a check at the log time `nowMs`. A get always
+ * passes.
+ */
+export function passesCheck(keys: KeyTable, operation: AtomicReader, slot: number, nowMs: number): boolean {
+  const { bytes, kind, keyEnd, end } = operation;
   if (codec.isGetKind(kind)) return true;
-  if (kind === AtomicKind.checkEntry && slot >= 0 && keys.deadlineMs(slot) !== readU48(bytes, keyEnd + 8)) return false;
-  if (kind === AtomicKind.checkRevision || kind === AtomicKind.checkEntry) {
+  if (slot < 0 && codec.allowsExpiry(kind)) return nowMs >= readU48(bytes, keyEnd + 8);
+  const checksTtl = kind === AtomicKind.checkEntry || kind === AtomicKind.checkEntryOrExpired;
+  if (checksTtl && slot >= 0 && keys.deadlineMs(slot) !== readU48(bytes, keyEnd + 8)) return false;
+  if (checksTtl || kind === AtomicKind.checkRevision || kind === AtomicKind.checkRevisionOrExpired) {
     const epoch = slot < 0 ? 0 : keys.epoch(slot);
     const operation = slot < 0 ? 0 : keys.operation(slot);
     return epoch === readU32(bytes, keyEnd) && operation === readU32(bytes, keyEnd + 4);
@@ -93,7 +99,7 @@ export function passesCheck(keys: KeyTable, { bytes, kind, keyEnd, end }: Atomic
 function failureOf(state: PartitionState, operation: AtomicReader, slot: number): number {
   const { keys } = state;
   const { bytes, kind, keyStart, keyEnd } = operation;
-  if (!operation.isWrite) return passesCheck(keys, operation, slot) ? PASSED : AtomicFailure.check;
+  if (!operation.isWrite) return passesCheck(keys, operation, slot, state.entry.timeMs) ? PASSED : AtomicFailure.check;
   const isEphemeral = slot >= 0 && keys.isEphemeral(slot);
   const needsLock = isEphemeral || kind === AtomicKind.putEphemeral;
   if (needsLock && !isFencedByOwnLock(state, bytes, keyStart, keyEnd)) return AtomicFailure.notHolder;

@@ -7,6 +7,8 @@ import {
   AtomicFailure,
   AtomicKind,
   AtomicReader,
+  allowsExpiry,
+  EXPIRED_END,
   isGetKind,
   VALUE_PREFIX_BYTES,
 } from '../../protocol/atomic-codec.ts';
@@ -36,10 +38,12 @@ export function writeMultiGot(
   end: number,
 ): AtomicReader | null {
   const { keys } = state;
+  let mayHaveExpired = false;
   for (const operation = cursor.reset(bytes, start, end); operation.next(); ) {
     if (isGetKind(operation.kind)) continue;
     const slot = keys.access(bytes, operation.keyStart, operation.keyEnd);
-    if (passesCheck(keys, operation, slot)) continue;
+    mayHaveExpired ||= allowsExpiry(operation.kind);
+    if (passesCheck(keys, operation, slot, nowMs)) continue;
     frames.u8(DoneOutcome.refused);
     writeRevision(frames, keys, slot);
     frames.u32(AtomicFailure.check);
@@ -49,6 +53,7 @@ export function writeMultiGot(
   frames.u8(DoneOutcome.applied);
   frames.u32(state.appliedEpoch);
   frames.u32(state.appliedOperation);
+  if (mayHaveExpired) writeExpired(frames, keys, cursor.reset(bytes, start, end));
   for (const get = cursor.reset(bytes, start, end); get.next(); ) {
     if (!isGetKind(get.kind)) continue;
     const hasLimit = get.end > get.keyEnd;
@@ -78,6 +83,15 @@ export function writeMultiGot(
     frames.length += sent;
   }
   return null;
+}
+
+/** Lists the checks that have passed because their keys have expired (C44). */
+function writeExpired(frames: FrameWriter, keys: KeyTable, operation: AtomicReader): void {
+  while (operation.next()) {
+    const { bytes, kind, keyStart, keyEnd, index } = operation;
+    if (allowsExpiry(kind) && keys.find(bytes, keyStart, keyEnd) < 0) frames.u16(index);
+  }
+  frames.u16(EXPIRED_END);
 }
 
 function writeRevision(frames: FrameWriter, keys: KeyTable, slot: number): void {

@@ -2,9 +2,11 @@ import { deepStrictEqual as equal } from 'node:assert';
 import { mock } from 'node:test';
 import test from 'ava';
 import { type CollectionType, type Element, Packed, pack } from '../../../src/base/packed.ts';
+import { ABSENT } from '../../../src/client/transactions/attempt.ts';
 import { ATOMIC_LIMITS, AtomicKind, TTL_BYTES } from '../../../src/protocol/atomic-codec.ts';
 import { buildPatched, hasValidParts } from '../../../src/protocol/patch-codec.ts';
-import { ABSENT, type Change, Overlay, stepOfChange } from '../../../src/redis/execution/overlay.ts';
+import { type Change, Overlay, stepOfChange } from '../../../src/redis/execution/overlay.ts';
+
 import fc from '../../helpers/fast-check.ts';
 
 function overlayOf(value: Uint8Array): Overlay {

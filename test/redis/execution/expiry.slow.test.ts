@@ -1,0 +1,171 @@
+/** X3 in the simulator: expiry fails no bulk delete or read, and never lets a unit write on an outdated read. */
+import { mock } from 'node:test';
+import { VERSION_8 } from '../../../src/base/versions.ts';
+import { Attempt } from '../../../src/client/transactions/attempt.ts';
+import type { Argument, RespClient, Value } from '../../../tools/resp-client.ts';
+import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+import { codesOf, SimGateway } from '../support/simulated.ts';
+
+const COUNT = 10_000;
+const PREFIX = 'redis/{db1}/';
+const QUALITY = { delayMs: 10 / 3, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 };
+const ROUND_TRIP_10_MS: Setup = { network: { quality: QUALITY, roomBytes: 2 ** 20, giveUpMs: 2000 } };
+const FLUSH = `for _, key in ipairs(redis.call('smembers', KEYS[1])) do redis.call('unlink', key) end return redis.call('del', KEYS[1])`;
+const READ = `local n = 0 for _, key in ipairs(redis.call('smembers', KEYS[1])) do if redis.call('get', key) then n = n + 1 end end return n`;
+const KEYS = Array.from({ length: COUNT }, (_, index) => `entry:${index}`.padEnd(70, '-'));
+
+async function open(c: StoredCluster): Promise<{ gateway: SimGateway; redis: RespClient }> {
+  const gateway = new SimGateway(c);
+  const redis = await gateway.connect();
+  await redis.call('SELECT', 1);
+  return { gateway, redis };
+}
+
+/** Writes the keys and their tag. One key then expires every 2 ms, in the order of `KEYS`. */
+async function fill(redis: RespClient, value = 'old'): Promise<void> {
+  await redis.call('SADD', 'tag', ...KEYS);
+  await redis.pipeline(...KEYS.map((key, index) => ['SET', key, value, 'PX', 1 + 2 * index]));
+}
+
+async function block(redis: RespClient, commands: readonly Argument[][]): Promise<Value> {
+  return (await redis.pipeline(['MULTI'], ...commands, ['EXEC'])).at(-1) as Value;
+}
+
+const sum = (replies: Value): number => (replies as number[]).reduce((total, count) => total + count, 0);
+
+const deletions: Record<string, (redis: RespClient) => Promise<Value>> = {
+  DEL: (redis) => redis.call('DEL', ...KEYS),
+  'a block of UNLINKs': async (redis) =>
+    sum(
+      await block(
+        redis,
+        KEYS.map((key) => ['UNLINK', key]),
+      ),
+    ),
+  'a block that also writes': async (redis) =>
+    (
+      (await block(redis, [
+        ['EXISTS', ...KEYS],
+        ['DEL', ...KEYS],
+        ['SET', 'cleared', 1],
+      ])) as Value[]
+    )[1] as Value,
+  'a script with undeclared keys': (redis) => redis.call('EVAL', FLUSH, 1, 'tag'),
+};
+
+for (const [name, remove] of Object.entries(deletions))
+  scenario(`${name} deletes ${COUNT} keys while they expire`, ROUND_TRIP_10_MS, async (t, c) => {
+    const { redis } = await open(c);
+    await fill(redis);
+    const count = await remove(redis);
+    t.true(typeof count === 'number' && count > 0 && count < COUNT, `${count}`);
+    t.deepEqual(await redis.call('KEYS', 'entry:*'), []);
+  });
+
+scenario('a block reads the pages of its expiring keys at one instant', ROUND_TRIP_10_MS, async (t, c) => {
+  const { redis } = await open(c);
+  const keys = KEYS.slice(0, 7000);
+  const value = 'v'.repeat(1000);
+  await redis.pipeline(...keys.map((key) => ['SET', key, value]));
+  // Keys that expire together are in different pages, because one commit gives all of them their TTLs.
+  const ttlOf = (index: number): number => 10 * (1 + (index % 500));
+  await block(
+    redis,
+    keys.map((key, index) => ['PEXPIRE', key, ttlOf(index)]),
+  );
+  const replies = (await block(
+    redis,
+    keys.map((key) => ['GET', key]),
+  )) as Value[];
+  const ttlsOf = (found: Value): number[] => keys.flatMap((_, index) => (replies[index] === found ? ttlOf(index) : []));
+  t.is(ttlsOf(null).length + ttlsOf(value).length, keys.length);
+  t.true(ttlsOf(null).length > 0 && ttlsOf(value).length > 0);
+  t.true(Math.max(...ttlsOf(null)) <= Math.min(...ttlsOf(value)));
+});
+
+scenario(`a script reads ${COUNT} undeclared keys while they expire`, ROUND_TRIP_10_MS, async (t, c) => {
+  const { redis } = await open(c);
+  await fill(redis);
+  const count = await redis.call('EVAL', READ, 1, 'tag');
+  t.true(typeof count === 'number' && count > 0 && count < COUNT, `${count}`);
+});
+
+const IF_OWNER = `if redis.call('get', KEYS[1]) ~= 'me' then return 0 end `;
+const script = (source: string): Argument[] => ['EVAL', source, 2, 'k', 'other'];
+/** A command that creates `k`, a unit whose commit arrives after `k` has expired, its reply, and the keys afterwards. */
+const races: [name: string, create: Argument[], unit: Argument[], reply: Value, keys: Record<string, number>][] = [
+  ['a renewal script', ['SET', 'k', 'me'], script(`${IF_OWNER} return redis.call('pexpire', KEYS[1], 9000)`), 0, {}],
+  ['a release script', ['SET', 'k', 'me'], script(`${IF_OWNER} return redis.call('del', KEYS[1])`), 0, {}],
+  ['a guarded write', ['SET', 'k', 'me'], script(`${IF_OWNER} return redis.call('set', KEYS[2], 1)`), 0, {}],
+  [
+    'a script that writes a key that it has found',
+    ['SET', 'k', 'me'],
+    script(`if redis.call('exists', KEYS[1]) == 0 then return 0 end return redis.call('set', KEYS[1], 1, 'keepttl')`),
+    0,
+    {},
+  ],
+  ['INCR', ['SET', 'k', 41], script(`return redis.call('incr', KEYS[1])`), 1, { k: -1 }],
+  [
+    'HSET',
+    ['HSET', 'k', 'a', 1],
+    script(`redis.call('hset', KEYS[1], 'b', 2) return redis.call('hlen', KEYS[1])`),
+    1,
+    { k: -1 },
+  ],
+  ['RENAME', ['SET', 'k', 'me'], ['RENAME', 'k', 'other'], '-ERR', {}],
+  ['the count of a delete', ['SET', 'k', 'me'], ['DEL', 'k', 'other'], 1, {}],
+];
+
+for (const [name, create, unit, reply, keys] of races)
+  scenario(`${name} is correct if its key expires during the commit`, {}, async (t, c) => {
+    const { gateway, redis } = await open(c);
+    await redis.pipeline(create, ['PEXPIRE', 'k', 200]);
+    const expired = gateway.duringCommit(() => c.sleep(400));
+    t.deepEqual(codesOf([await redis.call(...unit)]), [reply]);
+    await expired;
+    const left = (await redis.call('KEYS', '*')) as string[];
+    t.deepEqual(
+      Object.fromEntries(await Promise.all(left.map(async (key) => [key, await redis.call('PTTL', key)]))),
+      keys,
+    );
+  });
+
+scenario('the expiry of a watched key aborts a block that only deletes it', {}, async (t, c) => {
+  const { gateway, redis } = await open(c);
+  await redis.pipeline(['SET', 'k', 1, 'PX', 200], ['SET', 'other', 1], ['WATCH', 'k']);
+  void gateway.duringCommit(() => c.sleep(400));
+  t.is(await block(redis, [['DEL', 'k', 'other']]), null);
+  t.is(await redis.call('GET', 'other'), '1');
+});
+
+scenario("another client's delete or write of a key with a TTL still conflicts", {}, async (t, c) => {
+  const { gateway, redis } = await open(c);
+  await redis.call('SET', 'k', 1, 'PX', 5000);
+  void gateway.duringCommit(() => c.client.delete(`${PREFIX}k`));
+  t.is(await redis.call('DEL', 'k', 'other'), 0);
+  await redis.call('SET', 'k', 1, 'PX', 200);
+  void gateway.duringCommit(() => c.sleep(400).then(() => c.client.put(`${PREFIX}k`, 'new')));
+  const commits = mock.method(Attempt.prototype, 'commit');
+  t.teardown(() => commits.mock.restore());
+  t.is(await redis.call('DEL', 'k', 'other'), 1);
+  t.is(commits.mock.callCount(), 2);
+});
+
+scenario('a bulk delete of expiring keys survives a failover during its commit', ROUND_TRIP_10_MS, async (t, c) => {
+  const { gateway, redis } = await open(c);
+  await fill(redis);
+  void gateway.duringCommit(async () => c.kill([c.primary]));
+  t.is(typeof (await redis.call('DEL', ...KEYS)), 'number');
+  t.deepEqual(await redis.call('KEYS', 'entry:*'), []);
+});
+
+scenario(
+  'at cluster version 8, a delete is repeated if its key expires',
+  { isUpgraded: true, upgradedFrom: VERSION_8, hold: 'bootstrap' },
+  async (t, c) => {
+    const { gateway, redis } = await open(c);
+    await redis.pipeline(['SET', 'k', 1, 'PX', 200], ['SET', 'other', 1]);
+    void gateway.duringCommit(() => c.sleep(400));
+    t.is(await redis.call('DEL', 'k', 'other'), 1);
+  },
+);
