@@ -228,11 +228,9 @@ export class Attempt {
   }
 
   /** Returns a check of a key's revision that the key also passes by expiring. */
-  #orExpired(key: string): Step {
+  #orExpired(key: string, kind: number = AtomicKind.checkRevisionOrExpired): Step {
     const { revision, deadlineMs } = this.entryOf(key);
-    return deadlineMs
-      ? entryCheck(key, revision, deadlineMs, AtomicKind.checkRevisionOrExpired)
-      : revisionCheck(key, revision);
+    return deadlineMs ? entryCheck(key, revision, deadlineMs, kind) : revisionCheck(key, revision);
   }
 
   /** Records the keys that a reply lists as expired, and returns the offset of its values. */
@@ -281,9 +279,13 @@ export class Attempt {
     this.#checks.set(key, entryCheck(key, revision, deadlineMs as number));
   }
 
-  /** Lets the commit succeed if a key from `readEntries` has expired, provided that the link allows that. */
-  allowExpiry(key: string): void {
-    if (this.#link.allowsExpiry) this.#checks.set(key, this.#orExpired(key));
+  /**
+   * Lets the commit succeed if a key from `readEntries` has expired, provided that the link allows that. With
+   * `checksTtl`, the TTL must not have changed, and the `sum` of a commit without increments is its log time.
+   */
+  allowExpiry(key: string, checksTtl: boolean): void {
+    const kind = checksTtl ? AtomicKind.checkEntryOrExpired : AtomicKind.checkRevisionOrExpired;
+    if (this.#link.allowsExpiry) this.#checks.set(key, this.#orExpired(key, kind));
   }
 
   /** Lets the commit succeed even if a key has changed, because the caller has not used what it read. */

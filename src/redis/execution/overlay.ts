@@ -52,6 +52,10 @@ export class Overlay {
   readonly used: Map<string, boolean> = new Map();
   /** The used keys with a TTL that the units have only counted or deleted. These may expire before the commit (X3). */
   counted: Set<string> | null = null;
+  /** The used keys with a TTL that only calls with `isRevisable` have used. These may expire before the commit too. */
+  revisable: Set<string> | null = null;
+  /** True during a call whose reply can be corrected after the commit, because no write depends on it. */
+  protected isRevisable = false;
   /** The total size of the values and messages that were written. */
   writtenBytes = 0;
   /** The size of the largest collection that the current command has saved. */
@@ -75,9 +79,13 @@ export class Overlay {
   }
 
   #read(key: string, usesTtl = false): ReadEntry {
+    const entry = this.#snapshot.entryOf(key);
+    if (!this.isRevisable) this.revisable?.delete(key);
+    else if (entry.deadlineMs && (!this.used.has(key) || this.counted?.has(key)))
+      this.revisable = (this.revisable ?? new Set()).add(key);
     if (usesTtl || !this.used.has(key)) this.used.set(key, usesTtl);
     this.counted?.delete(key);
-    return this.#snapshot.entryOf(key);
+    return entry;
   }
 
   #change(key: string, change: Change): void {

@@ -1,7 +1,7 @@
 /** One run of a batch's units on an overlay. It is discarded if a script has used a key that was not read (Y11). */
 import { writeU48 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
-import type { ReadEntry } from '../../client/transactions/attempt.ts';
+import { ABSENT, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
 import {
   ATOMIC_BYTES_MAX,
@@ -49,7 +49,11 @@ export class Run extends Overlay {
   unit: Unit | null = null;
   /** The number of keys that SCAN and KEYS have found for the scripts of that unit. */
   listedKeys = 0;
+  /** If true, the keys of plain reads and deletes may expire before the commit, and `revise` corrects their replies (X3). */
+  revises = false;
   readonly source: Source;
+  /** The calls that ran with `isRevisable`, each with the list and the index of its reply. */
+  #revisableCalls: (readonly [Call, Reply[], number])[] | null = null;
   readonly #clock: Clock;
   readonly #startMs: number;
   readonly #undos: (() => void)[] = [];
@@ -165,6 +169,27 @@ export class Run extends Overlay {
     }
   }
 
+  /** Records a call that only reads or deletes keys as the snapshot has them. Returns false for any other call. */
+  #addIfRevisable(call: Call, replies: Reply[], at: number): boolean {
+    const { command, script, keys } = call;
+    const isPlain = script === null && (command.effect === 'read' || command.effect === 'delete');
+    if (!isPlain || keys.some((key) => this.changes.has(key))) return false;
+    this.#revisableCalls ??= [];
+    this.#revisableCalls.push([call, replies, at]);
+    return true;
+  }
+
+  /** Repeats the calls whose keys had expired at the log time of the commit, and replaces their replies. */
+  revise(committedAtMs: number): void {
+    const { revisable, source } = this;
+    const hasExpired = (key: string): boolean =>
+      revisable?.has(key) === true && (source.entryOf(key).deadlineMs as number) <= committedAtMs;
+    const entryOf = (key: string): ReadEntry => (hasExpired(key) ? ABSENT : source.entryOf(key));
+    for (const [call, replies, at] of this.#revisableCalls ?? [])
+      if (call.keys.some(hasExpired))
+        replies[at] = executeCall(call, new Overlay({ entryOf }, this.unixMs, this.limits));
+  }
+
   /** Undoes what the units have recorded outside the overlay. */
   undo(): void {
     for (const undo of this.#undos.splice(0)) undo();
@@ -196,7 +221,10 @@ export class Run extends Overlay {
       if (limit?.isExceeded(this.#clock.monotonicMs()))
         throw blockLimitError('duration', `run for at most ${UNIT_MS_MAX} ms`);
       if (this.#replyBytes > VALUE_BYTES_MAX) throw blockLimitError('reply', `return at most ${VALUE_BYTES_MAX} bytes`);
-      replies[at] = executeCall(calls[at] as Call, this, resume);
+      const call = calls[at] as Call;
+      this.isRevisable = this.revises && this.#addIfRevisable(call, replies, at);
+      replies[at] = executeCall(call, this, resume);
+      this.isRevisable = false;
       resume = null;
       this.#replyBytes += sizeOfReply(replies[at] as Reply);
     }

@@ -29,7 +29,7 @@ import { executeCall, Run } from './run.ts';
 import { Snapshot } from './snapshot.ts';
 import { maybeSlow, type Outcome, type Unit } from './unit.ts';
 
-const ADVICE = 'try again; if many of the keys are expiring, read them separately from the writes';
+const ADVICE = 'try again; if a script writes, do not let it read many keys that are expiring';
 /** The number of runs in which a script must have named all its undeclared keys (Y11). */
 const RUNS_MAX = 16;
 /** The pause before the last run that can guess values, because a backup applies a commit only after its reply. */
@@ -163,8 +163,11 @@ export class Transactions {
     const snapshot = new Snapshot(this.#large, this.limits);
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
     let latest: Run | undefined;
+    let hasMetExpiry = false;
     const startRun = (): Run => {
       latest = new Run(snapshot, this.#context.ports.clock, this.limits);
+      // Revised replies need checks of the TTLs, with which other clients' renewals would conflict needlessly.
+      latest.revises = hasMetExpiry && parts.allowsExpiry === true;
       return latest;
     };
     const { send } = parts;
@@ -180,6 +183,8 @@ export class Transactions {
     let readConflicts = 0;
     const onConflict = ({ failure }: Attempt): undefined => {
       this.#markContended(keys);
+      const { ttlMs } = snapshot.entryOf(failure.changedKey);
+      hasMetExpiry ||= ttlMs > 0 && ttlMs <= this.#keys.client.timeoutMs;
       const isDivisible = units.length > 1 || units.every(({ isAtomic, effect }) => !isAtomic && effect === 'read');
       if (failure.writtenKeys !== null || !isDivisible) return;
       const leftMs = parts.deadlineMs - parts.ports.clock.monotonicMs();
@@ -246,7 +251,7 @@ export class Transactions {
     }
   }
 
-  async #commit(units: readonly Unit[], keys: readonly string[], attempt: Attempt, overlay: Overlay): Promise<void> {
+  async #commit(units: readonly Unit[], keys: readonly string[], attempt: Attempt, overlay: Run): Promise<void> {
     const first = units[0] as Unit;
     const slot = first.isRelayed ? tagOf(RELAY_PREFIX) : first.slot;
     if (overlay.messages.some(({ channel }) => channel.startsWith(RELAY_PREFIX)))
@@ -256,8 +261,10 @@ export class Transactions {
       // A commit needs at least one operation, so a fenced unit without writes checks all keys.
       if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
       for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
-      if (overlay.counted !== null) for (const key of overlay.counted) attempt.allowExpiry(key);
-      const { revision } = await attempt.commit(steps, []);
+      if (overlay.counted !== null) for (const key of overlay.counted) attempt.allowExpiry(key, false);
+      if (overlay.revisable !== null) for (const key of overlay.revisable) attempt.allowExpiry(key, true);
+      const { revision, sum } = await attempt.commit(steps, []);
+      if (overlay.revisable !== null) overlay.revise(Number(sum));
       for (const [key, change] of overlay.changes) this.#large.onCommitted(key, change, revision);
       if (isPlain(units, keys)) this.#learn(firstCallOf(units), keys[0] as string, attempt, overlay, revision);
     } else if (isPlain(units, keys)) this.#predictions.score(firstCallOf(units), false);

@@ -41,13 +41,16 @@ export function applyAtomic(state: PartitionState): void {
   }
   const isDependent = state.fenceCount > 0 && hasDependentChanges(state);
   let firstSum: bigint | null = null;
+  let reportsTime = false;
   for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
     const sum = changesKey(operation) ? write(state, operation, isDependent) : null;
     firstSum ??= sum;
+    reportsTime ||= operation.kind === AtomicKind.checkEntryOrExpired;
   }
   if (state.feeds.hasChannels) publishMessages(state);
   state.applied();
-  if (firstSum !== null) setSum(state, firstSum);
+  // The time tells the client which of its keys have expired (C44).
+  if (firstSum !== null || reportsTime) setSum(state, firstSum ?? BigInt(Math.floor(state.entry.timeMs)));
 }
 
 /**

@@ -2,6 +2,7 @@
 import { mock } from 'node:test';
 import { VERSION_8 } from '../../../src/base/versions.ts';
 import { Attempt } from '../../../src/client/transactions/attempt.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import type { Argument, RespClient, Value } from '../../../tools/resp-client.ts';
 import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 import { codesOf, SimGateway } from '../support/simulated.ts';
@@ -83,6 +84,38 @@ scenario('a block reads the pages of its expiring keys at one instant', ROUND_TR
   t.true(Math.max(...ttlsOf(null)) <= Math.min(...ttlsOf(value)));
 });
 
+for (const [name, commandsOf] of Object.entries<(key: string) => Argument[][]>({
+  'reads and then deletes': (key) => [
+    ['GET', key],
+    ['DEL', key],
+  ],
+  takes: (key) => [['GETDEL', key]],
+  'only reads': (key) => [['GET', key]],
+}))
+  scenario(
+    `a block that writes and ${name} expiring keys returns their values at its commit`,
+    ROUND_TRIP_10_MS,
+    async (t, c) => {
+      const { redis } = await open(c);
+      await fill(redis);
+      const state = (): PartitionState => c.primary.node?.context.replicas[0]?.state as PartitionState;
+      const slotOf = (key: string): number =>
+        state().keys.find(Buffer.from(PREFIX + key), 0, PREFIX.length + key.length);
+      let alive: boolean[] = [];
+      // The marker is the commit's first write, so the listener sees the keys as the commit has found them.
+      state().keyListeners.add((_, bytes, start, end) => {
+        if (Buffer.from(bytes.subarray(start, end)).toString() === `${PREFIX}marker`)
+          alive = KEYS.map((key) => slotOf(key) >= 0);
+      });
+      const [, ...replies] = (await block(redis, [['SET', 'marker', 1], ...KEYS.flatMap(commandsOf)])) as Value[];
+      t.true(alive.includes(true) && alive.includes(false));
+      t.deepEqual(
+        replies,
+        alive.flatMap((isAlive) => [isAlive ? 'old' : null, Number(isAlive)].slice(0, commandsOf('').length)),
+      );
+    },
+  );
+
 scenario(`a script reads ${COUNT} undeclared keys while they expire`, ROUND_TRIP_10_MS, async (t, c) => {
   const { redis } = await open(c);
   await fill(redis);
@@ -129,6 +162,20 @@ for (const [name, create, unit, reply, keys] of races)
       keys,
     );
   });
+
+scenario('a block whose write depends on a key conflicts with its expiry in every attempt', {}, async (t, c) => {
+  const { gateway, redis } = await open(c);
+  await redis.pipeline(['SET', 'first', 1, 'PX', 200], ['SET', 'second', 41, 'PX', 600]);
+  void gateway.duringCommit(() => c.sleep(400)).then(() => gateway.duringCommit(() => c.sleep(400)));
+  t.deepEqual(
+    await block(redis, [
+      ['GET', 'first'],
+      ['GET', 'second'],
+      ['INCR', 'second'],
+    ]),
+    [null, null, 1],
+  );
+});
 
 scenario('the expiry of a watched key aborts a block that only deletes it', {}, async (t, c) => {
   const { gateway, redis } = await open(c);
