@@ -165,8 +165,8 @@ for (const [name, create, unit, reply, keys] of races)
 
 scenario('a block whose write depends on a key conflicts with its expiry in every attempt', {}, async (t, c) => {
   const { gateway, redis } = await open(c);
-  await redis.pipeline(['SET', 'first', 1, 'PX', 200], ['SET', 'second', 41, 'PX', 600]);
-  void gateway.duringCommit(() => c.sleep(400)).then(() => gateway.duringCommit(() => c.sleep(400)));
+  await redis.pipeline(['SET', 'first', 1, 'PX', 200], ['SET', 'second', 41, 'PX', 2000]);
+  void gateway.duringCommit(() => c.sleep(400)).then(() => gateway.duringCommit(() => c.sleep(2000)));
   t.deepEqual(
     await block(redis, [
       ['GET', 'first'],

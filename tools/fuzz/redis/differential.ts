@@ -1,4 +1,6 @@
 /** Sends the same seeded rounds to keyval and to Redis, and compares the replies, the messages and the final state. */
+import { mkdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import { decodeReply, encodeCommand, RespClient } from '../../resp-client.ts';
@@ -240,4 +242,19 @@ export function differenceText({ round, commands, redis, keyval }: Difference, s
   const lines = commands.slice(-shown).map((args) => `  ${JSON.stringify(args.map(shorten))}`);
   const replies = [`  Redis:  ${JSON.stringify(shorten(redis))}`, `  keyval: ${JSON.stringify(shorten(keyval))}`];
   return [`The replies to the last of these commands differ in round ${round}:`, ...lines, ...replies].join('\n');
+}
+
+/** Writes the command that repeats a run and all its differences, with every command of their rounds. Returns the path. */
+export function saveDifferences(
+  { differences }: Pick<Report, 'differences'>,
+  run: { readonly seed: number; readonly database: number; readonly commands: number; readonly nodes: number },
+  folder: string,
+): string {
+  const { seed, database, commands, nodes } = run;
+  const replay = `npm run fuzz -- redis --seed ${seed} --database ${database} --commands ${commands} --nodes ${nodes}`;
+  const texts = differences.map((difference) => differenceText(difference, difference.commands.length));
+  const path = join(folder, `seed-${seed}-database-${database}-${Date.now()}.txt`);
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(path, `${[replay, ...texts].join('\n\n')}\n`);
+  return path;
 }

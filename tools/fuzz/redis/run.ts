@@ -1,12 +1,13 @@
 /** `npm run fuzz -- redis`: compares keyval's Redis gateway with a real `redis-server`. */
+import { join } from 'node:path';
 import { ExitCode } from '../../../src/errors.ts';
 import { freeAddresses } from '../../cluster/addresses.ts';
-import { buildEntry } from '../../cluster/checkout.ts';
+import { buildEntry, root } from '../../cluster/checkout.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
 import { integer, runTool, seed, usage } from '../../options.ts';
 import { RedisServer } from '../../redis.ts';
 import { REFERENCE_ADVICE, referenceRedis } from '../../redis-program.ts';
-import { compareServers, differenceText, NODE_ARGS, REDIS_ARGS, Report } from './differential.ts';
+import { compareServers, differenceText, NODE_ARGS, REDIS_ARGS, Report, saveDifferences } from './differential.ts';
 
 const PROGRESS_MS = 10_000;
 
@@ -45,6 +46,8 @@ await runTool(
     console.log(
       `${report.total} commands with ${report.commands.size} names, ${report.wrongType} of a wrong type, ${report.large} above 64 KiB, ${report.differences.length} differences`,
     );
-    return report.differences.length === 0 ? ExitCode.ok : ExitCode.error;
+    if (report.differences.length === 0) return ExitCode.ok;
+    console.log(`saved in ${saveDifferences(report, options, join(root, '.cache', 'redis-differences'))}`);
+    return ExitCode.error;
   },
 );
