@@ -35,8 +35,8 @@ function sortHashFields(line: string): string {
 }
 
 /** Returns the sorted lines of an import, and the number of skipped keys. */
-async function read({ port }: RedisServer, login = '', assessment?: Assessment): Promise<[string, number]> {
-  const options = await readRedisOptions(`redis://${login}127.0.0.1:${port}`, new Values({ _: [] }));
+async function read({ port }: RedisServer, login = '', assessment?: Assessment, flags = {}): Promise<[string, number]> {
+  const options = await readRedisOptions(`redis://${login}127.0.0.1:${port}`, new Values({ _: [], ...flags }));
   const skipped: string[] = [];
   let text = '';
   for await (const block of new RedisSource(options).read({
@@ -51,9 +51,9 @@ async function read({ port }: RedisServer, login = '', assessment?: Assessment):
   return [text.split('\n').slice(0, -1).map(sortHashFields).sort().join('\n'), skipped.length];
 }
 
-async function assess(server: RedisServer, login = ''): Promise<string[]> {
+async function assess(server: RedisServer, login = '', flags: object = { 'redis-database': '1' }): Promise<string[]> {
   const assessment = new Assessment();
-  const { verdict, findings } = assessment.conclude((await read(server, login, assessment))[1], true);
+  const { verdict, findings } = assessment.conclude((await read(server, login, assessment, flags))[1], true);
   return [verdict, ...findings.map(({ level, topic, name }) => `${level} ${name ?? topic}`).sort()];
 }
 
@@ -93,6 +93,33 @@ withRedis('the verdict warns of large strings if the application uses APPEND or 
   t.deepEqual(await assess(server), ['ready']);
   await send(server, 'APPEND near x');
   t.deepEqual(await assess(server), ['review', 'warning keys']);
+});
+
+withRedis('the verdict warns of a large string if the application uses a command that limits its values', async (t) => {
+  const server = await serverAfter(t, [`SET large ${'x'.repeat(1_500_000)}`]);
+  for (const commands of [['RENAME a b'], ['COPY a b'], ['MSET a 1'], ['MULTI', 'GET a', 'EXEC']]) {
+    await send(server, 'CONFIG RESETSTAT', 'SET a 1');
+    t.deepEqual(await assess(server), ['ready']);
+    await send(server, ...commands);
+    t.deepEqual(await assess(server), ['review', 'warning keys'], commands[0]);
+  }
+});
+
+withRedis("the verdict judges commands for the target's database and options", async (t) => {
+  const server = await serverAfter(t, ['MSET a 1 b 2', 'MGET a b', 'DEL a b', 'MULTI', 'SADD s 1', 'EXEC']);
+  const split = { 'redis-cross-slot': 'split' };
+  t.deepEqual(await assess(server, '', {}), ['review', 'warning MSET', 'warning MULTI']);
+  t.deepEqual(await assess(server, '', split), ['ready']);
+  await send(server, 'WATCH s', 'UNWATCH', 'SUNION s t', 'RENAME s t', 'PUBLISH news 1');
+  t.deepEqual(await assess(server, '', split), ['review', 'warning MULTI', 'warning RENAME', 'warning SUNION']);
+  t.deepEqual(await assess(server), ['ready']);
+  await t.throwsAsync(assess(server, '', { 'redis-cross-slot': 'yes' }), { code: 'KV_USAGE' });
+
+  await send(server, 'CONFIG RESETSTAT', 'FLUSHDB');
+  t.deepEqual([await assess(server), await assess(server, '', {})], [['ready'], ['blocked', 'blocker FLUSHDB']]);
+  await send(server, 'FLUSHALL');
+  t.deepEqual(await assess(server), ['blocked', 'blocker FLUSHALL']);
+  t.deepEqual(await assess(server, '', { 'redis-flush': true }), ['ready']);
 });
 
 withRedis('the verdict is unknown if the server denies or has renamed INFO or CONFIG', async (t) => {

@@ -60,11 +60,11 @@ export class Assessment {
   readonly #findings: Finding[] = [];
   readonly #collections: LargeKeys = new LargeKeys(COLLECTION_BYTES_MAX);
   readonly #strings: LargeKeys = new LargeKeys(ATOMIC_LIMITS.valueBytes);
-  #editsStrings = false;
+  #limitedCommands: readonly string[] = [];
 
-  addServer({ findings, editsStrings }: ServerReport): void {
+  addServer({ findings, limitedCommands }: ServerReport): void {
     for (const finding of findings) this.add(finding);
-    this.#editsStrings = editsStrings;
+    this.#limitedCommands = limitedCommands;
   }
 
   add(finding: Finding): void {
@@ -73,7 +73,7 @@ export class Assessment {
 
   addRow(row: RedisRow): void {
     if (row.type !== 'string') this.#collections.add(row);
-    else if (this.#editsStrings) this.#strings.add(row);
+    else if (this.#limitedCommands.length > 0) this.#strings.add(row);
   }
 
   conclude(skippedKeys: number, isComplete: boolean): Conclusion {
@@ -93,8 +93,8 @@ export class Assessment {
     }
     if (!isComplete) yield { level: 'unchecked', topic: 'keys', message: 'the dry run stopped before the last key' };
     yield* this.#collections.findings('collections', 'collection', '', 'split it if it can grow');
-    const advice = 'the application uses such a command, so split the string if it is edited that way';
-    yield* this.#strings.findings('keys', 'string', ' for APPEND and SETRANGE', advice);
+    const advice = 'the application uses such a command, so split the string if that command handles it';
+    yield* this.#strings.findings('keys', 'string', ` for ${this.#limitedCommands.join(', ')}`, advice);
   }
 }
 

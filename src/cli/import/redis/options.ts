@@ -6,13 +6,15 @@ import { readConfigText, readSecretFile } from '../../../io/fs/files.ts';
 import type { RedisClientOptions } from '../../../io/net/redis-client.ts';
 import { checkedContext } from '../../../io/tls/tls-context.ts';
 import { retryLimitsOf } from '../../bulk/attempts.ts';
-import { type OptionTable, valueOption } from '../../shared/command-line.ts';
+import { flag, type OptionTable, valueOption } from '../../shared/command-line.ts';
 import { decodePassword } from '../../shared/user-options.ts';
 import type { Values } from '../../shared/values.ts';
 import { readInputOptions } from '../options.ts';
 
 export const redisOptionTable: OptionTable = {
   'redis-database': valueOption("Redis: keyval's database, from 0 to 15, that receives the keys", 'DB in the URL'),
+  'redis-flush': flag('Redis: with --dry-run, assume that the nodes have this option'),
+  'redis-cross-slot': valueOption("Redis: with --dry-run, the nodes' value of this option, reject or split", 'reject'),
   'redis-password-file': valueOption("Redis: file that contains the server's password", undefined, 'files'),
   'redis-ca': valueOption("Redis: PEM file with the CA of the server's certificate", 'the public CAs', 'files'),
   'redis-cert': valueOption('Redis: PEM file with a client certificate', undefined, 'files'),
@@ -24,6 +26,9 @@ export interface RedisOptions extends RedisClientOptions {
   readonly credentials: readonly string[];
   readonly database: number;
   readonly targetDatabase: number;
+  /** The options of the target's nodes, for which a dry run judges the commands. */
+  readonly allowsFlush: boolean;
+  readonly splitsSlots: boolean;
   readonly force: boolean;
 }
 
@@ -65,6 +70,8 @@ export async function readRedisOptions(text: string, values: Values): Promise<Re
     credentials: [percentDecode(url.username), password].filter((word) => word !== ''),
     database,
     targetDatabase,
+    allowsFlush: values.flag('redis-flush'),
+    splitsSlots: values.oneOf('redis-cross-slot', ['reject', 'split']) === 'split',
     force: values.flag('force'),
   };
 }

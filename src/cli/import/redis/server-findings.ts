@@ -1,8 +1,10 @@
 /** Compares the command statistics and the configuration of a Redis server with what keyval supports. */
 import { EVENT_CLASSES } from '../../../base/redis-databases.ts';
 import type { RedisClient } from '../../../io/net/redis-client.ts';
+import type { Command } from '../../../redis/commands/command.ts';
 import { countText } from '../../bulk/progress.ts';
 import { infoField } from './server.ts';
+import { checkRestrictions, type Target } from './target-findings.ts';
 
 export interface Finding {
   /** A `blocker` fails on keyval, a `warning` may, and `unchecked` names what the dry run could not examine. */
@@ -15,8 +17,8 @@ export interface Finding {
 
 export interface ServerReport {
   readonly findings: readonly Finding[];
-  /** True if the server has run APPEND or SETRANGE, which keyval supports only up to a size. */
-  readonly editsStrings: boolean;
+  /** The commands that the server has run, and that keyval supports only for strings up to a size. */
+  readonly limitedCommands: readonly string[];
 }
 
 /** The commands of replicas, Sentinels, monitoring tools and operators, which say nothing about the application. */
@@ -27,6 +29,8 @@ const ADMINISTRATION: readonly RegExp[] = [
   /^client\|(?!tracking$|caching$|reply$|unblock$)/,
   /^(?:script|function)\|(?:kill|debug|stats|list|dump|help)$|^pubsub\|shard/,
 ];
+/** Matches the statistics of the commands that handle strings only up to the limit of a transaction. */
+const SIZE_LIMITED = /^cmdstat_(append|setrange|copy|rename(?:nx)?|mset(?:nx)?|multi|eval\w*):calls=[1-9]/gim;
 /** The letters of `notify-keyspace-events` that keyval supports completely. Of the class `g`, it has only `del`. */
 const EVENT_LETTERS: RegExp = new RegExp(`[${EVENT_CLASSES.replace('g', '')}]`, 'g');
 
@@ -34,7 +38,7 @@ const EVENT_LETTERS: RegExp = new RegExp(`[${EVENT_CLASSES.replace('g', '')}]`, 
  * Checks whether keyval supports the commands, eviction policy and keyspace events that the server uses. `info` is the
  * server's default INFO. A denied or renamed command results in an `unchecked` finding.
  */
-export async function examineServer(redis: RedisClient, info: string): Promise<ServerReport> {
+export async function examineServer(redis: RedisClient, info: string, target: Target): Promise<ServerReport> {
   const setting = async (name: string): Promise<string | undefined> => {
     const [reply] = await redis.send([['CONFIG', 'GET', name]]);
     return Array.isArray(reply) && typeof reply[1] === 'string' ? reply[1] : undefined;
@@ -43,14 +47,15 @@ export async function examineServer(redis: RedisClient, info: string): Promise<S
   const policy = infoField(info, 'maxmemory_policy') ?? (await setting('maxmemory-policy'));
   const limit = infoField(info, 'maxmemory') ?? (await setting('maxmemory'));
   const findings = [
-    ...(await checkCommands(String(statistics), info)),
+    ...(await checkCommands(String(statistics), info, target)),
     ...(limit === '0' ? [] : checkEviction(policy)),
     ...checkEvents(await setting('notify-keyspace-events')),
   ];
-  return { findings, editsStrings: /^cmdstat_(?:append|setrange):calls=[1-9]/im.test(String(statistics)) };
+  const limited = Array.from(String(statistics).matchAll(SIZE_LIMITED), ([, name = '']) => name.toUpperCase());
+  return { findings, limitedCommands: limited.sort() };
 }
 
-async function checkCommands(statistics: string, info: string): Promise<Finding[]> {
+async function checkCommands(statistics: string, info: string, target: Target): Promise<Finding[]> {
   const unchecked = (message: string): Finding => ({ level: 'unchecked', topic: 'commands', message });
   if (!/^(?:# Commandstats|cmdstat_)/m.test(statistics))
     return [unchecked(`the commands in use are unknown, because ${denial('INFO commandstats', '+info')}`)];
@@ -58,7 +63,7 @@ async function checkCommands(statistics: string, info: string): Promise<Finding[
   const { commandOf, missingFeatureOf } = await import('../../../redis/commands/table.ts');
   const { mayWrite } = await import('../../../redis/commands/command.ts');
   const findings: Finding[] = [];
-  let hasWrites = false;
+  const used: Command[] = [];
   for (const [, id = '', calls] of statistics.toLowerCase().matchAll(/^cmdstat_(\S{1,100}):calls=([1-9]\d*)/gm)) {
     if (ADMINISTRATION.some((pattern) => pattern.test(id))) continue;
     const [parent = '', subcommand] = id.split('|');
@@ -70,12 +75,13 @@ async function checkCommands(statistics: string, info: string): Promise<Finding[
       findings.push({ level: 'blocker', topic: 'commands', name, message });
     } else if (subcommand === undefined && command.subcommands !== undefined)
       findings.push(unchecked(`the server does not count the subcommands of ${name}; see ${name} HELP on keyval`));
-    else hasWrites ||= mayWrite(command);
+    else used.push(command);
   }
   if (infoField(info, 'role') !== 'master')
     findings.push(unchecked('a replica does not count the commands that its primary receives; check the primary too'));
-  else if (!hasWrites && findings.length === 0)
+  else if (!used.some(mayWrite) && findings.length === 0)
     findings.push(unchecked("the server's statistics show no writes; check it after the application has used it"));
+  for (const finding of checkRestrictions(used, target)) findings.push(finding);
   if (/^cmdstat_eval\w*:calls=[1-9]/m.test(statistics)) {
     const message =
       'the application runs Lua scripts, which Redis does not reveal; test them on keyval, which limits their size and time, and lacks cmsgpack and the #!lua line';

@@ -72,7 +72,7 @@ export class RedisSource {
       const reason = memory.isKnown ? 'is close to its maxmemory' : 'does not reveal its free memory in INFO';
       warn(`the server ${reason}, so it is read in small steps, which takes longer`);
     }
-    assessment?.addServer(await examineServer(redis, info));
+    assessment?.addServer(await examineServer(redis, info, this.#options));
     const skip = (key: string, code: Code, message: string): void => {
       onSkipped(describeKey(key), code, message);
       signal.throwIfAborted();
