@@ -4,6 +4,7 @@
  */
 import type { NodeContext } from '../node/context.ts';
 import type { Connection } from './connection.ts';
+import { TooLargeError } from './reply.ts';
 
 /** The range of the hard limit. However little the process has left, the largest value fits. */
 const HARD_BYTES = { min: 160 * 1024 * 1024, max: 256 * 1024 * 1024 } as const;
@@ -83,7 +84,7 @@ export class Buffers {
     if (this.#oversized.delete(connection)) queueMicrotask(() => this.#oversized.values().next().value?.resume());
   }
 
-  /** Closes the open connection with the most memory if the hard limit is exceeded. */
+  /** Above the hard limit, closes the open connection with the most memory, or rejects its block if that suffices. */
   #onGrowth(bytes: number): void {
     const { memory, log } = this.#context;
     memory.budget?.onAllocated(bytes);
@@ -96,6 +97,13 @@ export class Buffers {
       .filter(({ isClosed }) => !isClosed)
       .reduce((one, other) => (other.countedBytes > one.countedBytes ? other : one));
     if (this.#bytes <= Math.min(hardBytes, othersBytesMax + largest.countedBytes)) return;
+    const { block, countedBytes, expectedBytes } = largest;
+    // A client would resend the block after a disconnect.
+    if (block !== null && 2 * block.bytes > countedBytes) {
+      this.count(largest, Math.max(0, countedBytes - block.bytes), expectedBytes);
+      const problem = `the node has no memory for a MULTI block of ${block.bytes} bytes now; use smaller blocks`;
+      return void block.fail(new TooLargeError(problem, 'the connections use too much memory'));
+    }
     const fields = { from: largest.remoteAddress, bytes: largest.countedBytes };
     log.write('warn', 'Redis connection closed: its commands and replies use too much memory', fields);
     largest.gateway.stats.rejections += 1;

@@ -303,8 +303,6 @@ export class Connection implements ChannelHandler {
 
   #reject(error: unknown): void {
     const reply = this.gateway.toReply(error);
-    // The log names the block, because its last command may be small.
-    if (this.block?.rejection === null) this.gateway.countRejection(reply, this.remoteHost, 'exec', this.prefix);
     this.reply(this.block?.fail(reply) ?? reply);
   }
 

@@ -7,6 +7,9 @@ import { bytesOfText, type Reply, ReplyError, RestrictionError, TooLargeError } 
 
 export { RestrictionError, TooLargeError };
 
+/** An error that Redis finds before it runs or queues a command: a wrong name or arity, or a missing permission. */
+export class AdmissionError extends ReplyError {}
+
 /** Reports that the cluster did not serve a unit in time. The units that wait for it then fail too (X9). */
 export class OutageError extends ReplyError {
   /** True if the unit may have taken effect. */
@@ -57,7 +60,6 @@ export class WrongTypeError extends ReplyError {
 const PREFIXES: Partial<Record<Code, string>> = {
   KV_OUT_OF_MEMORY: "OOM command not allowed when used memory > 'maxmemory';",
   KV_FENCED: 'FENCED',
-  KV_FORBIDDEN: 'NOPERM',
 };
 
 /**
@@ -75,6 +77,7 @@ export function replyOfError(error: unknown, holds = ''): ReplyError | null {
   if (outcome === 'unknown') return new OutageError(true, problem);
   if (error instanceof LimitError) return new TooLargeError(problem, error.logReason);
   if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);
+  if (code === 'KV_FORBIDDEN') return new AdmissionError(`NOPERM ${problem}`);
   // The gateway closes its clients only when the node stops.
   // A conflict with a cause is a transaction that other writers have defeated until its timeout.
   const isOutage = isUnavailable(error) || code === 'KV_CLOSED' || (code === 'KV_CONFLICT' && cause !== undefined);
@@ -90,11 +93,15 @@ export function notIntegerError(): ReplyError {
 }
 
 export function arityError(command: string): ReplyError {
-  return new ReplyError(`ERR wrong number of arguments for '${command}' command`);
+  return new AdmissionError(`ERR wrong number of arguments for '${command}' command`);
+}
+
+export function notInBlockError(command: string): ReplyError {
+  return new ReplyError(`ERR Command not allowed inside a transaction; send ${command.toUpperCase()} outside MULTI`);
 }
 
 export function unknownSubcommandError(command: string, subcommand: string): ReplyError {
-  return new ReplyError(`ERR unknown subcommand '${shortened(subcommand)}'. Try ${command.toUpperCase()} HELP.`);
+  return new AdmissionError(`ERR unknown subcommand '${shortened(subcommand)}'. Try ${command.toUpperCase()} HELP.`);
 }
 
 /** Returns the start of an argument, for an error message. As in Redis, it ends before a NUL byte. */

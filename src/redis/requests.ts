@@ -312,7 +312,7 @@ function sharedSlot(connection: Connection, keys: readonly string[], couldBeSpli
   throw crossSlotError(first, other, couldBeSplit);
 }
 
-export function crossSlotError(first: string, other: string, couldBeSplit: boolean): RestrictionError {
+function crossSlotError(first: string, other: string, couldBeSplit: boolean): RestrictionError {
   const names = bytesOfText(`${nameOf({ key: first })} and ${nameOf({ key: other })}`);
   const splitting = couldBeSplit ? ', or start the nodes with --redis-cross-slot split to give up atomicity' : '';
   const isOneDatabase = databasePrefixOf(first) === databasePrefixOf(other);

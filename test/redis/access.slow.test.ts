@@ -57,6 +57,12 @@ test.serial('AUTH and HELLO log in with the secret or as a user, and RESET logs 
     t.deepEqual((await fresh(login, 'SET a 1', 'RESET', 'GET a')).slice(1), ['+OK', '+RESET', '-NOAUTH']);
 });
 
+test.serial('a block reports a missing permission when the command is queued, and then fails at EXEC', async (t) => {
+  const client = await (await guardedNode(t, [{ name: 'anna', read: [''], write: ['own'] }])).logIn('anna');
+  const replies = await codes(client, 'MULTI', 'SET own 1', 'SET other 1', 'EXEC', 'EXISTS own');
+  t.deepEqual(replies, ['+OK', '+QUEUED', '-NOPERM', '-EXECABORT', '0']);
+});
+
 test.serial('wrong secrets in AUTH are limited', async (t) => {
   const client = await redisClient(t, (await guardedNode(t, [])).address);
   const replies = await client.pipeline(...Array.from({ length: 40 }, (_, at) => ['AUTH', `guess${at}`]));

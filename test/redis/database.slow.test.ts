@@ -71,8 +71,8 @@ test('invalid arguments and unknown cursors are errors', async (t) => {
 test('the commands that walk the database fail in MULTI, in scripts and in another database', async (t) => {
   const client = await connected(t);
   for (const line of ['SCAN 0', 'KEYS *', 'DBSIZE', 'FLUSHDB', 'FLUSHALL']) {
-    const replies = await pipelined(client, 'MULTI', line, 'DISCARD', 'SELECT 16', line, 'SELECT 0');
-    t.is(replies[1], '-ERR Command not allowed inside a transaction');
+    const replies = await pipelined(client, 'MULTI', line, 'EXEC', 'SELECT 16', line, 'SELECT 0');
+    t.regex(`${replies[2]}`, /^-EXECABORT .*Command not allowed inside a transaction; send \w+ outside MULTI$/);
     t.regex(`${replies[4]}`, /database does not exist/);
     const script = 'return redis.call(unpack(ARGV))';
     t.regex(`${await client.call('EVAL', script, 0, ...line.split(' '))}`, /not allowed from script/);

@@ -1,13 +1,12 @@
 /** MULTI blocks and WATCH. */
 import { tooManyError } from '../../client/transactions/operations.ts';
 import type { Connection } from '../connection.ts';
-import { RestrictionError, TooLargeError } from '../errors.ts';
+import { AdmissionError, notInBlockError, RestrictionError, TooLargeError } from '../errors.ts';
 import type { Watched } from '../execution/overlay.ts';
 import { taskUnit } from '../execution/unit.ts';
 import { ARGUMENTS_MAX, COMMAND_BYTES_MAX } from '../parser.ts';
 import { NULL_ARRAY, OK, type Reply, ReplyError, Status } from '../reply.ts';
 import { callOf, checkCall, checkKey, type Release, runSlices, sizeOf, slotOf, submitRequest } from '../requests.ts';
-import { BlockFootprint } from './block-footprint.ts';
 import { type Args, type Call, type Command, mergeOrFail, READ } from './command.ts';
 
 const QUEUED = new Status('QUEUED');
@@ -31,40 +30,40 @@ export class Block {
   readonly calls: Call[] = [];
   readonly releases: Release[] = [];
   bytes = 0;
-  /** True if a command could not be queued, so that EXEC must fail. */
-  hasFailed = false;
-  /** The restriction that the block has violated. Its later commands and EXEC repeat this error (X22). */
-  rejection: RestrictionError | null = null;
-  readonly footprint: BlockFootprint;
+  /** The error with which EXEC must fail. A block that has one stores no commands. */
+  failure: ReplyError | null = null;
   /** True if a command must wait for the connection's earlier units, so that EXEC must too. */
   hasBarrier = false;
   fence: { readonly key: string; readonly token: bigint } | null = null;
   /** The database at MULTI, which stays selected unless the block runs. */
   readonly database: Pick<Connection, 'prefix' | 'hasInvalidDatabase'>;
 
-  constructor(connection: Connection) {
-    this.database = { prefix: connection.prefix, hasInvalidDatabase: connection.hasInvalidDatabase };
-    this.footprint = new BlockFootprint(connection);
+  constructor({ prefix, hasInvalidDatabase }: Connection) {
+    this.database = { prefix, hasInvalidDatabase };
   }
 
-  /** Records that a command could not be queued, and returns its reply. */
-  fail(error: ReplyError): ReplyError {
-    this.hasFailed = true;
-    if (!(error instanceof RestrictionError)) return error;
-    this.rejection ??= error;
-    return this.rejection;
+  /**
+   * Makes EXEC fail, frees the commands, and returns the reply to the command that has caused `error`. That is QUEUED
+   * unless Redis would report the error now, because a client that throws before EXEC may never leave the block (X22).
+   */
+  fail(error: ReplyError): Reply {
+    const isReportedNow = error instanceof AdmissionError;
+    const reason = isReportedNow ? ' previous errors.' : `: ${error.message}`;
+    if (error instanceof RestrictionError && !(this.failure instanceof RestrictionError)) this.failure = error;
+    this.failure ??= new ReplyError(`EXECABORT Transaction discarded because of${reason}`);
+    for (const list of [this.commands, this.calls, this.releases]) list.length = 0;
+    this.bytes = 0;
+    return isReportedNow ? error : QUEUED;
   }
 }
 
 /** Adds a command to a block. The connection's later commands wait for a returned promise. */
 export function queueInBlock(connection: Connection, block: Block, command: Command, args: Args): Promise<void> | void {
-  if (block.rejection !== null) throw block.rejection;
   const calls = callsOf(connection, command, args);
+  if (block.failure !== null) return connection.reply(QUEUED);
   checkCapacity(block, args);
   if (block.calls.length + calls.length > ARGUMENTS_MAX)
     throw new TooLargeError(`the commands of a MULTI block may name at most ${ARGUMENTS_MAX} keys in total`);
-  for (const call of calls) block.footprint.addCall(call);
-  if (!block.hasFailed) block.footprint.check();
   block.bytes += sizeOf(args) + 128 * calls.length;
   const replyOf = (replies: readonly Reply[]): Reply => {
     if (command.form === 'data') return replies[0] as Reply;
@@ -86,7 +85,7 @@ export function queueInBlock(connection: Connection, block: Block, command: Comm
 function callsOf(connection: Connection, command: Command, args: Args): Call[] {
   if (command.form === 'data') return [callOf(connection, command, args)];
   if (command.form === 'connection') {
-    if (command.scope === undefined) throw new ReplyError('ERR Command not allowed inside a transaction');
+    if (command.scope === undefined) throw notInBlockError(command.name);
     command.check?.(args);
     return [];
   }
@@ -108,15 +107,14 @@ function exec(connection: Connection, args: Args, onReply?: (reply: Reply) => vo
   }
   if (block === null) throw new ReplyError('ERR EXEC without MULTI');
   discard(connection);
-  if (block.hasFailed && block.rejection === null)
-    throw new ReplyError('EXECABORT Transaction discarded because of previous errors.');
+  if (block.failure !== null && !(block.failure instanceof RestrictionError)) throw block.failure;
   const { commands, calls, fence, releases } = block;
   // The user's permissions may have been reduced since the commands were queued.
   for (const call of calls) checkCall(call);
   if (fence !== null) checkKey(connection.user, ['lock'], fence.key);
   for (const release of releases) checkKey(connection.user, ['lock'], release.key);
-  const { couldBeSplit } = block.footprint;
-  const isSplittable = block.footprint.isSplittable || (couldBeSplit && calls.length === 0);
+  const couldBeSplit = watched === null && fence === null && calls.every(({ command }) => !command.prepare);
+  const isSplittable = couldBeSplit && (calls.length === 0 || connection.gateway.settings.crossSlot === 'split');
   const merge = (replies: readonly Reply[]): Reply => {
     let end = 0;
     return commands.map(({ count, replyOf }) => {
@@ -128,7 +126,7 @@ function exec(connection: Connection, args: Args, onReply?: (reply: Reply) => vo
   };
   // After an error that Redis does not have, the client cannot know which database is selected (X18).
   if (prefix !== connection.prefix) connection.hasInvalidDatabase = true;
-  if (block.rejection !== null) throw block.rejection;
+  if (block.failure !== null) throw block.failure;
   const request = { calls, isSplittable, couldBeSplit, watched, fence, releases, merge, onReply };
   return runSlices(connection, submitRequest(connection, request));
 }
@@ -232,6 +230,7 @@ export const blockCommands: readonly Command[] = [
 
 /** Adds a command that touches no key, and returns its immediate reply. `replyOf` is called when the block has run. */
 export function queueWithoutCalls(block: Block, args: Args, replyOf: () => Reply = () => OK): Reply {
+  if (block.failure !== null) return QUEUED;
   checkCapacity(block, args);
   block.bytes += sizeOf(args);
   block.commands.push({ count: 0, replyOf });

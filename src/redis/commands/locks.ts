@@ -93,7 +93,7 @@ function unlock(connection: Connection, args: Args): Reply | undefined {
   if (connection.block !== null) {
     const release: Release = { key, args, run, reply: null };
     const queued = queueWithoutCalls(connection.block, args, () => release.reply);
-    connection.block.releases.push(release);
+    if (connection.block.failure === null) connection.block.releases.push(release);
     return queued;
   }
   const reply = connection.reserveReply(sizeOf(args));
@@ -121,8 +121,6 @@ function fence({ block, user, prefix }: Connection, args: Args): Reply {
   if (!/^[1-9]\d{0,19}$/.test(token) || BigInt(token) >= 2n ** 64n)
     throw new ReplyError('ERR the fencing token must be the first element of the reply to KV.LOCK');
   block.fence = { key, token: BigInt(token) };
-  block.footprint.addCondition(key);
-  block.footprint.check();
   return queueWithoutCalls(block, args);
 }
 

@@ -3,7 +3,14 @@ import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Credentials } from '../../node/access/access.ts';
 import type { Connection } from '../connection.ts';
-import { arityError, shortened, syntaxError, TooLargeError, unknownSubcommandError } from '../errors.ts';
+import {
+  arityError,
+  notInBlockError,
+  shortened,
+  syntaxError,
+  TooLargeError,
+  unknownSubcommandError,
+} from '../errors.ts';
 import { bytesOfText, OK, type Reply, ReplyError, ReplyMap, Status, textOfBytes, verbatim } from '../reply.ts';
 import { integerOf, optionOf, tryInteger } from './arguments.ts';
 import { queueWithoutCalls } from './blocks.ts';
@@ -76,7 +83,7 @@ const CLIENT_ARITIES = { id: 2, info: 2, list: -2, getname: 2, setname: 3, setin
 
 function checkClient(args: Args): void {
   const subcommand = optionOf(args[1]);
-  if (subcommand === 'list') throw new ReplyError('ERR Command not allowed inside a transaction');
+  if (subcommand === 'list') throw notInBlockError('client list');
   if (!Object.hasOwn(CLIENT_ARITIES, subcommand)) throw unknownSubcommandError('client', args[1] as string);
 }
 

@@ -1,6 +1,6 @@
 /** The table of all commands. */
-import { shortened } from '../errors.ts';
-import { ReplyError } from '../reply.ts';
+import { AdmissionError, shortened } from '../errors.ts';
+import type { ReplyError } from '../reply.ts';
 import { optionOf } from './arguments.ts';
 import { blockCommands } from './blocks.ts';
 import { blpop } from './blpop.ts';
@@ -75,9 +75,9 @@ export function commandOf(name: string): Command | undefined {
 export function unknownCommandError([name = '', ...args]: Args): ReplyError {
   const start = `ERR unknown command '${shortened(name)}'`;
   const missing = missingFeatureOf(optionOf(name));
-  if (missing !== undefined) return new ReplyError(`${start}: keyval ${missing}`);
+  if (missing !== undefined) return new AdmissionError(`${start}: keyval ${missing}`);
   let listed = '';
   for (const argument of args)
     if (listed.length < 128) listed += `'${shortened(argument).slice(0, 128 - listed.length)}' `;
-  return new ReplyError(`${start}, with args beginning with: ${listed}`);
+  return new AdmissionError(`${start}, with args beginning with: ${listed}`);
 }
