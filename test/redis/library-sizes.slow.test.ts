@@ -2,8 +2,9 @@
  * Runs unmodified Redis libraries at the sizes of an ordinary site, and beyond the limits, on three node processes with
  * SQLite stores. The libraries may swallow errors, so the tests check the keys and `keyval status`.
  */
-import { spawnSync } from 'node:child_process';
+import { execFile, spawnSync } from 'node:child_process';
 import { join } from 'node:path';
+import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { loopbackAddresses } from '../../tools/cluster/addresses.ts';
 import { buildEntry, programEntry } from '../../tools/cluster/checkout.ts';
@@ -21,12 +22,14 @@ const PAGE = 'p'.repeat(20_000);
 const TTL_SECONDS = 600;
 const CONNECTION_PREFIX = 'laravel_database_';
 const TOO_LARGE = { message: /TOOLARGE/ };
+/** phpredis 5 reports a rejected EXEC as a failure of the connection, after its timeout. */
+const REJECTED_IN_PHP = { message: /TOOLARGE|Connection closed|read error/ };
 
 const LARAVEL = ['php', 'phpredis', 'laravel-cache', 'laravel-redis'] as const;
 const BULK_WRITES = [
-  { call: "Keyv's setMany", open: openKeyv, path: '/2', throws: false, requires: [] },
-  { call: "Laravel's putMany", open: openLaravel, path: '', throws: true, requires: LARAVEL },
-  { call: "Django's set_many", open: openDjango, path: '/2', throws: true, requires: ['django-redis'] },
+  { call: "Keyv's setMany", open: openKeyv, path: '/2', error: null, requires: [] },
+  { call: "Laravel's putMany", open: openLaravel, path: '', error: REJECTED_IN_PHP, requires: LARAVEL },
+  { call: "Django's set_many", open: openDjango, path: '/2', error: TOO_LARGE, requires: ['django-redis'] },
 ] as const;
 type Writer = ReturnType<(typeof BULK_WRITES)[number]['open']>;
 
@@ -83,7 +86,7 @@ async function checkReported(t: ExecutionContext, work: () => Promise<unknown>):
   t.regex(stdout.replace(/\s+/g, ' '), new RegExp(`has rejected ${before + 1} Redis command`));
 }
 
-for (const { call, open, path, throws, requires } of BULK_WRITES) {
+for (const { call, open, path, error, requires } of BULK_WRITES) {
   needs(...requires).serial(`${call} stores 150 pages of 20 KB, and 400 are rejected without effect`, async (t) => {
     await emptyDatabase(t);
     const cache = start<Writer>(t, open, path);
@@ -93,7 +96,7 @@ for (const { call, open, path, throws, requires } of BULK_WRITES) {
     t.is(countOf(await cache.read(pages), PAGE), PAGES);
     await checkReported(t, () => {
       const write = cache.write(tooMany, PAGE.toUpperCase());
-      return throws ? t.throwsAsync(write, TOO_LARGE) : write;
+      return error === null ? write : t.throwsAsync(write, error);
     });
     const values = await cache.read(tooMany);
     t.deepEqual([countOf(values, PAGE), countOf(values, undefined)], [PAGES, tooMany.length - PAGES]);
@@ -189,6 +192,19 @@ withLaravel.serial('Laravel flushes a tag of 10,000 entries of 10 KB, and no oth
   t.is(await redis.call('EXISTS', index, ...keys), 0);
   t.is(await laravel.call('tagged', 'users', 'get', 'ada'), 'other');
 });
+
+needs('php', 'phpredis', 'symfony-cache').serial(
+  'Symfony invalidates a tag of 10,000 entries, and none of 12,000',
+  async (t) => {
+    const countHits = async (entries: number): Promise<unknown> => {
+      await emptyDatabase(t);
+      const args = ['test/redis/support/libraries/symfony-tags.php', `redis://${gateway()}/2`, `${entries}`];
+      return JSON.parse((await promisify(execFile)('php', args)).stdout);
+    };
+    t.deepEqual(await countHits(ENTRIES), [ENTRIES, 0]);
+    await checkReported(t, async () => t.deepEqual(await countHits(12_000), [12_000, 12_000]));
+  },
+);
 
 test.serial('the commands of Laravel 12 flush a tag of 10,000 entries of 10 KB', async (t) => {
   const redis = await emptyDatabase(t);

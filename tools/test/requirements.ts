@@ -63,6 +63,7 @@ export type RequirementName =
   | 'ruby-redis'
   | 'script'
   | 'sqlite3'
+  | 'symfony-cache'
   | 'symfony-lock'
   | 'systemd-analyze'
   | 'tun'
@@ -129,6 +130,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   // The tests use the options of util-linux, which the `script` of macOS does not have.
   script: { isMet: () => succeeds('script', '--version'), debianPackage: 'bsdutils' },
   sqlite3: program('sqlite3', 'sqlite3'),
+  'symfony-cache': phpLibrary('Symfony/Component/Cache', 'php-symfony-cache'),
   'symfony-lock': phpLibrary('Symfony/Component/Lock', 'php-symfony-lock'),
   'systemd-analyze': program('systemd-analyze', 'systemd'),
   tun: {

@@ -13,7 +13,7 @@ while ($line = fgets(STDIN)) {
     // Each call has its own connection, as each web request does.
     $redis = new RedisManager(null, 'phpredis', [
         'options' => ['prefix' => 'laravel_database_'],
-        'cache' => ['url' => $argv[1], 'database' => 2],
+        'cache' => ['url' => $argv[1], 'database' => 2, 'read_timeout' => 20],
     ]);
     $cache = new Repository(new RedisStore($redis, 'laravel_cache', 'cache'));
     try {
