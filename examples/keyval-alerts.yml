@@ -208,6 +208,14 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has rejected Redis commands with TOOLARGE or CROSSSLOT. Libraries may hide these errors.'
           runbook_url: docs/operations/incidents.md#redis-commands-are-rejected
+      # The key is "(hidden)" unless the scraping user has `read` for it. The range bridges failovers.
+      - alert: KeyvalRedisCollectionNearlyFull
+        expr: max by (job, key) (max_over_time(keyval_redis_collection_size_ratio[1m]))
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The Redis collection {{ $labels.key }} uses {{ $value | humanizePercentage }} of its limit. Additions fail at 1 MiB.'
+          runbook_url: docs/operations/incidents.md#a-redis-collection-is-nearly-full
       - alert: KeyvalStateDirectoryMissing
         expr: keyval_state_directory_missing == 1
         for: 1m

@@ -136,6 +136,7 @@ export type {
 } from './protocol/cluster-facts.ts';
 export type {
   CloneFacts,
+  CollectionFacts,
   ConnectionFacts,
   DiskFacts,
   GossipFacts,

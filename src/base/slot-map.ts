@@ -20,6 +20,10 @@ export class SlotMap<V> {
     this.#ranges[slot >> RANGE_BITS]?.delete(slot);
   }
 
+  forEach(visit: (value: V, slot: number) => void): void {
+    for (const range of this.#ranges) range?.forEach(visit);
+  }
+
   clear(): void {
     this.#ranges = [];
   }

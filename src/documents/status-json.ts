@@ -39,6 +39,7 @@ export const WARNING_SEVERITIES = {
   'memory-rejections': 'info',
   'redis-rejections': 'info',
   'redis-collection-large': 'info',
+  'redis-collection-nearly-full': 'info',
   'store-excess-writes': 'info',
   'upgrade-in-progress': 'info',
   'version-held': 'info',

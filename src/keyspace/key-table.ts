@@ -324,6 +324,11 @@ export class KeyTable {
     }
   }
 
+  /** Calls `visit` with each value that does not fit into an arena block, and its slot. */
+  forEachLarge(visit: (value: Uint8Array, slot: number) => void): void {
+    this.#largeValues.forEach(visit);
+  }
+
   /** Returns true if `slot` still holds this large value. The slot may have been freed. */
   holdsLarge(slot: number, value: Uint8Array): boolean {
     return this.#largeValues.get(slot) === value;

@@ -337,3 +337,13 @@ export interface StuckLockFacts {
   /** The name of the holder's client. */
   readonly holder?: string;
 }
+
+/** A Redis collection above three quarters of its size limit. It has a key only for users who may read that. */
+export interface CollectionFacts {
+  /** The size of the collection. Additions fail at 1 MiB. */
+  readonly bytes: number;
+  /** The key, including the prefix of its database, formatted for display. */
+  readonly key?: string;
+  /** The first 1,024 bytes of the key, in base64. */
+  readonly key64?: string;
+}

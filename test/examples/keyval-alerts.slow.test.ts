@@ -14,6 +14,7 @@ import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { fleeting, keyval, servingNode } from '../helpers/processes.ts';
+import { redisClient } from '../redis/support/clients.ts';
 import { POLLING, Prometheus, startNodeExporter } from './support/prometheus.ts';
 
 const test = needs('prometheus', 'node-exporter', 'openssl', 'git-history');
@@ -99,6 +100,20 @@ test('each backup job on a machine has its own alerts for empty, stopped and mis
   renameSync(locksFile, `${locksFile}.moved`);
   await expectAlerts('KeyvalBackupMissing warning');
   renameSync(`${locksFile}.moved`, locksFile);
+  await expectAlerts();
+});
+
+test('an alert names a nearly full Redis collection, and clears when that has shrunk', async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const { address } = await readyNode(t, { partitions: 1 });
+  const [prometheus, redis] = [await Prometheus.start(t, { keyval: [address] }), await redisClient(t, address)];
+  const expectAlerts = (...alerts: string[]): Promise<void> => prometheus.expectAlerts('KeyvalRedis.*', 'key', alerts);
+  await redis.call('RPUSH', 'pages', 'x'.repeat(700_000));
+  await prometheus.untilTrue('keyval_redis_commands_total offset 2s > 0');
+  await expectAlerts();
+  await redis.call('RPUSH', 'pages', 'x'.repeat(100_000));
+  await expectAlerts('KeyvalRedisCollectionNearlyFull warning pages');
+  await redis.call('RPOP', 'pages');
   await expectAlerts();
 });
 

@@ -5,6 +5,7 @@ import { isCompleteDisplayText } from '../../protocol/deadlock-cycle.ts';
 import type {
   CertificateFacts,
   CloneFacts,
+  CollectionFacts,
   ConnectionFacts,
   CounterFacts,
   DiskFacts,
@@ -80,6 +81,11 @@ export interface NodeFacts {
   readonly redisRejections?: number;
   /** Present if the node has written a Redis collection above half of its size limit in the last hour. */
   readonly hasLargeCollection?: boolean;
+  /**
+   * The five largest Redis collections above three quarters of their size limit, of which this node is the primary.
+   * Absent if there are none, and on nodes before 0.5.0.
+   */
+  readonly nearlyFullCollections?: readonly CollectionFacts[];
   /**
    * The free space on the node's disks, except those where it is unknown. Absent if that leaves none, and on nodes
    * before protocol version 7.

@@ -5,6 +5,7 @@
 
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
+import { COLLECTION_BYTES_MAX } from '../../base/packed.ts';
 import { printable } from '../../base/printable.ts';
 import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
@@ -136,13 +137,14 @@ export function criticalZoneText(zone: string): string {
 }
 
 interface RedisProblem {
-  readonly code: 'redis-rejections' | 'redis-collection-large';
+  readonly code: 'redis-rejections' | 'redis-collection-large' | 'redis-collection-nearly-full';
   readonly text: string;
   readonly fix: string;
 }
 
 /** Describes the Redis commands that a node has rejected for their hash tags or size, or may soon reject. */
-export function redisProblems({ endpoint, redisRejections, hasLargeCollection }: UpNode): RedisProblem[] {
+export function redisProblems(facts: UpNode): RedisProblem[] {
+  const { endpoint, redisRejections, hasLargeCollection, nearlyFullCollections = [] } = facts;
   const problems: RedisProblem[] = [];
   if (redisRejections !== undefined)
     problems.push({
@@ -156,6 +158,14 @@ export function redisProblems({ endpoint, redisRejections, hasLargeCollection }:
       text: `${endpoint} has written a Redis collection of more than 512 KiB in the last hour, and additions fail at 1 MiB`,
       fix: 'find it with redis-cli --memkeys, and remove elements or divide them among several keys',
     });
+  for (const { key, bytes } of nearlyFullCollections) {
+    const name = key === undefined ? 'A Redis collection that this user may not read' : `The Redis collection '${key}'`;
+    problems.push({
+      code: 'redis-collection-nearly-full',
+      text: printable(`${name} uses ${Math.floor((100 * bytes) / COLLECTION_BYTES_MAX)} % of its limit of 1 MiB`),
+      fix: 'remove elements or divide them among several keys, because additions fail at the limit',
+    });
+  }
   return problems;
 }
 

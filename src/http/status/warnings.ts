@@ -14,7 +14,7 @@ import type { Survey, SurveyedMember } from './survey.ts';
 /** Returns the warnings, the most severe first. */
 export function warningsOf(survey: Survey, caller?: User): WarningDocument[] {
   const { summary, members, unixMs } = survey;
-  const nodes = members.flatMap(({ facts }) => (facts === null ? [] : hideLockNames(facts, caller)));
+  const nodes = members.flatMap(({ facts }) => (facts === null ? [] : hideNames(facts, caller)));
   const witnesses = members.filter(({ role }) => role === 'witness').map(({ address }) => address);
   return sortBySeverity([
     ...membershipWarnings(survey),
@@ -23,15 +23,16 @@ export function warningsOf(survey: Survey, caller?: User): WarningDocument[] {
   ]);
 }
 
-/**
- * Removes the names of the stuck locks that `caller` may not see. The survey has them all, because callers share it.
- */
-function hideLockNames(facts: UpNode, caller?: User): UpNode {
+/** Removes the locks' and keys' names that `caller` may not see. The survey has them all, because callers share it. */
+function hideNames(facts: UpNode, caller?: User): UpNode {
   const stuckLocks = (facts.stuckLocks ?? []).map((lock) => {
     const { heldMs, waitedMs, key64 = '' } = lock;
     return caller?.maySeeLocks(Buffer.from(key64, 'base64')) ? lock : { heldMs, waitedMs };
   });
-  return { ...facts, stuckLocks };
+  const nearlyFullCollections = (facts.nearlyFullCollections ?? []).map((one) =>
+    caller?.may('read', Buffer.from(one.key64 ?? '', 'base64')) ? one : { bytes: one.bytes },
+  );
+  return { ...facts, stuckLocks, nearlyFullCollections };
 }
 
 function membershipWarnings({ address, control, summary, members }: Survey): WarningDocument[] {

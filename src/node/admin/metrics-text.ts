@@ -1,5 +1,6 @@
-/** Builds the response to `/metrics`. Only the members, a few stuck locks and a few schedules have their own series. */
+/** Builds the response to `/metrics`. Only the members and a few locks, schedules and collections have their own series. */
 
+import { COLLECTION_BYTES_MAX } from '../../base/packed.ts';
 import { printable } from '../../base/printable.ts';
 import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { imbalanceOf } from '../../cluster/imbalance.ts';
@@ -10,6 +11,7 @@ import { BUCKETS_MS } from '../connection/request-stats.ts';
 import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { clusterSummary } from './cluster-facts.ts';
+import { findNearlyFullCollections } from './collection-sizes.ts';
 
 const DISK_GAUGES = [
   ['keyval_disk_free_bytes', 'Free space on the disk of the state directory or the SQLite store.', 'freeBytes'],
@@ -49,6 +51,7 @@ export function metricsText(node: Node, user: User | null = null, schedules: Sch
   writeRequestMetrics(out, node, user);
   writeKeyAndLockMetrics(out, node);
   writeLockAgeMetrics(out, node, user);
+  writeCollectionMetrics(out, node, user);
   writeScheduleMetrics(out, schedules, user);
   writeCoordinationMetrics(out, node);
   writeReplicationMetrics(out, node);
@@ -255,6 +258,19 @@ function writeLockAgeMetrics(out: Exposition, node: Node, user: User | null): vo
     'keyval_lock_stuck_seconds',
     'The hold times of up to five locks that have blocked waiters for a minute or have been held for an hour.',
     [...oldest].map(([key, heldMs]) => [{ key }, heldMs / 1000]),
+  );
+}
+
+function writeCollectionMetrics(out: Exposition, { context }: Node, user: User | null): void {
+  const { count, largest } = findNearlyFullCollections(context, user);
+  const subject = 'Redis collections on this primary that are above three quarters of their size limit';
+  out.gauge('keyval_redis_collections_nearly_full', `${subject}.`, count);
+  // Hidden and shortened keys can be equal, but a series must be unique.
+  const sizes = new Map(largest.toReversed().map(({ key = '(hidden)', bytes }) => [key, bytes]));
+  out.gauges(
+    'keyval_redis_collection_size_ratio',
+    `The share of the limit that is used by each of the five largest ${subject}.`,
+    [...sizes].map(([key, bytes]) => [{ key }, bytes / COLLECTION_BYTES_MAX]),
   );
 }
 

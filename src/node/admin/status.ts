@@ -9,6 +9,7 @@ import { hotFacts } from '../hot-keys/hot-keys.ts';
 import { type LockWaitStats, WAIT_BUCKETS_MS } from '../locks/lock-waits.ts';
 import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { findNearlyFullCollections } from './collection-sizes.ts';
 import { partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
 
 /** Returns the node's status. If `user` is given, key names are included only if that user may read them. */
@@ -24,6 +25,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const gossip = node.gossip?.facts();
   const hot = hotFacts(node.dataPlane.hotKeys, user);
   const stuckLocks = node.dataPlane.lockAges.read(user).stuck;
+  const nearlyFullCollections = findNearlyFullCollections(context, user).largest;
   const mismatches = context.agreement.mismatches();
   const clones = context.clones.facts();
   const placement = node.placementFacts();
@@ -56,6 +58,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       lowFileLimit: { connections: connectionsFit, maxConnections: connectionsMax },
     }),
     ...(node.requestStats.redis.hasLargeCollection(node.context.nowMs) && { hasLargeCollection: true }),
+    ...(nearlyFullCollections.length === 0 ? {} : { nearlyFullCollections }),
     ...(node.requestStats.redis.rejections > 0 && { redisRejections: node.requestStats.redis.rejections }),
     counters: node.counters(),
     workers: ports.workers.stats,

@@ -204,6 +204,7 @@ const ALERT_CASES = [
   ],
   ['KeyvalStateDirectoryMissing', 'keyval_state_directory_missing', '0x120 1x120 0x180', [1], 3, 6],
   ['KeyvalRedisRejections', 'keyval_redis_rejections_total', '0x150 1x240', [2], 3, 4],
+  ['KeyvalRedisCollectionNearlyFull', 'keyval_redis_collection_size_ratio', '_x120 0.8x120 stale', [1], 3, 5],
   ['KeyvalBackupStale', BACKUP_METRIC, `0x1680 ${DAY}x180`, [25], 27, 30],
   ['KeyvalBackupMissing', BACKUP_METRIC, `_x1680 ${DAY}x180`, [25], 27, 30],
 ] as const;
