@@ -72,6 +72,8 @@ export {
   RateLimiter,
   type RateLimiterOptions,
   type RateLimitResult,
+  type RateReservation,
+  type RateSettlement,
 } from './client/recipes/rate-limiter.ts';
 export type { FailedRun, ScheduledRun, ScheduleOptions } from './client/recipes/schedule.ts';
 export type { ManualRun, ScheduleAttempt, ScheduleHistoryEntry } from './client/recipes/schedule-state.ts';

@@ -58,6 +58,13 @@ export function crc16(bytes: Uint8Array, start: number, end: number): number {
   return crc;
 }
 
+/** Returns the two bytes, as a big-endian number, whose checksum is `crc`. */
+export function inverseCrc16(crc: number): number {
+  let pair = crc;
+  for (let bit = 0; bit < 16; bit++) pair = (pair & 1) === 0 ? pair >>> 1 : ((pair ^ POLYNOMIAL) >>> 1) | 0x8000;
+  return pair;
+}
+
 /** Returns the checksum of the input of `crc` followed by a zero byte. */
 function appendZero(crc: number): number {
   return ((crc << 8) & 0xffff) ^ (CRC_OF_BYTE[crc >>> 8] as number);

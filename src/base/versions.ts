@@ -168,6 +168,8 @@ export const GUARDED_UPGRADE_VERSION = 9;
 export const EXPIRY_CHECKS_VERSION = 9;
 /** A stopping node marks its heartbeats in a shared store (H37). */
 export const STOPPING_HEARTBEATS_VERSION = 9;
+/** Adds reserving a cost in a rate limiter, and settling it (RSRV). */
+export const RESERVATIONS_VERSION = 9;
 
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.
 export const VERSION_5 = 5;

@@ -57,7 +57,7 @@ const KINDS = new Map<unknown, Kind>([
   [Registration, ['registration.', '', 'update close']],
   [Barrier, ['barrier.', '', 'wait']],
   [Latch, ['latch.', '', 'countDown wait reset']],
-  [RateLimiter, ['rateLimiter.', '', 'consume peek block reset']],
+  [RateLimiter, ['rateLimiter.', '', 'consume reserve settle peek block reset']],
   [Transaction, ['tx.', 'get getEntry getMany', '']],
   [Watch, ['watch.', '', 'close']],
   [Subscription, ['subscription.', '', 'close']],

@@ -529,10 +529,10 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return runBatch<V, V>(this, operations, options);
   }
 
-  /** @internal Sends a RATE request, and returns the body of its reply. */
-  rate(key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array> {
+  /** @internal Sends a RATE or RSRV request, and returns the body of its reply. */
+  rate(opcode: number, key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array> {
     return new Promise<unknown>((resolve, reject) => {
-      const operation = new Operation(op.RATE, key, payload, this.#requester.deadline(options), resolve, reject);
+      const operation = new Operation(opcode, key, payload, this.#requester.deadline(options), resolve, reject);
       operation.shape = Shape.body;
       operation.span = span;
       operation.caller = resolve;

@@ -58,6 +58,7 @@ export class Clients {
   readonly #open: Set<Pick<Client, 'destroy'>> = new Set();
   #keys: Client<Buffer> | null = null;
   #watches: Client<Buffer> | null = null;
+  #limits: Client<Buffer> | null = null;
   #locks: LockClient | null = null;
   readonly #scans: Shares = new Shares();
   readonly #streams: Shares = new Shares();
@@ -80,6 +81,13 @@ export class Clients {
   get watches(): Client<Buffer> {
     this.#watches ??= this.#createClient(null);
     return this.#watches;
+  }
+
+  /** The client for rate limiters. It orders the calls on each key, so that a connection can pipeline them (R29). */
+  get limits(): Client<Buffer> {
+    this.#limits ??= this.#createClient(null);
+    this.#limits.dispatcher.order.isEnabled = true;
+    return this.#limits;
   }
 
   /**

@@ -4,6 +4,7 @@ import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { ATOMIC_SHAPES, OPERATION_FIELDS } from '../documents/atomic-json.ts';
 import { ERROR_SHAPES } from '../documents/error-json.ts';
 import { KEY_DETAIL_SHAPES, KEY_SHAPES } from '../documents/key-json.ts';
+import { LIMIT_SHAPES } from '../documents/limit-json.ts';
 import { LOCK_SHAPES } from '../documents/lock-json.ts';
 import { SCHEDULE_SHAPES } from '../documents/schedule-json.ts';
 import { componentsOf, PRIMITIVES, schemaOf } from '../documents/schema.ts';
@@ -36,7 +37,10 @@ const valueType = schemaOf(KEY_SHAPES.row['type?']);
 const parameters: Fields = {
   offset: { schema: count, description: 'The number of matching entries to skip.' },
   unhealthy: { schema: flag, description: 'Lists only the partitions that lack a primary or a replica.' },
-  key: { schema: text, description: 'The key or the name of the channel: any bytes, percent-encoded.' },
+  key: {
+    schema: text,
+    description: 'The key, or the name of the channel or rate limiter: any bytes, percent-encoded.',
+  },
   prefix: {
     schema: text,
     description: 'The prefix of the keys or channels. In a path, it includes the trailing slash.',
@@ -198,6 +202,7 @@ function schemas(): object {
     ...componentsOf(WATCH_SHAPES),
     ...componentsOf(KEY_SHAPES),
     ...componentsOf(LOCK_SHAPES),
+    ...componentsOf(LIMIT_SHAPES),
     ...componentsOf(SCHEDULE_SHAPES),
     ...componentsOf(USAGE_SHAPES),
     ...componentsOf(TOP_SHAPES),

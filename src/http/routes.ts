@@ -8,6 +8,7 @@ import { PERMITS_MAX } from '../protocol/write.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
 import { publishMessage, subscribeToChannel, subscribeToPrefix } from './channels.ts';
+import { limitRoute } from './limits.ts';
 import { lockAdminRoutes } from './lock-admin.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { openApi, type RouteDescription } from './openapi.ts';
@@ -151,6 +152,8 @@ const lock: Methods = {
   },
 };
 
+const limiter: Methods = { POST: limitRoute };
+
 const subscribed = {
   right: 'read',
   query: ['after'],
@@ -255,6 +258,8 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/lock/{key}': lock,
     '/lock?key': selectedBy('key', lock),
     ...lockAdminRoutes,
+    '/limits/{key}': limiter,
+    '/limits?key': selectedBy('key', limiter),
     '/channel/{key}': channel,
     '/channel/{prefix}/': channelPrefix,
     '/channel/': channelPrefix,
@@ -309,6 +314,7 @@ export function routeOf(
 ): readonly [methods: Methods | undefined, key: string, selector?: Selector] {
   if (path.startsWith('/kv/')) return [path.endsWith('/') ? prefix : key, path.slice('/kv/'.length)];
   if (path.startsWith('/lock/') && path !== '/lock/') return [lock, path.slice('/lock/'.length)];
+  if (path.startsWith('/limits/') && path !== '/limits/') return [limiter, path.slice('/limits/'.length)];
   if (path.startsWith('/channel/'))
     return [path.endsWith('/') ? channelPrefix : channel, path.slice('/channel/'.length)];
   if (path.startsWith('/vine/')) return [path.endsWith('/') ? vinePrefix : vineKey, path.slice('/vine/'.length)];

@@ -53,7 +53,7 @@ export function kindOfRequest(method: string, path: string): TopKind {
   if (resource === 'kv') return method === 'GET' || method === 'HEAD' ? 'reads' : 'writes';
   if (method !== 'POST') return 'other';
   if (resource === 'lock') return 'locks';
-  return resource === 'atomic' || resource === 'channel' ? 'writes' : 'other';
+  return resource === 'atomic' || resource === 'channel' || resource === 'limits' ? 'writes' : 'other';
 }
 
 /** Returns true if the request's target is one key or lock, as opposed to a prefix or a channel. */

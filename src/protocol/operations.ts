@@ -11,6 +11,7 @@ import {
   GOSSIP_VERSION,
   LOGGED_READS_VERSION,
   RANGE_VERSION,
+  RESERVATIONS_VERSION,
   ROW_BATCHES_VERSION,
   TOKEN_BUCKETS_VERSION,
   TRANSACTIONS_VERSION,
@@ -26,6 +27,7 @@ import { POLL_RANGE, POLLED_SECTIONS } from './poll-codec.ts';
 import { rowKeys } from './put-rows-codec.ts';
 import { RANGE_PREFIX, RANGED_SKIPPED } from './range-codec.ts';
 import * as requestOpcodes from './request-opcodes.ts';
+import { reservationKeys } from './reservation-codec.ts';
 import { VINE_KEY } from './vine-codec.ts';
 import { hasFlag, Payload, WRITE_KEY, WriteFlag } from './write.ts';
 
@@ -45,6 +47,7 @@ export const WriteKind = {
   rate: 17,
   read: 18,
   multiRead: 19,
+  reservation: 20,
 } as const;
 
 export type RequestName = keyof typeof requestOpcodes;
@@ -122,6 +125,13 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
+  },
+  RSRV: {
+    feature: 'a reservation in a rate limiter', entryKind: WriteKind.reservation, payload: Payload.keys, flags: follows,
+    keyOffset: WRITE_KEY, keys: reservationKeys, permission: 'per-key', minVersion: RESERVATIONS_VERSION, minVersionWithSpan: RESERVATIONS_VERSION,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
+    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   ATOM: {
     feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | group | follows,

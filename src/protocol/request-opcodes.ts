@@ -8,6 +8,7 @@ export const CASK = 0x4341534b;
 export const INCR = 0x494e4352;
 export const TTLK = 0x54544c4b;
 export const RATE = 0x52415445;
+export const RSRV = 0x52535256;
 export const GETL = 0x4745544c;
 export const ATOM = 0x41544f4d;
 export const MGET = 0x4d474554;

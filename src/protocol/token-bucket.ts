@@ -38,7 +38,7 @@ export const RATE_PERIOD = 19;
 export const RATE_BYTES = 25;
 export const RATE_FIELD_MAX: number = 2 ** 48 - 1;
 /** The longest block, and the longest time that an empty bucket may take to fill. It is almost 35 years. */
-const RATE_MS_MAX = 2 ** 40;
+export const RATE_MS_MAX: number = 2 ** 40;
 /** The highest capacity in units, which keeps every intermediate result an exact integer. */
 const UNITS_MAX = 2 ** 51;
 const DIGITS_MAX = 15;
@@ -261,6 +261,11 @@ export class TokenBucket implements BucketShape {
     return this.#fullInMs + Math.floor(this.#fullInMs / AGE_STEP_MS);
   }
 
+  /** The time until the bucket is full, rounded up. */
+  get fullInMs(): number {
+    return this.#fullInMs;
+  }
+
   /** The number of tokens that can be taken now. */
   get remaining(): number {
     if (this.#blockedForMs > 0) return 0;
@@ -286,6 +291,18 @@ export class TokenBucket implements BucketShape {
     this.#setMissingUnits(this.#missingUnits + cost * this.periodMs);
   }
 
+  /** Takes `cost` tokens even if the bucket lacks them. The debt is capped so that it can be counted exactly. */
+  charge(cost: number): void {
+    const unitsMax = Math.max(this.#missingUnits, Math.min(UNITS_MAX, RATE_MS_MAX * this.refill));
+    this.#setMissingUnits(Math.min(unitsMax, this.#missingUnits + cost * this.periodMs));
+  }
+
+  /** Returns up to `cost` tokens, but no more than the bucket gains in `withinMs`. A block remains. */
+  refund(cost: number, withinMs: number): void {
+    const units = Math.min(cost * this.periodMs, Math.max(0, withinMs) * this.refill);
+    this.#setMissingUnits(Math.max(0, this.#missingUnits - units));
+  }
+
   /** Denies every call for at least `durationMs`. The bucket continues to refill meanwhile. */
   block(durationMs: number): void {
     this.#blockedForMs = Math.max(this.#blockedForMs, durationMs);
@@ -302,7 +319,7 @@ function decodeFloat(code: number): number {
 }
 
 /** Writes `value` in decimal at `target[at]`, and returns the offset after it. */
-function writeNumber(target: Uint8Array, at: number, value: number): number {
+export function writeNumber(target: Uint8Array, at: number, value: number): number {
   const last = value < 10 ? at : writeNumber(target, at, Math.floor(value / 10));
   target[last] = ZERO + (value % 10);
   return last + 1;

@@ -1,6 +1,6 @@
 /**
- * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, RATE, ATOM, LCKK, ULKK, CNCL, WANT, GETL
- * and MGTL share one layout, so that routing, deduplication and replication can treat them alike:
+ * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, RATE, RSRV, ATOM, LCKK, ULKK, CNCL, WANT,
+ * GETL and MGTL share one layout, so that routing, deduplication and replication can treat them alike:
  *
  *   timeLeftMs u32
  *   attachment u64         the revision at which the session attached to the partition (R22)
@@ -200,7 +200,7 @@ export const Payload = {
   release: 4,
   /** The u32 sequence number of the wait to cancel (CNCL) or of the grant to watch (WANT). */
   sequence: 5,
-  /** Several keys, in the layout that the `keys` of the request's row describe (PUTS, ATOM, MGTL). */
+  /** Several keys, in the layout that the `keys` of the request's row describe (PUTS, RSRV, ATOM, MGTL). */
   keys: 6,
   /** An action on a rate limiter's key, as described in token-bucket.ts (RATE). */
   rate: 7,

@@ -293,7 +293,8 @@ export function isEarlyWrite({ flags, isLogged }: Operation, { buffer, bodyStart
 /** Returns the minimum length of a write reply (DONE). A successful increment has the new value after the revision. */
 function doneBytes(operation: Operation, frame: FrameDecoder): number {
   if (isEarlyWrite(operation, frame)) return codec.DONE_PAYLOAD;
-  if (operation.opcode === op.ATOM || operation.opcode === op.RATE) return operation.row.replyBytesMin;
+  if (operation.opcode === op.ATOM || operation.opcode === op.RATE || operation.opcode === op.RSRV)
+    return operation.row.replyBytesMin;
   const applied = frame.buffer[frame.bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.applied;
   return operation.shape === Shape.sum && applied ? codec.DONE_PAYLOAD + SUM_BYTES : codec.DONE_PAYLOAD;
 }

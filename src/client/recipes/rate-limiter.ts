@@ -1,8 +1,11 @@
 /** Implements `rateLimiter`. Each ID has one key with a TTL, which holds a counter or a token bucket (C27). */
 import { readBigU64 } from '../../base/bytes.ts';
 import { describeValue, flag, number, OptionTable, text } from '../../base/option-table.ts';
-import { KeyvalError, withKey } from '../../errors.ts';
+import { KeyvalError, usage, withKey } from '../../errors.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { RATE, RSRV } from '../../protocol/opcode.ts';
+import { ReservationAction, reservationPayload } from '../../protocol/reservation-codec.ts';
 import {
   type BucketShape,
   isCountable,
@@ -16,7 +19,8 @@ import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
-import { bucketKey, counterKey, DURATION_MS_MAX, requireInteger, requireName } from './names.ts';
+import { bucketKey, counterKey, DURATION_MS_MAX, requireInteger, requireName, statePrefix } from './names.ts';
+import { formatReceipt, NONCE_BYTES, parseReceipt, receiptKey, roundKey } from './receipts.ts';
 import type { StateView } from './state-view.ts';
 
 /** The options of `rateLimiter`. */
@@ -33,7 +37,7 @@ export interface RateLimiterOptions {
   readonly failFast?: boolean;
 }
 
-/** The options of `RateLimiter.consume` and `RateLimiter.peek`. */
+/** The options of `RateLimiter.consume`, `RateLimiter.reserve` and `RateLimiter.peek`. */
 export interface ConsumeOptions extends RequestOptions {
   /** How much the call consumes, from 1 to the limiter's capacity. The default is 1. */
   readonly cost?: number;
@@ -52,6 +56,20 @@ export interface RateLimitResult {
   readonly retryAfterMs: number;
 }
 
+/** The result of `RateLimiter.reserve`. */
+export interface RateReservation extends RateLimitResult {
+  /** The text to pass to `settle`, in any process, or null if the call is denied. */
+  readonly receipt: string | null;
+}
+
+/** The result of `RateLimiter.settle`. */
+export interface RateSettlement {
+  /** False if the call changed nothing, because the receipt was already settled or has expired. */
+  readonly settled: boolean;
+  /** How much the ID may still consume now. It is 0 while the ID is blocked or in debt. */
+  readonly remaining: number;
+}
+
 const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
   limit: number,
   windowMs: number,
@@ -60,6 +78,8 @@ const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
   failFast: flag,
 });
 const consumeTable = new OptionTable<ConsumeOptions>('rateLimiter.consume', { ...requestKinds, cost: number });
+const reserveTable = new OptionTable<ConsumeOptions>('rateLimiter.reserve', { ...requestKinds, cost: number });
+const settleTable = new OptionTable<RequestOptions>('rateLimiter.settle', requestKinds);
 const peekTable = new OptionTable<ConsumeOptions>('rateLimiter.peek', { ...requestKinds, cost: number });
 const blockTable = new OptionTable<RequestOptions>('rateLimiter.block', requestKinds);
 const resetTable = new OptionTable<RequestOptions>('rateLimiter.reset', requestKinds);
@@ -138,6 +158,54 @@ export class RateLimiter {
   }
 
   /**
+   * Consumes an estimated cost like `consume`, and returns a receipt with which `settle` corrects it. Settle every
+   * receipt, because the cluster stores it until then, or until an hour after its window.
+   * @throws KeyvalError KV_VERSION below cluster version 9; the errors of `consume`.
+   * @example
+   * ```ts
+   * const tokens = kv.rateLimiter('tokens', { limit: 100_000, windowMs: 60_000 });
+   * const { receipt, retryAfterMs } = await tokens.reserve('ada', { cost: 4000 });
+   * if (receipt === null) console.log('try again in', retryAfterMs, 'ms');
+   * ```
+   */
+  async reserve(id: string, options: ConsumeOptions = {}): Promise<RateReservation> {
+    validateOptions(reserveTable, options);
+    const { cost = 1, ...request } = this.#withDefaults(options);
+    requireInteger('rateLimiter.reserve', 'cost', cost, this.capacity);
+    const key = this.#keyOf(id);
+    const bytes = Buffer.alloc(NONCE_BYTES);
+    this.#view.dispatcher.ports.random.fill(bytes);
+    const nonce = bytes.toString('hex');
+    const result = await this.#sendReservation(ReservationAction.reserve, key, nonce, cost, request);
+    return { ...result, receipt: result.allowed ? formatReceipt(key, nonce) : null };
+  }
+
+  /**
+   * Replaces the estimate of a reservation with the real `cost`, which may be 0. A higher cost is charged even beyond
+   * the limit. A lower one is refunded, unless the window has ended, the bucket has refilled or the ID was reset. Only
+   * the first settlement of a receipt counts, so the call is safe to repeat after any error.
+   * @throws KeyvalError KV_USAGE if `cost` is out of range, or the receipt is damaged or from another limiter; the
+   *   errors of `reserve`.
+   * @example
+   * ```ts
+   * const tokens = kv.rateLimiter('tokens', { limit: 100_000, windowMs: 60_000 });
+   * const { receipt } = await tokens.reserve('ada', { cost: 4000 });
+   * if (receipt !== null) await tokens.settle(receipt, 1250);
+   * ```
+   */
+  async settle(receipt: string, cost: number, options: RequestOptions = {}): Promise<RateSettlement> {
+    validateOptions(settleTable, options);
+    const { key, nonce } = parseReceipt(
+      statePrefix(this.#fullName, this.#bucket === null ? 'rate' : 'bucket'),
+      receipt,
+    );
+    if (!Number.isSafeInteger(cost) || cost < 0)
+      throw usage(`rateLimiter.settle: cost must be an integer of at least 0, got ${describeValue(cost)}`);
+    const result = await this.#sendReservation(ReservationAction.settle, key, nonce, cost, this.#withDefaults(options));
+    return { settled: result.allowed, remaining: result.remaining };
+  }
+
+  /**
    * Returns whether a call for `id` would be allowed now and how much remains, without consuming anything. It is a read,
    * so concurrent callers can all see the same last token; only `consume` enforces the limit.
    * @throws KeyvalError KV_USAGE if `cost` is out of range; the errors of `Client.get`.
@@ -183,7 +251,8 @@ export class RateLimiter {
   }
 
   /**
-   * Forgets the calls and any block of `id`, so that its next call starts a new window or finds a full bucket.
+   * Forgets the calls and any block of `id`, so that its next call starts a new window or finds a full bucket. Earlier
+   * reservations get no refund.
    * @throws KeyvalError the errors of `Client.delete`.
    * @example
    * ```ts
@@ -192,7 +261,15 @@ export class RateLimiter {
    */
   async reset(id: string, options: RequestOptions = {}): Promise<void> {
     validateOptions(resetTable, options);
-    await this.#view.delete(this.#keyOf(id), this.#withDefaults(options));
+    const [key, request] = [this.#keyOf(id), this.#withDefaults(options)];
+    const ignoreUnusable = (error: KeyvalError): void => {
+      // A user's permissions, or the length of a key, can allow the limiter's key but no reservations.
+      if (error.code !== 'KV_FORBIDDEN' && error.code !== 'KV_BAD_KEY') throw error;
+    };
+    await Promise.all([
+      this.#view.delete(key, request),
+      this.#view.delete(roundKey(key), request).catch(ignoreUnusable),
+    ]);
   }
 
   #withDefaults(options: ConsumeOptions): ConsumeOptions {
@@ -210,12 +287,32 @@ export class RateLimiter {
     return { allowed: false, remaining, retryAfterMs: Math.max(1, Math.ceil(counter?.ttlMs ?? this.windowMs)) };
   }
 
+  async #sendReservation(
+    action: number,
+    key: string,
+    nonce: string,
+    cost: number,
+    options: RequestOptions,
+  ): Promise<RateLimitResult> {
+    const keys = [key, roundKey(key), receiptKey(key, nonce)];
+    const excess = Math.max(...keys.map((one) => Buffer.byteLength(one))) - KEY_BYTES_MAX;
+    if (excess > 0)
+      throw new KeyvalError(
+        'KV_BAD_KEY',
+        `rateLimiter: the ID is ${excess} bytes too long for a receipt's key; shorten it`,
+      );
+    const shape = this.#bucket ?? { capacity: this.limit, refill: 0, periodMs: this.windowMs };
+    const payload = reservationPayload(action, this.#bucket !== null, shape, cost, keys);
+    try {
+      return resultOf(await this.#view.rate(RSRV, key, payload, 0, options));
+    } catch (error) {
+      throw (error as KeyvalError).code === 'KV_NOT_INTEGER' ? foreignValueError(key) : withKey(error, key);
+    }
+  }
+
   async #send(key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<RateLimitResult> {
     try {
-      const reply = await this.#view.rate(key, payload, span, options);
-      const allowed = reply[DONE_OUTCOME] === DoneOutcome.applied;
-      const retryAfterMs = allowed ? 0 : Number(readBigU64(reply, DONE_EPOCH));
-      return { allowed, remaining: Number(readBigU64(reply, DONE_PAYLOAD)), retryAfterMs };
+      return resultOf(await this.#view.rate(RATE, key, payload, span, options));
     } catch (cause) {
       const { code } = cause as KeyvalError;
       if (code !== 'KV_VERSION') throw code === 'KV_NOT_INTEGER' ? foreignValueError(key) : cause;
@@ -239,21 +336,27 @@ defineInspect(RateLimiter, ({ name, algorithm, limit, windowMs, capacity }) => (
  */
 function bucketShapeOf(options: RateLimiterOptions): BucketShape | null {
   const { algorithm = 'fixed-window', limit, windowMs, capacity = limit } = options;
-  const usage = (problem: string): KeyvalError => new KeyvalError('KV_USAGE', `rateLimiter: ${problem}`);
+  const invalid = (problem: string): KeyvalError => usage(`rateLimiter: ${problem}`);
   if (algorithm === 'fixed-window') {
     if (options.capacity === undefined) return null;
-    throw usage("a fixed window has no capacity; add algorithm: 'token-bucket', or remove capacity");
+    throw invalid("a fixed window has no capacity; add algorithm: 'token-bucket', or remove capacity");
   }
   if (algorithm !== 'token-bucket')
-    throw usage(`algorithm must be 'fixed-window' or 'token-bucket', got ${describeValue(algorithm)}`);
+    throw invalid(`algorithm must be 'fixed-window' or 'token-bucket', got ${describeValue(algorithm)}`);
   requireInteger('rateLimiter', 'capacity', capacity, RATE_FIELD_MAX);
   const divisor = greatestCommonDivisor(limit, windowMs);
   const shape = { capacity, refill: limit / divisor, periodMs: windowMs / divisor };
   const bucket = `a bucket of ${capacity} tokens that gains ${limit} per ${windowMs} ms`;
   if ((capacity / limit) * windowMs > DURATION_MS_MAX)
-    throw usage(`${bucket} takes more than ten years to fill; lower capacity or raise limit`);
+    throw invalid(`${bucket} takes more than ten years to fill; lower capacity or raise limit`);
   if (isCountable(capacity, shape.refill, shape.periodMs)) return shape;
-  throw usage(`${bucket} is too large to count exactly; use round numbers, a shorter window or larger tokens`);
+  throw invalid(`${bucket} is too large to count exactly; use round numbers, a shorter window or larger tokens`);
+}
+
+function resultOf(reply: Uint8Array): RateLimitResult {
+  const allowed = reply[DONE_OUTCOME] === DoneOutcome.applied;
+  const retryAfterMs = allowed ? 0 : Number(readBigU64(reply, DONE_EPOCH));
+  return { allowed, remaining: Number(readBigU64(reply, DONE_PAYLOAD)), retryAfterMs };
 }
 
 function greatestCommonDivisor(a: number, b: number): number {

@@ -17,7 +17,7 @@ export interface StateView extends KeyAccess<string> {
   readonly dispatcher: Dispatcher;
   getEntryUnordered(key: Key, options?: RequestOptions): Promise<Entry<string> | null>;
   atomic(operations: readonly AtomicOperation<string>[], options?: WriteOptions): Promise<AtomicResult<string>>;
-  rate(key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array>;
+  rate(opcode: number, key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array>;
   range(options: RangeOptions): AsyncIterable<ScannedEntry<string>>;
   watch(options: WatchOptions): Watch<string>;
 }

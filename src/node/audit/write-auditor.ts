@@ -24,7 +24,12 @@ const RETRY_MS = 5000;
 /** The size of the table of recent writes. After a collision, a retry has a second line. */
 const RECENT_SLOTS = 4096;
 /** The names of the operations whose `feature` is a phrase. */
-const NAMES: Readonly<Record<string, string>> = { ATOM: 'transaction', PUTS: 'put', RATE: 'rate-limit' };
+const NAMES: Readonly<Record<string, string>> = {
+  ATOM: 'transaction',
+  PUTS: 'put',
+  RATE: 'rate-limit',
+  RSRV: 'rate-limit',
+};
 
 /** Returns a handler that audits writes and passes all frames on, or `requests` itself if no prefix is audited. */
 export function withWriteAudit(context: NodeContext, requests: FrameHandler): FrameHandler {

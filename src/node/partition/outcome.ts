@@ -42,13 +42,14 @@ export function replyOutcome(
         kind === WriteKind.increment ||
         kind === WriteKind.putRows ||
         kind === WriteKind.atomic ||
-        kind === WriteKind.rate
+        kind === WriteKind.rate ||
+        kind === WriteKind.reservation
       )
         return replyDoneWith(to, messageId, DoneOutcome.applied, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.refused:
     case ApplyStatus.declined:
-      if (kind === WriteKind.atomic || kind === WriteKind.rate)
+      if (kind === WriteKind.atomic || kind === WriteKind.rate || kind === WriteKind.reservation)
         return replyDoneWith(to, messageId, DoneOutcome.refused, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.refused, epoch, operation);
     case ApplyStatus.granted:

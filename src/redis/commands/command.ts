@@ -111,7 +111,7 @@ export const WRITE: readonly Right[] = ['write'];
 export const READ_WRITE: readonly Right[] = ['read', 'write'];
 
 export function mayWrite(command: Command): boolean {
-  if (command.form === 'connection') return command.name.startsWith('flush');
+  if (command.form === 'connection') return command.name.startsWith('flush') || command.name === 'kv.limit';
   return (command.form === 'data' ? command : command.part).effect !== 'read';
 }
 

@@ -10,6 +10,7 @@ import { counterCommands } from './counters.ts';
 import { databaseCommands } from './database.ts';
 import { hashCommands } from './hashes.ts';
 import { keyCommands } from './keys.ts';
+import { limitCommand } from './limits.ts';
 import { listCommands } from './lists.ts';
 import { lockCommands } from './locks.ts';
 import { scriptCommands } from './scripts.ts';
@@ -35,6 +36,7 @@ for (const group of [
   [blpop],
   channelCommands,
   lockCommands,
+  [limitCommand],
   sessionCommands,
   scriptCommands({ commandOf, missingFeatureOf }),
   serverCommands(commands),

@@ -116,10 +116,11 @@ export class Scheduler {
   }
 
   /**
-   * Returns true for a KV.UNLOCK that follows only running KV.UNLOCKs of other locks. These run concurrently, so that
-   * the callers of a connection do not queue up.
+   * Returns true for a KV.UNLOCK that follows only running KV.UNLOCKs of other locks, and for a KV.LIMIT that follows
+   * only running KV.LIMITs. These run concurrently, so that the callers of a connection do not queue up.
    */
-  #mayOverlap({ previous, releasedLock }: Unit): boolean {
+  #mayOverlap({ previous, releasedLock, isLimiterCall }: Unit): boolean {
+    if (isLimiterCall) return !this.#isStrict && previous?.isLimiterCall === true && previous.state === 'running';
     if (this.#isStrict || releasedLock === null) return false;
     for (let other = previous; other !== null; other = other.previous)
       if (other.state !== 'running' || other.releasedLock === null || other.releasedLock === releasedLock) return false;

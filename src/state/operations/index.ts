@@ -15,6 +15,7 @@ import { applyAcquire, applyRelease } from './lock.ts';
 import { applyMultiRead, applyRead } from './logged-read.ts';
 import { applyPutRows } from './put-rows.ts';
 import { applyRate } from './rate.ts';
+import { applyReservation } from './reservation.ts';
 
 /**
  * `attachment` is the slot of the session that sent the write, and `sequence` is the write's number in that session.
@@ -31,6 +32,7 @@ const byName: Readonly<Record<keyof typeof WriteKind, Apply>> = {
   release: applyRelease,
   timeToLive: applyTimeToLive,
   rate: applyRate,
+  reservation: applyReservation,
   read: applyRead,
   multiRead: applyMultiRead,
 };

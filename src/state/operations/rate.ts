@@ -6,9 +6,8 @@ import type { PartitionState } from '../partition-state.ts';
 import { sumOf, writeSum } from './increment.ts';
 import { KeyChange } from './key-listeners.ts';
 import { deadlineOf } from './key-writes.ts';
+import { BLOCKED_COUNT } from './window-counter.ts';
 
-/** No limit is above this count, so clients of every version deny the calls of a counter that has it. */
-const BLOCKED_COUNT: bigint = BigInt(Number.MAX_SAFE_INTEGER);
 const U32_RANGE = 2 ** 32;
 
 const bucket = new rate.TokenBucket();
@@ -74,6 +73,6 @@ function blockWindow(state: PartitionState, slot: number): void {
   if (count === null) return state.setOutcome(RecordStatus.notInteger, 0, 0);
   const isUsedUp = count >= readU48(entry.data, entry.keyEnd + rate.RATE_CAPACITY);
   const deadlineMs = Math.max(deadlineOf(entry), isUsedUp ? keys.deadlineMs(slot) : 0);
-  writeSum(state, entry.keyStart, entry.keyEnd, BLOCKED_COUNT, deadlineMs);
+  writeSum(state, entry.keyStart, entry.keyEnd, BigInt(BLOCKED_COUNT), deadlineMs);
   state.applied();
 }
