@@ -294,7 +294,7 @@ export class TokenBucket implements BucketShape {
   /** Takes `cost` tokens even if the bucket lacks them. The debt is capped so that it can be counted exactly. */
   charge(cost: number): void {
     const unitsMax = Math.max(this.#missingUnits, Math.min(UNITS_MAX, RATE_MS_MAX * this.refill));
-    this.#setMissingUnits(Math.min(unitsMax, this.#missingUnits + cost * this.periodMs));
+    this.#setMissingUnits(Math.min(unitsMax, cost * this.periodMs + this.#missingUnits));
   }
 
   /** Returns up to `cost` tokens, but no more than the bucket gains in `withinMs`. A block remains. */

@@ -295,7 +295,7 @@ export class RateLimiter {
     options: RequestOptions,
   ): Promise<RateLimitResult> {
     const keys = [key, roundKey(key), receiptKey(key, nonce)];
-    const excess = Math.max(...keys.map((one) => Buffer.byteLength(one))) - KEY_BYTES_MAX;
+    const excess = keys.reduce((most, one) => Math.max(most, Buffer.byteLength(one)), 0) - KEY_BYTES_MAX;
     if (excess > 0)
       throw new KeyvalError(
         'KV_BAD_KEY',

@@ -1,11 +1,12 @@
 /** KV.LIMIT, which calls the rate limiter that Node.js and HTTP clients also use (C27). */
-import { KeyvalError } from '../../errors.ts';
+import { DURATION_MS_MAX } from '../../client/recipes/names.ts';
 import { type LimitRequest, prepareLimitCall } from '../../gateway/limits.ts';
+import { RATE_FIELD_MAX } from '../../protocol/token-bucket.ts';
 import { actorOf } from '../audit.ts';
 import type { Connection } from '../connection.ts';
 import { shortened } from '../errors.ts';
 import { taskUnit } from '../execution/unit.ts';
-import { bytesOfText, type Reply, ReplyError } from '../reply.ts';
+import { type Reply, ReplyError } from '../reply.ts';
 import { firstReplyOf, sizeOf, slotOf } from '../requests.ts';
 import { optionOf, tryInteger } from './arguments.ts';
 import type { Args, Command } from './command.ts';
@@ -14,8 +15,6 @@ const SYNTAX = 'KV.LIMIT name id LIMIT n WINDOW ms [BUCKET] [CAPACITY n] [COST n
 const FLAGS: readonly string[] = ['bucket', 'peek', 'reserve'];
 const WITH_VALUES: readonly string[] = ['limit', 'window', 'capacity', 'cost', 'settle'];
 const ACTIONS = ['peek', 'reserve', 'settle'] as const;
-/** Matches the start of the limiter's errors, which names the method and perhaps an option. */
-const ERROR_START = /^rateLimiter[.\w]*: (?:(limit|window|capacity|cost)(?:Ms)?\b)?/;
 
 function invalid(problem: string): ReplyError {
   return new ReplyError(`ERR ${problem}; use ${SYNTAX}`);
@@ -43,51 +42,43 @@ function requestOf({ prefix }: Connection, args: Args): LimitRequest {
   if (values.has('capacity') && !values.has('bucket')) throw invalid('CAPACITY needs BUCKET');
   for (const name of action === 'settle' ? ['limit', 'window', 'cost'] : ['limit', 'window'])
     if (!values.has(name)) throw invalid(`${name.toUpperCase()} is missing`);
-  const numberOf = (name: string): number | undefined => {
-    const text = values.get(name);
-    if (text === undefined) return undefined;
-    if (tryInteger(text) !== null) return Number(text);
-    throw new ReplyError(`ERR ${name.toUpperCase()} must be an integer, got '${shortened(text)}'`);
+  // The limiter checks these ranges too, but its errors have the names of the Node.js options.
+  const numberOf = (name: string, min: number, max: number): number => {
+    const text = values.get(name) ?? '1';
+    const value = tryInteger(text);
+    if (value !== null && value >= min && value <= max) return Number(value);
+    throw new ReplyError(
+      `ERR ${name.toUpperCase()} must be an integer from ${min} to ${max}, got '${shortened(text)}'`,
+    );
   };
-  const options = {
-    limit: numberOf('limit') as number,
-    windowMs: numberOf('window') as number,
-    algorithm: values.has('bucket') ? 'token-bucket' : 'fixed-window',
-    ...(values.has('capacity') && { capacity: numberOf('capacity') as number }),
-  } as const;
+  const limit = numberOf('limit', 1, Number.MAX_SAFE_INTEGER);
+  const windowMs = numberOf('window', 1, DURATION_MS_MAX);
+  const capacity = values.has('capacity') ? numberOf('capacity', 1, RATE_FIELD_MAX) : limit;
+  const cost = action === 'settle' ? numberOf('cost', 0, Number.MAX_SAFE_INTEGER) : numberOf('cost', 1, capacity);
+  const options = { limit, windowMs, ...(values.has('bucket') && { algorithm: 'token-bucket' as const, capacity }) };
   const [name, id] = [Buffer.from(prefix + args[1], 'latin1'), Buffer.from(args[2] as string, 'latin1')];
-  return { name, id, options, action, cost: numberOf('cost') ?? 1, receipt: values.get('settle') };
+  return { name, id, options, action, cost, receipt: values.get('settle') };
 }
 
-/** Rethrows an error. If it is about an argument, it gets the name that the argument has in the command. */
-function throwRenamed(error: unknown): never {
-  if (!(error instanceof KeyvalError && ERROR_START.test(error.message))) throw error;
-  throw new ReplyError(`ERR ${bytesOfText(error.message.replace(ERROR_START, (_, name = '') => name.toUpperCase()))}`);
-}
-
-function limit(connection: Connection, args: Args): undefined {
+function callLimiter(connection: Connection, args: Args): undefined {
   const { gateway, user } = connection;
   const request = requestOf(connection, args);
+  const call = prepareLimitCall(gateway.clients, user, request);
   const isWrite = request.action !== 'peek';
-  try {
-    const call = prepareLimitCall(gateway.clients, user, request);
-    const { audit } = gateway.node.context;
-    const run = async (): Promise<Reply> => {
-      if (isWrite && audit.hasPrefixes) audit.recordWrite(actorOf(connection), 'kv.limit', call.key);
-      const { allowed, remaining, retryAfterMs, receipt } = await call.run().catch(throwRenamed);
-      return [Number(allowed), remaining, retryAfterMs, ...(receipt === undefined ? [] : [receipt])];
-    };
-    const key = call.key.toString('latin1');
-    gateway.sampler.current?.countKey('writes', key);
-    const reply = connection.reserveReply(sizeOf(args));
-    const unit = taskUnit(slotOf(connection, key), isWrite ? 'write' : 'read', run, (outcome) =>
-      connection.completeReply(reply, firstReplyOf(outcome), sizeOf(args)),
-    );
-    unit.isLimiterCall = true;
-    connection.scheduler.add(unit);
-  } catch (error) {
-    throwRenamed(error);
-  }
+  const { audit } = gateway.node.context;
+  const run = async (): Promise<Reply> => {
+    if (isWrite && audit.hasPrefixes) audit.recordWrite(actorOf(connection), 'kv.limit', call.key);
+    const { allowed, remaining, retryAfterMs, receipt } = await call.run();
+    return [Number(allowed), remaining, retryAfterMs, ...(receipt === undefined ? [] : [receipt])];
+  };
+  const key = call.key.toString('latin1');
+  gateway.sampler.current?.countKey('writes', key);
+  const reply = connection.reserveReply(sizeOf(args));
+  const unit = taskUnit(slotOf(connection, key), isWrite ? 'write' : 'read', run, (outcome) =>
+    connection.completeReply(reply, firstReplyOf(outcome), sizeOf(args)),
+  );
+  unit.isLimiterCall = true;
+  connection.scheduler.add(unit);
 }
 
 export const limitCommand: Command = {
@@ -95,5 +86,5 @@ export const limitCommand: Command = {
   name: 'kv.limit',
   arity: -3,
   usesDatabase: true,
-  serve: limit,
+  serve: callLimiter,
 };

@@ -54,7 +54,8 @@ function reserve(state: PartitionState, budget: Budget): void {
     return state.setOutcome(RecordStatus.refused, Math.floor(waitMs / U32_RANGE), waitMs | 0);
   }
   let round = currentRound(state, budget);
-  if (round === NONE) round = (epoch % 2 ** 20) * U32_RANGE + (operation >>> 0);
+  // The number has at most 15 digits. Its leading zero makes the value invalid JSON, which namespaces then omit.
+  if (round === NONE) round = (epoch % 2 ** 16) * U32_RANGE + (operation >>> 0);
   budget.take(request.cost);
   storeBudget(state, budget);
   const endMs = timeMs + budget.fullInMs;
