@@ -2,6 +2,8 @@
 import { tracingChannel } from 'node:diagnostics_channel';
 import { readFileSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
+import { counterKey } from '../../src/client/recipes/names.ts';
+import { formatReceipt } from '../../src/client/recipes/receipts.ts';
 import type { Client, Namespace, RequestOptions } from '../../src/client.ts';
 import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
@@ -148,6 +150,8 @@ const cases: Cases<Client> = {
   }),
   ...handles('RateLimiter', (kv, key) => kv.rateLimiter(key, { limit: 1, windowMs: 1000 }), {
     consume: (limiter, o) => limiter.consume('id', o),
+    reserve: (limiter, o) => limiter.reserve('id', o),
+    settle: (limiter, o) => limiter.settle(formatReceipt(counterKey(limiter.name, 'id'), '0'.repeat(24)), 0, o),
     peek: (limiter, o) => limiter.peek('id', o),
     block: (limiter, o) => limiter.block('id', 1000, o),
     reset: (limiter, o) => limiter.reset('id', o),

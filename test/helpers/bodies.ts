@@ -188,6 +188,18 @@ export function rateOf(action: number, fields: Readonly<Record<string, number | 
   return Buffer.concat([u8(action), ...[capacity, cost, refill, periodMs].map((field) => u48(field))]);
 }
 
+/** The payload of an RSRV request for the keys `k`, `k%w` and `k%r`, unless `keys` names others. */
+export function reservationOf(
+  action: number,
+  fields: Readonly<Record<string, number | undefined>> = {},
+  keys: readonly string[] = ['k', 'k%w', 'k%r'],
+): Buffer {
+  const { isBucket = 1, capacity = 5, cost = 1, refill = 1, periodMs = 1000 } = fields;
+  const counts = [capacity, cost].map((count) => i64(BigInt(count)));
+  const names = keys.flatMap((key) => [u16(Buffer.byteLength(key)), Buffer.from(key)]);
+  return Buffer.concat([u8(action), u8(isBucket), ...counts, u48(refill), u48(periodMs), ...names]);
+}
+
 /** Encodes a lock conversion: the mode, and the sequence of the grant to convert, where 0 means the exclusive grant. */
 export function conversionOf(mode: number, sequence: number): Buffer {
   return Buffer.concat([u8(mode), u32(sequence >>> 0)]);

@@ -33,7 +33,7 @@ interface Golden {
 }
 
 const folder = new URL('./golden/', import.meta.url);
-const versions = ['v1', 'v2', 'v3', 'v4', 'v5', 'v6', 'v7'] as const;
+const versions = ['v1', 'v2', 'v3', 'v4', 'v5', 'v6', 'v7', 'v9'] as const;
 const manifest = versions.flatMap((version) => {
   const frames = JSON.parse(readFileSync(new URL(`${version}/manifest.json`, folder), 'utf8')) as Golden[];
   return frames.map((frame) => ({ ...frame, file: `${version}/${frame.file}`, what: `${frame.what} (${version})` }));
@@ -100,7 +100,7 @@ test("the authentication proofs in the golden version 2 node login are HMACs tha
 });
 
 const requests =
-  'GETK PUTK CASK DELK INCR TTLK RATE ATOM MGET POLL LCKK ULKK CNCL ATCH KEEP CLOS RNGE SCAN XPRT HASH BTCH PING STAT CLUS TABL'.split(
+  'GETK PUTK CASK DELK INCR TTLK RATE RSRV ATOM MGET POLL LCKK ULKK CNCL ATCH KEEP CLOS RNGE SCAN XPRT HASH BTCH PING STAT CLUS TABL'.split(
     ' ',
   );
 /** The error codes with which a node rejects a request that it cannot parse. */

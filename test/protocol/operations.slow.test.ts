@@ -92,6 +92,13 @@ const WRITES: readonly Write[] = [
     send: (kv) => kv.rateLimiter('k', { algorithm: 'token-bucket', limit: 1, windowMs: 600_000 }).consume('a'),
   },
   {
+    ...increment,
+    opcode: 'RSRV',
+    parts: { payload: b.reservationOf(0) },
+    version: 9,
+    send: (kv) => kv.rateLimiter('k', { limit: 1, windowMs: 600_000 }).reserve('a'),
+  },
+  {
     ...keyWrite,
     opcode: 'GETL',
     parts: {},

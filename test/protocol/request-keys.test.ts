@@ -34,6 +34,8 @@ interface Case {
   /** Returns a payload that writes `second`. Null if the request cannot write. */
   readonly writing: ((second: string) => Buffer) | null;
   readonly crossPartitionCode: string;
+  /** Set if the request may write every key that it reads. */
+  readonly writesAll?: true;
 }
 
 const put = (key: string): b.OperationParts => [AtomicKind.put, key, Buffer.concat([b.u48(0), Buffer.from('new')])];
@@ -59,6 +61,12 @@ const CASES: Readonly<Record<string, Case>> = {
     reading: (second) => b.operationsPayload([put(FIRST), [AtomicKind.checkExists, second]]),
     writing: (second) => b.operationsPayload([put(FIRST), put(second)]),
     crossPartitionCode: 'KV_CROSS_PARTITION',
+  },
+  RSRV: {
+    reading: (second) => b.reservationOf(0, {}, [second, `${FIRST}%w`, `${FIRST}%r`]),
+    writing: (second) => b.reservationOf(0, {}, [`${FIRST}%b`, FIRST, second]),
+    crossPartitionCode: 'KV_CROSS_PARTITION',
+    writesAll: true,
   },
   MGET: MULTI_GET,
   MGTL: MULTI_GET,
@@ -149,7 +157,7 @@ for (const row of multiKeyRows) {
   const { name } = row;
   const found = CASES[name];
   if (found === undefined) continue;
-  const { reading, writing, crossPartitionCode } = found;
+  const { reading, writing, crossPartitionCode, writesAll } = found;
 
   test.serial(
     `a multi-key ${name} request is rejected if the user lacks a permission for its second key`,
@@ -195,9 +203,10 @@ for (const row of multiKeyRows) {
     t.not(outcome, new Session().withValue().outcomeOf(row, reading(SECOND)));
   });
 
-  test(`when the second key of a multi-key ${name} request is ephemeral (deleted with its lock), the request can read it and leaves it unchanged`, (t) => {
+  test(`when the second key of a multi-key ${name} request is ephemeral (deleted with its lock), the request ${writesAll ? 'is rejected' : 'can read it'} and leaves it unchanged`, (t) => {
     const session = new Session().withEphemeralValue();
-    t.is(session.outcomeOf(row, reading(SECOND)), new Session().withValue().outcomeOf(row, reading(SECOND)));
+    const expected = writesAll ? 'KV_FENCED' : new Session().withValue().outcomeOf(row, reading(SECOND));
+    t.is(session.outcomeOf(row, reading(SECOND)), expected);
     t.is(session.stored(SECOND), 'old');
   });
 

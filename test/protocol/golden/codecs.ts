@@ -29,6 +29,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   DELK: request.write,
   INCR: request.write,
   RATE: request.write,
+  RSRV: request.write,
   GETL: request.write,
   MGTL: request.write,
   TTLK: request.write,

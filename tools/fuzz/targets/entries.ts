@@ -38,7 +38,7 @@ export function entriesTarget(): Target {
     framesFrom: 0,
     inputBytesMax: 2048,
     inputsPerLife: 1000,
-    seeds: [...seeds(), ...semaphoreSeeds(), rateSeed()],
+    seeds: [...seeds(), ...semaphoreSeeds(), rateSeed(), reservationSeed()],
     words: [number(8, ATTACHMENT), number(8, TOKEN)],
     reset: () => {
       arena = new Arena({ low: 1, high: 2 });
@@ -49,6 +49,16 @@ export function entriesTarget(): Target {
 
 function request(kind: number, sequence: number, parts: Partial<bodies.WriteParts>): Uint8Array {
   return frame(APND, 0, kind, bodies.write({ attachment: ATTACHMENT, key: 'e', sequence, ...parts }).subarray(4));
+}
+
+/** Returns a seed input that reserves in a window and a bucket, and then refunds one and charges the other. */
+function reservationSeed(): Uint8Array {
+  const entries = [0, 0, 1, 1].map((action, index) => {
+    const [isBucket, key] = index % 2 === 0 ? [0, 'n'] : [1, 'e'];
+    const payload = bodies.reservationOf(action, { isBucket, cost: [2, 2, 0, 9][index] }, [key, `${key}w`, `${key}r`]);
+    return request(WriteKind.reservation, index + 1, { key, payload });
+  });
+  return bytes(ATTACH, ...entries);
 }
 
 /**

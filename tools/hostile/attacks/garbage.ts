@@ -50,6 +50,7 @@ async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]>
     ['GETL', write({ payload: Buffer.alloc(0) })],
     ['MGTL', write({ payload: bodies.operationsPayload([[4, key]]) })],
     ['RATE', write({ span: 1, payload: bodies.rateOf(2) })],
+    ['RSRV', write({ payload: bodies.reservationOf(0, {}, [key, key, key]) })],
     [
       'PUTS',
       write({
