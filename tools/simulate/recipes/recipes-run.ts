@@ -18,6 +18,7 @@ import { Latches } from './latches.ts';
 import { Periods } from './periods.ts';
 import { RateLimits } from './rate-limits.ts';
 import { followPartition, type Recipe } from './recipe.ts';
+import { Reservations } from './reservations.ts';
 import { Semaphores } from './semaphores.ts';
 import { TokenBuckets } from './token-buckets.ts';
 import { WebLocks } from './web-locks.ts';
@@ -46,7 +47,7 @@ export class RecipesRun extends RunPart {
 
   constructor(load: Workload, ledger: Ledger) {
     super(load);
-    const others = [
+    const others: (() => Recipe | Recipe[])[] = [
       () => new Elections(load, ledger),
       () => new Barriers(load, ledger),
       () => new Latches(load, ledger),
@@ -54,6 +55,9 @@ export class RecipesRun extends RunPart {
       () => new Periods(load, ledger),
       () => new WebLocks(load, ledger),
     ].filter(() => chance(this.#random, RECIPE_SHARE));
+    const random = this.world.random('reservations');
+    const algorithm = pick(random, ['fixed-window', 'token-bucket'] as const);
+    if (chance(random, RECIPE_SHARE)) others.push(() => new Reservations(load, ledger, algorithm));
     this.#recipes = [new Semaphores(load, ledger), ...others.flatMap<Recipe>((create) => create())];
     for (const recipe of this.#recipes)
       if (recipe.onEntry) followPartition(ledger, load.names.partitionOf(recipe.key), recipe.onEntry.bind(recipe));
