@@ -61,6 +61,7 @@ needs('curl').serial(
       '[{"key":"app/flags/beta","bytes":2,"revision":"R"}]',
       '{"revision":"R"}',
       '{"released":true}',
+      '{"allowed":true,"remaining":95,"retryAfterMs":0}',
       '{"revision":"R","sum":"1","values":[]}',
       '{"revision":"R"}',
       '',
