@@ -4,6 +4,7 @@
  */
 import { types } from 'node:util';
 import { describeValue } from '../../base/option-table.ts';
+import { PackedError, packedTypeOf } from '../../base/packed.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Key } from './key-buffer.ts';
@@ -133,7 +134,7 @@ export class JsonCodec implements Codec<unknown> {
     try {
       return JSON.parse(reader.read(bytes, start, end));
     } catch (error) {
-      throw decodeError(error);
+      throw decodeError(error, describeCollection(bytes.subarray(start, end)));
     }
   }
 
@@ -190,10 +191,33 @@ function jsonOf(value: unknown): string | undefined {
   }
 }
 
-/** Wraps an exception from a codec's `decode` in a KV_USAGE error. A KeyvalError is returned unchanged. */
-export function decodeError(cause: unknown): KeyvalError {
+const COLLECTION_READS = {
+  hash: ['hash', 'HGETALL'],
+  list: ['list', 'LRANGE'],
+  set: ['set', 'SMEMBERS'],
+  zset: ['sorted set', 'ZRANGE'],
+} as const;
+
+/** Explains why a Redis collection is not JSON. Returns null for any other value (Y4). */
+function describeCollection(value: Uint8Array): string | null {
+  try {
+    const type = packedTypeOf(value);
+    if (type === null || type === 'string') return null;
+    const [name, command] = COLLECTION_READS[type];
+    return `it is a Redis ${name}, not JSON; read it with ${command} in a Redis client, or store JSON with SET`;
+  } catch (error) {
+    if (error instanceof PackedError) return null;
+    throw error;
+  }
+}
+
+/**
+ * Wraps an exception from a codec's `decode` in a KV_USAGE error, whose message gives `reason` or else the exception's
+ * message. A KeyvalError is returned unchanged.
+ */
+export function decodeError(cause: unknown, reason: string | null = null): KeyvalError {
   if (cause instanceof KeyvalError) return cause;
-  const text = cause instanceof Error ? cause.message : String(cause);
+  const text = reason ?? (cause instanceof Error ? cause.message : String(cause));
   return new KeyvalError('KV_USAGE', `the codec cannot decode the stored value: ${text}`, { cause });
 }
 

@@ -1,4 +1,5 @@
 import test from 'ava';
+import { headerOf } from '../../../src/base/packed.ts';
 import { bufferCodec, type Codec, JsonCodec, stringCodec, TextReader } from '../../../src/client/input/codecs.ts';
 import fc from '../../helpers/fast-check.ts';
 import { refusal } from '../../helpers/refusal.ts';
@@ -97,6 +98,18 @@ test('the json codec reports encoding and decoding failures as KV_USAGE with a c
     /^KV_USAGE: the codec cannot decode the stored value: /,
   );
   t.true(t.throws(() => jsonCodec.encode(5n)).cause instanceof TypeError);
+});
+
+test('the JSON codec reports a syntax error for a value that only resembles a Redis collection', (t) => {
+  const hash = headerOf('hash');
+  for (const [value, end] of [
+    [`${headerOf('string')}text`, 18],
+    [`${hash.slice(0, -1)}\x09`, hash.length],
+    [hash, hash.length - 1],
+  ] as const) {
+    const error = t.throws(() => jsonCodec.decode(Buffer.from(value, 'latin1'), 0, end), { code: 'KV_USAGE' });
+    t.is(error.message, `the codec cannot decode the stored value: ${(error.cause as SyntaxError).message}`);
+  }
 });
 
 test('TextReader, which decodes strings from a byte buffer, never returns outdated text after the buffer is replaced or modified', (t) => {

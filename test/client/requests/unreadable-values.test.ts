@@ -3,6 +3,7 @@ import test from 'ava';
 import { type Client, type ConnectOptions, KeyvalError } from '../../../src/index.ts';
 import { connect } from '../../helpers/connect.ts';
 import { FileNode } from '../../helpers/node.ts';
+import { inTurn, redisClient } from '../../redis/support/clients.ts';
 
 const file = new FileNode();
 let plain: Client;
@@ -82,3 +83,20 @@ test('lock.value throws KV_USAGE if the json codec cannot decode the stored valu
   await using lock = await json.lock('odd');
   t.throws(() => lock.value, { code: 'KV_USAGE', instanceOf: KeyvalError });
 });
+
+for (const [type, write, read] of [
+  ['hash', 'HSET KEY field 1', 'HGETALL'],
+  ['list', 'RPUSH KEY 1', 'LRANGE'],
+  ['set', 'SADD KEY 1', 'SMEMBERS'],
+  ['sorted set', 'ZADD KEY 1 member', 'ZRANGE'],
+] as const) {
+  test(`reading a Redis ${type} with the json codec fails with an error that names the type`, async (t) => {
+    const key = `redis:${read}`;
+    await inTurn(await redisClient(t, (await file.node()).address), write.replace('KEY', key));
+    const message = `the codec cannot decode the stored value: it is a Redis ${type}, not JSON; read it with ${read} in a Redis client, or store JSON with SET (key '${key}')`;
+    const error = await t.throwsAsync(json.get(key), { code: 'KV_USAGE', message });
+    t.true(error.cause instanceof SyntaxError);
+    await t.throwsAsync(plain.namespace('redis:', { codec: 'json' }).get(read), { code: 'KV_USAGE', message });
+    t.like((await scanned(json, key))[key], { code: 'KV_USAGE', message });
+  });
+}
