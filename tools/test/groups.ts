@@ -32,6 +32,7 @@ export const CONCURRENT_FILES: readonly string[] = [
   'test/client/locks/real-leases.slow.test.ts',
   'test/client/web-socket-nginx.slow.test.ts',
   'test/examples/keyval-alerts.slow.test.ts',
+  'test/examples/redis-lock.slow.test.ts',
   'test/http/event-source.slow.test.ts',
   'test/server/stopped-node.slow.test.ts',
 ];
