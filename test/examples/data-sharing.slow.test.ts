@@ -7,7 +7,9 @@ import { until } from '../../tools/until.ts';
 import { connect } from '../helpers/connect.ts';
 import { addAdapterLibraries, install, publishedFiles } from '../helpers/installed-package.ts';
 import { codeBlocks } from '../helpers/manual.ts';
+import { needs } from '../helpers/needs.ts';
 import { ExampleRun } from './support/example-run.ts';
+import { PythonRun } from './support/python-run.ts';
 
 let installation = '';
 let node: RunningNode;
@@ -119,4 +121,57 @@ test.serial('the example of migrating from Redis counts an attempt and consumes 
 test.serial('the example of a cached read prints the value', async (t) => {
   await kv.put('banner', 'open');
   t.is(await finish(t, start(t, 'hot-keys.md', "reads: 'cached'")), 'open\n');
+});
+
+const MIXED = 'mixed-applications.md';
+const mixed = needs('redis-py').serial;
+
+/** Starts the Python example of the page on mixed applications that contains `marker`, after the page's first one. */
+function startPython(t: ExecutionContext, marker: string): PythonRun {
+  const [setUp, ...others] = codeBlocks(`docs/guide/${MIXED}`).filter(({ language }) => language === 'python');
+  const block = others.find(({ code }) => code.includes(marker));
+  if (block === undefined) throw new Error(`${MIXED} has no Python example that contains ${marker}`);
+  return new PythonRun(t, '', `${setUp?.code}${block.code}`.replaceAll(/127\.0\.0\.\d:6234/g, node.address));
+}
+
+const SILENT = { code: 0, stdout: '', stderr: '' };
+
+mixed('the Node.js and Python examples wait for the same lock, and add to the same total', async (t) => {
+  await kv.delete('{shop}/total');
+  const lock = await kv.lock('{shop}/orders');
+  const [service, worker] = [start(t, MIXED, 'shop.lock('), startPython(t, 'cluster.lock(')];
+  await until(async () => (await kv.admin().lock('{shop}/orders')).lock?.waiters.length === 2);
+  await lock.release();
+  await finish(t, service);
+  t.deepEqual(await worker.ended, SILENT);
+  t.is(await kv.get('{shop}/total'), '2');
+});
+
+mixed('the Node.js and Python examples settle their costs in the same budget, and are then denied', async (t) => {
+  t.is(await finish(t, start(t, MIXED, 'rateLimiter(')), '');
+  t.deepEqual(await startPython(t, 'KV.LIMIT').ended, SILENT);
+  t.like(await kv.rateLimiter('{shop}/tokens', { limit: 1000, windowMs: 60_000 }).peek('ada'), { remaining: 300 });
+  t.regex(await finish(t, start(t, MIXED, 'rateLimiter(')), /^try again in \d+ ms\n$/);
+  t.regex((await startPython(t, 'KV.LIMIT').ended).stdout, /^try again in \d+ ms\n$/);
+});
+
+mixed('the Python example reads the setting of the Node.js example, and a mirror receives its change', async (t) => {
+  const config = await kv.namespace('{shop}/', { codec: 'json' }).mirror('cfg/checkout');
+  t.teardown(() => config.close());
+  await finish(t, start(t, MIXED, 'cfg/checkout'));
+  t.deepEqual(await startPython(t, 'cfg/checkout').ended, SILENT);
+  await config.sync();
+  t.deepEqual(config.get('cfg/checkout'), { currency: 'EUR', retries: 3 });
+});
+
+mixed('the Python example receives the message of the Node.js example, and Node.js receives its reply', async (t) => {
+  const replies = await kv.namespace('{shop}/', { codec: 'json' }).subscribe({ channel: 'packed' });
+  t.teardown(() => replies.close());
+  await startPython(t, 'pubsub(').untilPrinted(/subscribed/);
+  await finish(t, start(t, MIXED, 'shop.publish('));
+  for await (const update of replies) {
+    if (update.type !== 'message') continue;
+    t.deepEqual(update.value, { order: 7 });
+    break;
+  }
 });

@@ -75,6 +75,13 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     result: { '{shop}/orders': /itself$/, '{shop}/total': /^12$/, '{shop}/count': /^1$/ },
   },
   {
+    page: 'docs/guide/mixed-applications.md',
+    marker: 'shop.lock(',
+    locks: ['{shop}/orders'],
+    writes: 1,
+    result: { '{shop}/total': /^1$/ },
+  },
+  {
     page: 'docs/reference/http.md',
     marker: '/lock/app/job',
     locks: ['app/job'],
@@ -220,12 +227,14 @@ export const TAKES_LOCK: RegExp =
 /**
  * Returns every lock example of the manual. In a list of independent commands, each line is an example. A unit test is
  * not one, because no other client can reach the locks of its `testCluster`. test/docs.slow.test.ts runs those.
+ * The Python lock has its own tests, in test/examples/redis-lock.slow.test.ts.
  */
 export function printedLockExamples(): PrintedExample[] {
   return manualPages()
     .flatMap((page) => codeBlocks(page).map((block) => ({ page, ...block })))
     .flatMap((block) => (isCommandList(block) ? block.code.split('\n').map((code) => ({ ...block, code })) : [block]))
-    .filter(({ language, code }) => language !== 'text' && TAKES_LOCK.test(code) && !code.includes('testCluster('));
+    .filter(({ language }) => language !== 'text' && language !== 'python')
+    .filter(({ code }) => TAKES_LOCK.test(code) && !code.includes('testCluster('));
 }
 
 function isCommandList({ language, code }: CodeBlock): boolean {
