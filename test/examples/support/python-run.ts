@@ -29,7 +29,8 @@ export class PythonRun {
     writeFileSync(join(cwd, MODULE), readText('examples/redis-lock.py'));
     const { promise, resolve } = Promise.withResolvers<PythonEnd>();
     const args = ['-u', ...(program === undefined ? [MODULE] : ['-c', program])];
-    this.child = execFile(python, args, { cwd, env: { ...process.env, REDIS_URL: urls } }, (error, stdout, stderr) =>
+    const options = { cwd, env: { ...process.env, REDIS_URL: urls }, maxBuffer: Number.POSITIVE_INFINITY };
+    this.child = execFile(python, args, options, (error, stdout, stderr) =>
       resolve({ code: error?.code ?? error?.signal ?? 0, stdout, stderr }),
     );
     this.child.stdout?.on('data', (chunk: string) => {
