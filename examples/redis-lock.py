@@ -13,6 +13,7 @@ import logging
 import math
 import os
 import re
+import socket
 import sys
 import threading
 import time
@@ -29,6 +30,7 @@ REPLY_TIMEOUT = 30
 # A renewal must give up on a frozen node while there is still time to try another.
 QUICK_TIMEOUT = 2
 RETRY_PAUSE = 0.1
+MAX_WAIT = 3600
 
 
 class LockBusy(Exception):
@@ -76,14 +78,17 @@ class Cluster:
     def lock(self, name: str, wait: float = 10, lease: float = 10) -> Iterator["Lock"]:
         """
         Holds the lock during a `with` block, and renews it from a thread.
-        Raises LockBusy after `wait`, and LockLost at the end of the block if the lock was found to be lost.
+        Raises LockBusy after `wait` seconds, and LockLost at the end of the block if the lock was found to be lost.
         """
+        if wait is None or not 0 <= wait <= MAX_WAIT:
+            raise ValueError(f"wait must be from 0 to {MAX_WAIT} seconds, got {wait}")
         wait_end = time.monotonic() + wait
+        options = ("LEASE", round(lease * 1000), "LABEL", f"{socket.gethostname()}:{os.getpid()}")
 
         def acquire(node: redis.Redis) -> Lock:
             sent = time.monotonic()
             wait_ms = max(0, round((wait_end - sent) * 1000))
-            grant = node.execute_command("KV.LOCK", name, "LEASE", round(lease * 1000), "WAIT", wait_ms)
+            grant = node.execute_command("KV.LOCK", name, *options, "WAIT", wait_ms)
             if grant is None:
                 raise LockBusy(f"the lock {name} is busy")
             token, handle, lease_ms, waited_ms = grant
@@ -183,7 +188,8 @@ def _has_code(error: Exception, code: str) -> bool:
 
 
 def main() -> None:
-    # In a numbered database, such as /1, a lock can fence any key. In database 0, both need the same {tag}.
+    # In a numbered database, such as /1, a lock can fence any key. To share a lock with a Node.js service under the same
+    # name, use database 0, and give the lock and its keys the same {tag}.
     cluster = Cluster(os.environ.get("REDIS_URL", "redis://127.0.0.1:6234/1"))
     try:
         with cluster.lock("report", wait=2, lease=5) as lock:

@@ -1,10 +1,12 @@
 /** Handles `POST /limits/NAME`, which calls the rate limiter that Node.js and Redis clients also use (C27). */
 import { formatKey } from '../client/input/key-in-errors.ts';
+import { DURATION_MS_MAX } from '../client/recipes/names.ts';
 import type { RateLimiterOptions } from '../client/recipes/rate-limiter.ts';
 import type { RateLimitJson } from '../documents/limit-json.ts';
 import { PRIMITIVES } from '../documents/schema.ts';
 import { usage } from '../errors.ts';
 import { LIMIT_ACTIONS, type LimitRequest, prepareLimitCall } from '../gateway/limits.ts';
+import { RATE_FIELD_MAX } from '../protocol/token-bucket.ts';
 import { auditWrite } from './audit.ts';
 import { type Call, requireEmptyBody } from './call.ts';
 import { sendJson } from './responses.ts';
@@ -60,10 +62,11 @@ function requestOf({ key: name, query }: Call): LimitRequest {
   const max = Number.MAX_SAFE_INTEGER;
   const options = {
     limit: query.integer('limit', max),
-    windowMs: query.integer('windowMs', max),
+    windowMs: query.integer('windowMs', DURATION_MS_MAX),
     algorithm: query.text('algorithm'),
-    capacity: query.integer('capacity', max),
+    capacity: query.integer('capacity', RATE_FIELD_MAX),
   } as RateLimiterOptions;
-  const cost = query.integer('cost', max, action === 'settle' ? 0 : 1) ?? 1;
+  const capacity = options.capacity ?? options.limit;
+  const cost = (action === 'settle' ? query.integer('cost', max, 0) : query.integer('cost', capacity)) ?? 1;
   return { name, id: query.bytes('id') as Buffer, options, action, cost, receipt };
 }

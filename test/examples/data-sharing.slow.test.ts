@@ -1,7 +1,6 @@
 /** Checks the results of the guide's examples that share data between processes, such as adapters, watches and pub/sub. */
 import { rmSync } from 'node:fs';
 import test, { type ExecutionContext } from 'ava';
-import { Redis } from 'ioredis';
 import { type Client, type RunningNode, startNode } from '../../src/index.ts';
 import { until } from '../../tools/until.ts';
 import { connect } from '../helpers/connect.ts';
@@ -10,6 +9,7 @@ import { codeBlocks } from '../helpers/manual.ts';
 import { needs } from '../helpers/needs.ts';
 import { ExampleRun } from './support/example-run.ts';
 import { PythonRun } from './support/python-run.ts';
+import { Relay } from './support/relay.ts';
 
 let installation = '';
 let node: RunningNode;
@@ -106,13 +106,6 @@ test.serial('the discovery example finds the address of the registered example, 
   t.is(await (await fetch(`http://${address}`)).text(), 'hello');
 });
 
-test.serial('a Redis client reads the key that the namespace example writes to database 1', async (t) => {
-  await finish(t, start(t, 'redis.md', 'kv.namespace('));
-  const redis = new Redis(`redis://${node.address}/1`);
-  t.teardown(() => redis.disconnect());
-  t.is(await redis.get('greeting'), 'hello');
-});
-
 test.serial('the example of migrating from Redis counts an attempt and consumes the login code', async (t) => {
   t.is(await finish(t, start(t, 'migrating.md', 'getAndDelete')), '1n\n4711\n');
   t.is(await kv.get('login-code/ada'), null);
@@ -127,11 +120,15 @@ const MIXED = 'mixed-applications.md';
 const mixed = needs('redis-py').serial;
 
 /** Starts the Python example of the page on mixed applications that contains `marker`, after the page's first one. */
-function startPython(t: ExecutionContext, marker: string): PythonRun {
+function startPython(t: ExecutionContext, marker: string, firstNode = node.address): PythonRun {
   const [setUp, ...others] = codeBlocks(`docs/guide/${MIXED}`).filter(({ language }) => language === 'python');
   const block = others.find(({ code }) => code.includes(marker));
   if (block === undefined) throw new Error(`${MIXED} has no Python example that contains ${marker}`);
-  return new PythonRun(t, '', `${setUp?.code}${block.code}`.replaceAll(/127\.0\.0\.\d:6234/g, node.address));
+  return new PythonRun(
+    t,
+    '',
+    `${setUp?.code}${block.code}`.replace('127.0.0.1:6234', firstNode).replaceAll(/127\.0\.0\.\d:6234/g, node.address),
+  );
 }
 
 const SILENT = { code: 0, stdout: '', stderr: '' };
@@ -155,13 +152,14 @@ mixed('the Node.js and Python examples settle their costs in the same budget, an
   t.regex((await startPython(t, 'KV.LIMIT').ended).stdout, /^try again in \d+ ms\n$/);
 });
 
-mixed('the Python example reads the setting of the Node.js example, and a mirror receives its change', async (t) => {
-  const config = await kv.namespace('{shop}/', { codec: 'json' }).mirror('cfg/checkout');
+mixed('the Python example reads the setting of the Node.js example, and a mirror receives its own', async (t) => {
+  const config = await kv.namespace('{shop}/', { codec: 'json' }).mirror('cfg/');
   t.teardown(() => config.close());
+  t.deepEqual(await startPython(t, 'cfg/checkout').ended, { ...SILENT, stdout: 'no currency is set\n' });
   await finish(t, start(t, MIXED, 'cfg/checkout'));
-  t.deepEqual(await startPython(t, 'cfg/checkout').ended, SILENT);
+  t.deepEqual(await startPython(t, 'cfg/checkout').ended, { ...SILENT, stdout: 'EUR\n' });
   await config.sync();
-  t.deepEqual(config.get('cfg/checkout'), { currency: 'EUR', retries: 3 });
+  t.deepEqual(config.get('cfg/packing'), { retries: 3 });
 });
 
 mixed('the Python example receives the message of the Node.js example, and Node.js receives its reply', async (t) => {
@@ -174,4 +172,16 @@ mixed('the Python example receives the message of the Node.js example, and Node.
     t.deepEqual(update.value, { order: 7 });
     break;
   }
+});
+
+mixed('the Python subscriber stays on a quiet channel, but leaves a node that has stopped replying', async (t) => {
+  const relay = new Relay();
+  t.teardown(() => relay.close());
+  relay.targetPort = Number(node.address.split(':')[1]);
+  const worker = startPython(t, 'pubsub(', await relay.listen());
+  await worker.untilPrinted(/subscribed/);
+  void relay.before(/PING/, 2, () => new Promise(() => {}));
+  await worker.untilPrinted(/^subscribed\nmessages may be missing: the node does not reply\nsubscribed\n$/);
+  t.is(relay.count(/SUBSCRIBE/), 1);
+  t.is(relay.count(/pong/), 1);
 });

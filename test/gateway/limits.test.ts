@@ -70,6 +70,7 @@ test('KV.LIMIT names an invalid argument, counts nothing, and leaves the connect
   const [, , , receipt] = await call(`bad other ${RATE} RESERVE`);
   const cases: Record<string, RegExp> = {
     'bad a WINDOW 1': /^-ERR LIMIT is missing; use KV.LIMIT name id/,
+    'bad LIMIT 1 WINDOW 1': /^-ERR the name or the id is missing/,
     'bad a LIMIT 1': /^-ERR WINDOW is missing/,
     'bad a LIMIT 1 WINDOW': /^-ERR WINDOW needs a value/,
     'bad a LIMIT x WINDOW 1': /^-ERR LIMIT must be an integer from 1 to \d+, got 'x'/,
@@ -103,6 +104,8 @@ test('POST /limits names an invalid parameter, and counts nothing', async (t) =>
     'id=a&limit=1': /parameter windowMs is missing/,
     'id=a&limit=x&windowMs=1': /limit must be an integer/,
     [`id=a&${QUERY}&cost=11`]: /cost must be an integer from 1 to 10/,
+    [`id=a&${QUERY}&cost=1.5`]: /cost must be an integer from 1 to 10,/,
+    'id=a&limit=1&windowMs=60s': /windowMs must be an integer from 1 to 316224000000,/,
     [`id=a&${QUERY}&algorithm=leaky`]: /algorithm must be/,
     [`id=a&${QUERY}&capacity=5`]: /a fixed window has no capacity/,
     [`id=a&${QUERY}&action=take`]: /action must be one of/,
@@ -116,6 +119,7 @@ test('POST /limits names an invalid parameter, and counts nothing', async (t) =>
     t.is(status, 400, query);
     t.regex(text, error);
   }
+  t.regex((await ask(`POST /limits/?id=a&${QUERY}`)).text, /as in \/limits\/NAME/);
   t.regex((await ask(`POST /limits/wrong?id=a&${QUERY}`, '{"cost":2}')).text, /must not have a body/);
   t.like(await ask(`POST /limits/wrong?id=a&${QUERY}`), { json: { remaining: 9 } });
 });

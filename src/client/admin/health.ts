@@ -7,6 +7,7 @@ import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import { COLLECTION_BYTES_MAX } from '../../base/packed.ts';
 import { printable } from '../../base/printable.ts';
+import { DATABASE_PREFIXES, databasePrefixOf } from '../../base/redis-databases.ts';
 import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
 import { ARENA_NAME, isCatchingUp, parseObstacle } from '../../protocol/error-texts.ts';
@@ -142,6 +143,15 @@ interface RedisProblem {
   readonly fix: string;
 }
 
+/** Names a collection by its native key, and also as a Redis client knows it if the two names differ. */
+function describeCollection(key: string | undefined): string {
+  if (key === undefined) return 'A Redis collection that this user may not read';
+  const prefix = databasePrefixOf(key);
+  const alias =
+    prefix === '' ? '' : ` ('${key.slice(prefix.length)}' in database ${DATABASE_PREFIXES.indexOf(prefix)})`;
+  return `The Redis collection '${key}'${alias}`;
+}
+
 /** Describes the Redis commands that a node has rejected for their hash tags or size, or may soon reject. */
 export function redisProblems(facts: UpNode): RedisProblem[] {
   const { endpoint, redisRejections, hasLargeCollection, nearlyFullCollections = [] } = facts;
@@ -150,19 +160,20 @@ export function redisProblems(facts: UpNode): RedisProblem[] {
     problems.push({
       code: 'redis-rejections',
       text: `${endpoint} has rejected ${counted(redisRejections, 'Redis command')} with CROSSSLOT or as too large, which cache libraries may not report`,
-      fix: "search the node's log for 'Redis command rejected'; split commands that are too large, and avoid CROSSSLOT by using one numbered database",
+      fix: "search the node's log for 'Redis command rejected'; split commands and collections that are too large, and avoid CROSSSLOT by using one numbered database",
     });
   if (hasLargeCollection)
     problems.push({
       code: 'redis-collection-large',
       text: `${endpoint} has written a Redis collection of more than 512 KiB in the last hour, and additions fail at 1 MiB`,
-      fix: 'find it with redis-cli --memkeys, and remove elements or divide them among several keys',
+      fix: 'unless the status names it, find it with redis-cli --memkeys in each database; remove elements or divide them among several keys',
     });
   for (const { key, bytes } of nearlyFullCollections) {
-    const name = key === undefined ? 'A Redis collection that this user may not read' : `The Redis collection '${key}'`;
     problems.push({
       code: 'redis-collection-nearly-full',
-      text: printable(`${name} uses ${Math.floor((100 * bytes) / COLLECTION_BYTES_MAX)} % of its limit of 1 MiB`),
+      text: printable(
+        `${describeCollection(key)} uses ${Math.floor((100 * bytes) / COLLECTION_BYTES_MAX)} % of its limit of 1 MiB`,
+      ),
       fix: 'remove elements or divide them among several keys, because additions fail at the limit',
     });
   }

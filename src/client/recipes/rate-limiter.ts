@@ -200,7 +200,9 @@ export class RateLimiter {
       receipt,
     );
     if (!Number.isSafeInteger(cost) || cost < 0)
-      throw usage(`rateLimiter.settle: cost must be an integer of at least 0, got ${describeValue(cost)}`);
+      throw usage(
+        `rateLimiter.settle: cost must be an integer of at least 0, got ${describeValue(cost)}; call settle(receipt, 300), for example`,
+      );
     const result = await this.#sendReservation(ReservationAction.settle, key, nonce, cost, this.#withDefaults(options));
     return { settled: result.allowed, remaining: result.remaining };
   }

@@ -25,7 +25,11 @@ function optionsOf(args: Args): Map<string, string> {
   for (let at = 3; at < args.length; at += 1) {
     const name = optionOf(args[at]);
     if (!FLAGS.includes(name) && !WITH_VALUES.includes(name))
-      throw invalid(`unknown option '${shortened(args[at] as string)}'`);
+      throw invalid(
+        at === 3 && WITH_VALUES.includes(optionOf(args[2]))
+          ? 'the name or the id is missing'
+          : `unknown option '${shortened(args[at] as string)}'`,
+      );
     if (values.has(name)) throw invalid(`${name.toUpperCase()} is given twice`);
     const value = FLAGS.includes(name) ? '' : args[++at];
     if (value === undefined) throw invalid(`${name.toUpperCase()} needs a value`);
@@ -40,8 +44,9 @@ function requestOf({ prefix }: Connection, args: Args): LimitRequest {
   if (second !== undefined) throw invalid(`${action.toUpperCase()} and ${second.toUpperCase()} exclude each other`);
   if (args[1] === '') throw invalid('the name is empty');
   if (values.has('capacity') && !values.has('bucket')) throw invalid('CAPACITY needs BUCKET');
-  for (const name of action === 'settle' ? ['limit', 'window', 'cost'] : ['limit', 'window'])
-    if (!values.has(name)) throw invalid(`${name.toUpperCase()} is missing`);
+  for (const name of ['limit', 'window']) if (!values.has(name)) throw invalid(`${name.toUpperCase()} is missing`);
+  if (action === 'settle' && !values.has('cost'))
+    throw new ReplyError('ERR COST is missing; SETTLE needs the real cost');
   // The limiter checks these ranges too, but its errors have the names of the Node.js options.
   const numberOf = (name: string, min: number, max: number): number => {
     const text = values.get(name) ?? '1';
