@@ -30,7 +30,6 @@ const HINTS: Readonly<Record<string, string>> = {
   '/kv': '; use GET /kv/ to list keys, or /kv?key=KEY for a single key',
   '/kv/': '; send a value to /kv/KEY, or a form to /kv',
   '/channel/': '; specify a channel, as in /channel/NAME',
-  '/limits/': "; specify the limiter's name, as in /limits/NAME",
   '/vine/': '; specify a key, as in /vine/KEY',
 };
 

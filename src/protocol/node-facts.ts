@@ -338,7 +338,7 @@ export interface StuckLockFacts {
   readonly holder?: string;
 }
 
-/** A Redis collection above three quarters of its size limit. It has a key only for users who may read that. */
+/** A Redis collection above three quarters of its size limit. Only users who may read its key get that key. */
 export interface CollectionFacts {
   /** The size of the collection. Additions fail at 1 MiB. */
   readonly bytes: number;

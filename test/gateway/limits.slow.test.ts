@@ -42,14 +42,14 @@ test.serial('all three interfaces need read for peek, and read and write for the
     receipt ||= (await limiter.reserve('a')).receipt as string;
     const redis = await redisClient(t, address);
     await redis.call('AUTH', user, bytesOfText(PASSWORD));
-    const ask = httpOf(address, { auth: `${user}:${PASSWORD}` });
+    const request = httpOf(address, { auth: `${user}:${PASSWORD}` });
     for (const action of ['consume', 'peek', 'reserve', 'settle'] as const) {
       const call: Promise<unknown> = action === 'settle' ? limiter.settle(receipt, 1) : limiter[action]('a');
       const code = await call.then(() => 'ok').catch((error) => error.code);
       const words = { consume: '', peek: ' PEEK', reserve: ' RESERVE', settle: ` SETTLE ${receipt}` }[action];
       const [reply] = await inTurn(redis, `KV.LIMIT own/api a ${RATE} COST 1${words}`);
       const query = `id=a&${QUERY}&cost=1&action=${action}${action === 'settle' ? `&receipt=${receipt}` : ''}`;
-      const { status } = await ask(`POST /limits/own/api?${query}`);
+      const { status } = await request(`POST /limits/own/api?${query}`);
       t.deepEqual(
         [code, Array.isArray(reply) ? 'ok' : `${reply}`.split(' ')[0], status],
         permitted.includes(action) ? ['ok', 'ok', 200] : ['KV_FORBIDDEN', '-NOPERM', 403],

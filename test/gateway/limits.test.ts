@@ -17,18 +17,18 @@ async function setUp(t: ExecutionContext) {
   t.teardown(() => kv.close());
   const redis = await redisClient(t, address);
   const call = async (words: string) => (await redis.call('KV.LIMIT', ...words.split(' '))) as unknown[];
-  return { kv, redis, call, ask: httpOf(address) };
+  return { kv, redis, call, request: httpOf(address) };
 }
 
 for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
   const rate = algorithm === 'token-bucket' ? `${RATE} BUCKET` : RATE;
 
   test(`${algorithm}: Node.js, Redis and HTTP clients share a budget and settle each other's receipts once`, async (t) => {
-    const { kv, call, ask } = await setUp(t);
+    const { kv, call, request } = await setUp(t);
     const limiter = kv.rateLimiter('app/é', { algorithm, limit: 10, windowMs: DAY_MS });
     const redis = (words: string) => call(bytesOfText(`app/é ü/{1} ${rate} ${words}`));
     const http = async (query: string) =>
-      (await ask(`POST /limits/app/%C3%A9?id=%C3%BC/{1}&${QUERY}&algorithm=${algorithm}&${query}`)).json;
+      (await request(`POST /limits/app/%C3%A9?id=%C3%BC/{1}&${QUERY}&algorithm=${algorithm}&${query}`)).json;
     const ofNode = await limiter.reserve('ü/{1}', { cost: 4 });
     const ofRedis = await redis('COST 3 RESERVE');
     const ofHttp = await http('action=reserve&cost=3');
@@ -55,13 +55,13 @@ for (const algorithm of ['fixed-window', 'token-bucket'] as const) {
 }
 
 test("the name of a limiter gets its database's prefix, and can be an HTTP parameter", async (t) => {
-  const { kv, redis, call, ask } = await setUp(t);
+  const { kv, redis, call, request } = await setUp(t);
   await redis.call('SELECT', 3);
   t.deepEqual(await call(`db a ${RATE} BUCKET CAPACITY 20 COST 15`), [1, 5, 0]);
   const options = { algorithm: 'token-bucket', limit: 10, windowMs: DAY_MS, capacity: 20 } as const;
   t.like(await kv.namespace('redis/{db3}/').rateLimiter('db', options).peek('a'), { remaining: 5 });
   t.like(await kv.rateLimiter('db', options).peek('a'), { remaining: 20 });
-  const { json } = await ask(`POST /limits?key=redis/{db3}/db&id=a&${QUERY}&algorithm=token-bucket&capacity=20`);
+  const { json } = await request(`POST /limits?key=redis/{db3}/db&id=a&${QUERY}&algorithm=token-bucket&capacity=20`);
   t.like(json, { remaining: 4 });
 });
 
@@ -98,7 +98,7 @@ test('KV.LIMIT names an invalid argument, counts nothing, and leaves the connect
 });
 
 test('POST /limits names an invalid parameter, and counts nothing', async (t) => {
-  const { ask } = await setUp(t);
+  const { request } = await setUp(t);
   const cases: Record<string, RegExp> = {
     [QUERY]: /parameter id is missing/,
     'id=a&limit=1': /parameter windowMs is missing/,
@@ -115,11 +115,10 @@ test('POST /limits names an invalid parameter, and counts nothing', async (t) =>
     [`id=%FF&${QUERY}`]: /id must be UTF-8/,
   };
   for (const [query, error] of Object.entries(cases)) {
-    const { status, text } = await ask(`POST /limits/wrong?${query}`);
+    const { status, text } = await request(`POST /limits/wrong?${query}`);
     t.is(status, 400, query);
     t.regex(text, error);
   }
-  t.regex((await ask(`POST /limits/?id=a&${QUERY}`)).text, /as in \/limits\/NAME/);
-  t.regex((await ask(`POST /limits/wrong?id=a&${QUERY}`, '{"cost":2}')).text, /must not have a body/);
-  t.like(await ask(`POST /limits/wrong?id=a&${QUERY}`), { json: { remaining: 9 } });
+  t.regex((await request(`POST /limits/wrong?id=a&${QUERY}`, '{"cost":2}')).text, /must not have a body/);
+  t.like(await request(`POST /limits/wrong?id=a&${QUERY}`), { json: { remaining: 9 } });
 });

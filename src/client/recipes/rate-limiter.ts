@@ -70,6 +70,9 @@ export interface RateSettlement {
   readonly remaining: number;
 }
 
+/** The clients that have used reservations. Only their `reset` needs a second delete, which ends the ID's round. */
+const reservingClients: WeakSet<StateView['dispatcher']> = new WeakSet();
+
 const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
   limit: number,
   windowMs: number,
@@ -253,8 +256,7 @@ export class RateLimiter {
   }
 
   /**
-   * Forgets the calls and any block of `id`, so that its next call starts a new window or finds a full bucket. Earlier
-   * reservations get no refund.
+   * Forgets the calls and any block of `id`, so that its next call starts a new window or finds a full bucket.
    * @throws KeyvalError the errors of `Client.delete`.
    * @example
    * ```ts
@@ -270,7 +272,7 @@ export class RateLimiter {
     };
     await Promise.all([
       this.#view.delete(key, request),
-      this.#view.delete(roundKey(key), request).catch(ignoreUnusable),
+      reservingClients.has(this.#view.dispatcher) && this.#view.delete(roundKey(key), request).catch(ignoreUnusable),
     ]);
   }
 
@@ -303,6 +305,7 @@ export class RateLimiter {
         'KV_BAD_KEY',
         `rateLimiter: the ID is ${excess} bytes too long for a receipt's key; shorten it`,
       );
+    reservingClients.add(this.#view.dispatcher);
     const shape = this.#bucket ?? { capacity: this.limit, refill: 0, periodMs: this.windowMs };
     const payload = reservationPayload(action, this.#bucket !== null, shape, cost, keys);
     try {

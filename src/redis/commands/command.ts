@@ -32,6 +32,8 @@ export interface DataCommand extends Named {
   /** The permissions that the command needs for each of its keys. */
   readonly rights: readonly Right[] | ((args: Args) => readonly Right[]);
   readonly effect: Effect | ((args: Args, now: { readonly unixMs: number }) => Effect);
+  /** True if the command only deletes its key, so that its effect is the same if the key has expired (X3). */
+  readonly isPlainDelete?: boolean;
   /** True if `run` can take a millisecond, so that the command is paced like a script. */
   readonly isSlow?: boolean;
   /** True if `run` uses no value although it needs `read`. */

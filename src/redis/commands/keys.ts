@@ -60,6 +60,7 @@ const deletion: DataCommand = {
   arity: 2,
   rights: WRITE,
   effect: 'delete',
+  isPlainDelete: true,
   run: (overlay, [, key = '']) => Number(overlay.delete(key)),
   send: (keys, [, key = '']) => keys.delete(key),
 };

@@ -186,6 +186,7 @@ export const stringCommands: readonly Command[] = [
     arity: 2,
     rights: READ_WRITE,
     effect: 'delete',
+    isPlainDelete: true,
     returnsValues: true,
     run(overlay, [, key = '']) {
       const value = overlay.get(key);

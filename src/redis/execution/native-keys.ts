@@ -1,5 +1,4 @@
 /** Sends the commands that have a native request (X1), with keys and values in the gateway's representation. */
-
 import type { Client } from '../../client/client.ts';
 import { type Content, type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Codec } from '../../client/input/codecs.ts';

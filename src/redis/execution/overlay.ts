@@ -50,9 +50,9 @@ export class Overlay {
   readonly writtenKeys: string[] = [];
   /** The keys whose snapshot the units have used. The flag is true if they have also used the TTL. */
   readonly used: Map<string, boolean> = new Map();
-  /** The used keys with a TTL that the units have only counted or deleted. These may expire before the commit (X3). */
-  counted: Set<string> | null = null;
-  /** The used keys with a TTL that only calls with `isRevisable` have used. These may expire before the commit too. */
+  /** If not null, it collects the used keys with a TTL that have only been counted or deleted (X3). */
+  protected counted: Set<string> | null = null;
+  /** The used keys with a TTL that only calls with `isRevisable` have used. These may expire before the commit. */
   revisable: Set<string> | null = null;
   /** True during a call whose reply can be corrected after the commit, because no write depends on it. */
   protected isRevisable = false;
@@ -81,16 +81,13 @@ export class Overlay {
   #read(key: string, usesTtl = false): ReadEntry {
     const entry = this.#snapshot.entryOf(key);
     if (!this.isRevisable) this.revisable?.delete(key);
-    else if (entry.deadlineMs && (!this.used.has(key) || this.counted?.has(key)))
-      this.revisable = (this.revisable ?? new Set()).add(key);
+    else if (entry.deadlineMs && !this.used.has(key)) this.revisable = (this.revisable ?? new Set()).add(key);
     if (usesTtl || !this.used.has(key)) this.used.set(key, usesTtl);
     this.counted?.delete(key);
     return entry;
   }
 
   #change(key: string, change: Change): void {
-    // A script may write a key because it has found it, which must not bring an expired key back.
-    if (change !== DELETED && !this.changes.has(key)) this.counted?.delete(key);
     if (this.#savepoints > 0) this.#replaced.push([key, this.changes.get(key)]);
     if (change.value !== undefined && change.value !== this.#opened.get(key)?.collection) this.#opened.delete(key);
     this.changes.set(key, change);
@@ -101,11 +98,11 @@ export class Overlay {
     return written === undefined ? this.#read(key).revision !== 0n : written !== null;
   }
 
-  /** Like `has`, for a reply that is a count. The count may include a key that expires before the commit. */
+  /** Like `has`, for a reply that is a count. */
   counts(key: string): boolean {
     if (this.changes.has(key) || (this.used.has(key) && !this.counted?.has(key))) return this.has(key);
     const { revision, deadlineMs } = this.#read(key);
-    if (deadlineMs) this.counted = (this.counted ?? new Set()).add(key);
+    if (deadlineMs) this.counted?.add(key);
     return revision !== 0n;
   }
 

@@ -12,7 +12,6 @@ import { OutageError, replyOfError } from '../errors.ts';
 import type { LargeValues } from './large-values.ts';
 import { bytesOf, inScratch, type NativeKeys } from './native-keys.ts';
 import { NO_TTL, stepOfChange } from './overlay.ts';
-
 import type { Pacer } from './pacer.ts';
 import { Run, type Source } from './run.ts';
 import type { Scheduler } from './scheduler.ts';

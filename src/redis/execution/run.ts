@@ -30,6 +30,11 @@ const UNREAD_KEYS_MAX = 1024;
 const SPARE_KEYS = 128;
 /** How many unread keys a run must find so that its time does not count against the limit of the next run. */
 const PROGRESS_KEYS_MIN = 256;
+/**
+ * The number of deleted keys with TTLs from which a unit's counts may include expired ones (X3). A smaller unit is
+ * repeated instead, because it soon finds a round trip in which none of its keys expires.
+ */
+const BULK_DELETE_KEYS_MIN = 64;
 
 export interface Source {
   /** The keys that have been read. */
@@ -51,6 +56,8 @@ export class Run extends Overlay {
   listedKeys = 0;
   /** If true, the keys of plain reads and deletes may expire before the commit, and `revise` corrects their replies (X3). */
   revises = false;
+  /** The keys of bulk deletes, which may expire before the commit even if their counts cannot be corrected (X3). */
+  bulkDeleted: string[] | null = null;
   readonly source: Source;
   /** The calls that ran with `isRevisable`, each with the list and the index of its reply. */
   #revisableCalls: (readonly [Call, Reply[], number])[] | null = null;
@@ -172,7 +179,7 @@ export class Run extends Overlay {
   /** Records a call that only reads or deletes keys as the snapshot has them. Returns false for any other call. */
   #addIfRevisable(call: Call, replies: Reply[], at: number): boolean {
     const { command, script, keys } = call;
-    const isPlain = script === null && (command.effect === 'read' || command.effect === 'delete');
+    const isPlain = script === null && (command.effect === 'read' || command.isPlainDelete === true);
     if (!isPlain || keys.some((key) => this.changes.has(key))) return false;
     this.#revisableCalls ??= [];
     this.#revisableCalls.push([call, replies, at]);
@@ -201,6 +208,7 @@ export class Run extends Overlay {
       for (const [key, state] of watched) if (state === null || !this.isUnchanged(key, state)) return null;
     this.unit = unit;
     this.listedKeys = 0;
+    if (this.revises) this.counted = new Set();
     // A run that was discarded because of another unit does not count against this one.
     if (unit.scripts !== null) unit.scripts.limit = unit.scripts.limit.forNextRun(unit.undeclared !== null);
     unit.forgetUsedKeys();
@@ -230,7 +238,15 @@ export class Run extends Overlay {
     }
     this.#recordChanges(unit, unit.keys);
     if (unit.undeclared !== null) this.#recordChanges(unit, unit.undeclared);
+    if (this.counted !== null) this.#addIfBulkDelete(this.counted);
     return replies;
+  }
+
+  /** Records the keys that the current unit has deleted without reading them, if there are many. */
+  #addIfBulkDelete(counted: ReadonlySet<string>): void {
+    const deleted = [...counted].filter((key) => this.changes.get(key)?.value === null);
+    if (deleted.length >= BULK_DELETE_KEYS_MIN) this.bulkDeleted = deleted.concat(this.bulkDeleted ?? []);
+    this.counted = null;
   }
 
   /**

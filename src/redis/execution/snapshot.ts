@@ -7,7 +7,6 @@ import { ATOMIC_VALUE_BYTES_MAX, type AtomicLimits, VALUE_PREFIX_BYTES } from '.
 import { usesValues, type ValueUse } from '../commands/command.ts';
 import { latin1Of } from '../reply.ts';
 import type { LargeValues } from './large-values.ts';
-
 import { BATCH_REPLY_BYTES_MAX, type Source } from './run.ts';
 import { ScriptListings } from './script-listings.ts';
 import type { Unit } from './unit.ts';

@@ -1,5 +1,4 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
-
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { EXPIRY_CHECKS_VERSION } from '../../base/versions.ts';
 import { ABSENT, type Attempt } from '../../client/transactions/attempt.ts';
@@ -20,7 +19,6 @@ import type { Reply } from '../reply.ts';
 import { LargeValues } from './large-values.ts';
 import type { NativeKeys } from './native-keys.ts';
 import { NO_TTL, Overlay, stepOfChange, stepOfMessage, type Watched } from './overlay.ts';
-
 import { Pacer } from './pacer.ts';
 import { Predictions } from './predictions.ts';
 import { Publisher } from './publisher.ts';
@@ -166,7 +164,7 @@ export class Transactions {
     let hasMetExpiry = false;
     const startRun = (): Run => {
       latest = new Run(snapshot, this.#context.ports.clock, this.limits);
-      // Revised replies need checks of the TTLs, with which other clients' renewals would conflict needlessly.
+      // The first attempt is strict. Revised replies need checks of the TTLs, with which other clients' renewals conflict.
       latest.revises = hasMetExpiry && parts.allowsExpiry === true;
       return latest;
     };
@@ -261,7 +259,7 @@ export class Transactions {
       // A commit needs at least one operation, so a fenced unit without writes checks all keys.
       if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
       for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
-      if (overlay.counted !== null) for (const key of overlay.counted) attempt.allowExpiry(key, false);
+      if (overlay.bulkDeleted !== null) for (const key of overlay.bulkDeleted) attempt.allowExpiry(key, false);
       if (overlay.revisable !== null) for (const key of overlay.revisable) attempt.allowExpiry(key, true);
       const { revision, sum } = await attempt.commit(steps, []);
       if (overlay.revisable !== null) overlay.revise(Number(sum));

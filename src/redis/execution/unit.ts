@@ -47,7 +47,7 @@ export class Unit {
   isAlone = false;
   /** The lock that the unit releases, if it is a KV.UNLOCK outside a block. */
   releasedLock: string | null = null;
-  /** True for KV.LIMIT, whose client keeps the calls on a key in order. */
+  /** True for KV.LIMIT, whose client orders the calls on a key. */
   isLimiterCall = false;
   /** The keys outside their KEYS that the unit's scripts have used in their latest run. */
   undeclared: Set<string> | null = null;

@@ -49,7 +49,7 @@ export function applyAtomic(state: PartitionState): void {
   }
   if (state.feeds.hasChannels) publishMessages(state);
   state.applied();
-  // The time tells the client which of its keys have expired (C44).
+  // From the time, the client derives which of its keys have expired (C44).
   if (firstSum !== null || reportsTime) setSum(state, firstSum ?? BigInt(Math.floor(state.entry.timeMs)));
 }
 

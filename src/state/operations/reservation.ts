@@ -71,11 +71,13 @@ function settle(state: PartitionState, budget: Budget): void {
   const reserved = readField(state, receipt, Field.cost);
   if (reserved < 1) return state.setOutcome(RecordStatus.refused, 0, 0);
   const isOfRound = round !== NONE && readField(state, receipt, Field.round) === round;
-  const roundLeftMs = keys.deadlineMs(receipt) - readField(state, receipt, Field.graceMs) - entry.timeMs;
+  const endMs = keys.deadlineMs(receipt) - readField(state, receipt, Field.graceMs);
+  // Other refunds can have brought the end of the round forward.
+  const leftMs = isOfRound ? Math.min(endMs, keys.deadlineMs(find(state, ReservationKey.round))) - entry.timeMs : 0;
   remove(state, ReservationKey.receipt);
   state.applied();
   if (request.cost > reserved) budget.charge(request.cost - reserved);
-  else if (request.cost < reserved && isOfRound) budget.refund(reserved - request.cost, roundLeftMs);
+  else if (request.cost < reserved && isOfRound) budget.refund(reserved - request.cost, leftMs);
   else return;
   storeBudget(state, budget);
   if (round !== NONE) store(state, ReservationKey.round, writeRecord(round, 0, 0), entry.timeMs + budget.fullInMs);
@@ -102,7 +104,7 @@ function storeBudget(state: PartitionState, budget: Budget): void {
 }
 
 /**
- * Returns the number of the ID's round, or NONE if it has ended. A released client's `reset` leaves the round's key,
+ * Returns the number of the ID's round, or NONE if it has ended. Most clients' `reset` leaves the round's key,
  * so this also checks that the window still ends with it, or that the bucket fills no sooner.
  */
 function currentRound(state: PartitionState, { fullInMs }: Budget): number {

@@ -265,3 +265,20 @@ scenario(
     await t.throwsAsync(perSecond(c.client).reserve('a'), { code: 'KV_VERSION', message: /version 9.*--hold-version/ });
   },
 );
+
+scenario("a bucket's refund omits the tokens that the refill has returned since another refund", {}, async (t, c) => {
+  const limiter = c.client.rateLimiter('api', { algorithm: 'token-bucket', limit: 10, windowMs: 100_000 });
+  const [first, second] = [await reserve(limiter, 5), await reserve(limiter, 5)];
+  await limiter.settle(first, 0);
+  await pass(c, 41_000);
+  t.like(await limiter.consume('a', { cost: 9 }), { allowed: true, remaining: 0 });
+  t.deepEqual(await limiter.settle(second, 0), { settled: true, remaining: 1 });
+});
+
+scenario('reset() is one write for a client that uses no reservations', {}, async (t, c) => {
+  const limiter = c.client.rateLimiter('api', { limit: 10, windowMs: DAY_MS });
+  await limiter.consume('a');
+  const before = await c.client.put('marker', '');
+  await limiter.reset('a');
+  t.is((await c.client.put('marker', '')) - before, 2n);
+});

@@ -75,6 +75,7 @@ test.serial('the status and the metrics name a collection only to users who may 
     const key = 'redis/{db1}/private';
     t.deepEqual(facts, [{ bytes: 900_000, ...(user === 'reader' && { key, key64: btoa(key) }) }]);
     for (const text of [status, metrics]) t.is(text.includes(key), user === 'reader', user);
+    t.is(status.includes("('private' in database 1)"), user === 'reader');
     t.false(status.includes(btoa(key)));
     t.is(metrics.includes('keyval_redis_collection_size_ratio{key="(hidden)"}'), user === 'other');
     t.true((JSON.parse(status) as StatusDocument).warnings.some(({ code }) => code === 'redis-collection-nearly-full'));

@@ -146,7 +146,21 @@ const races: [name: string, create: Argument[], unit: Argument[], reply: Value, 
     { k: -1 },
   ],
   ['RENAME', ['SET', 'k', 'me'], ['RENAME', 'k', 'other'], '-ERR', {}],
-  ['the count of a delete', ['SET', 'k', 'me'], ['DEL', 'k', 'other'], 1, {}],
+  ['the count of a delete', ['SET', 'k', 'me'], ['DEL', 'k', 'other'], 0, {}],
+  [
+    'a script that redeems a token',
+    ['SET', 'k', 'me'],
+    script(`if redis.call('del', KEYS[1]) == 0 then return 0 end return redis.call('set', KEYS[2], 1)`),
+    0,
+    {},
+  ],
+  [
+    'a write that EXISTS guards',
+    ['SET', 'k', 'me'],
+    script(`if redis.call('exists', KEYS[1]) == 0 then return 0 end return redis.call('set', KEYS[2], 1)`),
+    0,
+    {},
+  ],
 ];
 
 for (const [name, create, unit, reply, keys] of races)
@@ -156,12 +170,64 @@ for (const [name, create, unit, reply, keys] of races)
     const expired = gateway.duringCommit(() => c.sleep(400));
     t.deepEqual(codesOf([await redis.call(...unit)]), [reply]);
     await expired;
-    const left = (await redis.call('KEYS', '*')) as string[];
-    t.deepEqual(
-      Object.fromEntries(await Promise.all(left.map(async (key) => [key, await redis.call('PTTL', key)]))),
-      keys,
-    );
+    t.deepEqual(await ttlsOfKeys(redis), keys);
   });
+
+async function ttlsOfKeys(redis: RespClient): Promise<Record<string, number>> {
+  const keys = (await redis.call('KEYS', '*')) as string[];
+  return Object.fromEntries(await Promise.all(keys.map(async (key) => [key, await redis.call('PTTL', key)])));
+}
+
+/** Creates `first`, which expires during the next commit. The attempt after that commit tolerates expiry. */
+async function meetExpiry(
+  c: StoredCluster,
+  gateway: SimGateway,
+  redis: RespClient,
+  duringSecondCommit: () => Promise<unknown>,
+): Promise<void> {
+  await redis.call('SET', 'first', 1, 'PX', 200);
+  void gateway.duringCommit(() => c.sleep(400)).then(() => gateway.duringCommit(duringSecondCommit));
+}
+
+for (const [name, create, unit, reply, keys] of races)
+  scenario(`${name} is correct if its key expires during the second commit of its block`, {}, async (t, c) => {
+    const { gateway, redis } = await open(c);
+    await redis.pipeline(create, ['PEXPIRE', 'k', 2000]);
+    await meetExpiry(c, gateway, redis, () => c.sleep(2000));
+    t.deepEqual(codesOf((await block(redis, [['GET', 'first'], unit])) as Value[]), [null, reply]);
+    t.deepEqual(await ttlsOfKeys(redis), keys);
+  });
+
+scenario('RENAMENX renames its key if the target expires during the second commit of its block', {}, async (t, c) => {
+  const { gateway, redis } = await open(c);
+  await redis.pipeline(['SET', 'k', 1], ['SET', 'other', 1, 'PX', 2000]);
+  await meetExpiry(c, gateway, redis, () => c.sleep(2000));
+  t.deepEqual(
+    await block(redis, [
+      ['GET', 'first'],
+      ['RENAMENX', 'k', 'other'],
+      ['SET', 'marker', 1],
+    ]),
+    [null, 1, '+OK'],
+  );
+  t.deepEqual(await ttlsOfKeys(redis), { other: -1, marker: -1 });
+});
+
+scenario('a delete does not count a key that another client has deleted just before its deadline', {}, async (t, c) => {
+  const { gateway, redis } = await open(c);
+  await redis.call('SET', 'k', 1, 'PX', 2000);
+  await meetExpiry(c, gateway, redis, () => c.client.delete(`${PREFIX}k`).then(() => c.sleep(2000)));
+  t.is(await redis.call('DEL', 'first', 'k'), 0);
+});
+
+scenario('a script that deletes many keys does not run if the key that it checks has expired', {}, async (t, c) => {
+  const { gateway, redis } = await open(c);
+  const keys = KEYS.slice(0, 100);
+  await redis.pipeline(['SET', 'k', 1, 'PX', 2000], ...keys.map((key) => ['SET', key, 1, 'EX', 60]));
+  await meetExpiry(c, gateway, redis, () => c.sleep(2000));
+  const source = `if redis.call('exists', KEYS[1]) == 0 then return 0 end return redis.call('del', unpack(KEYS, 2))`;
+  t.is(await redis.call('EVAL', source, 102, 'k', 'first', ...keys), 0);
+});
 
 scenario('a block whose write depends on a key conflicts with its expiry in every attempt', {}, async (t, c) => {
   const { gateway, redis } = await open(c);
@@ -188,8 +254,8 @@ scenario('the expiry of a watched key aborts a block that only deletes it', {}, 
 scenario("another client's delete or write of a key with a TTL still conflicts", {}, async (t, c) => {
   const { gateway, redis } = await open(c);
   await redis.call('SET', 'k', 1, 'PX', 5000);
-  void gateway.duringCommit(() => c.client.delete(`${PREFIX}k`));
-  t.is(await redis.call('DEL', 'k', 'other'), 0);
+  await meetExpiry(c, gateway, redis, () => c.client.delete(`${PREFIX}k`));
+  t.is(await redis.call('DEL', 'first', 'k'), 0);
   await redis.call('SET', 'k', 1, 'PX', 200);
   void gateway.duringCommit(() => c.sleep(400).then(() => c.client.put(`${PREFIX}k`, 'new')));
   const commits = mock.method(Attempt.prototype, 'commit');
