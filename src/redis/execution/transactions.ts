@@ -1,7 +1,7 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { EXPIRY_CHECKS_VERSION } from '../../base/versions.ts';
-import { ABSENT, type Attempt } from '../../client/transactions/attempt.ts';
+import { ABSENT, type Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { type Step, tagOf } from '../../client/transactions/operations.ts';
 import { repeat, type TransactionParts } from '../../client/transactions/run.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -164,7 +164,6 @@ export class Transactions {
     let hasMetExpiry = false;
     const startRun = (): Run => {
       latest = new Run(snapshot, this.#context.ports.clock, this.limits);
-      // The first attempt is strict. Revised replies need checks of the TTLs, with which other clients' renewals conflict.
       latest.revises = hasMetExpiry && parts.allowsExpiry === true;
       return latest;
     };
@@ -181,8 +180,7 @@ export class Transactions {
     let readConflicts = 0;
     const onConflict = ({ failure }: Attempt): undefined => {
       this.#markContended(keys);
-      const { ttlMs } = snapshot.entryOf(failure.changedKey);
-      hasMetExpiry ||= ttlMs > 0 && ttlMs <= this.#keys.client.timeoutMs;
+      hasMetExpiry ||= this.#expiresSoon(snapshot.entryOf(failure.changedKey));
       const isDivisible = units.length > 1 || units.every(({ isAtomic, effect }) => !isAtomic && effect === 'read');
       if (failure.writtenKeys !== null || !isDivisible) return;
       const leftMs = parts.deadlineMs - parts.ports.clock.monotonicMs();
@@ -259,15 +257,30 @@ export class Transactions {
       // A commit needs at least one operation, so a fenced unit without writes checks all keys.
       if (steps.length > 0) for (const key of keys) if (!overlay.used.has(key)) attempt.ignore(key);
       for (const [key, usesTtl] of overlay.used) if (usesTtl) attempt.checkTtl(key);
-      if (overlay.bulkDeleted !== null) for (const key of overlay.bulkDeleted) attempt.allowExpiry(key, false);
-      if (overlay.revisable !== null) for (const key of overlay.revisable) attempt.allowExpiry(key, true);
+      if (overlay.revises) this.#allowExpiry(attempt, overlay);
       const { revision, sum } = await attempt.commit(steps, []);
-      if (overlay.revisable !== null) overlay.revise(Number(sum));
+      if (overlay.revisable?.size) overlay.revise(Number(sum));
       for (const [key, change] of overlay.changes) this.#large.onCommitted(key, change, revision);
       if (isPlain(units, keys)) this.#learn(firstCallOf(units), keys[0] as string, attempt, overlay, revision);
     } else if (isPlain(units, keys)) this.#predictions.score(firstCallOf(units), false);
     if (overlay.messages.length > 0)
       await this.#publisher.publish(overlay.messages.filter(({ channel }) => !this.#isInSlot(channel, slot)));
+  }
+
+  /** Lets keys expire before the commit (X3). As few as possible get a check of their TTL, which a renewal would fail. */
+  #allowExpiry(attempt: Attempt, { bulkDeleted, revisable, source }: Run): void {
+    for (const key of bulkDeleted ?? []) {
+      attempt.allowExpiry(key, false);
+      revisable?.delete(key);
+    }
+    for (const key of revisable ?? []) {
+      if (this.#expiresSoon(source.entryOf(key))) attempt.allowExpiry(key, true);
+      else revisable?.delete(key);
+    }
+  }
+
+  #expiresSoon({ ttlMs }: ReadEntry): boolean {
+    return ttlMs > 0 && ttlMs <= this.#keys.client.timeoutMs;
   }
 
   /** Records whether a prediction would have saved the read of a transaction that has committed, and its result. */

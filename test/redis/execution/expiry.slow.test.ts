@@ -220,6 +220,27 @@ scenario('a delete does not count a key that another client has deleted just bef
   t.is(await redis.call('DEL', 'first', 'k'), 0);
 });
 
+for (const [name, command, ttlMs] of [
+  ['a bulk delete', 'DEL', 3000],
+  ['a block that reads lasting keys', 'MGET', 60_000],
+] as const)
+  scenario(`${name} does not conflict with a renewal after one of its keys has expired`, {}, async (t, c) => {
+    const { gateway, redis } = await open(c);
+    const keys = KEYS.slice(0, 100);
+    await redis.pipeline(...keys.map((key) => ['SET', key, 1, 'PX', ttlMs]));
+    await meetExpiry(c, gateway, redis, () => c.client.expire(`${PREFIX}${keys[0]}`, 90_000));
+    const commits = mock.method(Attempt.prototype, 'commit');
+    t.teardown(() => commits.mock.restore());
+    t.like(
+      await block(redis, [
+        ['SET', 'marker', 1],
+        [command, 'first', ...keys],
+      ]),
+      ['+OK'],
+    );
+    t.is(commits.mock.callCount(), 2);
+  });
+
 scenario('a script that deletes many keys does not run if the key that it checks has expired', {}, async (t, c) => {
   const { gateway, redis } = await open(c);
   const keys = KEYS.slice(0, 100);
