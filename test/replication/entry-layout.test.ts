@@ -34,6 +34,7 @@ test('the numeric codes of log entry kinds do not change', (t) => {
       ['rate', 17],
       ['read', 18],
       ['multiRead', 19],
+      ['reservation', 20],
     ],
   );
 });
