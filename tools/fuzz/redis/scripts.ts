@@ -9,6 +9,12 @@ export interface Script {
 
 const OTHER_CALLS = [...PUBLISH, ...PUBLISH, ['multi'], ['watch', 'key']];
 const WRAPPERS = ['call', 'pcall'].map((name) => `return redis.${name}(unpack(ARGV))`);
+/**
+ * A double that needs more than 15 digits has several equally short texts, and Redis does not always choose the nearest.
+ * A script therefore checks that such an argument denotes its number, and then stores one text on both servers.
+ */
+const IS_LONG_FRACTION = "type(n) == 'number' and n % 1 ~= 0 and tonumber(string.format('%.15g', n)) ~= n";
+const ALL_DIGITS = "string.format('%.17g', n)";
 
 /**
  * A grammar, in which `<name>` stands for any rule of that name. It avoids what Lua leaves undefined: addresses, the
@@ -43,7 +49,9 @@ const RULES: Readonly<Record<string, string>> = {
     | if <value> then r[#r + 1] = <call> else r[#r + 1] = <call> end
     | r[#r + 1] = {pcall(function() return <call> end)}
     | for i = 1, 3 do r[#r + 1] = redis.pcall('incrby', KEYS[1], i) end
-    | redis.set_repl(redis.REPL_ALL) | redis.call('set', KEYS[1], <number>) | r[#r + 1] = redis.pcall('append', KEYS[#KEYS], <value>)`,
+    | redis.set_repl(redis.REPL_ALL)
+    | do local n = <number> redis.call('set', KEYS[1], n) if ${IS_LONG_FRACTION} then r[#r + 1] = tonumber(redis.call('get', KEYS[1])) == n redis.call('set', KEYS[1], ${ALL_DIGITS}) end end
+    | do local n = <value> if ${IS_LONG_FRACTION} then n = ${ALL_DIGITS} end r[#r + 1] = redis.pcall('append', KEYS[#KEYS], n) end`,
   failure: `error('boom') | error({err = 'MY failure'}) | r = r.x.y | r = 1 + {} | r = missing | missing = 1
     | assert(false, 'no') | redis.call() | r = = 1 | r = string.rep() | r = cjson.decode('{')
     | r = struct.unpack('i', '') | r = struct.pack('?', 1) | r = bit.band('x') | redis.set_repl(99)`,
