@@ -40,6 +40,8 @@ switch ($feature) {
         $limiter = new RateLimiter($cache);
         $attempt = fn () => $limiter->attempt("own$copy", 2, fn () => true, SECONDS);
         check($attempt(), true);
+        // Laravel sets the counter back to 1 if one process creates it and another increments it first.
+        while ($copy > 0 && $limiter->attempts('shared') < 1) usleep(20000);
         repeat(fn () => $limiter->hit('shared', SECONDS));
         check([$attempt(), $attempt()], [true, false]);
         break;
