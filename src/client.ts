@@ -23,6 +23,7 @@ export type {
   LockWaiter,
   PastLoss,
 } from './client/admin/lock-admin.ts';
+export type { Policy, PolicyChange, PolicyInfo, PolicyOptions, PolicyResult } from './client/admin/policies.ts';
 export type { ScheduleInfo } from './client/admin/schedule-info.ts';
 export type { RunScheduleOptions } from './client/admin/schedule-operations.ts';
 export type { ScheduleList, SchedulesOptions } from './client/admin/schedules.ts';
@@ -144,6 +145,7 @@ export type {
   GossipFacts,
   HotKeyFacts,
   PlacementFacts,
+  QuotaFacts,
   SpreadMs,
   StuckLockFacts,
   WorkerFacts,

@@ -1,4 +1,4 @@
-/** Parses durations and sizes with unit suffixes, as used in command-line options. */
+/** Parses and prints durations and sizes with unit suffixes, as used in command-line options. */
 
 const UNIT_MS: Readonly<Record<string, number>> = { '': 1, ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, K: 2 ** 10, M: 2 ** 20, G: 2 ** 30 };
@@ -11,6 +11,11 @@ export function parseDurationMs(text: string): number | null {
 /** Parses a size such as `1048576`, `1024K`, `1M` or `1.5G` into bytes. Returns null if it is invalid. */
 export function parseByteSize(text: string): number | null {
   return parseQuantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)$/, UNIT_BYTES);
+}
+
+/** Returns a size in MiB with at most two decimals, such as `1.5 MiB`. */
+export function mebibytesText(bytes: number): string {
+  return `${Number((bytes / 2 ** 20).toFixed(2))} MiB`;
 }
 
 function parseQuantity(text: string, form: RegExp, units: Readonly<Record<string, number>>): number | null {

@@ -14,6 +14,7 @@ import {
   LEASE_BOUNDS_VERSION,
   MERGE_BY_SIZE_VERSION,
   OPTIONAL_SETTINGS_VERSION,
+  POLICIES_VERSION,
   PUBLISH_RELAY_VERSION,
   SICK_MEMBERS_VERSION,
   STANDBY_VERSION,
@@ -33,6 +34,7 @@ import { itemsOfOptionalSettings, readOptionalSettings } from './command-codec.t
 import { allMembers } from './electorate.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemOfLeaseBounds, readLeaseBounds } from './lease-bounds.ts';
+import { itemOfPolicies, readPolicies } from './policy-changes.ts';
 import {
   ADDRESS,
   CLUSTER_TEXT,
@@ -63,7 +65,10 @@ const FORMAT_OLDEST = 1;
 const FORMAT: number = GUARDED_UPGRADE_VERSION;
 const LIST_MAX: number = SLOT_MAX;
 
-/** Format 9 has the fields of format 5. Its number makes the releases that cannot join such a cluster reject the map. */
+/**
+ * Format 9 has the fields of format 5, and then any policies. Its number makes the releases that cannot join such a
+ * cluster reject the map.
+ */
 function formatOf({ clusterVersion }: MapSettings): number {
   return clusterVersion >= FORMAT ? FORMAT : Math.min(OPTIONAL_SETTINGS_VERSION, clusterVersion);
 }
@@ -76,7 +81,8 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   if (format < HEALING_VERSION) return bytesOfJson(items);
   const store = format < STORE_VERSION ? [] : itemsOfStore(clusterMap.store);
   const leases = format < LEASE_BOUNDS_VERSION ? [] : [itemOfLeaseBounds(clusterMap.leases)];
-  return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store, ...leases]);
+  const policies = clusterMap.policies === undefined ? [] : [itemOfPolicies(clusterMap.policies)];
+  return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store, ...leases, ...policies]);
 }
 
 /** Decodes a cluster map from a Raft snapshot. Returns null if the bytes are malformed or the map is inconsistent. */
@@ -91,6 +97,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const removed = format < HEALING_VERSION ? [] : fields.integers(NODE_ID_MAX, REMOVED_MAX);
   const store = format < STORE_VERSION ? null : readStore(fields);
   const leases = format < LEASE_BOUNDS_VERSION ? null : readLeaseBounds(fields, version);
+  const policies = format < POLICIES_VERSION || fields.isAtEnd ? null : readPolicies(fields);
   if (!fields.isComplete || settings === null) return null;
   if (format > OPTIONAL_SETTINGS_VERSION && format !== formatOf(settings)) return null;
   const members = rows.map((row) => row.member);
@@ -103,6 +110,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
     removed,
     ...(store && { store }),
     ...(leases && { leases }),
+    ...(policies && { policies }),
   };
   return isConsistent(clusterMap) ? clusterMap : null;
 }

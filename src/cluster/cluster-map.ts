@@ -8,6 +8,7 @@
 
 import type { EvictionPolicy } from '../base/eviction-policy.ts';
 import type { StoreMerge } from '../base/merge-delay.ts';
+import type { Policy } from '../base/policies.ts';
 import type { MapStore } from './map-store.ts';
 
 /**
@@ -239,6 +240,8 @@ export interface ClusterMap {
    * (lease-bounds.ts).
    */
   readonly leases?: readonly LeaseBound[];
+  /** The policies of key prefixes, sorted by the prefix's bytes. Absent if there is none. Since cluster version 9. */
+  readonly policies?: readonly Policy[];
   /** The IDs of the nodes that operators removed most recently, oldest first. These nodes cannot rejoin (H12). */
   readonly removed: readonly NodeId[];
 }

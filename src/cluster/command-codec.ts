@@ -15,6 +15,7 @@ import { isPartitionCommand, type MemberIncarnation, type PartitionVersion, vers
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemsOfLeaseBoundsCommand, readLeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
+import { itemsOfPolicyChange, readPolicyCommand } from './policy-changes.ts';
 import {
   ADDRESS,
   EPOCH_MAX,
@@ -90,6 +91,8 @@ function itemsOf(command: Command): readonly unknown[] {
       return [command.kind, command.partition, command.version, command.nowMs];
     case 'lease-bounds':
       return itemsOfLeaseBoundsCommand(command);
+    case 'policy':
+      return [command.kind, ...itemsOfPolicyChange(command)];
     case 'touch':
       return [command.kind, command.partition, command.version];
     case 'upgrade': {
@@ -163,6 +166,8 @@ function readCommand(fields: JsonFields): Command | null {
       return { kind, ...readVersion(fields), nowMs: fields.integer(UNIX_MS_MAX) };
     case 'lease-bounds':
       return readLeaseBoundsCommand(fields);
+    case 'policy':
+      return readPolicyCommand(fields);
     case 'touch':
       return { kind, ...readVersion(fields) };
     case 'upgrade':

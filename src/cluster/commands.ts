@@ -12,6 +12,7 @@ import {
   HEALING_VERSION,
   LEASE_BOUNDS_VERSION,
   MERGE_BY_SIZE_VERSION,
+  POLICIES_VERSION,
   PUBLISH_RELAY_VERSION,
   RAISED_EPOCHS_VERSION,
   SETTINGS_VERSION,
@@ -23,6 +24,7 @@ import {
 import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
+import type { PolicyCommand } from './policy-changes.ts';
 
 /** Names one incarnation of a member. */
 export interface MemberIncarnation {
@@ -233,6 +235,7 @@ export type Command =
   | LeaseBoundsCommand
   | UpgradeCommand
   | SettingsCommand
+  | PolicyCommand
   | StoreCommand;
 
 /**
@@ -242,6 +245,8 @@ export type Command =
 export function versionNeededBy(command: Command): number {
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
+    case 'policy':
+      return POLICIES_VERSION;
     case 'sickness':
       return SICK_MEMBERS_VERSION;
     case 'batch':

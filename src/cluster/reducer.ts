@@ -17,6 +17,7 @@ import { changeLeaseBounds, withLongestLeases, withPreviousLeases } from './leas
 import { isStoreCommand } from './map-store.ts';
 import { admit, changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, place } from './partition-changes.ts';
+import { changePolicy } from './policy-changes.ts';
 import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
@@ -55,6 +56,8 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
       return upgrade(clusterMap, command);
     case 'settings':
       return changeSettings(clusterMap, command);
+    case 'policy':
+      return changePolicy(clusterMap, command);
     case 'raise-epochs':
       return raiseEpochs(clusterMap, command);
     case 'lease-bounds':

@@ -32,6 +32,7 @@ import {
 } from './entry.ts';
 import { Expiration, type VictimsByDeadline } from './expiration.ts';
 import { type KeyCursor, KeyOrder, ORDER_BYTES_PER_KEY_MAX } from './key-order.ts';
+import type { PrefixUsage } from './prefix-usage.ts';
 
 const NONE = -1;
 const KEEP_BYTES: Uint8Array = new TextEncoder().encode(KEEP_SUFFIX);
@@ -76,6 +77,8 @@ export class KeyTable {
   notes: ChangeTracker | null = null;
   /** Records the uses of keys. Null unless the cluster has `eviction=lru`. `clear` resets it to null. */
   uses: UseTracker | null = null;
+  /** Counts the keys under each quota. Null unless the cluster has a quota. `clear` resets it to null. */
+  usage: PrefixUsage | null = null;
   /** The number of ephemeral keys. */
   ephemeralCount = 0;
   /** The memory that removing all evictable keys would free, at least. */
@@ -127,7 +130,7 @@ export class KeyTable {
    */
   get bytes(): number {
     const indexBytes = this.#index.bytes + this.#order.bytes + this.#ephemeralSlots.bytes;
-    const trackerBytes = (this.notes?.bytes ?? 0) + (this.uses?.bytes ?? 0);
+    const trackerBytes = (this.notes?.bytes ?? 0) + (this.uses?.bytes ?? 0) + (this.usage?.bytes ?? 0);
     return indexBytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + trackerBytes;
   }
 
@@ -270,6 +273,7 @@ export class KeyTable {
     this.evictableBlockBytes = 0;
     this.evictableCount = 0;
     this.uses = null;
+    this.usage?.detach();
     this.#largeValues.clear();
     this.#largeBytes = 0;
   }
@@ -442,16 +446,18 @@ export class KeyTable {
     if (!isEphemeral) this.notes?.written(slot);
   }
 
-  /** Sets the deadline of a key that is not counted in `evictableBytes`, and counts the key if it is evictable. */
+  /** Sets the deadline of a key that is counted neither in `usage` nor in `evictableBytes`, and counts it there. */
   #setDeadline(slot: number, deadlineMs: number): void {
     const isProtected = deadlineMs !== 0 && this.#isProtected(slot);
     this.#expiration.set(slot, deadlineMs, isProtected);
+    this.usage?.count(slot, 1);
     if (deadlineMs === 0 || isProtected) return;
     this.#countEvictable(slot, 1);
     this.uses?.use(slot);
   }
 
   #uncount(slot: number): void {
+    this.usage?.count(slot, -1);
     if (!this.#expiration.isEvictable(slot)) return;
     this.#countEvictable(slot, -1);
     this.uses?.forget(slot);

@@ -31,6 +31,7 @@ import { StrictReads } from './partition/strict-reads.ts';
 import { Leases } from './peers/leases.ts';
 import type { Peer } from './peers/peer.ts';
 import { RoundTrips } from './peers/round-trips.ts';
+import { Policies } from './policies/policies.ts';
 import { CatchUp } from './replication/catch-up.ts';
 import { Followers } from './replication/followers.ts';
 import { HandOvers } from './replication/hand-overs.ts';
@@ -76,6 +77,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   /** Cleanup of expired state, notifications about lost locks, deadlock detection and lease bounds. */
   readonly clearance: Clearance;
   readonly evictor: Evictor;
+  readonly policies: Policies;
   readonly losses: LockLosses;
   readonly lockAges: LockAges;
   readonly deadlocks: Deadlocks;
@@ -101,6 +103,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.largeWrites = new LargeWrites(context);
     this.replicator = new Replicator(context, this.largeWrites);
     this.evictor = new Evictor(context, this.replicator);
+    this.policies = new Policies(context, this);
     this.#compactor = new Compactor(context);
     this.followers = new Followers(context);
     this.partitions = new Partitions(context, this.replicator, this);
@@ -132,6 +135,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.followers.updateHistory();
     this.durability.clusterMapChanged(clusterMap, before);
     this.evictor.onSettingsChanged();
+    this.policies.onMapChanged();
     this.#context.ports.turn.wake();
   }
 
@@ -280,6 +284,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (this.renewals.size > 0) this.renewals.sendDue();
     this.strictReads.endOfTurn();
     if (this.handOvers.size > 0) this.handOvers.tick();
+    if (this.policies.isOn) this.policies.runRound();
     this.evictor.endOfTurn();
     if (this.evictor.isOn) this.#compactor.check();
     this.replicator.endOfTurn();
@@ -315,7 +320,13 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (this.#context.nowMs >= this.lockAges.dueAtMs) this.lockAges.step();
     if (isMaintenanceDue && idle.sweepFrom === 0) this.leaseBounds.tick();
     this.durability.tick();
-    if (this.parked.size + this.renewals.size > 0 || this.replicator.pending || this.evictor.isOn) ports.turn.wake();
+    if (
+      this.parked.size + this.renewals.size > 0 ||
+      this.replicator.pending ||
+      this.evictor.isOn ||
+      this.policies.quotas !== null
+    )
+      ports.turn.wake();
   }
 
   #logRoles(event: string, ids: readonly number[]): void {

@@ -8,6 +8,7 @@
  *
  * `keyval cluster recover` sends `reform`.
  */
+import type { Policy, PolicyChange } from '../base/policies.ts';
 import type { VersionHold } from '../base/version-hold.ts';
 
 export type { VersionHold };
@@ -31,6 +32,13 @@ export type ClusterRequest =
   | { readonly command: 'transfer'; readonly partition: number; readonly to?: string }
   /** Changes cluster-wide settings. The client repeats the request until the reply reports `isDone`. */
   | ({ readonly command: 'settings' } & SettingsChange)
+  /** Lists the policies that the user may see. */
+  | { readonly command: 'policies' }
+  /**
+   * Changes the policy of a prefix. The client repeats the request until the reply reports `isDone`. With `isTrial`, the
+   * node only validates the change and reports whether it has applied it.
+   */
+  | ({ readonly command: 'policy'; readonly prefix: string; readonly isTrial?: boolean } & PolicyChange)
   /** Removes a member or cancels its removal. The client repeats the request until the reply reports `isDone`. */
   | ({ readonly command: 'remove' } & RemovalChange)
   /**
@@ -45,6 +53,15 @@ export type ClusterRequest =
    * consequences and changes nothing.
    */
   | { readonly command: 'reform'; readonly isTrial: boolean };
+
+/** The reply to a request for the policies. */
+export interface PoliciesAnswer {
+  /** The version of the cluster map from which the policies were read. */
+  readonly bookVersion: number;
+  readonly policies: readonly Policy[];
+  /** Present if the node has no commander, so that its cluster map may be outdated. */
+  readonly stale?: true;
+}
 
 /** A request to raise the epoch of every partition. */
 export interface EpochsChange {

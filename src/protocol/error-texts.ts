@@ -3,7 +3,10 @@
  * text, so the wording that the patterns below match is part of the protocol. No other folder inspects keyval's
  * messages; it reads the reason that `receivedError` attaches to an error (errors.ts).
  */
+
 import { counted } from '../base/counted.ts';
+import { printable } from '../base/printable.ts';
+import { mebibytesText } from '../base/quantities.ts';
 import { type Code, type ErrorReason, KeyvalError, withReason } from '../errors.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from './limits.ts';
 
@@ -170,4 +173,26 @@ export function optionsNamedIn(message: string): string[] {
  */
 export function splitCheckReason(message: string, partition: number): string[] {
   return message.replaceAll(`partition ${partition}: `, '').replaceAll(REPEATED_CODE, '').split('; ');
+}
+
+/** The start of the message for a write that a quota does not admit. Nodes and gateways recognize the error by it. */
+export const QUOTA_TEXT_START = 'quota exceeded: ';
+
+const QUOTA_ADVICE = {
+  temporary: 'while other writes are in flight or keys are being evicted; retry later',
+  full: 'beside its other keys; delete some of them, or raise the quota with keyval policy set',
+  unevictable:
+    'beside the keys that cannot be evicted; delete keys without a TTL, or raise the quota with keyval policy set',
+} as const;
+
+export function quotaText(prefix: string, quotaBytes: number, cause: keyof typeof QUOTA_ADVICE): string {
+  return `${QUOTA_TEXT_START}the write does not fit into the ${mebibytesText(quotaBytes)} of ${prefixText(prefix)} ${QUOTA_ADVICE[cause]}`;
+}
+
+export function isQuotaText(message: string): boolean {
+  return message.includes(QUOTA_TEXT_START);
+}
+
+export function prefixText(prefix: string): string {
+  return prefix === '' ? 'the empty prefix (all keys without another quota)' : `the prefix '${printable(prefix)}'`;
 }

@@ -86,6 +86,22 @@ export interface MemoryFacts {
   readonly arenaShare?: number;
 }
 
+/** The use of a prefix's quota on one node. */
+export interface QuotaFacts {
+  /** The prefix of the policy. */
+  readonly prefix: string;
+  /** The most memory that the keys with the prefix may use. */
+  readonly quotaBytes: number;
+  /** The memory that counts against the quota. A key counts its name, its value and 64 bytes. */
+  readonly usedBytes: number;
+  /** The part of `usedBytes` that evicting keys cannot free, which is all of it while eviction is off. */
+  readonly unevictableBytes: number;
+  /** The number of keys that the node has evicted for this quota since it started. */
+  readonly evictedKeys: number;
+  /** The number of writes that the node has rejected for this quota with KV_OUT_OF_MEMORY since it started. */
+  readonly rejectedWrites: number;
+}
+
 /** The status of a node's gossip service. */
 export interface GossipFacts {
   /** True if the node gossips over UDP, and false if it uses only TCP. */

@@ -3,7 +3,8 @@
 import { pushAll } from '../../base/arrays.ts';
 import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
-import { MERGE_BY_SIZE_VERSION, STORE_MERGE_VERSION } from '../../base/versions.ts';
+import { findPolicyError, type Policy, type PolicyChange } from '../../base/policies.ts';
+import { MERGE_BY_SIZE_VERSION, POLICIES_VERSION, STORE_MERGE_VERSION } from '../../base/versions.ts';
 import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -11,6 +12,7 @@ import type {
   MembersAnswer,
   PartitionFacts,
   PartitionsAnswer,
+  PoliciesAnswer,
   RecoveryAnswer,
   RemovalChange,
   SettingsAnswer,
@@ -37,6 +39,15 @@ import {
   type LocksOptions,
 } from './lock-admin.ts';
 import { type MemoryInfo, requireCapacity } from './memory-forecast.ts';
+import {
+  findPolicyWarnings,
+  type PolicyInfo,
+  type PolicyOptions,
+  type PolicyResult,
+  requireQuotaAboveUse,
+  type UpNode,
+  withUse,
+} from './policies.ts';
 import { type RunScheduleOptions, ScheduleOperations } from './schedule-operations.ts';
 import type { AdminView } from './schedules.ts';
 import { listSchedules, readScheduleWithRuns, type ScheduleList, type SchedulesOptions } from './schedules.ts';
@@ -71,8 +82,16 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
 
 const forceTable: OptionTable<Pick<RemovalOptions, 'force'>> = new OptionTable('changeSettings', { force: flag });
 
-/** How long the forecast waits for a node to report its memory. A slower node is left out. */
-const MEMORY_TIMEOUT_MS = 3000;
+const policyTable: OptionTable<PolicyChange> = new OptionTable('setPolicy', {
+  quotaBytes: anything,
+  history: anything,
+  historyTtlMs: anything,
+});
+
+const policyOptionsTable: OptionTable<PolicyOptions> = new OptionTable('setPolicy', { force: flag });
+
+/** How long a call that involves all nodes waits for one of them. A slower node is left out. */
+const NODE_TIMEOUT_MS = 3000;
 
 /** The options of {@link ClusterAdmin.removeMember}. */
 export interface RemovalOptions {
@@ -125,7 +144,7 @@ const POLL_MS = 50;
 const HANDOVER_WAIT_MS = 1000;
 
 /**
- * Inspects and manages the members, partitions, settings and locks of a cluster. Get an instance from `Client.admin()`.
+ * Inspects and manages the members, partitions, settings, policies and locks of a cluster. Get an instance from `Client.admin()`.
  * Besides the errors that each method lists, a request can fail with KV_UNREACHABLE, KV_DEADLINE, KV_ABORTED or
  * KV_FORBIDDEN.
  * @example
@@ -339,15 +358,91 @@ export class ClusterAdmin {
   /** @internal Returns the placement of the replicas, and the memory of the nodes that reply in time. */
   async memoryInfo(): Promise<MemoryInfo> {
     const [{ members }, partitions] = await Promise.all([this.members(), this.partitions()]);
-    const [dispatcher, bounds] = [this.#dispatcher, this.#bounds()];
-    const deadlineMs = Math.min(bounds.deadlineMs, dispatcher.ports.clock.monotonicMs() + MEMORY_TIMEOUT_MS);
-    const nodes = await Promise.all(
-      nodesOf(dispatcher).map((link) => nodeStatus(dispatcher, link, { ...bounds, deadlineMs })),
-    );
-    const memory = new Map(
-      nodes.flatMap((node) => (node.state === 'up' ? [[node.address, node.memory] as const] : [])),
-    );
+    const memory = new Map((await this.#upNodes()).map((node) => [node.address, node.memory]));
     return { members, partitions, memory };
+  }
+
+  /** Returns the status of each node that replies in time. */
+  async #upNodes(): Promise<UpNode[]> {
+    const [dispatcher, bounds] = [this.#dispatcher, this.#shortBounds()];
+    const nodes = await Promise.all(nodesOf(dispatcher).map((link) => nodeStatus(dispatcher, link, bounds)));
+    return nodes.filter((node) => node.state === 'up');
+  }
+
+  #shortBounds(): Bounds {
+    const bounds = this.#bounds();
+    const deadlineMs = Math.min(bounds.deadlineMs, this.#dispatcher.ports.clock.monotonicMs() + NODE_TIMEOUT_MS);
+    return { ...bounds, deadlineMs };
+  }
+
+  /**
+   * Returns the policies that apply to keys which the user may read, sorted by prefix, with the use of their quotas.
+   * @throws KeyvalError KV_NO_QUORUM before the cluster is bootstrapped.
+   * @example
+   * ```ts
+   * for (const { prefix, quotaBytes, use } of await kv.admin().policies()) console.log(prefix, use?.usedBytes, quotaBytes);
+   * ```
+   */
+  async policies(): Promise<PolicyInfo[]> {
+    const policies = await this.policiesWithoutUse();
+    const nodes = policies.some(({ quotaBytes }) => quotaBytes !== undefined) ? await this.#upNodes() : [];
+    return policies.map((policy) => withUse(policy, nodes));
+  }
+
+  /** @internal Works like `policies`, but queries only the cluster map. */
+  async policiesWithoutUse(): Promise<readonly Policy[]> {
+    try {
+      return (await this.#requestMap<PoliciesAnswer>({ command: 'policies' })).answer.policies;
+    } catch (error) {
+      // A cluster with a member that does not know the request has no policies.
+      if (error instanceof KeyvalError && error.code === 'KV_BAD_REQUEST') return [];
+      throw error;
+    }
+  }
+
+  /**
+   * Changes the policy of a prefix, and resolves when the nodes that reply have applied it. Fields that `change` omits
+   * keep their values. It needs the `admin` permission for all keys, and also `read` to measure the use of a quota.
+   * @throws KeyvalError KV_USAGE if the policy is invalid; KV_VERSION if a member is too old to support policies;
+   *   KV_OUT_OF_MEMORY if a quota would be below its current use, unless `force` is set; KV_AMBIGUOUS if the change
+   *   was proposed but not confirmed before the timeout.
+   * @example
+   * ```ts
+   * const { warnings } = await kv.admin().setPolicy('{shop}/', { quotaBytes: 2 ** 30 });
+   * for (const warning of warnings) console.warn(warning);
+   * ```
+   */
+  async setPolicy(prefix: string, change: PolicyChange, options: PolicyOptions = {}): Promise<PolicyResult> {
+    validateOptions(policyTable, change);
+    validateOptions(policyOptionsTable, options);
+    const invalid = findPolicyError(prefix, change);
+    if (invalid !== null) throw usage(invalid);
+    const request = { command: 'policy', prefix, ...change } as const;
+    const trial = { ...request, isTrial: true };
+    await this.#request(await this.#workingLink(), trial).catch((error: KeyvalError) => {
+      const text = `policies require cluster version ${POLICIES_VERSION}; upgrade every node first (see keyval cluster status)`;
+      throw error.code === 'KV_BAD_REQUEST' ? new KeyvalError('KV_VERSION', text) : error;
+    });
+    const [before, nodes] = await Promise.all([this.policiesWithoutUse(), this.#upNodes()]);
+    if (change.quotaBytes !== undefined && !options.force)
+      await requireQuotaAboveUse(prefix, change.quotaBytes, before, nodes, (start) => this.#sizeOf(start));
+    await this.#proposeAndWait(request, 'the policy was');
+    // A primary that has not applied the policy yet would not enforce it for the caller's next write.
+    const applyAt = ({ endpoint }: UpNode): Promise<unknown> =>
+      this.at(endpoint).#proposeAndWait(trial, 'the policy was', this.#shortBounds());
+    await Promise.allSettled(nodes.map(applyAt));
+    const { quotaBytes } = change;
+    const after = [...before.filter((policy) => policy.prefix !== prefix), { prefix, quotaBytes: Number(quotaBytes) }];
+    return { warnings: typeof quotaBytes === 'number' ? findPolicyWarnings(after, nodes) : [] };
+  }
+
+  async #sizeOf(prefix: string): Promise<Usage['root']> {
+    const advice = 'to set the quota without that check, use --force (force: true in a program)';
+    const fail = ({ code, message }: { code: string; message: string }): never => {
+      throw new KeyvalError(code as KeyvalError['code'], `the current use cannot be measured: ${message}; ${advice}`);
+    };
+    const { root, missing } = await this.usage(Buffer.from(prefix)).catch(fail);
+    return missing[0] === undefined ? root : fail(missing[0]);
   }
 
   /**
@@ -386,11 +481,11 @@ export class ClusterAdmin {
     return epoch;
   }
 
-  async #proposeAndWait(request: ClusterRequest, what: string): Promise<SettingsAnswer> {
+  async #proposeAndWait(request: ClusterRequest, what: string, bounds?: Bounds): Promise<SettingsAnswer> {
     const { ports } = this.#dispatcher;
-    const { deadlineMs } = this.#bounds();
+    const { deadlineMs } = bounds ?? this.#bounds();
     for (;;) {
-      const answer = await this.#request<SettingsAnswer>(await this.#workingLink(), request);
+      const answer = await this.#request<SettingsAnswer>(await this.#workingLink(), request, bounds);
       if (answer.isDone) return answer;
       if (ports.clock.monotonicMs() > deadlineMs) {
         throw new KeyvalError(

@@ -1,6 +1,6 @@
 /** Sends cluster administration requests (CLUS), either to one node or to any node with a current cluster map. */
 import { type KeyvalError, rejectWithCaller } from '../../errors.ts';
-import type { ClusterRequest, MembersAnswer, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
+import type { ClusterRequest, MembersAnswer, PartitionsAnswer, PoliciesAnswer } from '../../protocol/cluster-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { combineSignals } from '../requests/aborts.ts';
 import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
@@ -12,7 +12,7 @@ const SLOW_MS = 500;
 const LOGIN_ROUND_TRIPS = 6;
 
 /** A reply that was read from a node's cluster map. */
-export type MapAnswer = MembersAnswer | PartitionsAnswer;
+export type MapAnswer = MembersAnswer | PartitionsAnswer | PoliciesAnswer;
 
 /** The reply to a request, and the connection to the node that sent it. */
 export interface NodeReply<T> {
@@ -37,8 +37,8 @@ export function requestCluster<T>(
 
 /** Returns true if the request may change the cluster, so that its outcome is unknown when the reply is lost. */
 function changesCluster(request: ClusterRequest): boolean {
-  if (request.command === 'reform') return !request.isTrial;
-  return request.command !== 'status' && request.command !== 'members' && request.command !== 'partitions';
+  if (request.command === 'reform' || request.command === 'policy') return !request.isTrial;
+  return !['status', 'members', 'partitions', 'policies'].includes(request.command);
 }
 
 /** Returns the connection to a node, and prefers one that is established. */

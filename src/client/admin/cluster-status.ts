@@ -16,6 +16,7 @@ import type {
   MemoryFacts,
   OptionMismatch,
   PlacementFacts,
+  QuotaFacts,
   StoreFacts,
   StuckLockFacts,
   WorkerFacts,
@@ -86,6 +87,8 @@ export interface NodeFacts {
    * Absent if there are none, and on nodes before 0.5.0.
    */
   readonly nearlyFullCollections?: readonly CollectionFacts[];
+  /** The use of the quotas whose prefixes the user may read. Absent if there are none. */
+  readonly quotas?: readonly QuotaFacts[];
   /**
    * The free space on the node's disks, except those where it is unknown. Absent if that leaves none, and on nodes
    * before protocol version 7.

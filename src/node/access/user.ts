@@ -1,7 +1,7 @@
 /** An authenticated user and its rights by key prefix. Anything not granted is denied, and no right implies another. */
 
 import { hashBytes } from '../../base/bytes.ts';
-import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
+import { ownerNameAt } from '../../base/protected-keys.ts';
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { finish, StepCounter } from '../../base/steps.ts';
 import { displayKey, failText, splitFailText } from '../../protocol/deadlock-cycle.ts';
@@ -38,12 +38,8 @@ export class User {
   /** Returns whether the user has `right` for a key. The result also applies to all keys that start with that key. */
   may(right: Right, keyOrPrefix: Uint8Array, start = 0, end: number = keyOrPrefix.length): boolean {
     if (this.permissions.allows(right, keyOrPrefix, start, end)) return true;
-    // An entry in the index of schedules has the permissions of the schedule's name.
-    const nameStart = start + SCHEDULE_INDEX_PREFIX.length;
-    if (nameStart > end) return false;
-    for (let at = start; at < nameStart; at += 1)
-      if (keyOrPrefix[at] !== SCHEDULE_INDEX_PREFIX.charCodeAt(at - start)) return false;
-    return this.permissions.allows(right, keyOrPrefix, nameStart, end);
+    const nameStart = ownerNameAt(keyOrPrefix, start, end);
+    return nameStart > start && this.permissions.allows(right, keyOrPrefix, nameStart, end);
   }
 
   mayAnywhere(right: Right): boolean {

@@ -25,6 +25,7 @@ import type {
   EpochsChange,
   MembersAnswer,
   PartitionsAnswer,
+  PoliciesAnswer,
   RecoveryAnswer,
   RemovalChange,
   SettingsAnswer,
@@ -32,6 +33,7 @@ import type {
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
+import type { User } from '../access/user.ts';
 import type { AuditTrail } from '../audit/audit-trail.ts';
 import { auditAnnouncement, auditClusterRequest } from '../audit/cluster-actions.ts';
 import { replyDocument, replyFail } from '../connection/reply.ts';
@@ -45,7 +47,7 @@ import {
   partitionFacts,
   slotAt,
 } from './cluster-facts.ts';
-import { authorize } from './command-rights.ts';
+import { authorize, visiblePolicies } from './command-rights.ts';
 import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
 import { type RedisQueryHandler, replyToRedisQuery } from './redis-queries.ts';
 import type { TopRequests } from './top-requests.ts';
@@ -121,7 +123,7 @@ export function handleClusterFrame(
     const ofLocks = locks === null ? null : parseLockRequest(document);
     if (locks !== null && ofLocks !== null) return locks.reply(authorize(to.user, ofLocks), to, messageId);
     const request = authorize(to.user, requestOf(bytes.subarray(start, end)));
-    const reply = handleClusterRequest(host, request);
+    const reply = handleClusterRequest(host, request, to.user);
     if (audit && to.actor) auditClusterRequest(audit, to.actor, request, reply, host.clusterMap);
     replyDocument(to, messageId, reply);
   } catch (error) {
@@ -158,6 +160,15 @@ const requestSchema = v.variant('command', [
     eviction: v.exactOptional(v.picklist(EVICTION_POLICIES)),
     storeMergeMs: v.exactOptional(v.union([v.literal('size'), natural])),
     slowNodes: v.exactOptional(v.picklist(SLOW_NODE_POLICIES)),
+  }),
+  v.object({ command: v.literal('policies') }),
+  v.object({
+    command: v.literal('policy'),
+    prefix: v.string(),
+    quotaBytes: v.exactOptional(v.union([v.literal('off'), v.number()])),
+    history: v.exactOptional(v.union([v.literal('off'), v.number()])),
+    historyTtlMs: v.exactOptional(v.number()),
+    isTrial: optionalFlag,
   }),
   v.object({
     command: v.literal('remove'),
@@ -200,6 +211,7 @@ export type ClusterAnswer =
   | StatusAnswer
   | MembersAnswer
   | PartitionsAnswer
+  | PoliciesAnswer
   | TransferAnswer
   | SettingsAnswer
   | EpochsAnswer
@@ -210,7 +222,7 @@ export type ClusterAnswer =
  * @throws KeyvalError KV_USAGE if an argument is invalid, such as an unknown member or partition.
  * @throws KeyvalError KV_NO_QUORUM if the cluster cannot execute the request at the moment.
  */
-export function handleClusterRequest(host: ClusterHost, request: ClusterRequest): ClusterAnswer {
+export function handleClusterRequest(host: ClusterHost, request: ClusterRequest, user?: User | null): ClusterAnswer {
   switch (request.command) {
     case 'status':
       return status(host);
@@ -224,6 +236,15 @@ export function handleClusterRequest(host: ClusterHost, request: ClusterRequest)
       return transfer(host, request.partition, request.to);
     case 'settings':
       return settings(host, request);
+    case 'policies': {
+      const { version, policies = [] } = mapOf(host);
+      const isStale = host.controlStatus().leader === '';
+      return { bookVersion: version, policies: visiblePolicies(user, policies), ...(isStale && { stale: true }) };
+    }
+    case 'policy': {
+      const { command: kind, isTrial, ...change } = request;
+      return proposeIfNeeded(host, { kind, ...change, nowMs: Math.floor(host.context.ports.clock.unixMs()) }, isTrial);
+    }
     case 'remove':
       return proposeIfNeeded(host, removalCommand(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));
     case 'load':

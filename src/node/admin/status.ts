@@ -26,6 +26,9 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const hot = hotFacts(node.dataPlane.hotKeys, user);
   const stuckLocks = node.dataPlane.lockAges.read(user).stuck;
   const nearlyFullCollections = findNearlyFullCollections(context, user).largest;
+  const quotas = node.dataPlane.policies.quotas
+    ?.facts()
+    .filter(({ prefix }) => user?.may('read', Buffer.from(prefix)) ?? true);
   const mismatches = context.agreement.mismatches();
   const clones = context.clones.facts();
   const placement = node.placementFacts();
@@ -47,6 +50,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
     ...(hot.length === 0 ? {} : { hot }),
     ...(stuckLocks.length === 0 ? {} : { stuckLocks }),
+    ...(quotas?.length && { quotas }),
     ...(mismatches.length === 0 ? {} : { mismatches }),
     ...(disks.length === 0 ? {} : { disks }),
     ...(ports.isStateDirectoryMissing?.() && { isStateDirectoryMissing: true }),

@@ -52,6 +52,11 @@ export function auditClusterRequest(
       const changes = Object.entries(request).filter(([name]) => name !== 'command');
       return recordOnce('change-settings', changes.map((change) => change.join('=')).join(' '));
     }
+    case 'policy': {
+      const { command: _, prefix, isTrial, ...change } = request;
+      if (!isTrial) recordOnce('set-policy', prefix, change);
+      return;
+    }
     case 'remove': {
       const { command: _, incarnation: __, address, stays, ...details } = request;
       return recordOnce(stays ? 'cancel-removal' : 'remove-member', address, details);

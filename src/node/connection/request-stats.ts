@@ -4,8 +4,9 @@
  * requests are tracked in a fixed-size hash table. A request that is evicted by a collision is counted but not timed.
  */
 
-import { readI32, readU16, readU32 } from '../../base/bytes.ts';
+import { bytesEqual, readI32, readU16, readU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
+import { QUOTA_TEXT_START } from '../../protocol/error-texts.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
@@ -27,6 +28,7 @@ const SLOTS = 8192;
 /** An odd hash multiplier that spreads the requests of different connections across the table. */
 const SPREAD = 5063;
 const WIRE_CODES = 64;
+const QUOTA_TEXT_BYTES: Uint8Array = new TextEncoder().encode(QUOTA_TEXT_START);
 
 /** The first words of the Redis error replies that are counted separately. */
 const REDIS_ERRORS = ['AMBIGUOUS', 'CLUSTERDOWN', 'CROSSSLOT', 'TOOLARGE', 'FENCED', 'NOPERM', 'OOM', 'other'];
@@ -66,7 +68,7 @@ export class RequestStats {
     { length: TIMED_KINDS },
     () => new Float64Array(BUCKETS_MS.length + 1),
   );
-  /** The number of error replies, indexed by numeric error code. */
+  /** The number of error replies, indexed by numeric error code. Quotas count their rejections themselves. */
   readonly errors: Float64Array = new Float64Array(WIRE_CODES);
   /** The number of HTTP error responses for each status code. */
   readonly httpErrors: Map<number, number> = new Map(HTTP_ERRORS.map((status) => [status, 0]));
@@ -123,7 +125,7 @@ export class RequestStats {
     for (let frame = 0; frame < length; frame += 4 + readU32(bytes, frame)) {
       const opcode = readI32(bytes, frame + 4);
       if (opcode === op.FAIL) {
-        count(this.errors, readU16(bytes, frame + FRAME_HEADER_BYTES));
+        if (!isQuotaFailure(bytes, frame)) count(this.errors, readU16(bytes, frame + FRAME_HEADER_BYTES));
         if (userCounts !== null) userCounts.errors += 1;
       }
       const messageId = readI32(bytes, frame + 8);
@@ -138,6 +140,13 @@ export class RequestStats {
       this.sumsMs[kind] = (this.sumsMs[kind] as number) + ms;
     }
   }
+}
+
+/** Returns whether the FAIL frame at `bytes[frame]` reports a quota, which says nothing about the node's health. */
+function isQuotaFailure(bytes: Uint8Array, frame: number): boolean {
+  const text = frame + FRAME_HEADER_BYTES + 2;
+  const { length } = QUOTA_TEXT_BYTES;
+  return text + length <= frame + 4 + readU32(bytes, frame) && bytesEqual(QUOTA_TEXT_BYTES, 0, bytes, text, length);
 }
 
 function slotOffset(connection: number, messageId: number): number {

@@ -203,6 +203,18 @@ export function addsDeadline(
   return false;
 }
 
+/** Returns whether a write may use the reserve for signals, because it unlocks something or pauses a schedule. */
+export function isSignalWrite(
+  row: OperationRow,
+  keys: KeyTable,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): boolean {
+  if (row.entryKind === WriteKind.atomic) return addsOnlySignals(keys, bytes, start, end);
+  return row.entryKind === WriteKind.put && controlsSchedule(keys, bytes, start, end);
+}
+
 /**
  * Returns whether a transaction deletes or shrinks a key, and adds only *signals*: short-lived keys, with which Redis
  * libraries record or announce the release of a lock (Y7).

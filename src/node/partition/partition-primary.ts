@@ -44,16 +44,16 @@ import { memoryText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, rejectionText, sessions
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
+import type { QuotaLedger } from '../policies/quota-ledger.ts';
 import type { WritePace } from '../replication/write-pace.ts';
 import {
   addsDeadline,
-  addsOnlySignals,
   bytesAddedBy,
-  controlsSchedule,
   exceedsBatchBacklog,
   hasDelay,
   isBackedUp,
   isPaced,
+  isSignalWrite,
   LOCK_REQUESTS_MAX,
   limitScaleOf,
   mayWait,
@@ -114,6 +114,8 @@ export class PartitionPrimary {
   readonly paces: WritePace[] = [];
   /** True while the partition is queued for the background cleanup of expired keys and ended sessions. */
   clearing = false;
+  /** The entries in flight that change the use of a quota, or null if this epoch has had none. */
+  ledger: QuotaLedger | null = null;
   readonly #context: NodeContext;
   readonly #host: PrimaryHost;
   #epochStartMs = 0; // This is a monotonic time.
@@ -335,11 +337,16 @@ export class PartitionPrimary {
     if (paced !== undefined && isEarly && rejection === null) this.#paced.add(kind, attachment, bytes, start);
     if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection, kind));
     if (isEarly) return replyEarly(to, messageId);
+    const { policies } = this.#host;
+    const violation = policies.isOn ? policies.check(this, kind, bytes, start, end) : null;
+    if (violation?.code === 'KV_OVERLOADED') this.#paced.add(kind, attachment, bytes, start);
+    if (violation !== null) return reject(to, messageId, violation.code, violation.text);
     if (!this.expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, attachment, to, messageId, bytes, start, end))
       return false;
+    if (policies.isOn) policies.onAdmitted(this);
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
     if (built > 0) {
@@ -383,9 +390,12 @@ export class PartitionPrimary {
     if (kind === WriteKind.atomic && patchedBytesIn(bytes, keyEndOf(bytes, start), end) > 0) return false;
     const needed = ATTACHMENT_BYTES + bytesAddedBy(row, this.state.keys, bytes, start, end);
     if (!this.#host.followers.hasMemory(needed, this)) return false;
+    const { policies } = this.#host;
+    if (policies.isOn && !policies.passes(this, kind, bytes, start, end)) return false;
     if (this.#gateFor(kind, bytes, start, end)?.rejectIfStalled(to, messageId)) return true;
     if (!this.expireDueKeys(kind, bytes, start, end)) return false;
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
+    if (policies.isOn) policies.onAdmitted(this);
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
     this.changed();
@@ -475,11 +485,7 @@ export class PartitionPrimary {
     if (memory.isArenaExhausted) return false;
     const user = this.state.attachments.user(attachment);
     if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
-    const { keys } = this.state;
-    const isSignal =
-      (row.entryKind === WriteKind.atomic && addsOnlySignals(keys, bytes, start, end)) ||
-      (row.entryKind === WriteKind.put && controlsSchedule(keys, bytes, start, end));
-    if (isSignal) return memory.admitSignals(needed, this.#context.nowMs);
+    if (isSignalWrite(row, this.state.keys, bytes, start, end)) return memory.admitSignals(needed, this.#context.nowMs);
     return reserveOf(row, bytes, start, end) !== null && shares.admitEphemeralBytes(user, needed);
   }
 
@@ -531,6 +537,7 @@ export class PartitionPrimary {
     this.#applying = true;
     this.#applyAll();
     this.#applying = false;
+    this.ledger?.settleBefore(this.applied);
     if (this.#expiriesApplied || this.sessionEnds.isReady) this.#clearMore();
     dropAcknowledged(this, this.#host);
   }
@@ -545,10 +552,15 @@ export class PartitionPrimary {
       const { kind } = state.entry;
       if (kind === WriteKind.read || kind === WriteKind.multiRead) this.#loggedReads.onApplied(kind, position);
       else this.#reply(kind, position);
-      if (kind === EntryKind.evictKey) this.#host.evictor.onApplied(this, state.status === ApplyStatus.evicted);
+      if (kind === EntryKind.evictKey) this.#onEvictionApplied(position, state.status === ApplyStatus.evicted);
       if (kind === EntryKind.expireKey || kind === EntryKind.evictKey) this.#expiryApplied(position);
       else if (kind === WriteKind.atomic) this.#context.transactions.record(state);
     }
+  }
+
+  #onEvictionApplied(position: number, isEvicted: boolean): void {
+    this.#host.evictor.onApplied(this, isEvicted);
+    this.ledger?.onEvictionApplied(position, isEvicted);
   }
 
   #expiryApplied(position: number): void {
@@ -641,6 +653,7 @@ export class PartitionPrimary {
    */
   end(): void {
     this.ended = true;
+    this.ledger?.settleBefore(this.log.next);
     this.replica.setRetainsApplied(false);
     const { log, replica } = this;
     // Save the log's clock, so that it continues from here if this node becomes primary again. A primary has no receive

@@ -2,6 +2,7 @@
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { Evictor } from '../eviction/evictor.ts';
 import type { LockLosses } from '../locks/lock-losses.ts';
+import type { Policies } from '../policies/policies.ts';
 import type { Followers } from '../replication/followers.ts';
 import type { LargeWrites } from '../replication/large-writes.ts';
 import type { Replicator } from '../replication/replicator.ts';
@@ -29,6 +30,7 @@ export interface PrimaryHost {
     'hasMemory' | 'hasMemoryForSession' | 'causeOfRejection' | 'blockingReason' | 'shouldRetainLogFor'
   >;
   readonly evictor: Pick<Evictor, 'isOn' | 'onRejected' | 'onApplied'>;
+  readonly policies: Pick<Policies, 'isOn' | 'check' | 'passes' | 'onAdmitted'>;
   readonly largeWrites: Pick<LargeWrites, 'discardUpload' | 'onAcknowledged'>;
   readonly clearance: Pick<Clearance, 'wait'>;
   readonly leasedReplies: Pick<LeasedReplies, 'may' | 'mayNow'>;

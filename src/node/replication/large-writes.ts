@@ -60,6 +60,11 @@ export class LargeWrites {
     return this.#bytes + this.#delayed.bytes;
   }
 
+  /** Returns the request bodies of the writes that have no log entry yet. */
+  bodies(): Set<Uint8Array> {
+    return new Set([...this.#writes.values(), ...this.#delayed.requests()].map(({ body }) => body));
+  }
+
   begin(
     partition: PartitionPrimary,
     kind: number,
@@ -342,6 +347,10 @@ class DelayedLargeWrites {
     this.#context = context;
     this.#catchUp = catchUp;
     this.#start = start;
+  }
+
+  requests(): LargeRequest[] {
+    return [...this.#byPartition.values()].flatMap((deadlines) => [...deadlines.keys()]);
   }
 
   startOrDelay(request: LargeRequest): void {

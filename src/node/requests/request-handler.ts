@@ -282,10 +282,13 @@ export class RequestHandler implements FrameHandler {
         'the uploaded value is missing or incomplete; upload it again (STGE)',
       );
     }
-    if (this.#host.dataPlane.evictor.rejectIfBackupFull(primary, from, messageId, value.length)) return;
+    const { evictor, policies, largeWrites } = this.#host.dataPlane;
+    if (evictor.rejectIfBackupFull(primary, from, messageId, value.length)) return;
+    const body = bytes.slice(start, end);
+    const violation = policies.isOn ? policies.checkUpload(primary, row, body, value.length) : null;
+    if (violation !== null) return replyFail(from, messageId, violation.code, violation.text);
     if (this.#turns.isActive) this.#turns.releaseWritesOf(partition, from);
-    const kind = row.entryKind as number;
-    this.#host.dataPlane.largeWrites.begin(primary, kind, from, messageId, bytes.slice(start, end), value);
+    largeWrites.begin(primary, row.entryKind as number, from, messageId, body, value);
   }
 
   #upload(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {

@@ -1,0 +1,80 @@
+/** The policies that an operator sets for key prefixes, their limits, and the validation of a change (Q1). */
+import { describeValue } from './option-table.ts';
+import { HISTORY_PREFIX, SCHEDULE_INDEX_PREFIX } from './protected-keys.ts';
+
+/** The rules for the keys that start with a prefix. For each rule, the longest prefix that has it decides. */
+export interface Policy {
+  /** The start of the keys' names. The empty prefix matches all keys. */
+  readonly prefix: string;
+  /** The most memory that the keys may use on each node. */
+  readonly quotaBytes?: number;
+  /** The number of previous values that each key retains. */
+  readonly history?: number;
+  /** How long a previous value is retained. It is present together with `history`. */
+  readonly historyTtlMs?: number;
+  /** The Unix time at which `history` or `historyTtlMs` last changed. It is present together with `history`. */
+  readonly historySinceMs?: number;
+}
+
+/** A change of a policy. Omitted fields retain their values, and a policy without any rule is removed. */
+export interface PolicyChange {
+  /** The most memory that the keys may use on each node, at least 1 MiB. */
+  readonly quotaBytes?: number | 'off';
+  /** The number of previous values that each key retains, from 1 to 100. */
+  readonly history?: number | 'off';
+  /** How long a previous value is retained, from 1 second to 10 years. The default is 30 days. */
+  readonly historyTtlMs?: number;
+}
+
+const DAY_MS = 86_400_000;
+
+export const POLICIES_MAX = 64;
+export const POLICY_PREFIX_BYTES_MAX = 256;
+export const QUOTA_BYTES_MIN: number = 1024 * 1024;
+export const HISTORY_MAX = 100;
+export const HISTORY_TTL_MS_MIN = 1000;
+export const HISTORY_TTL_MS_MAX: number = 3650 * DAY_MS;
+export const HISTORY_TTL_MS_DEFAULT: number = 30 * DAY_MS;
+
+const KEY_OVERHEAD_BYTES = 64;
+const utf8 = new TextEncoder();
+
+/** Returns what a number of keys count against their quota, if their names and values total `bytes` (Q2). */
+export function quotaCostOf(bytes: number, keys = 1): number {
+  return bytes + keys * KEY_OVERHEAD_BYTES;
+}
+
+/** Returns the reason why a change of the policy for `prefix` is invalid in any cluster, or null. */
+export function findPolicyError(prefix: string, { quotaBytes, history, historyTtlMs }: PolicyChange): string | null {
+  const prefixError = findPrefixError(prefix);
+  if (prefixError !== null) return prefixError;
+  if (quotaBytes === undefined && history === undefined && historyTtlMs === undefined)
+    return 'the change of the policy is empty; specify a quota, a history or the TTL of the history';
+  if (quotaBytes !== 'off' && isOutside(quotaBytes, QUOTA_BYTES_MIN, Number.MAX_SAFE_INTEGER))
+    return `a quota must be 'off' or an integer of at least ${QUOTA_BYTES_MIN} bytes (1M), got ${describeValue(quotaBytes)}`;
+  if (history !== 'off' && isOutside(history, 1, HISTORY_MAX))
+    return `history must be 'off' or an integer from 1 to ${HISTORY_MAX}, got ${describeValue(history)}`;
+  if (isOutside(historyTtlMs, HISTORY_TTL_MS_MIN, HISTORY_TTL_MS_MAX))
+    return `the TTL of a history must be from 1 second to 3650 days, in integer milliseconds, got ${describeValue(historyTtlMs)} ms`;
+  if (history === 'off' && historyTtlMs !== undefined)
+    return "a history that is 'off' cannot have a TTL; omit one of them";
+  if (prefix === '' && (typeof history === 'number' || historyTtlMs !== undefined))
+    return 'the empty prefix cannot have a history, because every write would be recorded; name a prefix';
+  return null;
+}
+
+function findPrefixError(prefix: string): string | null {
+  if (typeof prefix !== 'string') return `the prefix of a policy must be a string, got ${describeValue(prefix)}`;
+  const { length } = utf8.encode(prefix);
+  if (length > POLICY_PREFIX_BYTES_MAX)
+    return `the prefix of a policy must have at most ${POLICY_PREFIX_BYTES_MAX} bytes, got ${length}`;
+  if (!prefix.isWellFormed() || prefix.includes('\0'))
+    return 'the prefix of a policy must be valid Unicode text without a zero byte';
+  const reserved = [SCHEDULE_INDEX_PREFIX, HISTORY_PREFIX].find((start) => prefix.startsWith(start));
+  if (reserved === undefined) return null;
+  return `a key under '${reserved}' follows the policy of the rest of its name, so set the policy without that start`;
+}
+
+function isOutside(value: number | undefined, min: number, max: number): boolean {
+  return value !== undefined && !(Number.isInteger(value) && value >= min && value <= max);
+}

@@ -1,0 +1,100 @@
+/** Applies and encodes the policies of the cluster map, and the command that changes one of them (Q1). */
+import { compareKeys } from '../base/byte-order.ts';
+import {
+  findPolicyError,
+  HISTORY_TTL_MS_DEFAULT,
+  POLICIES_MAX,
+  type Policy,
+  type PolicyChange,
+} from '../base/policies.ts';
+import type { Applied, ClusterMap } from './cluster-map.ts';
+import type { JsonFields } from './json-fields.ts';
+import { UNIX_MS_MAX } from './record-fields.ts';
+
+export interface PolicyCommand extends PolicyChange {
+  readonly kind: 'policy';
+  readonly prefix: string;
+  readonly nowMs: number;
+}
+
+const ANY_TEXT = /^/;
+const utf8 = new TextEncoder();
+
+export function changePolicy(clusterMap: ClusterMap, command: PolicyCommand): Applied {
+  const { prefix } = command;
+  const { policies: before = [], ...rest } = clusterMap;
+  const old = before.find((policy) => policy.prefix === prefix) ?? { prefix };
+  const next = withChange(old, command);
+  const others = before.filter((policy) => policy !== old);
+  const hasRule = next.quotaBytes !== undefined || next.history !== undefined;
+  let refused = findPolicyError(prefix, command);
+  if (command.historyTtlMs !== undefined && next.history === undefined)
+    refused ??= 'the prefix has no history to which the TTL could apply; set the history together with it';
+  if (hasRule && others.length >= POLICIES_MAX)
+    refused ??= `a cluster can have at most ${POLICIES_MAX} policies; remove one, or use a shorter prefix for several`;
+  const isSame = old.quotaBytes === next.quotaBytes && hasSameHistory(old, next);
+  if (refused !== null || isSame) return { clusterMap, refused };
+  // The keys of a removed history fall to the enclosing one, whose rules did not apply to their earlier writes.
+  const heir =
+    old.history !== undefined && next.history === undefined
+      ? others.findLast((policy) => policy.history !== undefined && prefix.startsWith(policy.prefix))
+      : undefined;
+  const policies = others.map((policy) => (policy === heir ? { ...policy, historySinceMs: command.nowMs } : policy));
+  if (hasRule) policies.push(next);
+  policies.sort(byPrefix);
+  const version = clusterMap.version + 1;
+  return { clusterMap: { ...rest, version, ...(policies.length > 0 && { policies }) }, refused: null };
+}
+
+function withChange(old: Policy, change: PolicyCommand): Policy {
+  const { prefix, nowMs, quotaBytes = old.quotaBytes, history = old.history } = change;
+  const quota = typeof quotaBytes === 'number' && { quotaBytes };
+  if (typeof history !== 'number') return { prefix, ...quota };
+  const historyTtlMs = change.historyTtlMs ?? old.historyTtlMs ?? HISTORY_TTL_MS_DEFAULT;
+  const next = { prefix, ...quota, history, historyTtlMs };
+  return { ...next, historySinceMs: hasSameHistory(old, next) ? (old.historySinceMs as number) : nowMs };
+}
+
+function hasSameHistory(one: Policy, other: Policy): boolean {
+  return one.history === other.history && one.historyTtlMs === other.historyTtlMs;
+}
+
+function byPrefix(one: Policy, other: Policy): number {
+  return compareKeys(utf8.encode(one.prefix), utf8.encode(other.prefix));
+}
+
+// A command is `prefix, nowMs, quotaBytes, history, historyTtlMs`, with '' for an unchanged field and 0 for 'off'. A policy
+// in the map is encoded like the command that creates it.
+
+export function itemsOfPolicyChange(change: Omit<PolicyCommand, 'kind'>): readonly unknown[] {
+  const { prefix, nowMs, quotaBytes, history, historyTtlMs } = change;
+  return [prefix, nowMs, ...[quotaBytes, history, historyTtlMs].map((field) => (field === 'off' ? 0 : (field ?? '')))];
+}
+
+export function readPolicyCommand(fields: JsonFields): PolicyCommand {
+  const prefix = fields.text(ANY_TEXT);
+  const nowMs = fields.integer(UNIX_MS_MAX);
+  const [quotaBytes, history, historyTtlMs] = [0, 1, 2].map(() => fields.optional(() => fields.integer()));
+  return {
+    kind: 'policy',
+    prefix,
+    nowMs,
+    ...(quotaBytes != null && { quotaBytes: quotaBytes || 'off' }),
+    ...(history != null && { history: history || 'off' }),
+    ...(historyTtlMs != null && { historyTtlMs }),
+  };
+}
+
+export function itemOfPolicies(policies: readonly Policy[]): readonly unknown[] {
+  return policies.map((policy) => itemsOfPolicyChange({ ...policy, nowMs: policy.historySinceMs ?? 0 }));
+}
+
+/** Reads the policies of a cluster map, and marks `fields` as invalid unless the reducer could have produced them. */
+export function readPolicies(fields: JsonFields): Policy[] {
+  const commands = fields.records(POLICIES_MAX, readPolicyCommand);
+  const policies = commands.map((command) => withChange({ prefix: command.prefix }, command));
+  const isValid = (policy: Policy, at: number): boolean =>
+    findPolicyError(policy.prefix, policy) === null && (at === 0 || byPrefix(policies[at - 1] as Policy, policy) < 0);
+  if (policies.length === 0 || !policies.every(isValid)) fields.isBad = true;
+  return policies;
+}

@@ -1,0 +1,177 @@
+/**
+ * Enforces the quotas of one set of prefixes on a node: it admits the writes of the node's primaries, and decides how
+ * much they evict (Q5 to Q8). A quota is identified by the index of its prefix.
+ */
+import type { Policy } from '../../base/policies.ts';
+import { PrefixMatcher } from '../../base/prefix-matcher.ts';
+import { addAt } from '../../keyspace/prefix-usage.ts';
+import type { QuotaFacts } from '../../protocol/node-facts.ts';
+import type { NodeContext } from '../context.ts';
+import type { Evictor } from '../eviction/evictor.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { evictFraction, ROUND_KEYS_MAX } from './quota-eviction.ts';
+import { type LedgerSums, QuotaLedger } from './quota-ledger.ts';
+import { QuotaUsage } from './quota-usage.ts';
+import type { WriteGrowth } from './write-growth.ts';
+
+/** The shares of a quota above which it evicts, that a round frees beyond the excess, and that includes the reserve. */
+const EVICTION_SHARE = 0.9;
+const BATCH_SHARE = 0.01;
+const RESERVE_SHARE = 1.1;
+/** How long memory is set aside for a delayed write. It is longer than a client's pause between two attempts. */
+const DEMAND_MS = 2000;
+
+export type QuotaPolicy = Policy & { readonly quotaBytes: number };
+export type Eviction = Pick<Evictor, 'isOn' | 'uses'>;
+
+export class Quotas implements LedgerSums {
+  readonly usage: QuotaUsage;
+  /** The growth that has been admitted, but not applied yet. */
+  readonly pendingBytes: Float64Array;
+  readonly evictedKeys: Float64Array;
+  readonly rejectedWrites: Float64Array;
+  readonly limits: Float64Array;
+  readonly #context: NodeContext;
+  readonly #eviction: Eviction;
+  /** The growth of the largest write that is waiting for eviction, and the time until which it is expected to return. */
+  readonly #demandBytes: Float64Array;
+  readonly #demandUntilMs: Float64Array;
+
+  /** Starts counting. The counters of a prefix continue those of the `previous` quotas. */
+  constructor(context: NodeContext, eviction: Eviction, policies: readonly QuotaPolicy[], previous: Quotas | null) {
+    const names = policies.map(({ prefix }) => prefix);
+    const continued = (counts?: Float64Array): Float64Array =>
+      Float64Array.from(names, (name) => counts?.[previous?.usage.prefixes.names.indexOf(name) ?? -1] ?? 0);
+    this.#context = context;
+    this.#eviction = eviction;
+    this.usage = new QuotaUsage(context, new PrefixMatcher(names));
+    this.limits = Float64Array.from(policies, ({ quotaBytes }) => quotaBytes);
+    this.evictedKeys = continued(previous?.evictedKeys);
+    this.rejectedWrites = continued(previous?.rejectedWrites);
+    this.pendingBytes = new Float64Array(names.length);
+    this.#demandBytes = new Float64Array(names.length);
+    this.#demandUntilMs = new Float64Array(names.length);
+  }
+
+  facts(): QuotaFacts[] {
+    this.usage.update();
+    return this.usage.prefixes.names.map((prefix, quota) => ({
+      prefix,
+      quotaBytes: this.limits[quota] as number,
+      usedBytes: this.usage.usedBytes(quota),
+      unevictableBytes: Math.round(this.#unevictableBytes(quota)),
+      evictedKeys: this.evictedKeys[quota] as number,
+      rejectedWrites: this.rejectedWrites[quota] as number,
+    }));
+  }
+
+  // ---- admission
+
+  /** Returns whether a write fits into a quota now, beside the writes in flight. */
+  fitsNow(quota: number, growth: WriteGrowth): boolean {
+    const bytes = growth.net[quota] as number;
+    const pendingBytes = this.pendingBytes[quota] as number;
+    const limit = this.limits[quota] as number;
+    if (bytes > 0) return this.usage.usedBytes(quota) + pendingBytes + bytes <= limitFor(limit, growth);
+    // Many writes in flight could each replace the same key with a new one, so their number is limited too.
+    return growth.gross[quota] === 0 || pendingBytes <= limit * (RESERVE_SHARE - 1);
+  }
+
+  /**
+   * Returns whether a write fits into a quota once the writes in flight have ended and keys have been evicted. If so,
+   * it sets that memory aside. `otherBytes` must fit as well.
+   */
+  fitsLater(quota: number, growth: WriteGrowth, otherBytes: number): boolean {
+    const bytes = growth.net[quota] as number;
+    if (bytes <= 0) return true;
+    const isEvicting = this.#eviction.isOn;
+    const neededBytes = otherBytes + bytes + (isEvicting ? (growth.replacedEvictable[quota] as number) : 0);
+    const remainingBytesMax = limitFor(this.limits[quota] as number, growth) - neededBytes;
+    if (this.#unevictableBytes(quota) > remainingBytesMax) return false;
+    if (!isEvicting) return true;
+    // Other primaries do not know of this write, so they evict only down to the default level.
+    const levelBytes = Math.min(this.usage.usedBytes(quota), this.#defaultLevel(quota));
+    if (levelBytes > remainingBytesMax && levelBytes - this.#evictableOnPrimaries(quota) > remainingBytesMax)
+      return false;
+    const { nowMs, ports } = this.#context;
+    if (bytes >= (this.#demandBytes[quota] as number) || nowMs > (this.#demandUntilMs[quota] as number)) {
+      this.#demandBytes[quota] = bytes;
+      this.#demandUntilMs[quota] = nowMs + DEMAND_MS;
+    }
+    ports.turn.wake();
+    return true;
+  }
+
+  /** Counts the growth of the write that the primary appends next, until it is applied. */
+  onAdmitted(partition: PartitionPrimary, growth: WriteGrowth): void {
+    for (let at = 0; at < growth.count; at += 1) {
+      const quota = growth.quotas[at] as number;
+      const bytes = growth.gross[quota] as number;
+      if (bytes === 0) continue;
+      this.#ledgerOf(partition).addWrite(partition.log.next, quota, bytes);
+      if (bytes >= (this.#demandBytes[quota] as number)) this.#demandBytes[quota] = 0;
+    }
+  }
+
+  onRejected(quota: number): void {
+    addAt(this.rejectedWrites, quota, 1);
+  }
+
+  #ledgerOf(partition: PartitionPrimary): QuotaLedger {
+    if (partition.ledger?.sums !== this) partition.ledger = new QuotaLedger(this);
+    return partition.ledger;
+  }
+
+  #unevictableBytes(quota: number): number {
+    return this.usage.usedBytes(quota) - (this.#eviction.isOn ? this.usage.evictableBytes(quota) : 0);
+  }
+
+  #evictableOnPrimaries(quota: number): number {
+    let bytes = 0;
+    for (const partition of this.#context.primaries) bytes += partition?.state.keys.usage?.evictable[quota] ?? 0;
+    return bytes;
+  }
+
+  // ---- eviction
+
+  /** Returns the use above which a quota evicts. If it is mostly unevictable, its cache may use half of the rest. */
+  #defaultLevel(quota: number): number {
+    const limit = this.limits[quota] as number;
+    return Math.max(limit * EVICTION_SHARE, (limit + this.#unevictableBytes(quota)) / 2);
+  }
+
+  /** Makes each primary whose previous evictions are applied evict from the quotas that are too full. */
+  evict(): void {
+    const { primaries, random } = this.#context;
+    const { uses } = this.#eviction;
+    let ready: PartitionPrimary[] | undefined;
+    for (let quota = 0; quota < this.limits.length; quota += 1) {
+      const fraction = this.#fractionToEvict(quota);
+      if (fraction === 0) continue;
+      ready ??= primaries.filter((one): one is PartitionPrimary => one?.writable === true && !one.ledger?.isEvicting);
+      const count = ready.reduce((sum, { state }) => sum + (state.keys.usage?.evictableCounts[quota] ?? 0), 0);
+      for (const partition of ready) {
+        const order = uses.isOn ? uses.orderOf(partition.state.keys) : null;
+        const limited = Math.min(fraction, ROUND_KEYS_MAX / count);
+        evictFraction(partition, this.#ledgerOf(partition), quota, limited, order, random);
+      }
+    }
+    for (const partition of ready ?? []) if (partition.ledger?.isEvicting) partition.changed();
+  }
+
+  #fractionToEvict(quota: number): number {
+    const limit = this.limits[quota] as number;
+    const isDemanded = this.#context.nowMs <= (this.#demandUntilMs[quota] as number);
+    const demandBytes = isDemanded ? (this.#demandBytes[quota] as number) : 0;
+    const excessBytes = this.usage.usedBytes(quota) - Math.min(this.#defaultLevel(quota), limit - demandBytes);
+    const evictableBytes = this.usage.evictableBytes(quota);
+    if (excessBytes <= 0 || evictableBytes === 0) return 0;
+    // A round frees only half of the excess, because this node sees the evictions of other primaries late.
+    const batchBytes = Math.min(limit * BATCH_SHARE, evictableBytes / 10);
+    return Math.min(1, (excessBytes / 2 + batchBytes) / evictableBytes);
+  }
+}
+
+function limitFor(limit: number, { mayUseReserve }: WriteGrowth): number {
+  return mayUseReserve ? limit * RESERVE_SHARE : limit;
+}

@@ -1,0 +1,37 @@
+/** Adds up by how much one write would grow each quota (Q6). One instance serves all writes of a node in turn. */
+import { POLICIES_MAX } from '../../base/policies.ts';
+import { addAt } from '../../keyspace/prefix-usage.ts';
+
+export class WriteGrowth {
+  /** The first `count` elements are the quotas that the write affects. */
+  readonly quotas: Int32Array = new Int32Array(POLICIES_MAX);
+  count = 0;
+  /** The growth of each quota, which is negative if the write frees memory. */
+  readonly net: Float64Array = new Float64Array(POLICIES_MAX);
+  /** The growth of the keys that grow. Other writes in flight may count on freeing the same keys as this one. */
+  readonly gross: Float64Array = new Float64Array(POLICIES_MAX);
+  /** The evictable keys that the write replaces. Their memory is either evicted or reused, but not both. */
+  readonly replacedEvictable: Float64Array = new Float64Array(POLICIES_MAX);
+  /** True if only keys grow that may use the reserve above a quota. */
+  mayUseReserve = true;
+
+  clear(): void {
+    this.count = 0;
+    this.mayUseReserve = true;
+  }
+
+  add(quota: number, bytes: number, replacedEvictableBytes: number, mayUseReserve: boolean): void {
+    let at = 0;
+    while (at < this.count && this.quotas[at] !== quota) at += 1;
+    if (at === this.count) {
+      this.quotas[this.count++] = quota;
+      this.net[quota] = 0;
+      this.gross[quota] = 0;
+      this.replacedEvictable[quota] = 0;
+    }
+    addAt(this.net, quota, bytes);
+    addAt(this.gross, quota, Math.max(0, bytes));
+    addAt(this.replacedEvictable, quota, replacedEvictableBytes);
+    if (bytes > 0 && !mayUseReserve) this.mayUseReserve = false;
+  }
+}
