@@ -1,5 +1,4 @@
 /** The names of keyval's own keys, which are protected from eviction (C33) or belong to another name. */
-import { bytesEqual } from './bytes.ts';
 
 /** A key that ends with this text is never evicted. The recipes use it for their state. */
 export const KEEP_SUFFIX = '/.keep';
@@ -15,14 +14,3 @@ export const SCHEDULE_LABELS = { state: 'state', control: 'schedule{control}/sta
 
 /** The prefix of the records that hold the previous values of keys. */
 export const HISTORY_PREFIX = '.keyval-history/';
-
-const SCHEDULE_INDEX_BYTES: Uint8Array = new TextEncoder().encode(SCHEDULE_INDEX_PREFIX);
-
-/**
- * Returns the offset in `key[start, end)` of the name whose permissions and quota apply to the key. That is `start`,
- * except for an entry in the index of schedules.
- */
-export function ownerNameAt(key: Uint8Array, start: number, end: number): number {
-  const { length } = SCHEDULE_INDEX_BYTES;
-  return length <= end - start && bytesEqual(SCHEDULE_INDEX_BYTES, 0, key, start, length) ? start + length : start;
-}

@@ -170,7 +170,7 @@ export const EXPIRY_CHECKS_VERSION = 9;
 export const STOPPING_HEARTBEATS_VERSION = 9;
 /** Adds reserving a cost in a rate limiter, and settling it (RSRV). */
 export const RESERVATIONS_VERSION = 9;
-/** Adds the policies of key prefixes to the cluster map (Q1). */
+/** Adds the policies of key prefixes to the cluster map (Q1), and the log entry for their histories (Q9). */
 export const POLICIES_VERSION = 9;
 
 // Tests and tools use these to select a version as a whole. Code in src/ names the feature instead.

@@ -3,9 +3,9 @@
  * are derived from the table, so they are in no log, snapshot or store.
  */
 import { IntColumn } from '../base/column.ts';
+import { ownerNameAt } from '../base/history-keys.ts';
 import { quotaCostOf } from '../base/policies.ts';
 import type { PrefixMatcher } from '../base/prefix-matcher.ts';
-import { ownerNameAt } from '../base/protected-keys.ts';
 import type { KeyTable } from './key-table.ts';
 
 const COMPLETE: number = 2 ** 30;

@@ -21,4 +21,6 @@ export const EntryKind = {
   feed: 15,
   /** Evicts a key to free memory (C33): the fields of `expireKey`, then the key's deadline u64. */
   evictKey: 16,
+  /** Copies a key into its history before a write (Q9). The layout is in state/operations/save-version.ts. */
+  saveVersion: 21,
 } as const;

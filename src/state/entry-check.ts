@@ -4,6 +4,7 @@
  */
 
 import { readU16 } from '../base/bytes.ts';
+import { recordNameLength } from '../base/history-keys.ts';
 import { ATTACH_NAME, ATTACH_NAME_LENGTH } from '../protocol/client-codec.ts';
 import { operationOfEntry } from '../protocol/operations.ts';
 import { isValidRange } from '../protocol/poll-codec.ts';
@@ -12,6 +13,7 @@ import { EntryKind } from '../replication/entry-kind.ts';
 import * as layout from '../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES } from '../replication/replication-log.ts';
 import { EVICT_DEADLINE_BYTES } from './operations/evict.ts';
+import { SAVE_KEY } from './operations/save-version.ts';
 
 const REVISION_BYTES = 8;
 
@@ -36,6 +38,8 @@ export function isEntry(bytes: Uint8Array, start: number, end: number): boolean 
         length > layout.EXPIRE_KEY &&
         hasKey(readU16(bytes, body + layout.EXPIRE_KEY_LENGTH), length - EVICT_DEADLINE_BYTES)
       );
+    case EntryKind.saveVersion:
+      return length > SAVE_KEY && recordNameLength(bytes, body + SAVE_KEY, end) > 0;
     case EntryKind.attach:
       return isAttach(bytes, start + layout.ENTRY_REQUEST, end);
     case EntryKind.feed:

@@ -35,6 +35,7 @@ import { applyEviction } from './operations/evict.ts';
 import { applyWrite } from './operations/index.ts';
 import { KeyChange, KeyListeners } from './operations/key-listeners.ts';
 import { LockEntries } from './operations/lock-entries.ts';
+import { applySaveVersion } from './operations/save-version.ts';
 import type { StoredDifference } from './snapshot/base-copy.ts';
 
 /**
@@ -192,6 +193,8 @@ export class PartitionState {
       case EntryKind.evictKey:
         if (applyEviction(this)) this.status = ApplyStatus.evicted;
         return;
+      case EntryKind.saveVersion:
+        return applySaveVersion(this);
       case EntryKind.cancel:
         return this.#cancel();
       case EntryKind.endDelay:

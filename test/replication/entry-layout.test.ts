@@ -35,6 +35,7 @@ test('the numeric codes of log entry kinds do not change', (t) => {
       ['read', 18],
       ['multiRead', 19],
       ['reservation', 20],
+      ['saveVersion', 21],
     ],
   );
 });

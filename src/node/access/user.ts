@@ -1,7 +1,8 @@
 /** An authenticated user and its rights by key prefix. Anything not granted is denied, and no right implies another. */
 
 import { hashBytes } from '../../base/bytes.ts';
-import { ownerNameAt } from '../../base/protected-keys.ts';
+import { hasHistoryPrefix, ownerNameAt } from '../../base/history-keys.ts';
+import { HISTORY_PREFIX } from '../../base/protected-keys.ts';
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
 import { finish, StepCounter } from '../../base/steps.ts';
 import { displayKey, failText, splitFailText } from '../../protocol/deadlock-cycle.ts';
@@ -40,6 +41,11 @@ export class User {
     if (this.permissions.allows(right, keyOrPrefix, start, end)) return true;
     const nameStart = ownerNameAt(keyOrPrefix, start, end);
     return nameStart > start && this.permissions.allows(right, keyOrPrefix, nameStart, end);
+  }
+
+  /** Returns whether the user may list the records with a prefix, because it may read the keys that they belong to. */
+  mayListRecords(prefix: Uint8Array, start: number, end: number): boolean {
+    return hasHistoryPrefix(prefix, start, end) && this.may('read', prefix, start + HISTORY_PREFIX.length, end);
   }
 
   mayAnywhere(right: Right): boolean {

@@ -346,7 +346,7 @@ export class PartitionPrimary {
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, attachment, to, messageId, bytes, start, end))
       return false;
-    if (policies.isOn) policies.onAdmitted(this);
+    if (policies.isOn) to.units += policies.onAdmitted(this, kind, bytes, start, end);
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
     if (built > 0) {
@@ -395,7 +395,7 @@ export class PartitionPrimary {
     if (this.#gateFor(kind, bytes, start, end)?.rejectIfStalled(to, messageId)) return true;
     if (!this.expireDueKeys(kind, bytes, start, end)) return false;
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
-    if (policies.isOn) policies.onAdmitted(this);
+    if (policies.isOn) to.units += policies.onAdmitted(this, kind, bytes, start, end);
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
     this.log.setOwner(position, to, messageId);
     this.changed();

@@ -6,6 +6,7 @@
  * The rules for leases, expiry and the store thus need no variant for several partitions.
  */
 import { readU16, writeU16 } from '../../base/bytes.ts';
+import { isRecordName } from '../../base/history-keys.ts';
 import { KeyRange, RangeMerge } from '../../keyspace/key-range.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -68,8 +69,11 @@ export function writeRangePage(
 
   const entriesMax = readU16(body, start + codec.RANGE_ENTRIES_MAX);
   const withValues = (flags & codec.RangeFlag.values) !== 0;
+  const isOnlyRecords =
+    to.user?.may('read', body, start + codec.RANGE_PREFIX, codec.rangeFromAt(body, start)) === false;
   let count = 0;
   for (; !merge.isDone && count < entriesMax && frames.frameBytes < SCAN_PAGE_BYTES_MAX; merge.advance()) {
+    if (isOnlyRecords && !isRecord(merge.keys, merge.slot)) continue;
     writeEntry(to, merge.keys, merge.slot, (primaries[merge.source] as RangePartition).logTimeMs(), withValues);
     count += 1;
   }
@@ -81,4 +85,9 @@ export function writeRangePage(
   // Every partition costs a search, which compares keys that can be as long as the bounds. Merging and
   // encoding two entries takes about as long as a small request.
   to.units += readU16(body, start + codec.RANGE_PARTITION_COUNT) * unitsOf(partitionsAt - start) + (count >>> 1);
+}
+
+function isRecord(keys: KeyTable, slot: number): boolean {
+  const start = keys.keyOffset(slot);
+  return isRecordName(keys.keyChunk(slot), start, start + keys.keyLength(slot));
 }

@@ -6,6 +6,7 @@ import { haveSameItems } from '../../base/arrays.ts';
 import { readI32, writeU32 } from '../../base/bytes.ts';
 import { type Policy, quotaCostOf } from '../../base/policies.ts';
 import type { Code } from '../../errors.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
 import { addAt, quotaOf } from '../../keyspace/prefix-usage.ts';
 import { quotaText } from '../../protocol/error-texts.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
@@ -13,10 +14,14 @@ import { operationOfEntry, writesKey } from '../../protocol/operations.ts';
 import { hasFlag, keyEndOf, WRITE_SEQUENCE, WriteFlag } from '../../protocol/write.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import { attachmentIn } from '../connection/session-ownership.ts';
+import { memoryText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
+import type { Evictor } from '../eviction/evictor.ts';
 import { isSignalWrite } from '../partition/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import type { Followers } from '../replication/followers.ts';
 import type { LargeWrites } from '../replication/large-writes.ts';
+import { Histories, recordMemory, recordQuotaCost } from './histories.ts';
 import { type Eviction, type QuotaPolicy, Quotas } from './quotas.ts';
 import { ABSENT, Effect, WriteChanges } from './write-changes.ts';
 import { WriteGrowth } from './write-growth.ts';
@@ -24,13 +29,17 @@ import { WriteGrowth } from './write-growth.ts';
 /** The minimum time between two rounds of counting and eviction. */
 const ROUND_MS = 5;
 
+const PURGE_ADVICE =
+  '; the key has a history, so even a delete needs memory for the previous value, and keyval history --purge frees it';
+
 export interface Rejection {
   readonly code: Code;
   readonly text: string;
 }
 
 interface PoliciesHost {
-  readonly evictor: Eviction;
+  readonly evictor: Eviction & Pick<Evictor, 'onRejected'>;
+  readonly followers: Pick<Followers, 'hasMemory' | 'causeOfRejection'>;
   readonly largeWrites: Pick<LargeWrites, 'bodies'>;
 }
 
@@ -45,6 +54,7 @@ export class Policies {
   readonly #growth: WriteGrowth = new WriteGrowth();
   /** The admitted writes whose uploaded values are being sent to the backups, by their request's body. */
   readonly #uploads: Map<Uint8Array, { readonly quota: number; readonly bytes: number }> = new Map();
+  #histories: Histories | null = null;
   #current: readonly Policy[] | undefined;
   #roundAtMs: number = Number.NEGATIVE_INFINITY;
 
@@ -59,6 +69,8 @@ export class Policies {
     if (policies !== this.#current) {
       this.#current = policies;
       this.isOn = policies !== undefined;
+      const withHistory = policies?.filter(({ history }) => history !== undefined) ?? [];
+      this.#histories = withHistory.length === 0 ? null : new Histories(withHistory);
       this.#setQuotas(policies?.filter((policy): policy is QuotaPolicy => policy.quotaBytes !== undefined) ?? []);
     }
     this.quotas?.usage.update();
@@ -91,28 +103,34 @@ export class Policies {
 
   /** Returns the error for the write in `bytes[start, end)` if a policy does not admit it, or else null. */
   check(partition: PartitionPrimary, kind: number, bytes: Uint8Array, start: number, end: number): Rejection | null {
-    if (this.passes(partition, kind, bytes, start, end)) return null;
-    if (!hasFlag(bytes, start, WriteFlag.uploaded))
-      return this.#checkQuotas(partition, operationOfEntry(kind) as OperationRow, bytes, start, end);
-    return null; // It has passed `checkUpload`.
-  }
-
-  /** Returns true for a write that is not near any limit, and therefore needs no further `check`. */
-  passes(partition: PartitionPrimary, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     const row = operationOfEntry(kind) as OperationRow;
-    const growth = this.#growth;
-    growth.clear();
-    if (!writesKey(row, bytes, start)) return true;
-    if (this.#uploads.size > 0) this.#forgetUpload(bytes);
     this.#measure(partition, row, bytes, start, end);
-    for (let at = 0; at < growth.count; at += 1)
-      if (!this.quotas?.fitsNow(growth.quotas[at] as number, growth)) return false;
-    return true;
+    if (hasFlag(bytes, start, WriteFlag.uploaded)) {
+      this.#forgetUpload(bytes); // The write has passed `checkUpload`.
+      return null;
+    }
+    const rejection = this.#fitsQuotasNow() ? null : this.#checkQuotas(partition, row, bytes, start, end);
+    return rejection ?? (this.#admitRecords(partition) ? null : this.#rejectForMemory(partition));
   }
 
-  /** Does the bookkeeping for the write that has just passed `check`. The primary must append it next. */
-  onAdmitted(partition: PartitionPrimary): void {
+  /** Like `check`, for a write that can be checked again later. Returns false if it is near a limit. */
+  passes(partition: PartitionPrimary, kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    this.#measure(partition, operationOfEntry(kind) as OperationRow, bytes, start, end);
+    return this.#fitsQuotasNow() && this.#admitRecords(partition);
+  }
+
+  /**
+   * Saves the keys that have a history, and counts the growth of the write that has just been checked. The primary must
+   * append that write next. Returns the number of entries that it has appended.
+   */
+  onAdmitted(partition: PartitionPrimary, kind: number, bytes: Uint8Array, start: number, end: number): number {
+    const { keysWithHistory } = this.#growth;
+    if (keysWithHistory > 0) {
+      const changes = this.#changes.reset(operationOfEntry(kind) as OperationRow, bytes, start, end);
+      this.#histories?.append(partition, changes, bytes, this.#context.ports.clock.unixMs());
+    }
     this.quotas?.onAdmitted(partition, this.#growth);
+    return keysWithHistory;
   }
 
   /**
@@ -124,7 +142,6 @@ export class Policies {
     const growth = this.#growth;
     writeU32(body, keyEndOf(body, 0) + 4, valueBytes); // The client may have declared another length.
     if (quotas === null || isRetry(partition, body)) return null;
-    growth.clear();
     this.#measure(partition, row, body, 0, body.length);
     const quota = growth.quotas[0] as number;
     if (growth.count === 0 || growth.gross[quota] === 0) return null;
@@ -143,23 +160,54 @@ export class Policies {
     addAt((this.quotas as Quotas).pendingBytes, upload.quota, -upload.bytes);
   }
 
-  /** Adds the growth of each key, relative to its committed value. */
+  /** Determines the growth of a write, relative to the committed values of its keys. */
   #measure(partition: PartitionPrimary, row: OperationRow, bytes: Uint8Array, start: number, end: number): void {
+    this.#growth.clear();
+    if (!writesKey(row, bytes, start)) return;
     const { keys } = partition.state;
     const usage = this.quotas?.usage;
-    if (usage === undefined) return;
-    if (keys.usage === null) usage.update();
+    if (keys.usage === null) usage?.update();
     for (const change = this.#changes.reset(row, bytes, start, end); change.next(); ) {
-      const { keyStart, keyEnd, effect } = change;
-      const quota = quotaOf(usage.prefixes, bytes, keyStart, keyEnd);
-      if (quota < 0) continue;
-      const slot = keys.find(bytes, keyStart, keyEnd);
-      const oldBytes = slot < 0 ? 0 : quotaCostOf(keyEnd - keyStart + keys.valueLength(slot));
-      const newLength = change.newLength(keys, slot);
-      const newBytes = newLength === ABSENT ? 0 : quotaCostOf(keyEnd - keyStart + newLength);
-      const mayUseReserve = effect === Effect.storeEphemeral || (effect === Effect.increment && slot >= 0);
-      this.#growth.add(quota, newBytes - oldBytes, slot >= 0 && keys.isEvictable(slot) ? oldBytes : 0, mayUseReserve);
+      const quota = usage === undefined ? -1 : quotaOf(usage.prefixes, bytes, change.keyStart, change.keyEnd);
+      const hasHistory = this.#histories?.policyOf(bytes, change.keyStart, change.keyEnd) != null;
+      if (quota >= 0 || hasHistory) this.#measureKey(keys, change, bytes, quota, hasHistory);
     }
+  }
+
+  #measureKey(keys: KeyTable, change: WriteChanges, bytes: Uint8Array, quota: number, hasHistory: boolean): void {
+    const { keyStart, keyEnd, effect } = change;
+    const slot = keys.find(bytes, keyStart, keyEnd);
+    const isRemoval = effect === Effect.remove || effect === Effect.touch;
+    if (hasHistory) this.#growth.addRecord(recordMemory(keys, slot, change, bytes), isRemoval);
+    if (quota < 0) return;
+    const recordBytes = hasHistory ? recordQuotaCost(keys, slot, change, bytes) : 0;
+    const oldBytes = slot < 0 ? 0 : quotaCostOf(keyEnd - keyStart + keys.valueLength(slot));
+    const newLength = change.newLength(keys, slot);
+    const newBytes = newLength === ABSENT ? 0 : quotaCostOf(keyEnd - keyStart + newLength);
+    const isCounter = effect === Effect.increment && slot >= 0;
+    const mayUseReserve = isRemoval || isCounter || effect === Effect.storeEphemeral;
+    const evictableBytes = slot >= 0 && keys.isEvictable(slot) ? oldBytes : 0;
+    this.#growth.add(quota, newBytes + recordBytes - oldBytes, evictableBytes, mayUseReserve);
+  }
+
+  #admitRecords(partition: PartitionPrimary): boolean {
+    const { recordBytes, recordsOnlyRemovals } = this.#growth;
+    if (recordBytes === 0 || this.#host.followers.hasMemory(recordBytes, partition)) return true;
+    const { memory } = this.#context;
+    return recordsOnlyRemovals && !memory.isArenaExhausted && memory.admit(recordBytes, memory.limits.deadlines);
+  }
+
+  #rejectForMemory(partition: PartitionPrimary): Rejection {
+    const { evictor, followers } = this.#host;
+    const code = evictor.onRejected(this.#growth.recordBytes, partition);
+    return this.#rejection(code, memoryText(code, evictor.isOn, null, followers.causeOfRejection(partition)));
+  }
+
+  #fitsQuotasNow(): boolean {
+    const growth = this.#growth;
+    for (let at = 0; at < growth.count; at += 1)
+      if (!this.quotas?.fitsNow(growth.quotas[at] as number, growth)) return false;
+    return true;
   }
 
   #checkQuotas(
@@ -187,7 +235,11 @@ export class Policies {
     const prefix = quotas.usage.prefixes.names[quota] as string;
     const text = quotaText(prefix, quotas.limits[quota] as number, isTemporary ? 'temporary' : evicting);
     if (!isTemporary) quotas.onRejected(quota);
-    return { code: isTemporary ? 'KV_OVERLOADED' : 'KV_OUT_OF_MEMORY', text };
+    return this.#rejection(isTemporary ? 'KV_OVERLOADED' : 'KV_OUT_OF_MEMORY', text);
+  }
+
+  #rejection(code: Code, text: string): Rejection {
+    return { code, text: code === 'KV_OUT_OF_MEMORY' && this.#growth.recordBytes > 0 ? text + PURGE_ADVICE : text };
   }
 }
 

@@ -10,6 +10,7 @@ import { BUCKET_BYTES_MAX } from '../../protocol/token-bucket.ts';
 import * as write from '../../protocol/write.ts';
 import { DECIMAL_BYTES_MAX, writeDecimal } from '../../state/operations/decimal.ts';
 import { readI64, sumOf } from '../../state/operations/increment.ts';
+import { EndsAbsence } from '../../state/operations/save-version.ts';
 
 /** The length of a value that does not exist. */
 export const ABSENT = -1;
@@ -32,6 +33,8 @@ export class WriteChanges {
   keyStart = 0;
   keyEnd = 0;
   effect: number = Effect.touch;
+  /** The `EndsAbsence` case in which the write could leave the key with a value that has no TTL. */
+  endsAbsence: number = EndsAbsence.never;
   /** The length of the new value, or the offset of the amount of an increment. */
   #argument = 0;
   #bytes: Uint8Array = digits;
@@ -65,8 +68,8 @@ export class WriteChanges {
     if (key instanceof AtomicReader) return this.#readOperation(key);
     if (this.#kind === WriteKind.reservation)
       return this.#set(key.neverGrows ? Effect.touch : Effect.create, key.valueBytes);
-    const { isRead: isIfAbsent, valueBytes } = key as ReturnType<typeof rowsIn>;
-    return this.#set(isIfAbsent ? Effect.create : Effect.store, valueBytes);
+    const { isRead: isIfAbsent, valueBytes, ttlMs } = key as ReturnType<typeof rowsIn>;
+    return this.#set(isIfAbsent ? Effect.create : Effect.store, valueBytes, ttlMs, EndsAbsence.always);
   }
 
   /** Returns the length of the value after the write, or `ABSENT`. `slot` is that of the key now, or -1. */
@@ -88,15 +91,15 @@ export class WriteChanges {
       case WriteKind.remove:
         return this.#set(Effect.remove, 0);
       case WriteKind.timeToLive:
-        return span !== write.TTL_UNCHANGED && this.#set(Effect.touch, 0);
+        return span !== write.TTL_UNCHANGED && this.#set(Effect.touch, 0, span, EndsAbsence.ifExpiring);
       case WriteKind.increment:
-        return this.#set(Effect.increment, this.keyEnd);
+        return this.#set(Effect.increment, this.keyEnd, span, EndsAbsence.ifMissing);
       case WriteKind.rate:
         return this.#set(Effect.create, BUCKET_BYTES_MAX);
       default: {
         const isUploaded = write.hasFlag(bytes, start, write.WriteFlag.uploaded);
         const length = isUploaded ? readU32(bytes, this.keyEnd + 4) : write.payloadExcess(row, bytes, start, end);
-        return this.#set(Effect.store, length);
+        return this.#set(Effect.store, length, span, EndsAbsence.always);
       }
     }
   }
@@ -106,19 +109,25 @@ export class WriteChanges {
       case AtomicKind.remove:
         return this.#set(Effect.remove, 0);
       case AtomicKind.expire:
-        return this.#set(Effect.touch, 0);
+        return this.#set(Effect.touch, 0, operation.ttlMs, EndsAbsence.ifExpiring);
       case AtomicKind.increment:
-        return this.#set(Effect.increment, operation.keyEnd + INCREMENT_AMOUNT);
+        return this.#set(Effect.increment, operation.keyEnd + INCREMENT_AMOUNT, operation.ttlMs, EndsAbsence.ifMissing);
       case AtomicKind.putEphemeral:
         return this.#set(Effect.storeEphemeral, operation.valueBytes);
       case AtomicKind.put:
-        return this.#set(Effect.store, operation.valueBytes - TTL_BYTES);
-      default:
-        return this.#set(Effect.store, operation.valueBytes);
+        return this.#set(Effect.store, operation.valueBytes - TTL_BYTES, operation.ttlMs, EndsAbsence.always);
+      case AtomicKind.putKeepingTtl:
+        return this.#set(Effect.store, operation.valueBytes, 0, EndsAbsence.ifMissing);
+      default: {
+        const endsAbsence = operation.keepsTtl ? EndsAbsence.never : EndsAbsence.ifExpiring;
+        return this.#set(Effect.store, operation.valueBytes, operation.ttlMs, endsAbsence);
+      }
     }
   }
 
-  #set(effect: number, argument: number): true {
+  /** `endsAbsence` applies only if the write sets no TTL. */
+  #set(effect: number, argument: number, ttlMs = 0, endsAbsence: number = EndsAbsence.never): true {
+    this.endsAbsence = ttlMs === 0 ? endsAbsence : EndsAbsence.never;
     this.effect = effect;
     this.#argument = argument;
     return true;

@@ -1,4 +1,4 @@
-/** Adds up by how much one write would grow each quota (Q6). One instance serves all writes of a node in turn. */
+/** Adds up by how much one write would grow each quota (Q6) and the history (Q13). A node reuses one instance. */
 import { POLICIES_MAX } from '../../base/policies.ts';
 import { addAt } from '../../keyspace/prefix-usage.ts';
 
@@ -15,9 +15,24 @@ export class WriteGrowth {
   /** True if only keys grow that may use the reserve above a quota. */
   mayUseReserve = true;
 
+  /** The number of keys that have a history, and the memory of the records that they would get. */
+  keysWithHistory = 0;
+  recordBytes = 0;
+  /** True if all those records are for deletes and changes of a TTL, which may use the node's reserve. */
+  recordsOnlyRemovals = true;
+
   clear(): void {
+    this.keysWithHistory = 0;
+    this.recordBytes = 0;
+    this.recordsOnlyRemovals = true;
     this.count = 0;
     this.mayUseReserve = true;
+  }
+
+  addRecord(bytes: number, isRemoval: boolean): void {
+    this.keysWithHistory += 1;
+    this.recordBytes += bytes;
+    if (bytes > 0 && !isRemoval) this.recordsOnlyRemovals = false;
   }
 
   add(quota: number, bytes: number, replacedEvictableBytes: number, mayUseReserve: boolean): void {

@@ -139,6 +139,8 @@ function admitsRead(from: Connection, row: OperationRow, keyStart: number): bool
   const hasMoreFields = row.keys !== null || row.opcode === op.RNGE || row.opcode === op.POLL;
   const keyEnd = hasMoreFields ? keyStart + readU16(buffer, keyStart - 2) : bodyEnd;
   if (keyEnd > bodyEnd) return rejectTruncated(from);
+  // The page omits any other keys under that prefix (Q14).
+  if (row.opcode === op.RNGE && from.user?.mayListRecords(buffer, keyStart, keyEnd)) return true;
   if (!admitsKeys(from, row, keyStart, keyEnd)) return false;
   if (row.opcode === op.MGET) rationTurn(from, keyEnd);
   const flags = row.opcode === op.POLL ? (buffer[from.decoder.bodyStart + POLL_FLAGS] as number) : 0;

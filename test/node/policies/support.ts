@@ -1,4 +1,6 @@
 /** Helpers for tests of policies on a simulated cluster. */
+import { parseRecordName, recordPrefixOf } from '../../../src/base/history-keys.ts';
+import type { Client } from '../../../src/client/client.ts';
 import type { QuotaFacts } from '../../../src/protocol/node-facts.ts';
 import type { StoredCluster } from '../support/stored-cluster.ts';
 
@@ -26,4 +28,12 @@ export async function fillQuota(c: StoredCluster, prefix: string): Promise<void>
       if (!(error as Error).message.includes('quota exceeded')) throw error;
     }
   }
+}
+
+/** Returns the values in the records of a key, oldest first. It is null for a record of the key's absence. */
+export async function savedValues(kv: Client, key: string): Promise<unknown[]> {
+  const values: unknown[] = [];
+  for await (const { keyBytes, value } of kv.range({ prefix: recordPrefixOf(Buffer.from(key)) as Uint8Array }))
+    values.push(parseRecordName(keyBytes)?.revision === 0n ? null : value);
+  return values;
 }

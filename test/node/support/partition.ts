@@ -293,7 +293,7 @@ export class PartitionWorld {
         shouldRetainLogFor: ({ member }) => !this.given.has(member),
       },
       evictor: { isOn: false, onRejected: () => 'KV_OUT_OF_MEMORY', onApplied: () => undefined },
-      policies: { isOn: false, check: () => null, passes: () => true, onAdmitted: () => undefined },
+      policies: { isOn: false, check: () => null, passes: () => true, onAdmitted: () => 0 },
       largeWrites: { discardUpload: () => undefined, onAcknowledged: () => undefined },
       clearance: {
         wait: () => {

@@ -1,0 +1,141 @@
+/**
+ * The names of the records that hold the previous values of keys (Q11). The format is frozen:
+ *
+ *     .keyval-history/ | key | 0 u8 | {key}, if the key has no hash tag | numbers | /.keep
+ *     numbers: revision of the record, 16 digits | saved revision, 16 digits | Unix time in ms, 12 digits
+ *
+ * The digits are hexadecimal and in lower case, so a key's records sort from the oldest to the newest.
+ */
+import { bytesEqual, copyBytes, endsWith } from './bytes.ts';
+import { HISTORY_PREFIX, KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from './protected-keys.ts';
+
+/** The length of the longest key that has a history. */
+export const HISTORY_KEY_BYTES_MAX = 1024;
+
+/** The offsets of the numbers in a record's name, from its end. */
+export const RECORD_NUMBERS = -50;
+export const RECORD_SAVED_REVISION = -34;
+export const RECORD_TIME = -18;
+export const REVISION_DIGITS = 16;
+export const TIME_DIGITS = 12;
+
+const utf8 = new TextEncoder();
+const PREFIX: Uint8Array = utf8.encode(HISTORY_PREFIX);
+const SUFFIX: Uint8Array = utf8.encode(KEEP_SUFFIX);
+const SCHEDULE_INDEX: Uint8Array = utf8.encode(SCHEDULE_INDEX_PREFIX);
+const DIGITS: Uint8Array = utf8.encode('0123456789abcdef');
+const OPENING_BRACE = 0x7b;
+const CLOSING_BRACE = 0x7d;
+
+export const RECORD_NAME_BYTES_MAX: number = PREFIX.length + 2 * HISTORY_KEY_BYTES_MAX + 3 - RECORD_NUMBERS;
+
+/** The parts of a record's name. */
+export interface RecordName {
+  readonly key: Uint8Array;
+  /** The revision of the saved value, or 0 if the key was absent. */
+  readonly revision: bigint;
+  /** The Unix time at which the key still had that state. */
+  readonly timeMs: number;
+}
+
+/** Returns the length of the names of a key's records, or -1 if the key `key[start, end)` cannot have a history. */
+export function recordNameLength(key: Uint8Array, start: number, end: number): number {
+  const length = end - start;
+  if (length === 0 || length > HISTORY_KEY_BYTES_MAX || endsWith(key, start, end, SUFFIX)) return -1;
+  let open = -1;
+  let close = -1;
+  let hasBrace = false;
+  for (let at = start; at < end; at += 1) {
+    const byte = key[at];
+    if (byte === 0) return -1;
+    if (byte === OPENING_BRACE && open < 0) open = at;
+    if (byte === CLOSING_BRACE && open >= 0 && close < 0) close = at;
+    hasBrace ||= byte === OPENING_BRACE || byte === CLOSING_BRACE;
+  }
+  if (hasBrace && close <= open + 1) return -1;
+  return PREFIX.length + length + 1 + (hasBrace ? 0 : length + 2) - RECORD_NUMBERS;
+}
+
+/**
+ * Writes the name of a record of `key[start, end)` to the start of `name`, except for its numbers. The key must be able
+ * to have a history. Returns the name's length.
+ */
+export function writeRecordName(key: Uint8Array, start: number, end: number, name: Uint8Array): number {
+  const length = recordNameLength(key, start, end);
+  const keyEnd = PREFIX.length + end - start;
+  name.set(PREFIX);
+  copyBytes(key, start, end, name, PREFIX.length);
+  name[keyEnd] = 0;
+  if (keyEnd + 1 < length + RECORD_NUMBERS) {
+    name[keyEnd + 1] = OPENING_BRACE;
+    copyBytes(key, start, end, name, keyEnd + 2);
+    name[length + RECORD_NUMBERS - 1] = CLOSING_BRACE;
+  }
+  name.set(SUFFIX, length - SUFFIX.length);
+  return length;
+}
+
+/** Returns the prefix of all records of a key, which includes their hash tag, or null if the key has no history. */
+export function recordPrefixOf(key: Uint8Array): Uint8Array | null {
+  const length = recordNameLength(key, 0, key.length);
+  if (length < 0) return null;
+  const name = new Uint8Array(length);
+  return name.subarray(0, writeRecordName(key, 0, key.length, name) + RECORD_NUMBERS);
+}
+
+/** Returns whether `bytes[start, end)` starts with the prefix of all records. */
+export function hasHistoryPrefix(bytes: Uint8Array, start: number, end: number): boolean {
+  return PREFIX.length <= end - start && bytesEqual(PREFIX, 0, bytes, start, PREFIX.length);
+}
+
+/** Returns whether `name[start, end)` is the well-formed name of a record. Any other key is an ordinary one. */
+export function isRecordName(name: Uint8Array, start = 0, end: number = name.length): boolean {
+  if (!hasHistoryPrefix(name, start, end) || !endsWith(name, start, end, SUFFIX)) return false;
+  const keyStart = start + PREFIX.length;
+  const numbers = end + RECORD_NUMBERS;
+  let keyEnd = keyStart;
+  while (keyEnd < numbers && name[keyEnd] !== 0) keyEnd += 1;
+  if (recordNameLength(name, keyStart, keyEnd) !== end - start) return false;
+  for (let at = numbers; at < end - SUFFIX.length; at += 1) if (digitOf(name[at] as number) < 0) return false;
+  if (keyEnd + 1 === numbers) return true;
+  const hasBraces = name[keyEnd + 1] === OPENING_BRACE && name[numbers - 1] === CLOSING_BRACE;
+  return hasBraces && bytesEqual(name, keyStart, name, keyEnd + 2, keyEnd - keyStart);
+}
+
+/** Returns the parts of a record's name, or null if `name` is not well formed. `key` is a view of `name`. */
+export function parseRecordName(name: Uint8Array): RecordName | null {
+  if (!isRecordName(name)) return null;
+  const halfAt = (at: number): bigint => BigInt(readDigits(name, name.length + at, REVISION_DIGITS / 2));
+  return {
+    key: name.subarray(PREFIX.length, name.indexOf(0)),
+    revision: (halfAt(RECORD_SAVED_REVISION) << 32n) | halfAt(RECORD_SAVED_REVISION + REVISION_DIGITS / 2),
+    timeMs: readDigits(name, name.length + RECORD_TIME, TIME_DIGITS),
+  };
+}
+
+/**
+ * Returns the offset in `key[start, end)` of the name whose permissions and quota apply to the key. That is `start`,
+ * except for a record and for an entry in the index of schedules.
+ */
+export function ownerNameAt(key: Uint8Array, start: number, end: number): number {
+  const at = isRecordName(key, start, end) ? start + PREFIX.length : start;
+  const { length } = SCHEDULE_INDEX;
+  return length <= end - at && bytesEqual(SCHEDULE_INDEX, 0, key, at, length) ? at + length : at;
+}
+
+/** Writes a number of at most 48 bits as `count` digits. */
+export function writeDigits(name: Uint8Array, at: number, count: number, value: number): void {
+  for (let index = count - 1, left = value; index >= 0; index -= 1, left = Math.floor(left / 16))
+    name[at + index] = DIGITS[left % 16] as number;
+}
+
+export function readDigits(name: Uint8Array, at: number, count: number): number {
+  let value = 0;
+  for (let index = 0; index < count; index += 1) value = value * 16 + digitOf(name[at + index] as number);
+  return value;
+}
+
+function digitOf(byte: number): number {
+  if (byte >= 0x30 && byte <= 0x39) return byte - 0x30;
+  return byte >= 0x61 && byte <= 0x66 ? byte - 0x57 : -1;
+}

@@ -1,0 +1,67 @@
+/** Decides which keys of a write have a history, what their records cost, and appends their entries (Q9, Q13). */
+import { copyBytes, writeU48 } from '../../base/bytes.ts';
+import { HISTORY_KEY_BYTES_MAX, recordNameLength } from '../../base/history-keys.ts';
+import { type Policy, quotaCostOf } from '../../base/policies.ts';
+import { PrefixMatcher } from '../../base/prefix-matcher.ts';
+import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
+import { EntryKind } from '../../replication/entry-kind.ts';
+import * as entry from '../../state/operations/save-version.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { Effect, type WriteChanges } from './write-changes.ts';
+
+const body: Uint8Array = new Uint8Array(entry.SAVE_KEY + HISTORY_KEY_BYTES_MAX);
+
+export class Histories {
+  readonly #policies: readonly Policy[];
+  readonly #prefixes: PrefixMatcher;
+
+  /** Each of the `policies` must have a history. */
+  constructor(policies: readonly Policy[]) {
+    this.#policies = policies;
+    this.#prefixes = new PrefixMatcher(policies.map(({ prefix }) => prefix));
+  }
+
+  /** Returns the policy for the history of the key `key[start, end)`, or null if the key has none. */
+  policyOf(key: Uint8Array, start: number, end: number): Policy | null {
+    const index = this.#prefixes.match(key, start, end);
+    return index < 0 || recordNameLength(key, start, end) < 0 ? null : (this.#policies[index] as Policy);
+  }
+
+  /** Appends a `saveVersion` entry for each of the `changes` whose key has a history. The write must follow directly. */
+  append(partition: PartitionPrimary, changes: WriteChanges, bytes: Uint8Array, unixMs: number): void {
+    const { keys } = partition.state;
+    writeU48(body, entry.SAVE_TIME, Math.max(0, Math.floor(unixMs)));
+    while (changes.next()) {
+      const { keyStart, keyEnd } = changes;
+      const policy = this.policyOf(bytes, keyStart, keyEnd);
+      if (policy === null) continue;
+      body[entry.SAVE_VERSIONS] = policy.history as number;
+      body[entry.SAVE_ENDS_ABSENCE] = changes.endsAbsence;
+      writeU48(body, entry.SAVE_TTL, policy.historyTtlMs as number);
+      copyBytes(bytes, keyStart, keyEnd, body, entry.SAVE_KEY);
+      const length = entry.SAVE_KEY + keyEnd - keyStart;
+      partition.primary.append(EntryKind.saveVersion, partition.logTimeMs(), body, 0, length);
+      partition.log.addBuiltBytes(copiedLength(keys, keys.find(bytes, keyStart, keyEnd)));
+    }
+  }
+}
+
+/** Returns what the record for a change counts against a quota, or 0 if none is created. `slot` is that of the key. */
+export function recordQuotaCost(keys: KeyTable, slot: number, change: WriteChanges, bytes: Uint8Array): number {
+  if (!entry.createsRecord(keys, slot, change.endsAbsence)) return 0;
+  const valueLength = slot < 0 || keys.lifetime(slot) !== 0 ? 0 : keys.valueLength(slot);
+  return quotaCostOf(recordNameLength(bytes, change.keyStart, change.keyEnd) + valueLength);
+}
+
+/** Like `recordQuotaCost`, for the node's memory. A delete needs only what the record takes beyond the key. */
+export function recordMemory(keys: KeyTable, slot: number, change: WriteChanges, bytes: Uint8Array): number {
+  if (!entry.createsRecord(keys, slot, change.endsAbsence)) return 0;
+  const nameLength = recordNameLength(bytes, change.keyStart, change.keyEnd);
+  if (change.effect === Effect.remove) return bytesNeeded(nameLength, 0) - (change.keyEnd - change.keyStart);
+  return keys.growthBytesPerKey + bytesNeeded(nameLength, copiedLength(keys, slot));
+}
+
+/** Returns the number of bytes that a record copies from the key in `slot`. It shares the array of a large value. */
+function copiedLength(keys: KeyTable, slot: number): number {
+  return slot < 0 || keys.lifetime(slot) !== 0 || keys.largeValue(slot) !== null ? 0 : keys.valueLength(slot);
+}

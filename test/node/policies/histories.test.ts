@@ -1,0 +1,21 @@
+/** Tests which records the writes to a prefix with a history leave on a simulated cluster (Q9 to Q14). */
+import { scenario } from '../support/stored-cluster.ts';
+import { savedValues } from './support.ts';
+
+scenario('a key retains its last values, and failed conditions push none out', { partitions: 4 }, async (t, c) => {
+  const kv = c.client;
+  await kv.put('config/old', 'from before the policy');
+  await kv.admin().setPolicy('config/', { history: 3 });
+  await kv.put('config/old', 'new');
+  t.deepEqual(await savedValues(kv, 'config/old'), ['from before the policy']);
+  for (const value of 'abc') await kv.put('config/k', value);
+  t.deepEqual(await savedValues(kv, 'config/k'), [null, 'a', 'b']);
+  for (const value of 'def') await kv.put('config/k', value);
+  t.deepEqual(await savedValues(kv, 'config/k'), ['b', 'c', 'd', 'e']);
+  for (let count = 0; count < 30; count += 1)
+    await kv.atomic([
+      { check: 'config/k', value: 'x' },
+      { put: 'config/k', value: 'y' },
+    ]);
+  t.deepEqual(await savedValues(kv, 'config/k'), ['c', 'd', 'e', 'f']);
+});
