@@ -3,11 +3,14 @@
  * garbage collection pauses. A step is a batch of operations, like the one that a node handles in an event-loop turn.
  */
 import { Arena } from '../../src/base/arena.ts';
+import { PrefixMatcher } from '../../src/base/prefix-matcher.ts';
 import { ChangeTracker } from '../../src/keyspace/change-tracker.ts';
 import { KeyRange } from '../../src/keyspace/key-range.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
+import { PrefixUsage } from '../../src/keyspace/prefix-usage.ts';
 import { SnapshotState, TableSnapshot } from '../../src/keyspace/table-snapshot.ts';
 import { UseOrder } from '../../src/node/eviction/use-order.ts';
+import { RECOUNT_SLOTS_PER_TURN } from '../../src/node/policies/quota-usage.ts';
 import { ReplicationLog } from '../../src/replication/replication-log.ts';
 import { integer, runTool, someOf } from '../options.ts';
 import { measureLargestBlocks } from './largest-block.ts';
@@ -97,6 +100,9 @@ function measureTable(keys: number): void {
   const order = new UseOrder(table, { nowMs: 0 });
   table.uses = order;
   measure('order by use', () => order.build(BATCH) === BATCH);
+  const totals = { used: new Float64Array(1), evictable: new Float64Array(1) };
+  const usage = new PrefixUsage(table, new PrefixMatcher(['{shop}/']), totals);
+  measure('count a quota', () => usage.build(RECOUNT_SLOTS_PER_TURN) === RECOUNT_SLOTS_PER_TURN);
   let snapshot: TableSnapshot | undefined;
   measure('snapshot', () => {
     snapshot ??= new TableSnapshot(table, 1, 1, () => true);

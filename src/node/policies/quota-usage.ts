@@ -5,7 +5,7 @@ import type { NodeContext } from '../context.ts';
 import { SurplusReplicas } from './surplus-replicas.ts';
 
 /** The number of slots that one event-loop turn recounts. */
-const STEPS_PER_TURN = 4096;
+export const RECOUNT_SLOTS_PER_TURN = 4096;
 
 export class QuotaUsage {
   readonly prefixes: PrefixMatcher;
@@ -54,7 +54,7 @@ export class QuotaUsage {
   }
 
   readonly #recount = (): void => {
-    let steps = STEPS_PER_TURN;
+    let steps = RECOUNT_SLOTS_PER_TURN;
     for (const [id, usage] of this.#tables)
       if (steps > 0 && this.#context.replicas[id]?.state.keys.usage === usage) steps -= usage.build(steps);
     this.#isRecounting = steps === 0 && !this.#context.stopping;

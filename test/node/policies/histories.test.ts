@@ -13,9 +13,12 @@ scenario('a key retains its last values, and failed conditions push none out', {
   for (const value of 'def') await kv.put('config/k', value);
   t.deepEqual(await savedValues(kv, 'config/k'), ['b', 'c', 'd', 'e']);
   for (let count = 0; count < 30; count += 1)
-    await kv.atomic([
-      { check: 'config/k', value: 'x' },
-      { put: 'config/k', value: 'y' },
-    ]);
+    await t.throwsAsync(
+      kv.atomic([
+        { check: 'config/k', value: 'x' },
+        { put: 'config/k', value: 'y' },
+      ]),
+      { code: 'KV_CONFLICT' },
+    );
   t.deepEqual(await savedValues(kv, 'config/k'), ['c', 'd', 'e', 'f']);
 });

@@ -25,17 +25,13 @@ scenario(
   },
 );
 
-cacheScenario(
-  'a flood evicts only the keys of its own quota',
-  { memoryBytesMax: 4 * MIB, isObserved: false },
-  async (t, c) => {
-    await c.client.admin().setPolicy('cache/', { quotaBytes: MIB });
-    const count = await flood(c, MIB / 2, { prefix: 'other/', ttlMs: 600_000 });
-    await flood(c, 8 * MIB);
-    await c.sleep(500);
-    t.is((await keysOf(c, 'other/')).length, count);
-    t.true(highestUse(c, 'cache/') > 0.8 && highestUse(c, 'cache/') <= 0.9, `the use is ${highestUse(c, 'cache/')}`);
-    const evicted = quotaFacts(c, 'cache/').reduce((sum, { evictedKeys }) => sum + evictedKeys, 0);
-    t.is(evicted + (await keysOf(c, 'cache/')).length, Math.ceil((8 * MIB) / 8000));
-  },
-);
+cacheScenario('a flood evicts only the keys of its own quota', { memoryBytesMax: 4 * MIB }, async (t, c) => {
+  await c.client.admin().setPolicy('cache/', { quotaBytes: MIB });
+  const count = await flood(c, MIB / 2, { prefix: 'other/', ttlMs: 600_000 });
+  await flood(c, 8 * MIB);
+  await c.sleep(500);
+  t.is((await keysOf(c, 'other/')).length, count);
+  t.true(highestUse(c, 'cache/') > 0.8 && highestUse(c, 'cache/') <= 0.9, `the use is ${highestUse(c, 'cache/')}`);
+  const evicted = quotaFacts(c, 'cache/').reduce((sum, { evictedKeys }) => sum + evictedKeys, 0);
+  t.is(evicted + (await keysOf(c, 'cache/')).length, Math.ceil((8 * MIB) / 8000));
+});

@@ -2,7 +2,7 @@
 import { parseRecordName, recordPrefixOf } from '../../../src/base/history-keys.ts';
 import type { Client } from '../../../src/client/client.ts';
 import type { QuotaFacts } from '../../../src/protocol/node-facts.ts';
-import type { StoredCluster } from '../support/stored-cluster.ts';
+import type { Setup, StoredCluster } from '../support/stored-cluster.ts';
 
 export const OVER_QUOTA: object = { code: 'KV_OUT_OF_MEMORY', message: /quota exceeded/ };
 
@@ -36,4 +36,19 @@ export async function savedValues(kv: Client, key: string): Promise<unknown[]> {
   for await (const { keyBytes, value } of kv.range({ prefix: recordPrefixOf(Buffer.from(key)) as Uint8Array }))
     values.push(parseRecordName(keyBytes)?.revision === 0n ? null : value);
   return values;
+}
+
+/** A setup in which a round trip between any two machines takes at least 10 ms. */
+export const DISTANT: Setup = {
+  network: {
+    quality: { delayMs: 5, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 },
+    roomBytes: 2 ** 20,
+    giveUpMs: 2000,
+  },
+};
+
+/** Returns the code of each call's error, or `ok`, with the number of its occurrences. */
+export async function countOutcomes(calls: readonly Promise<unknown>[]): Promise<Record<string, number>> {
+  const codes = await Promise.all(calls.map((call) => call.then(() => 'ok').catch((error) => error.code as string)));
+  return Object.fromEntries([...new Set(codes)].map((code) => [code, codes.filter((one) => one === code).length]));
 }

@@ -122,6 +122,7 @@ function seeds(): Uint8Array[] {
     frame(APND, 0, EntryKind.feed, 1, 2, 'e'),
     frame(APND, 0, EntryKind.feed, 1, 3),
     request(WriteKind.atomic, 2, { flags: bodies.FENCED, payload: bytes(operations, bodies.fence(TOKEN)) }),
+    frame(APND, 0, EntryKind.saveVersion, 1, 3, number(6, 50), number(6, TIME_MS), 'p'),
     request(WriteKind.put, 3, { payload: 'v' }),
   );
   return [

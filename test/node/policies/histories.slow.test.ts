@@ -1,0 +1,157 @@
+/** Tests histories with TTLs, large values, failures, restarts and little memory (Q9 to Q13). */
+import { HISTORY_PREFIX } from '../../../src/base/protected-keys.ts';
+import type { Client } from '../../../src/client.ts';
+import { cacheWith, flood, HOUR_MS, keysOf, MIB } from '../eviction/support.ts';
+import { replicaVerdicts, slotOf, stateOf, synced } from '../support/coordination.ts';
+import { scenario, THROUGH } from '../support/stored-cluster.ts';
+import { countOutcomes, DISTANT, fillQuota, highestUse, savedValues } from './support.ts';
+
+const NEEDS_PURGE = { code: 'KV_OUT_OF_MEMORY', message: /keyval history --purge/ };
+
+async function purge(kv: Client): Promise<void> {
+  await kv.deletePrefix(HISTORY_PREFIX);
+}
+
+scenario('only values without a TTL are recorded, and absence only before it can end', {}, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('c/', { history: 10 });
+  await kv.put('c/k', '1', { ttlMs: HOUR_MS });
+  await kv.incr('c/k');
+  await kv.delete('c/missing');
+  await kv.expire('c/missing', Number.POSITIVE_INFINITY);
+  await (await kv.register('c/ephemeral', 'x')).close();
+  t.deepEqual(await keysOf(c, HISTORY_PREFIX), []);
+  await kv.expire('c/k', Number.POSITIVE_INFINITY);
+  await kv.touch('c/k');
+  t.deepEqual(await savedValues(kv, 'c/k'), [null]);
+  await kv.expire('c/k', 1000);
+  await c.sleep(2000);
+  await kv.put('c/k', '3');
+  t.deepEqual(await savedValues(kv, 'c/k'), [null, '2', null]);
+});
+
+scenario('names that cannot have a history are written without a record', {}, async (t, c) => {
+  await c.client.admin().setPolicy('c', { history: 10 });
+  for (const key of ['c/.keep', 'c\0', 'c{', 'c}', 'c{}x', 'c}{', 'c'.repeat(1025)]) await c.client.put(key, 'v');
+  t.deepEqual(await keysOf(c, HISTORY_PREFIX), []);
+  await c.client.put('c'.repeat(1024), 'v');
+  t.deepEqual(await savedValues(c.client, 'c'.repeat(1024)), [null]);
+});
+
+scenario(
+  'the longest prefix with a history decides, and a lower number trims four records per write',
+  {},
+  async (t, c) => {
+    const kv = c.client;
+    await kv.admin().setPolicy('c/', { history: 10 });
+    await kv.admin().setPolicy('c/inner/', { quotaBytes: MIB });
+    for (let value = 0; value < 12; value += 1) await kv.put('c/inner/k', `${value}`);
+    t.is((await savedValues(kv, 'c/inner/k')).length, 11);
+    await kv.admin().setPolicy('c/inner/', { history: 1 });
+    await kv.put('c/inner/k', '12');
+    t.is((await savedValues(kv, 'c/inner/k')).length, 8);
+    for (const value of ['13', '14']) await kv.put('c/inner/k', value);
+    t.deepEqual(await savedValues(kv, 'c/inner/k'), ['12', '13']);
+  },
+);
+
+scenario(
+  'records are never evicted but expire, and a watch of their keys does not see them',
+  cacheWith('lru'),
+  async (t, c) => {
+    const kv = c.client;
+    await kv.admin().setPolicy('c/', { history: 10, historyTtlMs: 60_000 });
+    const watch = await synced(c, { prefix: 'c/' });
+    await kv.put('c/k', 'v');
+    await kv.delete('c/k');
+    await flood(c, 4 * MIB);
+    t.deepEqual(await savedValues(kv, 'c/k'), [null, 'v']);
+    await c.sleep(70_000);
+    t.deepEqual(await keysOf(c, HISTORY_PREFIX), []);
+    t.is(watch.take().length, 2);
+  },
+);
+
+scenario('a record shares the array of a large value, and copies one that just fits a block', {}, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('c/', { history: 5 });
+  const values = ['a'.repeat(32_730), 'b'.repeat(2 * MIB)];
+  for (const value of values) await kv.put('c/k', value);
+  const { keys } = stateOf(c.primary);
+  const array = keys.largeValue(slotOf(c.primary, 'c/k'));
+  await kv.delete('c/k');
+  t.deepEqual(await savedValues(kv, 'c/k'), [null, ...values]);
+  t.is(keys.largeValue(slotOf(c.primary, (await keysOf(c, HISTORY_PREFIX)).at(-1) as string)), array);
+  t.deepEqual(await replicaVerdicts(c), ['same']);
+});
+
+scenario(
+  'every history is exact after two failovers and a restart of all nodes',
+  { ...DISTANT, partitions: 4, stores: THROUGH },
+  async (t, c) => {
+    await c.client.admin().setPolicy('c/', { history: 5 });
+    const { client: kv } = c.sim.addClient({ timeoutMs: 60_000 });
+    const keys = Array.from({ length: 50 }, (_, at) => `c/${at}`);
+    const incrementAll = (): Promise<unknown> => countOutcomes([...keys, ...keys, ...keys].map((key) => kv.incr(key)));
+    for (const victims of [() => [c.primary], () => [c.primary], () => c.seats]) {
+      await incrementAll();
+      const running = incrementAll();
+      await c.sleep(25);
+      c.kill(victims());
+      await c.start();
+      await running;
+      await c.until(() => c.map.partitions.every(({ isr }) => isr.length === 3));
+    }
+    for (const key of keys) {
+      const value = Number(await c.client.get(key));
+      const previous = (await savedValues(c.client, key)).map(Number).filter((saved) => saved !== value);
+      t.deepEqual(
+        previous.slice(-5),
+        [5, 4, 3, 2, 1].map((back) => value - back),
+      );
+    }
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+  },
+);
+
+scenario("at a full quota, deletes may use the reserve, and a purge frees the records' memory", {}, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('c/', { quotaBytes: MIB });
+  const keys = Array.from({ length: 2000 }, (_, at) => `c/small/${at}`);
+  await Promise.all(keys.map((key) => kv.put(key, 'v')));
+  await fillQuota(c, 'c/');
+  await kv.admin().setPolicy('c/', { history: 1 });
+  await t.throwsAsync(kv.put('c/small/0', 'w'), NEEDS_PURGE);
+  await kv.lead('c/leader', { value: 'me' }, () => undefined);
+  const deleteAll = async (): Promise<void> => {
+    for (const key of keys) await kv.delete(key);
+  };
+  await t.throwsAsync(deleteAll(), NEEDS_PURGE);
+  t.true(highestUse(c, 'c/') > 1.099 && highestUse(c, 'c/') <= 1.1, `the use is ${highestUse(c, 'c/')}`);
+  t.is((await keysOf(c, 'c/small/')).length + (await keysOf(c, HISTORY_PREFIX)).length, keys.length);
+  await purge(kv);
+  await deleteAll();
+});
+
+scenario(
+  'on a full node, deletes may use the reserve, and purges and elections work',
+  { memoryBytesMax: 2 * MIB },
+  async (t, c) => {
+    const kv = c.client;
+    let count = 0;
+    await t.throwsAsync(async () => {
+      for (;;) await kv.put(`c/${count++}`, 'v'.repeat(100));
+    });
+    await kv.admin().setPolicy('c/', { history: 1 });
+    await kv.lead('c/leader', { value: 'me' }, () => undefined);
+    let deleted = 0;
+    const deleteAll = async (): Promise<void> => {
+      for (; deleted < count; deleted += 1) await kv.delete(`c/${deleted}`);
+    };
+    await t.throwsAsync(deleteAll(), NEEDS_PURGE);
+    t.true(deleted > 100);
+    t.is((await keysOf(c, HISTORY_PREFIX)).length, deleted);
+    await purge(kv);
+    t.true(await kv.delete(`c/${deleted}`));
+  },
+);

@@ -1,0 +1,254 @@
+/** Tests quotas under concurrent writers, failures, restarts and changes of the placement (Q3 to Q8). */
+import { VERSION_8 } from '../../../src/base/versions.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
+import { cacheScenario, cacheWith, evictedKeys, flood, HOUR_MS, keysOf, MIB } from '../eviction/support.ts';
+import { beforeSending, nodeOf, rebuild } from '../support/coordination.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+import { countOutcomes, DISTANT, fillQuota, highestUse, OVER_QUOTA, quotaFacts } from './support.ts';
+
+const UNLIMITED = { memoryBytesMax: 0 };
+
+async function putConcurrently(c: StoredCluster, prefix: string): Promise<Record<string, number>> {
+  const clients = [0, 1, 2, 3].map(() => c.sim.addClient({ timeoutMs: 20_000 }).client);
+  const value = 'v'.repeat(16_000);
+  return await countOutcomes(Array.from({ length: 2000 }, async (_, at) => clients[at % 4]?.put(prefix + at, value)));
+}
+
+function pendingBytes(c: StoredCluster): number[] {
+  return c.seats.map((seat) => nodeOf(seat).dataPlane.policies.quotas?.pendingBytes[0] ?? Number.NaN);
+}
+
+scenario(
+  '2,000 concurrent puts to one primary fill a quota without exceeding it, also after a restart from the store',
+  { ...DISTANT, partitions: 4, store: LOCAL_THROUGH },
+  async (t, c) => {
+    await c.client.admin().setPolicy('a/', { quotaBytes: 16 * MIB });
+    t.deepEqual(await putConcurrently(c, 'a/first/'), { ok: 1043, KV_OUT_OF_MEMORY: 957 });
+    await c.stored();
+    await c.killAndStart();
+    t.deepEqual(await putConcurrently(c, 'a/second/'), { KV_OUT_OF_MEMORY: 2000 });
+    t.true(highestUse(c, 'a/') > 0.999 && highestUse(c, 'a/') <= 1, `the use is ${highestUse(c, 'a/')}`);
+    t.deepEqual(pendingBytes(c), [0, 0, 0]);
+  },
+);
+
+scenario('at a full quota, writes that do not grow it, elections and counters still work', DISTANT, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('{a}/', { quotaBytes: MIB });
+  await Promise.all([kv.put('{a}/same', 'abc'), kv.put('{a}/count', '9'), kv.put('{a}/old', 'x'.repeat(500))]);
+  await fillQuota(c, '{a}/');
+  await kv.incr('{a}/count', 10n ** 15n);
+  await kv.register('{a}/member', 'x'.repeat(1000));
+  t.true(highestUse(c, '{a}/') > 1);
+  await kv.lead('{a}/leader', { value: 'me' }, () => undefined);
+  await kv.put('{a}/same', 'xyz');
+  await kv.atomic([{ put: '{a}/same', value: '123' }]);
+  await kv.atomic([{ delete: '{a}/old' }, { put: '{a}/new', value: 'x'.repeat(500) }]);
+  const lock = await kv.lock('{a}/same');
+  await lock.put('456');
+  await t.throwsAsync(lock.put('4567'), OVER_QUOTA);
+  await lock.release({ value: '789' });
+  await kv.expire('{a}/same', HOUR_MS);
+  await kv.publish('{a}/channel', 'message');
+  t.is(await kv.get('{a}/same'), '789');
+  const members = Array.from({ length: 5 }, (_, at) => kv.register(`{a}/large/${at}`, 'x'.repeat(30_000)));
+  t.deepEqual(await countOutcomes(members), { ok: 3, KV_OUT_OF_MEMORY: 2 });
+});
+
+scenario('concurrent transactions that all replace the same key cannot overrun a quota', DISTANT, async (t, c) => {
+  const value = 'v'.repeat(20_000);
+  await c.client.admin().setPolicy('{a}/', { quotaBytes: MIB });
+  await c.client.put('{a}/old/00', value);
+  await fillQuota(c, '{a}/');
+  const clients = Array.from({ length: 40 }, () => c.sim.addClient({ timeoutMs: 20_000 }).client);
+  await Promise.all(clients.map((kv) => kv.delete('{a}/none')));
+  await countOutcomes(clients.map((kv, at) => kv.atomic([{ delete: '{a}/old/00' }, { put: `{a}/new/${at}`, value }])));
+  t.true(highestUse(c, '{a}/') < 1.12, `the use is ${highestUse(c, '{a}/')}`);
+});
+
+scenario('rejected writes neither reorder nor stall the pipelined writes of their key', DISTANT, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('a/', { quotaBytes: MIB });
+  await kv.put('a/k', '000');
+  await fillQuota(c, 'a/');
+  const values = Array.from({ length: 300 }, (_, at) => (at % 3 === 1 ? 'x'.repeat(200) : `${at}`.padStart(3, '0')));
+  const calls = values.map((value) => kv.put('a/k', value).catch(() => null));
+  const revisions = (await Promise.all(calls)).filter((revision) => revision !== null);
+  t.is(revisions.length, 200);
+  t.deepEqual(revisions, revisions.toSorted());
+  t.is(await kv.get('a/k'), '299');
+});
+
+for (const valueBytes of [1000, 200_000])
+  scenario(`the retry of a committed put of ${valueBytes} bytes succeeds at a full quota`, {}, async (t, c) => {
+    await c.client.admin().setPolicy('a/', { quotaBytes: MIB });
+    const sender = c.sim.addClient({ timeoutMs: 60_000 });
+    await sender.client.put('other', '');
+    const setReplies = (to: 'cut' | 'heal'): void => c.sim.network[to](c.primary.host, sender.process.host);
+    const value = 'v'.repeat(valueBytes);
+    beforeSending(c, sender, 'PUTK', 1, () => setReplies('cut'));
+    const put = sender.client.put('a/k', value);
+    while ((await c.client.get('a/k')) === null) await c.sleep(10);
+    await c.client.delete('a/k');
+    await fillQuota(c, 'a/');
+    c.kill([c.primary]);
+    await t.notThrowsAsync(put);
+    t.is(await c.client.get('a/k'), null);
+  });
+
+scenario('a key counts only against the quota of its longest prefix', { partitions: 4 }, async (t, c) => {
+  const admin = c.client.admin();
+  for (const prefix of ['', 'a/', 'a/cache/']) await admin.setPolicy(prefix, { quotaBytes: MIB });
+  for (const key of ['a', 'a/c', 'a/cache/x', 'a/d', 'b']) await c.client.put(key, '12345');
+  const uses = (await admin.policies()).map(({ prefix, use }) => [prefix, use?.usedBytes]);
+  t.deepEqual(Object.fromEntries(uses), { '': 140, 'a/': 144, 'a/cache/': 78 });
+});
+
+scenario('a quota below the use needs force, and so does a removal that overfills another', {}, async (t, c) => {
+  const admin = c.client.admin();
+  const belowUse = { code: 'KV_OUT_OF_MEMORY', message: /would use 1\.5\d MiB of a quota of 1 MiB.*--force/ };
+  await flood(c, 1.5 * MIB, { prefix: 'a/b/' });
+  await t.throwsAsync(admin.setPolicy('a/', { quotaBytes: MIB }), belowUse);
+  await admin.setPolicy('a/b/', { quotaBytes: 2 * MIB });
+  await admin.setPolicy('a/', { quotaBytes: MIB });
+  await t.throwsAsync(admin.setPolicy('a/b/', { quotaBytes: MIB }), belowUse);
+  await t.throwsAsync(admin.setPolicy('a/b/', { quotaBytes: 'off' }), belowUse);
+  const counts = nodeOf(c.primary).context.replicas[0]?.state.keys.usage;
+  await admin.setPolicy('a/b/', { quotaBytes: MIB }, { force: true });
+  t.is(nodeOf(c.primary).context.replicas[0]?.state.keys.usage, counts);
+  await t.throwsAsync(c.client.put('a/b/more', ''), OVER_QUOTA);
+  await c.client.put('a/b/0', 'smaller');
+});
+
+scenario(
+  'setPolicy warns if the quotas exceed 60 % of the smallest limit',
+  { memoryBytesMax: 4 * MIB },
+  async (t, c) => {
+    t.deepEqual(await c.client.admin().setPolicy('a/', { quotaBytes: 2 * MIB }), { warnings: [] });
+    const { warnings } = await c.client.admin().setPolicy('b/', { quotaBytes: MIB });
+    t.regex(warnings.join(), /total 3 MiB, which is more than 60 % of the --max-memory of n\d:7001 \(4 MiB\)/);
+  },
+);
+
+for (const own of [{ protocolVersion: VERSION_8 }, { holdVersion: VERSION_8 }])
+  scenario(
+    `a cluster with ${Object.keys(own)} 8 has no policies, and rejects one`,
+    { clusterMap: { ...defaultSettings, own: { ...defaultSettings.own, ...own } } },
+    async (t, c) => {
+      const change = c.client.admin().setPolicy('a/', { quotaBytes: MIB, history: 1 });
+      await t.throwsAsync(change, { code: 'KV_VERSION', message: /cluster version 9/ });
+      t.deepEqual(await c.client.admin().policies(), []);
+    },
+  );
+
+cacheScenario('a write that can never fit evicts nothing, and one that can fit waits', UNLIMITED, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('cache/', { quotaBytes: MIB });
+  await kv.put('cache/permanent', 'v'.repeat(MIB / 4));
+  await kv.put('cache/large', 'v'.repeat(MIB / 4), { ttlMs: 2 * HOUR_MS });
+  await flood(c, MIB / 3);
+  await t.throwsAsync(kv.put('cache/new', 'v'.repeat(0.8 * MIB)), OVER_QUOTA);
+  await t.throwsAsync(kv.put('cache/large', 'v'.repeat(0.8 * MIB)), OVER_QUOTA);
+  await c.sleep(500);
+  t.is(evictedKeys(c), 0);
+  await kv.atomic([{ put: 'cache/new', value: 'v'.repeat(0.3 * MIB) }]);
+  await kv.put('cache/upload', 'v'.repeat(0.4 * MIB));
+  await c.sleep(500);
+  t.true(highestUse(c, 'cache/') <= 1);
+  t.deepEqual(pendingBytes(c), [0, 0, 0]);
+});
+
+cacheScenario('a mostly unevictable quota leaves half of the rest to its cache', UNLIMITED, async (t, c) => {
+  await c.client.admin().setPolicy('cache/', { quotaBytes: 4 * MIB });
+  await c.client.put('cache/permanent', 'v'.repeat(3.6 * MIB - 0.6));
+  await flood(c, 2 * MIB, { valueBytes: 1000 });
+  await c.sleep(500);
+  t.true(highestUse(c, 'cache/') > 0.94 && highestUse(c, 'cache/') <= 0.951, `the use is ${highestUse(c, 'cache/')}`);
+});
+
+cacheScenario(
+  'an idle cluster evicts down to a lowered quota, but no further',
+  { ...DISTANT, ...UNLIMITED },
+  async (t, c) => {
+    await c.client.admin().changeSettings({ primaries: 'spread' });
+    await flood(c, 8 * MIB, { valueBytes: 1000, loops: 256 });
+    await c.client.admin().setPolicy('cache/', { quotaBytes: MIB }, { force: true });
+    await c.sleep(5000);
+    t.true(highestUse(c, 'cache/') > 0.8 && highestUse(c, 'cache/') <= 0.9, `the use is ${highestUse(c, 'cache/')}`);
+  },
+);
+
+scenario(
+  'under eviction=lru, a quota retains the keys that are read',
+  { ...cacheWith('lru'), ...UNLIMITED },
+  async (t, c) => {
+    await c.client.admin().setPolicy('cache/', { quotaBytes: MIB });
+    await flood(c, MIB / 10, { prefix: 'cache/hot/', valueBytes: 1000 });
+    const hot = await keysOf(c, 'cache/hot/');
+    for (let round = 0; round < 20; round += 1) {
+      await c.client.getMany(hot);
+      await c.sleep(50);
+      await flood(c, MIB / 5, { prefix: `cache/${round}/`, valueBytes: 1000 });
+    }
+    t.true((await keysOf(c, 'cache/hot/')).length >= 0.95 * hot.length);
+  },
+);
+
+scenario(
+  'with five nodes and a failover, a flood fails no write and evicts no key of another prefix',
+  { ...cacheWith('lru'), ...DISTANT, nodes: 5, partitions: 32, memoryBytesMax: 16 * MIB },
+  async (t, c) => {
+    await c.client.admin().setPolicy('cache/', { quotaBytes: 4 * MIB });
+    const count = await flood(c, MIB, { prefix: 'other/', valueBytes: 1000, loops: 64 });
+    await flood(c, 20 * MIB, { prefix: 'cache/1/', loops: 64 });
+    c.kill([c.primary]);
+    await flood(c, 20 * MIB, { prefix: 'cache/2/', loops: 64 });
+    t.is((await keysOf(c, 'other/')).length, count);
+    t.true(highestUse(c, 'cache/') < 1.1, `the use is ${highestUse(c, 'cache/')}`);
+  },
+);
+
+scenario('a rebuilt replica recounts its keys, and enforces the quota after a failover', {}, async (t, c) => {
+  await c.client.admin().setPolicy('a/', { quotaBytes: MIB });
+  await fillQuota(c, 'a/');
+  for (const seat of c.backups) await rebuild(c, seat);
+  await c.until(() => c.map.partitions[0]?.isr.length === 3);
+  t.is(new Set(quotaFacts(c, 'a/').map(({ usedBytes }) => usedBytes)).size, 1);
+  c.kill([c.primary]);
+  await t.throwsAsync(c.client.put('a/more', 'x'.repeat(100)), OVER_QUOTA);
+});
+
+scenario(
+  'replicas that a node takes over from an absent member do not count, but their growth does',
+  { nodes: 6, zones: ['a', 'b', 'c'], partitions: 32 },
+  async (t, c) => {
+    await c.sleep(5000);
+    await c.client.admin().setPolicy('a/', { quotaBytes: 2 * MIB });
+    await flood(c, 2.8 * MIB, { prefix: 'a/old/', valueBytes: 1000, loops: 64 });
+    await c.sleep(500);
+    const before = highestUse(c, 'a/');
+    const [absent] = c.seats;
+    c.kill(absent && [absent]);
+    await c.until(() => c.seats.some(({ node }) => node?.context.replicas.every((replica) => replica !== null)));
+    await c.sleep(20_000);
+    t.true(
+      before > 0.7 && highestUse(c, 'a/') < before + 0.05,
+      `the use rose from ${before} to ${highestUse(c, 'a/')}`,
+    );
+    await t.throwsAsync(flood(c, 4 * MIB, { prefix: 'a/new/', valueBytes: 1000, loops: 1 }), OVER_QUOTA);
+  },
+);
+
+scenario('an upload that fails on its way to the backups no longer counts', {}, async (t, c) => {
+  await c.client.admin().setPolicy('a/', { quotaBytes: MIB });
+  const primary = c.primary;
+  const heal = c.cutOff(c.backups[0]);
+  const value = Buffer.alloc(0.6 * MIB - 0.6);
+  const put = c.client.put('a/1', value.toString('latin1'));
+  await c.until(() => nodeOf(primary).dataPlane.largeWrites.bytes > 0);
+  t.is(nodeOf(primary).dataPlane.policies.quotas?.pendingBytes[0], value.length + 67);
+  await put;
+  heal();
+  await t.throwsAsync(c.client.put('a/2', value.toString('latin1')), OVER_QUOTA);
+  t.deepEqual(pendingBytes(c), [0, 0, 0]);
+});
