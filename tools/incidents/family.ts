@@ -1,7 +1,11 @@
-/** Defines the families of stories that `npm run incidents` compares: those of a cluster, and those of an application. */
+/**
+ * Defines the families of stories that `npm run incidents` compares: those of a cluster, with or without quotas, and
+ * those of an application.
+ */
 import { ACCEPTED_TRADES } from './accepted.ts';
 import * as application from './application/story.ts';
 import type { Trade } from './compare.ts';
+import * as quotas from './quotas/story.ts';
 import type { Harm, Take } from './story/play.ts';
 import { describeStory, drawStory, kindOf, type Story } from './story/story.ts';
 
@@ -32,6 +36,8 @@ export interface Family<S extends AnyStory = AnyStory, H extends string = string
   readonly folders: readonly string[];
   readonly harms: Readonly<Record<H, Measure>>;
   readonly trades: readonly Trade<S>[];
+  /** True if the newest release cannot play the stories, so that they are not compared with it by default. */
+  readonly isUnreleased?: boolean;
   /** Explains the lines of a timeline. */
   readonly legend: string;
   draw(seed: number): S;
@@ -61,7 +67,31 @@ export const CLUSTERS: Family<Story, keyof Harm> = {
   async load(root) {
     const source = await (await import('./story/source.ts')).loadSource(root);
     const { play } = await import('./story/play.ts');
-    return (take) => play(source, take);
+    return (take) => play(source, drawStory(take.seed), take);
+  },
+};
+
+export const QUOTAS: Family<Story> = {
+  ...CLUSTERS,
+  name: 'quotas',
+  folders: ['quotas', 'story'],
+  harms: {
+    ...CLUSTERS.harms,
+    quotaEvictions: { name: 'quota evictions', unit: 1 },
+    quotaRejections: { name: 'quota rejections', unit: 1 },
+  },
+  trades: [],
+  isUnreleased: true,
+  draw: quotas.drawStory,
+  async load(root) {
+    const source = await (await import('./story/source.ts')).loadSource(root);
+    const { play } = await import('./story/play.ts');
+    const { StoryQuotas } = await import('./quotas/quotas.ts');
+    return async (take) => {
+      const story = quotas.drawStory(take.seed);
+      const outcome = await play(source, story, take, (stage) => new StoryQuotas(stage, story));
+      return { ...outcome, harm: { ...outcome.harm } };
+    };
   },
 };
 
@@ -88,4 +118,4 @@ export const APPLICATIONS: Family<application.Story, keyof application.Harm> = {
   load: async (root) => (await import('./application/play.ts')).loadPlayer(root),
 };
 
-export const FAMILIES: readonly Family[] = [CLUSTERS, APPLICATIONS];
+export const FAMILIES: readonly Family[] = [CLUSTERS, QUOTAS, APPLICATIONS];

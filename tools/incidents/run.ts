@@ -63,7 +63,10 @@ await runTool(
       first: integer('the seed of the first story', 1, 0, SEED_MAX),
       count: integer('the number of stories', 100, 1, 1_000_000),
       source: text(`the source to judge: a commit, or '${PRESENT}' for the working tree`, PRESENT),
-      against: text("the commits to compare with (comma-separated), or 'none'", RECENT_RELEASES[0]),
+      against: text(
+        `the commits to compare with (comma-separated), or 'none'; by default ${RECENT_RELEASES[0]}, or none for quotas`,
+        null,
+      ),
       quick: flag('play a story on the releases only if its harm could be a rise, and omit their totals'),
       jobs: integer('the number of stories that run concurrently', availableParallelism()),
       replay: integer('play only the story with this seed on --source, and print its timeline', null, 0, SEED_MAX),
@@ -81,7 +84,8 @@ await runTool(
     const judged = stack.use(new Subject(source, family));
     if (replay !== null)
       return await replayStory(judged, { seed: replay, variant, detail: logs ? 'logs' : 'timeline' });
-    const releases = (against === 'none' ? [] : against.split(',')).map((name) => stack.use(new Subject(name, family)));
+    const commits = against ?? (family.isUnreleased ? 'none' : RECENT_RELEASES[0]);
+    const releases = (commits === 'none' ? [] : commits.split(',')).map((name) => stack.use(new Subject(name, family)));
     const seeds = Array.from({ length }, (_, index) => first + index);
     return await compareStories(judged, releases, { seeds, jobs, isQuick: quick });
   },

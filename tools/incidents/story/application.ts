@@ -27,7 +27,7 @@ const WRITE_INTERVAL_MS = 1000 / WRITES_PER_SECOND;
 const OVERDUE_MS = 1000;
 
 /** Returns a hash tag for each partition. With these, a few keys spread as evenly as millions do in production. */
-function tagsOf(partitions: number): string[] {
+export function tagsOf(partitions: number): string[] {
   const tags = new Map<number, string>();
   for (let number = 0; tags.size < partitions; number += 1) {
     const tag = Buffer.from(`{${number}}`);
@@ -91,12 +91,13 @@ export class Application {
   }
 
   async #fill(): Promise<void> {
-    const { memory, eviction } = this.#story;
+    const { memory, eviction, prefixes = [''] } = this.#story;
     const options = eviction === 'none' ? {} : { ttlMs: TTL_MS };
     const put = (): Promise<unknown> => {
       const number = this.#values++;
       const offset = (number * VALUE_BYTES) % (VALUE_TEXT.length - VALUE_BYTES);
-      const key = `${this.#tags[number % this.#tags.length]}value ${number}`;
+      const prefix = prefixes[Math.floor(number / this.#tags.length) % prefixes.length];
+      const key = `${prefix}${this.#tags[number % this.#tags.length]}value ${number}`;
       return this.client.put(key, VALUE_TEXT.slice(offset, offset + VALUE_BYTES), options);
     };
     for (let round = 1; round <= FILL_ROUNDS; round += 1) {

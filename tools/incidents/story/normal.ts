@@ -45,6 +45,7 @@ export interface Problem {
     | 'movement'
     | 'memory'
     | 'keys'
+    | 'quota'
     | 'set-up'
     | 'event'
     | 'crash';

@@ -1,10 +1,11 @@
 /** Plays a story on one source, measures the harm, and checks that the cluster returns to normal after each event. */
+import type { Client } from '../../../src/client/client.ts';
 import { Application } from './application.ts';
 import { perform } from './events.ts';
 import { type Baseline, mayLoseKeys, type Problem, percentText, problemsOf, shareOf, type View } from './normal.ts';
 import type { Source } from './source.ts';
 import { Stage } from './stage.ts';
-import { describeEvent, drawStory, type Story } from './story.ts';
+import { describeEvent, type Story } from './story.ts';
 
 /** A cluster must be normal this long after the end of an event. */
 const RECOVERY_MS_MAX = 120_000;
@@ -44,12 +45,24 @@ export interface Outcome {
   readonly timeline?: readonly string[];
 }
 
-/** Plays a story. The outcome depends only on the source and the take. A process can play one story at a time. */
-export async function play(source: Source, { seed, variant, detail }: Take): Promise<Outcome> {
-  const story = drawStory(seed);
+/** A feature that a family of stories turns on in the filled cluster, with its own measures and checks. */
+export interface Addition {
+  readonly harm: Readonly<Record<string, number>>;
+  readonly problems: readonly Problem[];
+  start(client: Client): Promise<void>;
+}
+
+/** Plays a story. The outcome depends only on the arguments. A process can play one story at a time. */
+export async function play(
+  source: Source,
+  story: Story,
+  { seed, variant, detail }: Take,
+  add?: (stage: Stage) => Addition,
+): Promise<Outcome> {
   const world = new source.World(variant * 2 ** 32 + seed, { trace: detail === 'logs' });
   const timeline: string[] | null = detail === undefined ? null : [];
-  const performance = new Performance(story, new Stage(source, story, world, timeline), timeline !== null);
+  const stage = new Stage(source, story, world, timeline);
+  const performance = new Performance(story, stage, add?.(stage) ?? null, timeline !== null);
   let problems = null as Problem[] | null;
   const onRejection = (error: unknown): void =>
     world.fail('crash', error instanceof Error ? `${error.stack}` : `${error}`);
@@ -69,14 +82,16 @@ export async function play(source: Source, { seed, variant, detail }: Take): Pro
 class Performance {
   readonly #story: Story;
   readonly #stage: Stage;
+  readonly #addition: Addition | null;
   readonly #isVerbose: boolean;
   #application: Application | null = null;
   #baseline: (Baseline & { readonly keys: number; readonly copiedBytes: number }) | null = null;
   #recoveryMs = 0;
 
-  constructor(story: Story, stage: Stage, isVerbose: boolean) {
+  constructor(story: Story, stage: Stage, addition: Addition | null, isVerbose: boolean) {
     this.#story = story;
     this.#stage = stage;
+    this.#addition = addition;
     this.#isVerbose = isVerbose;
   }
 
@@ -90,6 +105,7 @@ class Performance {
       longestWaitMs: Math.round(longestWaitMs),
       copiedBytes: this.#stage.copiedBytes - copiedBytes,
       recoveryMs: Math.round(this.#recoveryMs),
+      ...this.#addition?.harm,
     };
   }
 
@@ -105,7 +121,7 @@ class Performance {
     const { lostKeys } = this.harm;
     if (lostKeys > 0 && !mayLoseKeys(this.#story))
       problems.push({ rule: 'keys', text: `${lostKeys} keys are lost or evicted` });
-    return problems;
+    return problems.concat(this.#addition?.problems ?? []);
   }
 
   async #setUp(): Promise<Application> {
@@ -115,6 +131,7 @@ class Performance {
     const application = new Application(stage, this.#story);
     this.#application = application;
     await application.start();
+    if (this.#addition !== null) await this.#addition.start(application.client);
     await this.#expectNormal(QUIET_MS.before);
     this.#baseline = {
       fullestShare: Math.max(...stage.viewNodes().map(shareOf)),

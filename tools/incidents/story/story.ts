@@ -30,6 +30,8 @@ export interface Story {
   readonly unequal: { readonly node: number; readonly factor: number } | null;
   readonly roundTripMs: number;
   readonly events: readonly StoryEvent[];
+  /** The prefixes between which the values are divided. By default, their keys start with a hash tag. */
+  readonly prefixes?: readonly string[];
 }
 
 export type Weighted<T> = readonly (readonly [choice: T, weight: number])[];
