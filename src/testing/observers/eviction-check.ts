@@ -28,12 +28,13 @@ export function protectedKeyOf(keys: PartitionState['keys'], log: ReplicationLog
 
 /**
  * Returns what is wrong with the eviction entry that `partition` has just appended at `position`, or null if `policy`
- * selects its key next.
+ * selects its key next. A quota selects from a sample of its own keys, so with `isForQuota` any order is valid (Q8).
  */
 export function faultOfEviction(
   partition: PartitionPrimary,
   position: number,
   policy: string | undefined,
+  isForQuota: boolean,
 ): string | null {
   const { state, log, expiry } = partition;
   const { keys } = state;
@@ -41,6 +42,7 @@ export function faultOfEviction(
   const bytes = keyOf(log, position);
   const key = decoder.decode(bytes);
   if (protectedKeyOf(keys, log, position) !== null) return `selected the protected key ${key} for eviction`;
+  if (isForQuota) return null;
   const order = keys.uses instanceof UseOrder ? keys.uses : null;
   if ((order !== null) !== (policy === 'lru')) return `tracks the wrong order for eviction=${policy}`;
   const rankOf = (slot: number): number => (order === null ? keys.deadlineMs(slot) : -order.idleMs(slot));

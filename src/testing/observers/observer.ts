@@ -74,7 +74,9 @@ const SLACK_BYTES: number = 2 * 1024 * 1024;
 
 export class Observer {
   /** Called when a primary has selected a key for eviction. */
-  onEviction: ((key: string) => void) | null = null;
+  onEviction: ((key: string, isForQuota: boolean) => void) | null = null;
+  /** Returns true if the quota of a key is a reason for the node to evict it. */
+  isQuotaEviction: ((node: Node, key: string) => boolean) | null = null;
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
   readonly #histories: History[] = [];
@@ -151,10 +153,7 @@ export class Observer {
     partition.primary.append = (kind, timeMs, source, start, end): number => {
       this.#checkAppend(seat, node, partition, kind);
       const position = append(kind, timeMs, source, start, end);
-      const policy = node.clusterMap?.settings.eviction;
-      const fault = kind === EntryKind.evictKey ? faultOfEviction(partition, position, policy) : null;
-      if (fault !== null) this.#fail('C33', `partition ${id}: ${seat.host} ${fault}`);
-      if (kind === EntryKind.evictKey) this.onEviction?.(evictedKeyOf(partition.log, position));
+      if (kind === EntryKind.evictKey) this.#checkEviction(seat, node, partition, position);
       return position;
     };
     const write = partition.write.bind(partition);
@@ -193,6 +192,14 @@ export class Observer {
         'R7',
         `partition ${id}: ${seat.host} appended an entry of kind ${kind} while the in-sync set was below its minimum size`,
       );
+  }
+
+  #checkEviction(seat: Seat, node: Node, partition: PartitionPrimary, position: number): void {
+    const key = evictedKeyOf(partition.log, position);
+    const isForQuota = this.isQuotaEviction?.(node, key) ?? false;
+    const fault = faultOfEviction(partition, position, node.clusterMap?.settings.eviction, isForQuota);
+    if (fault !== null) this.#fail('C33', `partition ${partition.id}: ${seat.host} ${fault}`);
+    this.onEviction?.(key, isForQuota);
   }
 
   #countRetry(partition: PartitionPrimary, bytes: Uint8Array, start: number): void {

@@ -134,6 +134,13 @@ export const happenings = {
   rateLimitsDenied: 'calls denied by a rate limiter',
   periodsRun: 'oncePer calls that ran',
   periodsSkipped: 'oncePer calls that were skipped',
+  policyChanges: 'policies set or changed',
+  quotaEvictions: 'keys evicted by a quota',
+  quotaRejections: 'writes rejected by a quota',
+  quotaDelays: 'writes delayed by a quota',
+  quotaRecounts: 'counts of quotas compared with a recount',
+  recountsAfterLoads: 'quotas recounted after a load',
+  recountsAfterDifferences: 'quotas recounted after a differential snapshot',
 } as const;
 
 export type Happening = keyof typeof happenings;

@@ -1,7 +1,9 @@
 /**
- * Formats the results of a campaign: the seeds for each dimension, the lines that no seed reached, and the failures.
+ * Formats the results of a campaign: the seeds for each dimension, the events, the lines that no seed reached, and the
+ * failures.
  */
 import { counted } from '../../../src/base/counted.ts';
+import { type Happening, happenings } from '../../../src/testing/world/counters.ts';
 import { tableText } from '../../figures.ts';
 import type { ByFile } from './coverage.ts';
 import type { Tally } from './tally.ts';
@@ -18,6 +20,10 @@ export function formatTally(tally: Tally, code: ByFile, filesMax: number): strin
     const names = Object.keys(counts).sort(byNumber);
     return `  ${dimension}: ${names.map((name) => `${name} (${counts[name]})`).join(', ')}`;
   });
+  const events = Object.entries(happenings).map(([name, text]) => {
+    const event = tally.events?.[name as Happening];
+    return [text, `${event?.times ?? 0}`, `${event?.seeds ?? 0}`];
+  });
   const count = (lists: ByFile, paths: string[]): string => `${paths.flatMap((path) => lists[path] ?? []).length}`;
   const folders = [...Map.groupBy(Object.keys(code), (path) => path.split('/', 2).join('/'))];
   const files = Object.entries(unreached)
@@ -29,6 +35,7 @@ export function formatTally(tally: Tally, code: ByFile, filesMax: number): strin
   );
   return [
     ['Seeds for each dimension:', ...values.sort()].join('\n'),
+    tableText(['what happened', 'times', 'seeds'], events),
     tableText(
       ['folder', 'statements', 'never reached'],
       folders.map(([folder, paths]) => [folder, count(code, paths), count(unreached, paths)]),

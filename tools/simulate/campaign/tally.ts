@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto';
 import { existsSync, globSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { Happening } from '../../../src/testing/world/counters.ts';
 import { usage } from '../../options.ts';
 import type { SeedReply } from '../jobs.ts';
 import { type ByFile, ROOT, statementLines } from './coverage.ts';
@@ -22,6 +23,8 @@ export interface Tally {
   readonly failures: Record<number, string>;
   /** The number of seeds for each value of each dimension. */
   readonly dimensions: Record<string, Record<string, number>>;
+  /** For each event, how often it occurred, and in how many seeds. */
+  events?: Partial<Record<Happening, { readonly times: number; readonly seeds: number }>>;
   /** The indexes of the statements that no seed has executed. */
   readonly unreached: ByFile;
 }
@@ -57,7 +60,8 @@ export function saveTally(path: string, tally: Tally): void {
   renameSync(`${path}.new`, path);
 }
 
-export function addResult(tally: Tally, seed: number, { failure, cpuSeconds, drawn, reached }: SeedReply): void {
+export function addResult(tally: Tally, seed: number, reply: SeedReply): void {
+  const { failure, cpuSeconds, counters, drawn, reached } = reply;
   tally.pending = tally.pending.filter((other) => other !== seed);
   tally.seeds += 1;
   tally.cpuSeconds += cpuSeconds;
@@ -65,6 +69,11 @@ export function addResult(tally: Tally, seed: number, { failure, cpuSeconds, dra
   for (const [dimension, value] of Object.entries(drawn)) {
     const counts = tally.dimensions[dimension];
     tally.dimensions[dimension] = { ...counts, [value]: (counts?.[value] ?? 0) + 1 };
+  }
+  tally.events ??= {};
+  for (const [name, count] of Object.entries(counters.happened) as [Happening, number][]) {
+    const { times = 0, seeds = 0 } = tally.events[name] ?? {};
+    if (count > 0) tally.events[name] = { times: times + count, seeds: seeds + 1 };
   }
   for (const [path, indexes] of Object.entries(reached))
     tally.unreached[path] = tally.unreached[path]?.filter((index) => !indexes.includes(index)) ?? [];

@@ -31,17 +31,24 @@ export class RejectionWatch extends RunPart {
   #watch(state: PartitionState): void {
     const put = state.keys.put.bind(state.keys);
     state.keys.put = (key, keyStart, keyEnd, value, start, end, ...rest): number => {
-      if (keyEnd - keyStart <= KEY_BYTES_MAX) {
-        const prefix = decoder.decode(value.subarray(start, Math.min(end, start + VALUE_PREFIX)));
-        this.#note(this.#stored, decoder.decode(key.subarray(keyStart, keyEnd)), prefix);
-      }
+      this.#onStored(key.subarray(keyStart, keyEnd), value.subarray(start, end));
       return put(key, keyStart, keyEnd, value, start, end, ...rest);
+    };
+    const putLarge = state.keys.putLarge.bind(state.keys);
+    state.keys.putLarge = (key, keyStart, keyEnd, value, ...rest): number => {
+      this.#onStored(key.subarray(keyStart, keyEnd), value);
+      return putLarge(key, keyStart, keyEnd, value, ...rest);
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
       apply(log, position);
       if (state.locks.size > 0) this.#checkLocks(state);
     };
+  }
+
+  #onStored(key: Uint8Array, value: Uint8Array): void {
+    if (key.length <= KEY_BYTES_MAX)
+      this.#note(this.#stored, decoder.decode(key), decoder.decode(value.subarray(0, VALUE_PREFIX)));
   }
 
   /** Records that a client was told that its write of `value` had no effect. Fails the run if a replica applied it. */

@@ -47,6 +47,7 @@ import {
   planCombined,
 } from '../combined/plan.ts';
 import { CoordinationRun } from '../coordination/coordination-run.ts';
+import { PolicyRun } from '../policies/policy-run.ts';
 import { mixLastingFaults } from '../sick/mixed-faults.ts';
 import { type SickPlan, sickLoad, sickSettings } from '../sick/plan.ts';
 import { SickRun } from '../sick/sick-run.ts';
@@ -62,6 +63,7 @@ import {
 } from '../worlds/configuration.ts';
 import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
 import { LayoutPromise } from '../worlds/layout-promise.ts';
+import { drawPolicies } from '../worlds/policies.ts';
 import { mustHandleSizes, withDrawnSizes } from '../worlds/sizes.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
@@ -225,6 +227,7 @@ class Scenario {
   readonly #ingredients: ReadonlySet<Ingredient> | null;
   readonly #coordination: CoordinationRun | null;
   readonly #apps: AppsRun | null;
+  readonly #policies: PolicyRun | null;
   #combined: CombinedRun | null = null;
   #figures: readonly string[] = [];
 
@@ -262,6 +265,7 @@ class Scenario {
         this.#combined?.started(node);
         this.#coordination?.started(seat, node);
         this.#apps?.started(node);
+        this.#policies?.started(node);
       },
       stopping: (node) => this.#store?.stops.stopping(node),
       stopped: (seat, node, isComplete) => this.#store?.stops.stopped(seat, node, isComplete),
@@ -273,11 +277,14 @@ class Scenario {
     });
     this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
-    this.#observer.onEviction = (key): void => this.#load.onEviction(key);
+    this.#observer.onEviction = (key, isForQuota): void => this.#load.onEviction(key, isForQuota);
     this.#progress = new ProgressChecks(this.#load);
     this.#store = settings.store === undefined ? null : new StoreRun(this.#load);
     this.#coordination = options.coordination ? new CoordinationRun(this.#load) : null;
     this.#apps = options.hasSickApps ? new AppsRun(this.#load) : null;
+    this.#policies = this.#choosePolicies(settings);
+    this.#observer.isQuotaEviction = (node, key): boolean =>
+      this.#policies?.quotas.explainsEviction(node, key) ?? false;
     this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
       allKilled: () => this.#onAllDown(),
@@ -294,6 +301,12 @@ class Scenario {
     if (hasSickApps) return { ...sickLoad(load), clients: 1, flowsPerClient: 1 };
     if (this.#ingredients !== null) return combinedLoad(load);
     return this.#draws === null ? load : withDrawnSizes(load, this.#draws);
+  }
+
+  #choosePolicies(settings: ClusterSettings): PolicyRun | null {
+    if (this.#draws === null || this.#sick !== null || this.#apps !== null) return null;
+    const plan = drawPolicies(this.#draws, settings, this.#drill !== null);
+    return plan && new PolicyRun(this.#load, plan, this.#untilMs);
   }
 
   /** True if the run follows a script, whose failures three replicas must survive. */
@@ -398,9 +411,11 @@ class Scenario {
     if (this.#ingredients !== null) this.#startCombined(this.#ingredients);
     this.#coordination?.start();
     this.#apps?.start();
+    this.#policies?.start();
     this.#runner.plan(this.faults);
     if (this.#sick !== null) this.#figures = [await new SickRun(this.#load, this.#sick).run(this.#untilMs)];
     else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
+    await this.#policies?.finishFaults();
     await this.#combined?.mustRecover(this.#store);
     const healedMs = world.nowMs;
     if (this.#layoutDraws !== null && this.#apps === null) await this.#checkLayout(this.#layoutDraws);
@@ -420,6 +435,7 @@ class Scenario {
     if (this.#draws !== null && this.#sick === null && this.#apps === null) await this.#runSizes(this.#draws);
     await this.#coordination?.mustDropFeeds();
     await this.#load.memory.mustRebalance();
+    await this.#policies?.quotas.mustFinishCounts();
     return this.#result();
   }
 

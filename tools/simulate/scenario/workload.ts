@@ -69,10 +69,10 @@ export class Workload {
 
   /**
    * Checks that an eviction was necessary, and excludes its key from the history. The observer has already checked that
-   * the policy selects this key (C33).
+   * the policy selects this key (C33), or that the key's quota explains it.
    */
-  onEviction(key: string): void {
-    this.memory.onEviction(key);
+  onEviction(key: string, isForQuota: boolean): void {
+    if (!isForQuota) this.memory.onEviction(key);
     this.names.evicted.add(key);
     this.recorder.forget();
   }

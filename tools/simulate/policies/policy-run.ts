@@ -1,0 +1,144 @@
+/**
+ * Adds policies to a run. While the faults last, an operator sets, changes and removes them, and tenants write to their
+ * prefixes. Afterwards the operator widens the quotas and the tenants delete their keys, so that the remaining checks
+ * can demand that every write succeeds.
+ */
+import type { PolicyChange } from '../../../src/base/policies.ts';
+import { POLICIES_VERSION } from '../../../src/base/versions.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import type { Node } from '../../../src/node/node.ts';
+import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import { RejectionWatch } from '../combined/rejection-watch.ts';
+import { SideClient } from '../combined/side-client.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { PolicyPlan } from '../worlds/policies.ts';
+import { QuotaWatch } from './quota-watch.ts';
+import { type Step, Tenant } from './tenants.ts';
+
+const MIB = 2 ** 20;
+const WIDE_BYTES = 1024 * MIB;
+const TIGHT_QUOTAS = [MIB, MIB, MIB, MIB, 1.25 * MIB, 2 * MIB, 'off'] as const;
+/** The prefixes whose quotas are never reached. Changing them makes the nodes recount, and moves keys between quotas. */
+const WIDE_PREFIXES = ['calm/', 'poo', '{', '{k', '{team}/flood1', 'pool/flood2', 'co/'] as const;
+/** Keys with and without a quota, some of which nearly have a tight prefix. The last two count as the rest of their names. */
+const NEIGHBORS = [
+  'calm/a',
+  'calm/b',
+  'pool',
+  'pools/a',
+  '{team}',
+  '{team}a',
+  '.schedules/calm/a',
+  '.schedules/pool/a',
+];
+const CHANGE_MS = 2500;
+const RETRY_MS = 200;
+/** The time for the last calls of the tenants, and for each step of the cleanup. */
+const CALLS_MS = 120_000;
+
+type Change = readonly [prefix: string, change: PolicyChange];
+
+export class PolicyRun extends RunPart {
+  readonly quotas: QuotaWatch = new QuotaWatch(this.load);
+  readonly #rejections: RejectionWatch = new RejectionWatch(this.load);
+  readonly #plan: PolicyPlan;
+  readonly #untilMs: number;
+  #tenant: Tenant | null = null;
+  #loops = 0;
+
+  /** @param untilMs The time at which the faults end. */
+  constructor(load: Workload, plan: PolicyPlan, untilMs: number) {
+    super(load);
+    this.#plan = plan;
+    this.#untilMs = untilMs;
+  }
+
+  started(node: Node): void {
+    this.quotas.started(node);
+    this.#rejections.started(node);
+  }
+
+  /** Call it after the workload has created its clients, because faults select a client by its index. */
+  start(): void {
+    const { tight, cacheShare } = this.#plan;
+    const tenant = new Tenant(new SideClient(this.load), this.#rejections);
+    this.#tenant = tenant;
+    this.load.recorder.onRejected ??= (key, value): void => this.#rejections.writeRejected(key, value);
+    this.quotas.start();
+    this.#repeat(tenant.side, 'operator', this.#operator(tenant.side));
+    for (const prefix of tight) this.#repeat(tenant.side, `flood ${prefix}`, tenant.flood(prefix, cacheShare));
+    if (tight.length > 0) this.#repeat(tenant.side, 'neighbor', tenant.neighbor(NEIGHBORS));
+  }
+
+  /** Repeats `step` until the faults end, but only while the cluster's version has policies. */
+  #repeat(side: SideClient, what: string, step: Step): void {
+    this.#loops += 1;
+    side.repeat(what, async () => {
+      if (this.world.nowMs >= this.#untilMs) {
+        this.#loops -= 1;
+        return false;
+      }
+      await (this.supports(POLICIES_VERSION) && this.#maySend(what) ? step() : side.sleep(RETRY_MS));
+      return true;
+    });
+  }
+
+  /** The tenants wait for the first policy, so that they meet it even in a short run. */
+  #maySend(what: string): boolean {
+    return what === 'operator' || this.counters.happened.policyChanges > 0;
+  }
+
+  /** Sets the plan's policies, and then changes one at random in each step. */
+  #operator(side: SideClient): Step {
+    const { random } = side;
+    const { tight } = this.#plan;
+    const initial: Change[] = tight.map((prefix) => [prefix, { quotaBytes: MIB }]);
+    const choices: (() => Change)[] = [
+      () => [pick(random, tight), { quotaBytes: pick(random, TIGHT_QUOTAS) }],
+      () => [pick(random, WIDE_PREFIXES), { quotaBytes: chance(random, 0.6) ? WIDE_BYTES : 'off' }],
+    ];
+    return async () => {
+      const [first] = initial;
+      if (first === undefined) await side.sleep(random.float() * CHANGE_MS);
+      if (await this.#change(side, first ?? pick(random, choices)())) initial.shift();
+      else await side.sleep(RETRY_MS);
+    };
+  }
+
+  /** Resolves to true if the change was acknowledged. */
+  async #change(side: SideClient, [prefix, change]: Change): Promise<boolean> {
+    this.world.trace.line(side.name, `sets the policy of '${prefix}' to ${JSON.stringify(change)}`);
+    const result = await side.attempt('policy', side.client.admin().setPolicy(prefix, change, { force: true }));
+    if (result instanceof KeyvalError) return false;
+    this.counters.count('policyChanges');
+    return true;
+  }
+
+  /** Call it when the cluster serves again after the faults. */
+  async finishFaults(): Promise<void> {
+    const { side, keys } = this.#tenant as Tenant;
+    await this.runUntil('progress', CALLS_MS, () => (this.#loops === 0 ? null : 'a call of a tenant has no reply'));
+    await this.quotas.mustFinishCounts();
+    const findTight = (): string | undefined =>
+      newestMapOf(this.cluster)?.policies?.find(({ quotaBytes = WIDE_BYTES }) => quotaBytes < WIDE_BYTES)?.prefix;
+    await this.#mustFinish('widening the quotas', async () => {
+      for (let prefix = findTight(); prefix !== undefined; prefix = findTight()) {
+        await this.#change(side, [prefix, { quotaBytes: WIDE_BYTES }]);
+        await side.sleep(RETRY_MS);
+      }
+    });
+    await this.#mustFinish("deleting the tenants' keys", () =>
+      Promise.all([...keys].map((key) => side.attempt('tenant', side.client.delete(key)))),
+    );
+  }
+
+  async #mustFinish(what: string, calls: Step): Promise<void> {
+    let isDone = false;
+    void calls().then(() => {
+      isDone = true;
+    });
+    await this.runUntil('progress', CALLS_MS, () => (isDone ? null : `${what} has not finished`));
+  }
+}
