@@ -1,4 +1,5 @@
 /** The responses to the health probes, `GET /whoami`, `GET /status` and `GET /partitions`. */
+import type { QUOTA_SHAPES } from './quota-json.ts';
 import type { DocumentOf } from './schema.ts';
 
 /** The stable code of each warning, with its severity. */
@@ -37,6 +38,7 @@ export const WARNING_SEVERITIES = {
   'critical-zone': 'info',
   'file-limit-low': 'info',
   'memory-rejections': 'info',
+  'quota-nearly-full': 'info',
   'redis-rejections': 'info',
   'redis-collection-large': 'info',
   'redis-collection-nearly-full': 'info',
@@ -149,6 +151,8 @@ export const STATUS_SHAPES = {
     /** The number of nodes whose state is `up` or `joining`. */
     nodesUp: 'count',
     nodes: 'node[]',
+    /** The quotas of the prefixes that the caller may read. Absent if there are none. */
+    'quotas?': 'Quota[]',
     /** The most severe warnings come first. */
     warnings: 'warning[]',
   },
@@ -173,7 +177,7 @@ export const STATUS_SHAPES = {
   Partitions: { mapVersion: 'count', isMapOutdated: 'flag', total: 'count', partitions: 'partition[]' },
 } as const;
 
-type Shapes = typeof STATUS_SHAPES & { warningCode: WarningCode[]; evictionPolicy: string[] };
+type Shapes = typeof STATUS_SHAPES & typeof QUOTA_SHAPES & { warningCode: WarningCode[]; evictionPolicy: string[] };
 export type StatusJson<Name extends keyof Shapes> = DocumentOf<Shapes, Name>;
 export type Severity = StatusJson<'severity'>;
 export type WarningDocument = StatusJson<'warning'>;

@@ -2,6 +2,7 @@
 import type { Usage } from '../client/admin/usage-survey.ts';
 import { type Amounts, shareOf, type UsageTree } from '../protocol/usage-tree.ts';
 import { bytesField } from './key-json.ts';
+import type { QUOTA_SHAPES, QuotaDocument } from './quota-json.ts';
 import type { DocumentOf } from './schema.ts';
 
 export const USAGE_LIMIT = { default: 20, max: 200 } as const;
@@ -34,16 +35,19 @@ export const USAGE_SHAPES = {
     largestKeys: 'usageKey[]',
     complete: 'flag',
     missing: 'usageGap[]',
+    /** The quotas that apply to keys with the prefix, if the caller may read their prefixes. Absent if there are none. */
+    'quotas?': 'Quota[]',
   },
 } as const;
 
-export type UsageDocument = DocumentOf<typeof USAGE_SHAPES, 'Usage'>;
+export type UsageDocument = DocumentOf<typeof USAGE_SHAPES & typeof QUOTA_SHAPES, 'Usage'>;
 type UsagePrefix = UsageDocument['prefixes'][number];
 
 /** Returns the document with the `limit` largest folders directly below the prefix, and all large ones. */
 export function usageDocument(
   { prefix, root, largest, missing }: Usage,
   limit: number = USAGE_LIMIT.default,
+  quotas: readonly QuotaDocument[] = [],
 ): UsageDocument {
   const prefixes: UsagePrefix[] = [];
   const list = (parent: UsageTree, path: Buffer, depth: number, estimated: boolean): void => {
@@ -65,6 +69,7 @@ export function usageDocument(
     largestKeys: largest.map(({ name, ...rest }) => ({ ...bytesField('key', append(prefix, name)), ...rest })),
     complete: missing.length === 0,
     missing,
+    ...(quotas.length > 0 && { quotas }),
   };
 }
 

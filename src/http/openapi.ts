@@ -6,6 +6,7 @@ import { ERROR_SHAPES } from '../documents/error-json.ts';
 import { KEY_DETAIL_SHAPES, KEY_SHAPES } from '../documents/key-json.ts';
 import { LIMIT_SHAPES } from '../documents/limit-json.ts';
 import { LOCK_SHAPES } from '../documents/lock-json.ts';
+import { QUOTA_SHAPES } from '../documents/quota-json.ts';
 import { SCHEDULE_SHAPES } from '../documents/schedule-json.ts';
 import { componentsOf, PRIMITIVES, schemaOf } from '../documents/schema.ts';
 import { STATUS_SHAPES, WARNING_SEVERITIES } from '../documents/status-json.ts';
@@ -204,10 +205,11 @@ function schemas(): object {
     ...componentsOf(LOCK_SHAPES),
     ...componentsOf(LIMIT_SHAPES),
     ...componentsOf(SCHEDULE_SHAPES),
-    ...componentsOf(USAGE_SHAPES),
+    ...componentsOf({ ...USAGE_SHAPES, ...QUOTA_SHAPES }),
     ...componentsOf(TOP_SHAPES),
     ...componentsOf({
       ...STATUS_SHAPES,
+      ...QUOTA_SHAPES,
       warningCode: Object.keys(WARNING_SEVERITIES),
       evictionPolicy: EVICTION_POLICIES,
     }),

@@ -1,9 +1,11 @@
 /** Serves `GET /usage`. Like a listing, it requires the `read` permission for the entire prefix. */
+import { quotasOfUsage } from '../client/admin/quota-use.ts';
 import { PRIMITIVES } from '../documents/schema.ts';
 import { USAGE_LIMIT, usageDocument } from '../documents/usage-json.ts';
 import { type Call, requirePermission } from './call.ts';
 import { sendJson } from './responses.ts';
 import type { Route } from './routes.ts';
+import { readableQuotas } from './status/warnings.ts';
 
 export const usageRoute: Route = {
   summary: 'The keys and bytes by prefix, and the largest keys',
@@ -28,5 +30,6 @@ async function getUsage({ query, exchange, clients, caller }: Call): Promise<voi
   const found = await clients.runScan(caller, () =>
     clients.keys.admin({ signal }).usage(prefix, query.bytes('delimiters')),
   );
-  sendJson(exchange, 200, usageDocument(found, limit));
+  const quotas = await quotasOfUsage(clients.keys.admin({ signal }), found);
+  sendJson(exchange, 200, usageDocument(found, limit, readableQuotas(quotas, caller)));
 }

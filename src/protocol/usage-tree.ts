@@ -26,6 +26,8 @@ export interface UsagePage {
   readonly skipped: readonly number[];
   /** The cursor for the partition after the passed ones. */
   readonly from: string;
+  /** Present if the cluster has policies, so that the client queries them only then. */
+  readonly hasPolicies?: true;
 }
 
 export interface LargeKey {

@@ -11,7 +11,7 @@ import {
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
-
+import { quotasOfNodes } from '../../client/admin/quota-use.ts';
 import { clusterText, type SurveyResult, separateClustersText } from '../../client/connection/endpoint-survey.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
@@ -19,6 +19,7 @@ import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
 import { checkSchedules, type ScheduleCheck, schedulesText } from '../cluster/schedule-check.ts';
 import { bestView } from '../cluster/status.ts';
 import { warningsText } from '../cluster/warnings-text.ts';
+import { quotaTable } from '../policy/quota-table.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
@@ -39,7 +40,7 @@ export const status: Command = {
   operands: [],
   summary: 'show the state, keys, locks and memory use of every node',
   details:
-    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary. Failed, overdue and paused schedules are named, and so are separate clusters behind the endpoints, but neither changes the exit code.',
+    'The exit code is 0 if every partition accepts writes, and 5 otherwise. KEYS counts the keys in all replicas that a node holds. AS PRIMARY, locks and sessions count only the partitions of which it is the primary. Failed, overdue and paused schedules are named, and so are nearly full quotas and separate clusters behind the endpoints, but none of these changes the exit code.',
   options: { hot: flag('show the hot keys instead, with their read rates and where they are cached') },
   examples: [
     ['keyval status', 'show one row per node'],
@@ -137,6 +138,7 @@ export function statusText(
     headline,
     endpoints === null ? '' : endpointLines(endpoints, found).join('\n'),
     nodes,
+    quotaTable(quotasOfNodes(up), width),
     up.map(workersOf).join('\n'),
     up.flatMap(gossipOf).join('\n'),
     problems.join('\n'),

@@ -1,8 +1,10 @@
 /** `keyval usage` shows which prefixes and keys take up the cluster's memory. */
 import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
+import { quotasOfUsage } from '../../client/admin/quota-use.ts';
 import { USAGE_LIMIT, type UsageDocument, usageDocument } from '../../documents/usage-json.ts';
 import { ExitCode } from '../../errors.ts';
+import { quotaTable } from '../policy/quota-table.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
@@ -17,7 +19,7 @@ export const usage: Command = {
   optionalOperands: 1,
   summary: 'show the keys and bytes by prefix, and the largest keys',
   details:
-    'The primaries count their keys, and send no values. BYTES is the length of the keys and values, without replicas and overhead. NO TTL is the share of those bytes that never expires. The command requires the read permission for PREFIX. The exit code is 1 if some partitions could not be counted.',
+    'The primaries count their keys, and send no values. BYTES is the length of the keys and values, without replicas and overhead. NO TTL is the share of those bytes that never expires. If quotas apply to the keys, their use is shown too. The command requires the read permission for PREFIX. The exit code is 1 if some partitions could not be counted.',
   options: {
     delimiters: valueOption('the characters that end a prefix', '/:'),
     limit: valueOption('number of top-level prefixes to list; large ones are always listed', `${USAGE_LIMIT.default}`),
@@ -35,20 +37,23 @@ export const usage: Command = {
     const bytes = delimiters === undefined ? undefined : Buffer.from(delimiters);
     if (operand.endsWith('*')) note('PREFIX is not a pattern, so its * matches only a literal *');
     if (operand.includes('\\x')) note('PREFIX has no escapes; pass binary bytes with --base64-key');
-    const document = usageDocument(await withClient(values, (client) => client.admin().usage(prefix, bytes)), limit);
+    const document = await withClient(values, async (client) => {
+      const found = await client.admin().usage(prefix, bytes);
+      return usageDocument(found, limit, await quotasOfUsage(client.admin(), found));
+    });
     await printReport(format, document, usageText(document, delimiters));
     return document.complete ? ExitCode.ok : ExitCode.error;
   },
 };
 
 export function usageText(document: UsageDocument, delimiters?: string): string {
-  const { total, prefixes, other, largestKeys, missing } = document;
+  const { total, prefixes, other, largestKeys, missing, quotas = [] } = document;
   const gaps = missing.map(({ node, partitions, code, message }) =>
     printable(
       `Incomplete: could not count ${counted(partitions, 'partition')}${node === null ? '' : ` of ${node}`}: ${code}: ${message}`,
     ),
   );
-  if (total.keys === 0) return gaps.join('\n') || 'No keys were found.';
+  if (total.keys === 0) return joinParagraphs([gaps.join('\n') || 'No keys were found.', quotaTable(quotas)]);
   const row = ({ keys, bytes, bytesWithoutTtl, estimated }: typeof other, name: string): string[] => [
     ...[bytesText(bytes), keys.toLocaleString('en-US')].map((cell) => (estimated ? `~${cell}` : cell)),
     ...[bytes / total.bytes, bytesWithoutTtl / bytes].map((share) => `${Math.round(100 * share)}%`),
@@ -68,6 +73,7 @@ export function usageText(document: UsageDocument, delimiters?: string): string 
     ]),
     prefixes.some(({ estimated }) => estimated) ? '~ marks an estimate. Pass that prefix to get its exact total.' : '',
     table([['BYTES', 'TTL', 'LARGEST KEYS'], ...keyRows]),
+    quotaTable(quotas),
     suggestNextStep(document, delimiters),
     gaps.join('\n'),
   ]);

@@ -29,6 +29,8 @@ export interface Usage {
   readonly largest: readonly LargeKey[];
   /** The partitions that were not counted completely, by primary. `node` is null for those without one. */
   readonly missing: { node: string | null; partitions: number; code: string; message: string }[];
+  /** True if a node has reported that the cluster has policies. */
+  readonly hasPolicies: boolean;
 }
 
 export class UsageSurvey {
@@ -38,6 +40,7 @@ export class UsageSurvey {
   readonly #delimiters: Buffer;
   readonly #root: UsageTree = new UsageTree();
   #largest: LargeKey[] = [];
+  #hasPolicies = false;
   /** The cursor of each unfinished partition. */
   readonly #cursors: Map<number, string> = new Map();
   readonly #errors: Map<NodeLink | null, KeyvalError> = new Map();
@@ -78,7 +81,7 @@ export class UsageSurvey {
       const { code, message } = this.#explainGap(link);
       return { node: link?.endpoint ?? null, partitions: own.length, code, message };
     });
-    return { prefix: this.#prefix, root: this.#root, largest: this.#largest, missing };
+    return { prefix: this.#prefix, root: this.#root, largest: this.#largest, missing, hasPolicies: this.#hasPolicies };
   }
 
   #groupByPrimary(): [NodeLink | null, number[]][] {
@@ -127,6 +130,7 @@ export class UsageSurvey {
       link,
       ...this.#bounds(),
     });
+    if (page.hasPolicies) this.#hasPolicies = true;
     this.#root.merge(page.root);
     this.#root.prune();
     this.#largest = [...this.#largest, ...page.largest].sort((a, b) => b.bytes - a.bytes).slice(0, LARGEST_KEYS);

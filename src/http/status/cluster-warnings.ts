@@ -35,6 +35,8 @@ import { placementFindings, reliefFor } from './placement-warnings.ts';
 
 /** A store whose oldest unwritten change is older than this is reported as lagging. */
 const STORE_LAG_MS = 10_000;
+/** A quota is reported as nearly full when unevictable keys take this share of it. */
+const QUOTA_WARNING_SHARE = 0.85;
 const SEVERITY_ORDER: readonly Severity[] = ['critical', 'warning', 'info'];
 
 export const FREE_MEMORY =
@@ -73,6 +75,7 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
   const summary = withHolds(reports.summary, nodes);
   return sortBySeverity([
     ...nodes.flatMap(lockWarnings),
+    ...quotaWarnings(nodes),
     ...nodes.flatMap((facts) => [
       ...memoryWarnings(facts, reports),
       ...directoryWarnings(facts),
@@ -123,6 +126,26 @@ function memoryWarnings(facts: UpNode, { summary, nodes }: ClusterReports): Warn
     return memory.arenaShare === undefined ? MEMORY_ACTIONS[code] : FREE_ARENA;
   };
   return memoryProblems(facts).map(({ code, text }) => warning(code, endpoint, `${text}.`, actionFor(code)));
+}
+
+/** Returns one warning for each nearly full quota, about the node with the most unevictable bytes. */
+function quotaWarnings(nodes: readonly UpNode[]): WarningDocument[] {
+  const nearlyFull = nodes
+    .flatMap(({ endpoint, quotas = [] }) =>
+      quotas.map(({ prefix, unevictableBytes, quotaBytes }) => ({
+        endpoint,
+        prefix,
+        share: unevictableBytes / quotaBytes,
+      })),
+    )
+    .filter(({ share }) => share >= QUOTA_WARNING_SHARE);
+  const action =
+    'Delete keys with that prefix, or raise its quota with `keyval policy set PREFIX quota=SIZE`. `keyval usage PREFIX` shows what fills it. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
+  return [...Map.groupBy(nearlyFull, ({ prefix }) => prefix).values()].map((group) => {
+    const { endpoint, prefix, share } = group.reduce((fullest, one) => (one.share > fullest.share ? one : fullest));
+    const message = `Keys that cannot be evicted use ${Math.floor(100 * share)} % of the quota of the prefix ${JSON.stringify(prefix)} on ${endpoint}; its writes are rejected at the quota.`;
+    return warning('quota-nearly-full', endpoint, message, action);
+  });
 }
 
 function partitionWarnings(summary: ClusterSummary): WarningDocument[] {

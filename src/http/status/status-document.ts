@@ -1,11 +1,13 @@
 /**
- * Builds the response to `GET /status` from a survey of the cluster. It copies no field that can contain a key.
+ * Builds the response to `GET /status` from a survey of the cluster. It shows only the keys and prefixes that the caller
+ * may see.
  *
  * A histogram has one count for each upper bound in `boundsMs`, followed by the count above the last bound. The
  * counters exclude status queries, listings, watches, releases and lease renewals.
  */
 import { counted } from '../../base/counted.ts';
 import { canLoseText, heldKeysOf, type UpNode } from '../../client/admin/health.ts';
+import { quotasOfNodes } from '../../client/admin/quota-use.ts';
 import type {
   HealthDocument,
   NodeDocument,
@@ -19,11 +21,12 @@ import type { User } from '../../node/access/user.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
 import { toSentence } from './cluster-warnings.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
-import { warningsOf } from './warnings.ts';
+import { readableQuotas, warningsOf } from './warnings.ts';
 
 export function statusDocument(survey: Survey, caller?: User): StatusDocument {
   const { clusterName, address, control, summary, members } = survey;
   const warnings = warningsOf(survey, caller);
+  const quotas = readableQuotas(quotasOfNodes(members.flatMap(({ facts }) => facts ?? [])), caller);
   return {
     cluster: clusterName,
     servedBy: address,
@@ -33,6 +36,7 @@ export function statusDocument(survey: Survey, caller?: User): StatusDocument {
     partitions: summary && partitionCounts(summary, members),
     nodesUp: countNodesUp(members),
     nodes: members.map((member) => nodeDocument(member, summary)),
+    ...(quotas.length > 0 && { quotas }),
     warnings,
   };
 }

@@ -23,7 +23,7 @@ export function warningsOf(survey: Survey, caller?: User): WarningDocument[] {
   ]);
 }
 
-/** Removes the locks' and keys' names that `caller` may not see. The survey has them all, because callers share it. */
+/** Removes the locks' and keys' names and the quotas that `caller` may not see. The survey has them all, because callers share it. */
 function hideNames(facts: UpNode, caller?: User): UpNode {
   const stuckLocks = (facts.stuckLocks ?? []).map((lock) => {
     const { heldMs, waitedMs, key64 = '' } = lock;
@@ -32,7 +32,11 @@ function hideNames(facts: UpNode, caller?: User): UpNode {
   const nearlyFullCollections = (facts.nearlyFullCollections ?? []).map((one) =>
     caller?.may('read', Buffer.from(one.key64 ?? '', 'base64')) ? one : { bytes: one.bytes },
   );
-  return { ...facts, stuckLocks, nearlyFullCollections };
+  return { ...facts, stuckLocks, nearlyFullCollections, quotas: readableQuotas(facts.quotas ?? [], caller) };
+}
+
+export function readableQuotas<T extends { readonly prefix: string }>(quotas: readonly T[], caller?: User): T[] {
+  return quotas.filter(({ prefix }) => caller?.may('read', Buffer.from(prefix)));
 }
 
 function membershipWarnings({ address, control, summary, members }: Survey): WarningDocument[] {

@@ -119,7 +119,8 @@ export function handleClusterFrame(
     if (host.top?.serve(document, to, messageId)) return;
     const ofRedis = replyToRedisQuery(host.onRedisQuery, to.user, document);
     if (ofRedis !== null) return replyDocument(to, messageId, ofRedis);
-    if (isUsageRequest(document)) return replyWithUsage(host.context.primaries ?? [], document, to, messageId);
+    if (isUsageRequest(document))
+      return replyWithUsage(host.context.primaries ?? [], document, to, messageId, !!host.clusterMap?.policies?.length);
     const ofLocks = locks === null ? null : parseLockRequest(document);
     if (locks !== null && ofLocks !== null) return locks.reply(authorize(to.user, ofLocks), to, messageId);
     const request = authorize(to.user, requestOf(bytes.subarray(start, end)));

@@ -51,12 +51,18 @@ export function isUsageRequest(document: unknown): document is UsageRequest {
  * Counts one page of keys, and replies with its totals.
  * @throws KeyvalError KV_FORBIDDEN unless the user may read all keys with the prefix.
  */
-export function replyWithUsage(primaries: Primaries, request: UsageRequest, to: ReplyTarget, messageId: number): void {
+export function replyWithUsage(
+  primaries: Primaries,
+  request: UsageRequest,
+  to: ReplyTarget,
+  messageId: number,
+  hasPolicies: boolean,
+): void {
   const prefix = Buffer.from(request.prefix, 'base64');
   if (to.user && !to.user.may('read', prefix))
     throw new KeyvalError('KV_FORBIDDEN', forbiddenText(to.user, 'read', prefix));
   const counter = new PageCounter(prefix, Buffer.from(request.delimiters, 'base64'));
-  replyDocument(to, messageId, counter.countPage(primaries, request));
+  replyDocument(to, messageId, { ...counter.countPage(primaries, request), ...(hasPolicies && { hasPolicies }) });
   to.units += unitsOfSlots(counter.work);
 }
 

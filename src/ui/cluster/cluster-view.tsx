@@ -1,4 +1,4 @@
-/** The Cluster view: the health, the warnings, the nodes, the partition map and the charts. */
+/** The Cluster view: the health, the warnings, the nodes, the quotas, the partition map and the charts. */
 
 import type { VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
@@ -11,6 +11,7 @@ import { type ClusterState, HealthBadge, useClusterStatus } from './cluster-stat
 import { hasAllPrimaries } from './history.ts';
 import { NodeTable } from './node-table.tsx';
 import { PartitionMap } from './partition-map.tsx';
+import { QuotaTable } from './quota-table.tsx';
 
 const SEVERITIES: Readonly<Record<Severity, readonly [Tone, string]>> = {
   critical: ['danger', 'Critical'],
@@ -35,6 +36,11 @@ export function ClusterView({ route }: { readonly route: Route }): VNode {
       {status.partitions !== null && (
         <>
           <NodeTable status={status} />
+          {status.quotas && (
+            <Card title="Quotas">
+              <QuotaTable quotas={status.quotas} />
+            </Card>
+          )}
           <PartitionMap status={status} route={route} />
           <Charts samples={samples} nodes={status.nodes} />
         </>

@@ -3,6 +3,7 @@ import type { VNode } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
 import type { UsageDocument } from '../../documents/usage-json.ts';
+import { QuotaTable } from '../cluster/quota-table.tsx';
 import { ApiError } from '../shared/api.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { counted, formatBytes, formatCount } from '../shared/format.ts';
@@ -33,6 +34,7 @@ export function Usage({ prefix }: { readonly prefix: string }): VNode {
     <>
       {result === null && <Empty>Counting…</Empty>}
       {result instanceof ApiError ? <ErrorNotice error={result} /> : result && <Report {...result} />}
+      {result !== null && 'quotas' in result && result.quotas && <QuotaTable quotas={result.quotas} />}
       <div class="actions">
         <button type="button" onClick={() => setRound(round + 1)}>
           Count again

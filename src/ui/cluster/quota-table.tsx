@@ -1,0 +1,32 @@
+/** The table of the memory quotas whose prefixes the user may read. */
+import type { VNode } from 'preact';
+import { printable } from '../../base/printable.ts';
+import type { QuotaDocument } from '../../documents/quota-json.ts';
+import { formatBytes, formatCount } from '../shared/format.ts';
+import { Table, UserText } from '../shared/page.tsx';
+
+const NUMBER_COLUMNS = ['Unevictable', 'Evicted keys', 'Rejected writes'].map((name) => [name, 'number'] as const);
+
+export function QuotaTable({ quotas }: { readonly quotas: readonly QuotaDocument[] }): VNode {
+  return (
+    <Table label="Use of quotas" columns={['Prefix', 'Use of quota', 'Fullest node', ...NUMBER_COLUMNS]}>
+      {quotas.map(({ prefix, quotaBytes, node, usedBytes, unevictableBytes, evictedKeys, rejectedWrites }) => (
+        <tr key={prefix}>
+          <th scope="row" class="wraps">
+            {prefix === '' ? <span class="hint">All other keys</span> : <UserText text={prefix} />}
+          </th>
+          <td>
+            {formatBytes(usedBytes)} <span class="hint">of {formatBytes(quotaBytes)}</span>
+            <svg class="memory-bar info" viewBox="0 0 96 4" aria-hidden="true">
+              <rect width={96 * Math.min(1, usedBytes / quotaBytes)} height="4" />
+            </svg>
+          </td>
+          <td>{printable(node)}</td>
+          <td class="number">{Math.floor((100 * unevictableBytes) / quotaBytes)}%</td>
+          <td class="number">{formatCount(evictedKeys)}</td>
+          <td class="number">{formatCount(rejectedWrites)}</td>
+        </tr>
+      ))}
+    </Table>
+  );
+}
