@@ -80,6 +80,20 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is rejecting requests because a node is out of memory. Run keyval status to find that node.'
           runbook_url: docs/operations/incidents.md#writes-fail-for-memory
+      # In this rule and the next, the prefix is "(other)" unless the scraping user has `read` for it or for .schedules/.
+      - alert: KeyvalQuotaNearlyFull
+        expr: max by (job, prefix) (keyval_quota_unevictable_bytes / keyval_quota_limit_bytes) >= 0.85
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Keys that cannot be evicted use {{ $value | humanizePercentage }} of the quota of the prefix "{{ $labels.prefix }}". Its writes are rejected at the quota.'
+          runbook_url: docs/operations/incidents.md#a-prefix-reaches-its-quota
+      - alert: KeyvalQuotaRejectsWrites
+        expr: sum by (job, prefix) (increase(keyval_quota_rejected_writes_total[5m])) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: 'Writes to the prefix "{{ $labels.prefix }}" are rejected at its quota. Delete some of its keys, or raise the quota.'
+          runbook_url: docs/operations/incidents.md#a-prefix-reaches-its-quota
       - alert: KeyvalPartitionsDoNotFit
         expr: keyval_partitions_without_memory > 0
         for: 5m

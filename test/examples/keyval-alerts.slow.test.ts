@@ -3,6 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { createPrivateKey, generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import type { StatusDocument } from '../../src/documents/status-json.ts';
 import type { RunningNode } from '../../src/index.ts';
@@ -14,6 +15,7 @@ import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { fleeting, keyval, servingNode } from '../helpers/processes.ts';
+import { fillQuota, MIB } from '../helpers/quotas.ts';
 import { redisClient } from '../redis/support/clients.ts';
 import { POLLING, Prometheus, startNodeExporter } from './support/prometheus.ts';
 
@@ -115,6 +117,41 @@ test('an alert names a nearly full Redis collection, and clears when that has sh
   await expectAlerts('KeyvalRedisCollectionNearlyFull warning pages');
   await redis.call('RPOP', 'pages');
   await expectAlerts();
+});
+
+test('a full quota raises its own alerts for any client, and none about the memory of a node', async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const { address } = await readyNode(t, { partitions: 1 });
+  const [prometheus, redis] = [await Prometheus.start(t, { keyval: [address] }), await redisClient(t, address)];
+  const expectAlerts = (...alerts: string[]): Promise<void> =>
+    prometheus.expectAlerts('.*Keyval.*(Quota|Memory|Redis|DoNotFit).*', 'prefix', alerts);
+  await using kv = await connect(address);
+  for (const prefix of ['shop/', '']) await kv.admin().setPolicy(prefix, { quotaBytes: MIB });
+  await fillQuota(kv, 'shop/', 84);
+  await prometheus.untilTrue('count(keyval_quota_used_bytes offset 2s > 880000) == 1');
+  await expectAlerts();
+  await fillQuota(kv, 'shop/', 99);
+  await fillQuota(kv, 'rest', 90);
+  await expectAlerts('KeyvalQuotaNearlyFull warning', 'KeyvalQuotaNearlyFull warning shop/');
+  await kv.deletePrefix('rest');
+
+  const value = 'x'.repeat(20_000);
+  let isWriting = true;
+  const writes = (async (): Promise<void> => {
+    while (isWriting) {
+      await t.throwsAsync(kv.put('shop/native', value), { code: 'KV_OUT_OF_MEMORY' });
+      t.regex(String(await redis.call('SET', 'shop/redis', value).catch(String)), /OOM .*quota/);
+      const response = await fetch(`http://${address}/kv/shop/http`, { method: 'PUT', body: value });
+      t.regex(`${response.status} ${await response.text()}`, /^503 .*quota/);
+      await setTimeout(100);
+    }
+  })();
+  await expectAlerts('KeyvalQuotaNearlyFull warning shop/', 'KeyvalQuotaRejectsWrites warning shop/');
+  isWriting = false;
+  await writes;
+  await kv.admin().setPolicy('shop/', { quotaBytes: 2 * MIB });
+  // The rejections stay in their alert's range for five minutes.
+  await expectAlerts('KeyvalQuotaRejectsWrites warning shop/');
 });
 
 /** Issues a certificate that has `left` of its `days` left. */

@@ -1,13 +1,15 @@
-/** Builds the response to `/metrics`. Only the members and a few locks, schedules and collections have their own series. */
+/** Builds the response to `/metrics`. Only the members, the quotas and a few locks, schedules and collections have their own series. */
 
 import { COLLECTION_BYTES_MAX } from '../../base/packed.ts';
 import { printable } from '../../base/printable.ts';
 import { SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { imbalanceOf } from '../../cluster/imbalance.ts';
 import { type Code, codes } from '../../errors.ts';
+import type { QuotaFacts } from '../../protocol/node-facts.ts';
 import { METRIC_KINDS } from '../../protocol/operation-row.ts';
 import type { User } from '../access/user.ts';
 import { BUCKETS_MS } from '../connection/request-stats.ts';
+import { maySeeAllNames } from '../connection/user-stats.ts';
 import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { clusterSummary } from './cluster-facts.ts';
@@ -18,6 +20,15 @@ const DISK_GAUGES = [
   ['keyval_disk_size_bytes', 'Size of the disk of the state directory or the SQLite store.', 'totalBytes'],
   ['keyval_disk_low', '1 if the disk is running out of space or inodes, or a quota is used up.', 'isLow'],
 ] as const;
+
+const QUOTA_SERIES = [
+  ['keyval_quota_limit_bytes', 'gauge', 'The memory quota of a prefix.', 'quotaBytes'],
+  ['keyval_quota_used_bytes', 'gauge', 'What counts against a quota on this node.', 'usedBytes'],
+  ['keyval_quota_unevictable_bytes', 'gauge', 'The use of a quota that eviction cannot free.', 'unevictableBytes'],
+  ['keyval_quota_evicted_keys_total', 'counter', 'Keys that this node has evicted for a quota.', 'evictedKeys'],
+  ['keyval_quota_rejected_writes_total', 'counter', 'Writes that this node has rejected at a quota.', 'rejectedWrites'],
+] as const;
+const OTHER_QUOTAS = '(other)';
 
 /** The error codes that have their own series. All other codes are counted as `other`. */
 const CODES: readonly Code[] = [
@@ -52,6 +63,7 @@ export function metricsText(node: Node, user: User | null = null, schedules: Sch
   writeKeyAndLockMetrics(out, node);
   writeLockAgeMetrics(out, node, user);
   writeCollectionMetrics(out, node, user);
+  writeQuotaMetrics(out, node.dataPlane.policies.quotas?.facts() ?? [], user);
   writeScheduleMetrics(out, schedules, user);
   writeCoordinationMetrics(out, node);
   writeReplicationMetrics(out, node);
@@ -272,6 +284,27 @@ function writeCollectionMetrics(out: Exposition, { context }: Node, user: User |
     `The share of the limit that is used by each of the five largest ${subject}.`,
     [...sizes].map(([key, bytes]) => [{ key }, bytes / COLLECTION_BYTES_MAX]),
   );
+}
+
+function writeQuotaMetrics(out: Exposition, quotas: readonly QuotaFacts[], user: User | null): void {
+  if (quotas.length === 0) return;
+  const isNamed = (prefix: string): boolean =>
+    user === null || maySeeAllNames(user) || user.may('read', Buffer.from(prefix));
+  const groups = Map.groupBy(quotas, ({ prefix }) => (isNamed(prefix) ? printable(prefix, 'exact') : OTHER_QUOTAS));
+  const share = ({ unevictableBytes, quotaBytes }: QuotaFacts): number => unevictableBytes / quotaBytes;
+  for (const [name, type, help, field] of QUOTA_SERIES) {
+    // A sum of the hidden quotas' gauges would hide a full one from the alerts, so the fullest stands for them all.
+    const combine = (group: readonly QuotaFacts[]): number =>
+      type === 'counter'
+        ? group.reduce((total, quota) => total + quota[field], 0)
+        : group.reduce((fullest, quota) => (share(quota) > share(fullest) ? quota : fullest))[field];
+    out.labelled(
+      name,
+      type,
+      help,
+      [...groups].map(([prefix, group]) => [{ prefix }, combine(group)]),
+    );
+  }
 }
 
 function writeScheduleMetrics(out: Exposition, found: ScheduleNames | null, user: User | null): void {
@@ -539,6 +572,8 @@ function writeHotKeyMetrics(out: Exposition, node: Node): void {
 /** The value of a single series, or the values of several series that differ in one label. */
 type Values = number | boolean | readonly [label: string, byValue: Readonly<Record<string, number>>];
 
+type LabelledSeries = readonly (readonly [labels: Record<string, string>, value: number])[];
+
 export interface Observed {
   /** The non-cumulative count of each histogram bucket, followed by the count above the last bound. */
   readonly counts: Iterable<number>;
@@ -546,7 +581,7 @@ export interface Observed {
 }
 
 /**
- * Writes metrics in the Prometheus text format, version 0.0.4. Only the label values of `gauges` can come from user
+ * Writes metrics in the Prometheus text format, version 0.0.4. Only the label values of `labelled` can come from user
  * input, so nothing else is escaped.
  */
 class Exposition {
@@ -556,9 +591,13 @@ class Exposition {
     this.#family(name, 'gauge', help, values);
   }
 
-  /** Writes a gauge with one series for each set of labels. Their values must have no control characters. */
-  gauges(name: string, help: string, series: readonly (readonly [Record<string, string>, number])[]): void {
-    this.#head(name, 'gauge', help);
+  gauges(name: string, help: string, series: LabelledSeries): void {
+    this.labelled(name, 'gauge', help, series);
+  }
+
+  /** Writes a metric with one series for each set of labels. Their values must have no control characters. */
+  labelled(name: string, type: 'gauge' | 'counter', help: string, series: LabelledSeries): void {
+    this.#head(name, type, help);
     for (const [labels, value] of series) {
       const pairs = Object.entries(labels).map(([label, text]) => `${label}=${JSON.stringify(text)}`);
       this.text += `${name}{${pairs.join()}} ${value}\n`;

@@ -31,7 +31,7 @@ export class UserStats {
    * to `OTHER_USERS`, so every viewer gets the same total.
    */
   series(field: keyof UserCounts, viewer: User | null): [string, Record<string, number>] {
-    const seesAll = viewer === null || maySeeAllUsers(viewer);
+    const seesAll = viewer === null || maySeeAllNames(viewer);
     const series = new Map<string, number>();
     for (const [name, counts] of this.#counts) {
       const label = seesAll || name === viewer.name ? name : OTHER_USERS;
@@ -42,6 +42,6 @@ export class UserStats {
 }
 
 /** A scraper qualifies by reading the index of schedules, which reveals names across all users but no values. */
-function maySeeAllUsers(viewer: User): boolean {
+export function maySeeAllNames(viewer: User): boolean {
   return viewer.may('admin', ALL_KEYS) || viewer.may('read', Buffer.from(SCHEDULE_INDEX_PREFIX));
 }

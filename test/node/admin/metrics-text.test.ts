@@ -98,7 +98,10 @@ test('metrics report the expiry time of the TLS certificate', async (t) => {
 });
 
 test('the alert rules and the manual mention only metrics that exist', async (t) => {
-  const { text } = await scrape(await readyNode(t));
+  const node = await readyNode(t);
+  await using kv = await connect(node.address);
+  await kv.admin().setPolicy('', { quotaBytes: 2 ** 20 });
+  const { text } = await scrape(node);
   const names = [ALERTS, 'docs/operations/metrics.md'].flatMap(
     (file) => readFileSync(file, 'utf8').match(/\bkeyval_\w+/g) ?? [],
   );
@@ -204,6 +207,7 @@ const ALERT_CASES = [
   ],
   ['KeyvalStateDirectoryMissing', 'keyval_state_directory_missing', '0x120 1x120 0x180', [1], 3, 6],
   ['KeyvalRedisRejections', 'keyval_redis_rejections_total', '0x150 1x240', [2], 3, 4],
+  ['KeyvalQuotaRejectsWrites', 'keyval_quota_rejected_writes_total', '0x150 1+1x60 61x120', [2], 3, 4],
   ['KeyvalRedisCollectionNearlyFull', 'keyval_redis_collection_size_ratio', '_x120 0.8x120 stale', [1], 3, 5],
   ['KeyvalBackupStale', BACKUP_METRIC, `0x1680 ${DAY}x180`, [25], 27, 30],
   ['KeyvalBackupMissing', BACKUP_METRIC, `_x1680 ${DAY}x180`, [25], 27, 30],
