@@ -97,7 +97,7 @@ needs('curl', 'openssl', 'redis-tools').serial(
   'production.md starts a cluster that its users reach over TLS, and on which its operator can follow the manual',
   async (t) => {
     t.timeout(300_000);
-    const [credentials = '', config = '', start = '', check = '', client = '', ...others] = codeBlocks(
+    const [credentials = '', config = '', start = '', quotas = '', check = '', client = '', ...others] = codeBlocks(
       'docs/operations/production.md',
     ).map(({ code }) => code.replaceAll('10.0.0.', '127.0.0.'));
     t.deepEqual(others, []);
@@ -123,7 +123,9 @@ needs('curl', 'openssl', 'redis-tools').serial(
     );
 
     const withPort = (code: string): string => code.replaceAll(/(127\.0\.0\.\d)(:6234)?/g, `$1:${TLS_PORT}`);
+    await runScript(withPort(quotas), cwd);
     const output = await runScript(withPort(check), cwd);
+    t.regex(output, /^keyval_quota_limit_bytes\{prefix="\{shop\}\/"\} 1073741824$/m);
     for (const host of hosts) t.true(output.includes(`${host}:${TLS_PORT}`), output);
     t.regex(output, /\{"status":"ok"\}/);
     t.regex(output, /^keyval_memory_limit_bytes 4294967296$/m);
