@@ -176,7 +176,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     true,
     'not-done',
     error,
-    'A replica has reached --max-memory; delete keys or raise the limit.',
+    'A replica has reached --max-memory, or a prefix its quota; delete keys or raise the limit.',
   ),
   KV_NOT_FOUND: row(19, false, 'not-done', notFound, 'The key does not exist.'),
   KV_CONFLICT: row(
