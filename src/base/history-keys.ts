@@ -24,6 +24,9 @@ const PREFIX: Uint8Array = utf8.encode(HISTORY_PREFIX);
 const SUFFIX: Uint8Array = utf8.encode(KEEP_SUFFIX);
 const SCHEDULE_INDEX: Uint8Array = utf8.encode(SCHEDULE_INDEX_PREFIX);
 const DIGITS: Uint8Array = utf8.encode('0123456789abcdef');
+/** The value of each byte as a digit, or -1. */
+const DIGIT_VALUES: Int8Array = Int8Array.from({ length: 256 }, (_, byte) => DIGITS.indexOf(byte));
+const DOT = 0x2e;
 const OPENING_BRACE = 0x7b;
 const CLOSING_BRACE = 0x7d;
 
@@ -90,16 +93,23 @@ export function hasHistoryPrefix(bytes: Uint8Array, start: number, end: number):
 
 /** Returns whether `name[start, end)` is the well-formed name of a record. Any other key is an ordinary one. */
 export function isRecordName(name: Uint8Array, start = 0, end: number = name.length): boolean {
-  if (!hasHistoryPrefix(name, start, end) || !endsWith(name, start, end, SUFFIX)) return false;
+  if (!hasHistoryPrefix(name, start, end)) return false;
   const keyStart = start + PREFIX.length;
   const numbers = end + RECORD_NUMBERS;
   let keyEnd = keyStart;
   while (keyEnd < numbers && name[keyEnd] !== 0) keyEnd += 1;
-  if (recordNameLength(name, keyStart, keyEnd) !== end - start) return false;
-  for (let at = numbers; at < end - SUFFIX.length; at += 1) if (digitOf(name[at] as number) < 0) return false;
+  if (recordNameLength(name, keyStart, keyEnd) !== end - start || !hasRecordEnding(name, end)) return false;
   if (keyEnd + 1 === numbers) return true;
   const hasBraces = name[keyEnd + 1] === OPENING_BRACE && name[numbers - 1] === CLOSING_BRACE;
   return hasBraces && bytesEqual(name, keyStart, name, keyEnd + 2, keyEnd - keyStart);
+}
+
+/** Returns whether a name that is long enough ends with the numbers and the suffix of a record. */
+export function hasRecordEnding(name: Uint8Array, end: number): boolean {
+  const suffix = end - SUFFIX.length;
+  let combined = 0;
+  for (let at = end + RECORD_NUMBERS; at < suffix; at += 1) combined |= DIGIT_VALUES[name[at] as number] as number;
+  return combined >= 0 && bytesEqual(SUFFIX, 0, name, suffix, SUFFIX.length);
 }
 
 /** Returns the parts of a record's name, or null if `name` is not well formed. `key` is a view of `name`. */
@@ -118,6 +128,7 @@ export function parseRecordName(name: Uint8Array): RecordName | null {
  * except for a record and for an entry in the index of schedules.
  */
 export function ownerNameAt(key: Uint8Array, start: number, end: number): number {
+  if (key[start] !== DOT) return start;
   const at = isRecordName(key, start, end) ? start + PREFIX.length : start;
   const { length } = SCHEDULE_INDEX;
   return length <= end - at && bytesEqual(SCHEDULE_INDEX, 0, key, at, length) ? at + length : at;
@@ -125,17 +136,14 @@ export function ownerNameAt(key: Uint8Array, start: number, end: number): number
 
 /** Writes a number of at most 48 bits as `count` digits. */
 export function writeDigits(name: Uint8Array, at: number, count: number, value: number): void {
-  for (let index = count - 1, left = value; index >= 0; index -= 1, left = Math.floor(left / 16))
-    name[at + index] = DIGITS[left % 16] as number;
+  const high = Math.floor(value / 2 ** 32);
+  for (let digit = 0; digit < count; digit += 1)
+    name[at + count - 1 - digit] = DIGITS[((digit < 8 ? value : high) >>> (4 * (digit & 7))) & 15] as number;
 }
 
 export function readDigits(name: Uint8Array, at: number, count: number): number {
   let value = 0;
-  for (let index = 0; index < count; index += 1) value = value * 16 + digitOf(name[at + index] as number);
+  for (let index = 0; index < count; index += 1)
+    value = value * 16 + (DIGIT_VALUES[name[at + index] as number] as number);
   return value;
-}
-
-function digitOf(byte: number): number {
-  if (byte >= 0x30 && byte <= 0x39) return byte - 0x30;
-  return byte >= 0x61 && byte <= 0x66 ? byte - 0x57 : -1;
 }

@@ -25,6 +25,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   'busy-key': ['./busy-key.ts', 'alternating writes and reads of one key at a fixed rate'],
   schedules: ['./schedules.ts', 'the memory and CPU time of many schedules, compared with two releases'],
   eviction: ['./eviction.ts', 'the hit rate of a cache under each eviction policy, compared with Redis'],
+  policies: ['./policies.ts', 'the cost of a put with quotas and with a history'],
   size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
   bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],
   healing: ['./healing.ts', 're-replication when members join, leave or fail'],

@@ -82,7 +82,7 @@ function trim({ keys, keyListeners }: PartitionState, length: number, versions: 
   for (let left = EXAMINED_MAX; slot >= 0 && left > 0 && count < REMOVALS_MAX; left -= 1) {
     const chunk = keys.keyChunk(slot);
     const start = keys.keyOffset(slot);
-    if (!keys.isEphemeral(slot) && names.isRecordName(chunk, start, start + keys.keyLength(slot))) {
+    if (keys.keyLength(slot) === length && names.hasRecordEnding(chunk, start + length) && !keys.isEphemeral(slot)) {
       const isReplaced = newestMs < 0 && bytesEqual(name, saved, chunk, start + saved, names.REVISION_DIGITS);
       if (newestMs < 0) newestMs = names.readDigits(chunk, start + length + names.RECORD_TIME, names.TIME_DIGITS);
       if (isReplaced || retained === versions) removals[count++] = slot;

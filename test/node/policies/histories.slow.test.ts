@@ -135,12 +135,12 @@ scenario("at a full quota, deletes may use the reserve, and a purge frees the re
 
 scenario(
   'on a full node, deletes may use the reserve, and purges and elections work',
-  { memoryBytesMax: 2 * MIB },
+  { memoryBytesMax: 8 * MIB },
   async (t, c) => {
     const kv = c.client;
     let count = 0;
     await t.throwsAsync(async () => {
-      for (;;) await kv.put(`c/${count++}`, 'v'.repeat(100));
+      for (;;) await kv.put(`c/${count++}`, 'v'.repeat(1000));
     });
     await kv.admin().setPolicy('c/', { history: 1 });
     await kv.lead('c/leader', { value: 'me' }, () => undefined);
