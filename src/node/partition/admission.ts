@@ -239,9 +239,13 @@ export function controlsSchedule(keys: KeyTable, bytes: Uint8Array, start: numbe
   const keyStart = start + WRITE_KEY;
   const keyEnd = keyEndOf(bytes, start);
   if (endsWith(bytes, keyStart, keyEnd, CONTROL_SUFFIX)) return true;
-  const slot = endsWith(bytes, keyStart, keyEnd, STATE_SUFFIX) ? keys.find(bytes, keyStart, keyEnd) : -1;
+  const slot = isScheduleState(bytes, keyStart, keyEnd) ? keys.find(bytes, keyStart, keyEnd) : -1;
   if (slot < 0 || keys.valueLength(slot) !== end - keyEnd) return false;
   return bytesEqual(bytes, keyEnd, keys.valueChunk(slot), keys.valueOffset(slot), end - keyEnd);
+}
+
+export function isScheduleState(key: Uint8Array, start: number, end: number): boolean {
+  return endsWith(key, start, end, STATE_SUFFIX);
 }
 
 function lacksDeadline(keys: KeyTable, bytes: Uint8Array, keyStart: number, keyEnd: number): boolean {

@@ -17,7 +17,7 @@ import { attachmentIn } from '../connection/session-ownership.ts';
 import { memoryText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { Evictor } from '../eviction/evictor.ts';
-import { isSignalWrite } from '../partition/admission.ts';
+import { isScheduleState, isSignalWrite } from '../partition/admission.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Followers } from '../replication/followers.ts';
 import type { LargeWrites } from '../replication/large-writes.ts';
@@ -184,8 +184,9 @@ export class Policies {
     const oldBytes = slot < 0 ? 0 : quotaCostOf(keyEnd - keyStart + keys.valueLength(slot));
     const newLength = change.newLength(keys, slot);
     const newBytes = newLength === ABSENT ? 0 : quotaCostOf(keyEnd - keyStart + newLength);
-    const isCounter = effect === Effect.increment && slot >= 0;
-    const mayUseReserve = isRemoval || isCounter || effect === Effect.storeEphemeral;
+    // The result of a scheduled run is a little longer than the state at its start, and must not be lost.
+    const growsSlightly = slot >= 0 && (effect === Effect.increment || isScheduleState(bytes, keyStart, keyEnd));
+    const mayUseReserve = isRemoval || growsSlightly || effect === Effect.storeEphemeral;
     const evictableBytes = slot >= 0 && keys.isEvictable(slot) ? oldBytes : 0;
     this.#growth.add(quota, newBytes + recordBytes - oldBytes, evictableBytes, mayUseReserve);
   }

@@ -28,7 +28,7 @@ const HALF_DIGITS: number = names.REVISION_DIGITS / 2;
 const range = new KeyRange();
 const name: Uint8Array = new Uint8Array(names.RECORD_NAME_BYTES_MAX);
 const removedName: Uint8Array = new Uint8Array(names.RECORD_NAME_BYTES_MAX);
-const removals: Int32Array = new Int32Array(REMOVALS_MAX);
+const records: Int32Array = new Int32Array(EXAMINED_MAX);
 const smallValue: Uint8Array = new Uint8Array(BLOCK_BYTES_MAX);
 
 /** Returns whether the entry creates a record while its key is in `slot`, which is -1 for a missing key. */
@@ -70,30 +70,34 @@ function writeRevision(at: number, epoch: number, operation: number): void {
 }
 
 /**
- * Removes the record that the one in `name[0, length)` replaces, and those beyond the newest `versions`. Returns the
- * time of the newest record, or 0 if there was none.
+ * Removes the record that the one in `name[0, length)` replaces, and the oldest of those beyond the newest `versions`.
+ * Returns the time of the newest record, or 0 if there was none.
  */
 function trim({ keys, keyListeners }: PartitionState, length: number, versions: number): number {
-  const saved = length + names.RECORD_SAVED_REVISION;
-  let newestMs = -1;
-  let retained = 0;
-  let count = 0;
-  let slot = range.setPrefix(name, 0, length + names.RECORD_NUMBERS).first(keys, true);
-  for (let left = EXAMINED_MAX; slot >= 0 && left > 0 && count < REMOVALS_MAX; left -= 1) {
-    const chunk = keys.keyChunk(slot);
-    const start = keys.keyOffset(slot);
-    if (keys.keyLength(slot) === length && names.hasRecordEnding(chunk, start + length) && !keys.isEphemeral(slot)) {
-      const isReplaced = newestMs < 0 && bytesEqual(name, saved, chunk, start + saved, names.REVISION_DIGITS);
-      if (newestMs < 0) newestMs = names.readDigits(chunk, start + length + names.RECORD_TIME, names.TIME_DIGITS);
-      if (isReplaced || retained === versions) removals[count++] = slot;
-      else retained += 1;
-    }
-    slot = range.next(keys, true);
-  }
+  const count = findRecords(keys, length);
+  if (count === 0) return 0;
+  const newest = keys.keyChunk(records[0] as number);
+  const end = keys.keyOffset(records[0] as number) + length;
+  const newestMs = names.readDigits(newest, end + names.RECORD_TIME, names.TIME_DIGITS);
+  const saved = names.RECORD_SAVED_REVISION;
+  const replaced = Number(bytesEqual(name, length + saved, newest, end + saved, names.REVISION_DIGITS));
+  const firstExcess = Math.max(versions + replaced, count - REMOVALS_MAX + replaced);
   for (let index = 0; index < count; index += 1) {
-    keys.copyKey(removals[index] as number, removedName, 0);
-    keys.remove(removals[index] as number);
+    if (index >= replaced && index < firstExcess) continue;
+    keys.copyKey(records[index] as number, removedName, 0);
+    keys.remove(records[index] as number);
     keyListeners.notify(KeyChange.removed, removedName, 0, length);
   }
-  return Math.max(0, newestMs);
+  return newestMs;
+}
+
+/** Fills `records` with the slots of the records of the same key as `name[0, length)`, newest first. Returns their number. */
+function findRecords(keys: KeyTable, length: number): number {
+  let count = 0;
+  let slot = range.setPrefix(name, 0, length + names.RECORD_NUMBERS).first(keys, true);
+  for (let left = EXAMINED_MAX; slot >= 0 && left > 0; left -= 1, slot = range.next(keys, true)) {
+    if (keys.keyLength(slot) !== length || keys.isEphemeral(slot)) continue;
+    if (names.hasRecordEnding(keys.keyChunk(slot), keys.keyOffset(slot) + length)) records[count++] = slot;
+  }
+  return count;
 }

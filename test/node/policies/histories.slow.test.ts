@@ -39,7 +39,7 @@ scenario('names that cannot have a history are written without a record', {}, as
 });
 
 scenario(
-  'the longest prefix with a history decides, and a lower number trims four records per write',
+  'the longest prefix with a history decides, and a lower number trims the four oldest records per write',
   {},
   async (t, c) => {
     const kv = c.client;
@@ -49,7 +49,7 @@ scenario(
     t.is((await savedValues(kv, 'c/inner/k')).length, 11);
     await kv.admin().setPolicy('c/inner/', { history: 1 });
     await kv.put('c/inner/k', '12');
-    t.is((await savedValues(kv, 'c/inner/k')).length, 8);
+    t.deepEqual(await savedValues(kv, 'c/inner/k'), ['4', '5', '6', '7', '8', '9', '10', '11']);
     for (const value of ['13', '14']) await kv.put('c/inner/k', value);
     t.deepEqual(await savedValues(kv, 'c/inner/k'), ['12', '13']);
   },
