@@ -316,6 +316,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.turns.tick();
     this.#context.feedBudget.ticks += 1;
     this.hotKeys.tick();
+    this.policies.quotas?.usage.update();
     this.deadlocks.tick();
     if (this.#context.nowMs >= this.lockAges.dueAtMs) this.lockAges.step();
     if (isMaintenanceDue && idle.sweepFrom === 0) this.leaseBounds.tick();

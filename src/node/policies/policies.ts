@@ -26,7 +26,7 @@ import { type Eviction, type QuotaPolicy, Quotas } from './quotas.ts';
 import { ABSENT, Effect, WriteChanges } from './write-changes.ts';
 import { WriteGrowth } from './write-growth.ts';
 
-/** The minimum time between two rounds of counting and eviction. */
+/** The minimum time between two rounds of eviction. */
 const ROUND_MS = 5;
 
 const PURGE_ADVICE =
@@ -86,13 +86,12 @@ export class Policies {
     this.quotas = policies.length === 0 ? null : new Quotas(this.#context, this.#host.evictor, policies, quotas);
   }
 
-  /** Counts new replicas and evicts keys, unless it has just done so. Call it at the end of each event-loop turn. */
+  /** Evicts keys and forgets failed uploads, unless it has just done so. Call it at the end of each event-loop turn. */
   runRound(): void {
     const { quotas } = this;
     const { nowMs, stopping } = this.#context;
     if (quotas === null || nowMs - this.#roundAtMs < ROUND_MS) return;
     this.#roundAtMs = nowMs;
-    quotas.usage.update();
     if (this.#uploads.size > 0) {
       const inTransfer = this.#host.largeWrites.bodies();
       for (const body of this.#uploads.keys()) if (!inTransfer.has(body)) this.#forgetUpload(body);

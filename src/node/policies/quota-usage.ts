@@ -2,7 +2,7 @@
 import type { PrefixMatcher } from '../../base/prefix-matcher.ts';
 import { PrefixUsage, type UsageSums } from '../../keyspace/prefix-usage.ts';
 import type { NodeContext } from '../context.ts';
-import { SurplusReplicas } from './surplus-replicas.ts';
+import { PlacementCorrection } from './placement-correction.ts';
 
 /** The number of slots that one event-loop turn recounts. */
 export const RECOUNT_SLOTS_PER_TURN = 4096;
@@ -13,7 +13,7 @@ export class QuotaUsage {
   readonly #totals: UsageSums;
   /** The counts of each replica by partition ID, in the order in which the node received the partitions. */
   readonly #tables: Map<number, PrefixUsage> = new Map();
-  readonly #surplus: SurplusReplicas;
+  readonly #correction: PlacementCorrection;
   #isRecounting = false;
 
   constructor(context: NodeContext, prefixes: PrefixMatcher) {
@@ -21,12 +21,14 @@ export class QuotaUsage {
     this.prefixes = prefixes;
     this.#context = context;
     this.#totals = { used: new Float64Array(length), evictable: new Float64Array(length) };
-    this.#surplus = new SurplusReplicas(context, prefixes.names, this.#tables);
+    this.#correction = new PlacementCorrection(context, prefixes.names, this.#tables, this.#totals);
   }
 
   /** Returns the bytes that count against a quota. */
   usedBytes(quota: number): number {
-    return Math.max(0, (this.#totals.used[quota] as number) - (this.#surplus.exemptBytes[quota] as number));
+    const { exemptBytes, scales } = this.#correction;
+    const ownBytes = (this.#totals.used[quota] as number) - (exemptBytes[quota] as number);
+    return Math.max(0, ownBytes) * (scales[quota] as number);
   }
 
   /** Returns the part of `usedBytes` that belongs to evictable keys. */
@@ -50,7 +52,7 @@ export class QuotaUsage {
       else this.#tables.set(id, new PrefixUsage(keys, this.prefixes, this.#totals));
     }
     if (hasChanged && !this.#isRecounting) this.#recount();
-    this.#surplus.update(hasChanged);
+    this.#correction.update(hasChanged);
   }
 
   readonly #recount = (): void => {
@@ -63,7 +65,7 @@ export class QuotaUsage {
 
   readonly #continueRecount = (): void => {
     this.#recount();
-    this.#surplus.update(false);
+    this.#correction.update(false);
   };
 
   /** Stops all counting, and frees its memory. */

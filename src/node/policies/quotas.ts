@@ -36,6 +36,8 @@ export class Quotas implements LedgerSums {
   /** The growth of the largest write that is waiting for eviction, and the time until which it is expected to return. */
   readonly #demandBytes: Float64Array;
   readonly #demandUntilMs: Float64Array;
+  /** The last time at which the use was closer to the level of eviction than to the limit. */
+  readonly #relievedAtMs: Float64Array;
 
   /** Starts counting. The counters of a prefix continue those of the `previous` quotas. */
   constructor(context: NodeContext, eviction: Eviction, policies: readonly QuotaPolicy[], previous: Quotas | null) {
@@ -51,6 +53,7 @@ export class Quotas implements LedgerSums {
     this.pendingBytes = new Float64Array(names.length);
     this.#demandBytes = new Float64Array(names.length);
     this.#demandUntilMs = new Float64Array(names.length);
+    this.#relievedAtMs = new Float64Array(names.length).fill(context.nowMs);
   }
 
   facts(): QuotaFacts[] {
@@ -58,7 +61,7 @@ export class Quotas implements LedgerSums {
     return this.usage.prefixes.names.map((prefix, quota) => ({
       prefix,
       quotaBytes: this.limits[quota] as number,
-      usedBytes: this.usage.usedBytes(quota),
+      usedBytes: Math.round(this.usage.usedBytes(quota)),
       unevictableBytes: Math.round(this.#unevictableBytes(quota)),
       evictedKeys: this.evictedKeys[quota] as number,
       rejectedWrites: this.rejectedWrites[quota] as number,
@@ -89,11 +92,14 @@ export class Quotas implements LedgerSums {
     const remainingBytesMax = limitFor(this.limits[quota] as number, growth) - neededBytes;
     if (this.#unevictableBytes(quota) > remainingBytesMax) return false;
     if (!isEvicting) return true;
-    // Other primaries do not know of this write, so they evict only down to the default level.
-    const levelBytes = Math.min(this.usage.usedBytes(quota), this.#defaultLevel(quota));
+    // Other primaries do not know of this write, so they evict only down to the default level. If the use has stayed
+    // high for long, they hold other partitions than this node and see no reason to evict.
+    const { nowMs, ports } = this.#context;
+    const isStuck = nowMs - (this.#relievedAtMs[quota] as number) > DEMAND_MS;
+    const usedBytes = this.usage.usedBytes(quota);
+    const levelBytes = isStuck ? usedBytes : Math.min(usedBytes, this.#defaultLevel(quota));
     if (levelBytes > remainingBytesMax && levelBytes - this.#evictableOnPrimaries(quota) > remainingBytesMax)
       return false;
-    const { nowMs, ports } = this.#context;
     if (bytes >= (this.#demandBytes[quota] as number) || nowMs > (this.#demandUntilMs[quota] as number)) {
       this.#demandBytes[quota] = bytes;
       this.#demandUntilMs[quota] = nowMs + DEMAND_MS;
@@ -142,10 +148,12 @@ export class Quotas implements LedgerSums {
 
   /** Makes each primary whose previous evictions are applied evict from the quotas that are too full. */
   evict(): void {
-    const { primaries, random } = this.#context;
+    const { primaries, random, nowMs } = this.#context;
     const { uses } = this.#eviction;
     let ready: PartitionPrimary[] | undefined;
     for (let quota = 0; quota < this.limits.length; quota += 1) {
+      const highBytes = (this.#defaultLevel(quota) + (this.limits[quota] as number)) / 2;
+      if (this.usage.usedBytes(quota) <= highBytes) this.#relievedAtMs[quota] = nowMs;
       const fraction = this.#fractionToEvict(quota);
       if (fraction === 0) continue;
       ready ??= primaries.filter((one): one is PartitionPrimary => one?.writable === true && !one.ledger?.isEvicting);

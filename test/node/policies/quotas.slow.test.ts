@@ -1,5 +1,6 @@
 /** Tests quotas under concurrent writers, failures, restarts and changes of the placement (Q3 to Q8). */
 import { VERSION_8 } from '../../../src/base/versions.ts';
+import { partitionOfPrefix } from '../../../src/client/requests/key-span.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import { cacheScenario, cacheWith, evictedKeys, flood, HOUR_MS, keysOf, MIB } from '../eviction/support.ts';
 import { beforeSending, nodeOf, rebuild } from '../support/coordination.ts';
@@ -252,3 +253,57 @@ scenario('an upload that fails on its way to the backups no longer counts', {}, 
   await t.throwsAsync(c.client.put('a/2', value.toString('latin1')), OVER_QUOTA);
   t.deepEqual(pendingBytes(c), [0, 0, 0]);
 });
+
+const UNEQUAL_ZONES = { ...UNLIMITED, nodes: 5, zones: ['a', 'b', 'c'], partitions: 32 };
+
+/** Returns the most bytes that the replicas of any node have under the only quota. */
+function highestSum(c: StoredCluster): number {
+  const replicasOfNodes = c.seats.map((seat) => nodeOf(seat).context.replicas);
+  return Math.max(
+    ...replicasOfNodes.map((all) => all.reduce((sum, one) => sum + (one?.state.keys.usage?.used[0] ?? 0), 0)),
+  );
+}
+
+cacheScenario('a flood neither fails nor overfills the only node of a zone', UNEQUAL_ZONES, async (t, c) => {
+  await c.sleep(5000);
+  await c.client.admin().setPolicy('cache/', { quotaBytes: 2 * MIB });
+  await flood(c, 10 * MIB, { valueBytes: 1000, loops: 64 });
+  await c.sleep(500);
+  t.true(highestSum(c) > 1.5 * MIB && highestSum(c) < 2 * MIB, `the fullest node has ${highestSum(c)} bytes`);
+});
+
+scenario(
+  'with unequal zones, one hash tag can use an entire quota whose prefix has none',
+  UNEQUAL_ZONES,
+  async (t, c) => {
+    await c.sleep(5000);
+    await c.client.admin().setPolicy('', { quotaBytes: MIB });
+    await fillQuota(c, '{a}/');
+    t.true(highestSum(c) > 0.999 * MIB && highestSum(c) <= MIB);
+  },
+);
+
+scenario(
+  'a node that the primaries of large tags have overfilled rejects writes instead of delaying them',
+  { ...cacheWith('lru'), ...UNLIMITED, nodes: 5, replicas: 2, partitions: 32 },
+  async (t, c) => {
+    await c.sleep(5000);
+    await c.client.admin().changeSettings({ primaries: 'spread' });
+    await c.sleep(20_000);
+    await c.client.admin().setPolicy('', { quotaBytes: MIB });
+    const tagIn = (id: number): string =>
+      Array.from({ length: 1000 }, (_, at) => `{${at}}/`).find(
+        (tag) => partitionOfPrefix(Buffer.from(tag), 32) === id,
+      ) as string;
+    const { partitions } = c.map;
+    // The node is the primary of `own`, and a backup of two partitions whose primaries do not see each other's.
+    const [own, ...tags] = partitions.flatMap(({ primary: node }, own) => {
+      const backed = partitions.filter(({ primary, isr }) => primary !== node && isr.includes(node));
+      const pairs = backed.flatMap((one) => backed.map((other) => [one, other] as const));
+      const pair = pairs.find(([one, other]) => !one.isr.includes(other.primary) && !other.isr.includes(one.primary));
+      return pair === undefined ? [] : [[own, ...pair.map((one) => partitions.indexOf(one))].map(tagIn)];
+    })[0] as string[];
+    for (const prefix of tags) await flood(c, 0.8 * MIB, { prefix });
+    await t.throwsAsync(c.client.put(`${own}k`, 'x'), OVER_QUOTA);
+  },
+);

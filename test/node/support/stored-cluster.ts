@@ -108,6 +108,9 @@ export class StoredCluster {
       nodeError: () => undefined,
     });
     const observer = new Observer(this.sim, this.counters, () => undefined);
+    observer.isQuotaEviction = ({ clusterMap }, key) =>
+      clusterMap?.policies?.some(({ prefix, quotaBytes }) => quotaBytes !== undefined && key.startsWith(prefix)) ??
+      false;
     const context = { cluster: this.sim, counters: this.counters };
     this.#copies = new CopyWatch(context, new LoadWatch(context, () => undefined));
   }
