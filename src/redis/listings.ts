@@ -1,7 +1,7 @@
 /** Walks the cluster's keys in byte order for SCAN and its relatives, within a share of the node's time and memory. */
 
 import { keyAfter } from '../base/byte-order.ts';
-import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
+import { ELECTION_PREFIX, HISTORY_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
 import { databasePrefixOf } from '../base/redis-databases.ts';
 import { skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
@@ -14,7 +14,7 @@ import { actorOf } from './audit.ts';
 import type { Connection } from './connection.ts';
 import type { Position } from './cursors.ts';
 import { OutageError } from './errors.ts';
-import { bytesOf, type NativeKeys } from './execution/native-keys.ts';
+import { bytesOf, isRecord, type NativeKeys } from './execution/native-keys.ts';
 import { Pacer } from './execution/pacer.ts';
 import type { Glob } from './glob.ts';
 import { bytesOfText, latin1Of, ReplyError } from './reply.ts';
@@ -84,12 +84,13 @@ export class Listings {
     for await (const batch of this.#batches(walk, entries)) yield batch.filter((key) => includes(walk, key));
   }
 
-  /** Returns up to `count` keys after a position, and the position of the next page if there is one. */
+  /** Returns up to `count` keys after a position, without records, and the position of the next page if there is one. */
   async page(walk: Walk, start: Position | null, count: number): Promise<{ keys: string[]; next: Position | null }> {
     const { prefix } = walk;
     // A client may change its pattern during a scan.
     const end = start?.last.slice(0, start.prefixLength) === prefix ? start.last : null;
-    const limit = Math.min(count, PAGE.keys);
+    // Among records, a small COUNT would cause many empty pages.
+    const limit = start !== null && isRecord(start.after) ? PAGE.keys : Math.min(count, PAGE.keys);
     const entries = this.#keys.client.range({
       prefix: bytesOf(prefix),
       ...(start !== null && { from: resumeKeyOf(walk, start) }),
@@ -98,14 +99,16 @@ export class Listings {
       values: false,
     });
     const keys: string[] = [];
-    let bytes = 0;
+    let [after, visits, bytes] = ['', 0, 0];
     for await (const batch of this.#batches(walk, entries)) {
       for (const key of batch) {
-        if (keys.length === limit || bytes >= PAGE.bytes) {
-          const [after, last] = [keys.at(-1) as string, end ?? (await this.#greatestKey(prefix))];
+        if (keys.length === count || visits === limit || bytes >= PAGE.bytes) {
+          const last = end ?? (await this.#greatestKey(prefix));
           return { keys, next: last > after ? { after, last, prefixLength: prefix.length } : null };
         }
-        keys.push(key);
+        if (!isRecord(key)) keys.push(key);
+        after = key;
+        visits += 1;
         bytes += key.length;
       }
     }
@@ -164,9 +167,13 @@ export class Listings {
       for (const key of batch) read.push(key);
     const count = read.findIndex((key) => !includes(walk, key));
     if (count < 0) return read;
-    const skipped = databasePrefixOf(read[count] as string);
-    const [start, end] = reverse ? [from, skipped] : [endOfDatabase(skipped), to];
-    return [...read.slice(0, count), ...(await this.#sample(walk, start, end, reverse, limit - count))];
+    const skipped = databasePrefixOf(read[count] as string) || HISTORY_PREFIX;
+    const [start, end] = reverse ? [from, skipped] : [endOfPrefix(skipped), to];
+    const keys = [...read.slice(0, count), ...(await this.#sample(walk, start, end, reverse, limit - count))];
+    if (keys.length > 0 || skipped !== HISTORY_PREFIX || from !== '' || to !== '') return keys;
+    // The database seems empty, but ordinary keys can lie between the records that were skipped.
+    for await (const batch of this.all({ ...walk, prefix: skipped })) if (batch.length > 0) return batch.slice(0, 1);
+    return [];
   }
 
   /** Returns the names in the connection's database of the keys that match. */
@@ -242,6 +249,7 @@ export class Listings {
 }
 
 function includes({ connection, spansDatabases, scriptDatabase }: Walk, key: string): boolean {
+  if (isRecord(key)) return false;
   return spansDatabases === true || scriptDatabase !== undefined || databasePrefixOf(key) === connection.prefix;
 }
 
@@ -249,11 +257,11 @@ function includes({ connection, spansDatabases, scriptDatabase }: Walk, key: str
 function resumeKeyOf({ connection }: Walk, { after, last }: Position): Uint8Array {
   const prefix = databasePrefixOf(after);
   if (prefix === '' || prefix === connection.prefix) return keyAfter(bytesOf(after));
-  return bytesOf(last.startsWith(prefix) ? last : endOfDatabase(prefix));
+  return bytesOf(last.startsWith(prefix) ? last : endOfPrefix(prefix));
 }
 
-/** Returns the first key after a database. Its prefix ends with '/', and '0' is the next byte. */
-function endOfDatabase(prefix: string): string {
+/** Returns the first key after those with a prefix that ends with '/'. The next byte is '0'. */
+function endOfPrefix(prefix: string): string {
   return `${prefix.slice(0, -1)}0`;
 }
 

@@ -1,4 +1,6 @@
 /** Sends the commands that have a native request (X1), with keys and values in the gateway's representation. */
+import { isRecordName } from '../../base/history-keys.ts';
+import { HISTORY_PREFIX } from '../../base/protected-keys.ts';
 import type { Client } from '../../client/client.ts';
 import { type Content, type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Codec } from '../../client/input/codecs.ts';
@@ -24,6 +26,11 @@ const NOT_ASCII = /[\x80-\xff]/;
 
 export function bytesOf(text: string): Buffer {
   return Buffer.from(text, 'latin1');
+}
+
+/** Returns whether a key is a record of another key's history, which listings and events omit (X26). */
+export function isRecord(key: string): boolean {
+  return key.startsWith(HISTORY_PREFIX) && isRecordName(bytesOf(key));
 }
 
 /** Returns a key for the client library, which would encode a string as UTF-8. */

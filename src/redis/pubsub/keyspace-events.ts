@@ -2,7 +2,7 @@
 import { DATABASE_PREFIXES, databasePrefixOf } from '../../base/redis-databases.ts';
 import type { Permissions } from '../../node/access/permissions.ts';
 import type { User } from '../../node/access/user.ts';
-import { bytesOf } from '../execution/native-keys.ts';
+import { bytesOf, isRecord } from '../execution/native-keys.ts';
 import type { Glob } from '../glob.ts';
 import type { Delivery, FanOut } from './fan-out.ts';
 import { type Open, type Subscription, Topic } from './topic.ts';
@@ -69,7 +69,7 @@ export class KeyspaceEvents extends Topic {
   }
 
   protected override *route(nativeKey: string, cause: string): Delivery {
-    if (databasePrefixOf(nativeKey) !== this.name) return;
+    if (databasePrefixOf(nativeKey) !== this.name || isRecord(nativeKey)) return;
     const [key, event, bytes] = [nativeKey.slice(this.name.length), EVENTS[cause] as string, bytesOf(nativeKey)];
     const receives = ({ events, subscriber }: Subscription): boolean =>
       events === this && subscriber.connection.user.may('read', bytes);
