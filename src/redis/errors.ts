@@ -2,7 +2,7 @@
 
 import { isUnavailable } from '../client/requests/error-classification.ts';
 import { type Code, KeyvalError } from '../errors.ts';
-import { withClause } from '../protocol/error-texts.ts';
+import { isQuotaText, withClause } from '../protocol/error-texts.ts';
 import { bytesOfText, type Reply, ReplyError, RestrictionError, TooLargeError } from './reply.ts';
 
 export { RestrictionError, TooLargeError };
@@ -78,6 +78,7 @@ export function replyOfError(error: unknown, holds = ''): ReplyError | null {
   if (error instanceof LimitError) return new TooLargeError(problem, error.logReason);
   if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);
   if (code === 'KV_FORBIDDEN') return new AdmissionError(`NOPERM ${problem}`);
+  if (code === 'KV_OUT_OF_MEMORY' && isQuotaText(problem)) return new ReplyError(`OOM command not allowed; ${problem}`);
   // The gateway closes its clients only when the node stops.
   // A conflict with a cause is a transaction that other writers have defeated until its timeout.
   const isOutage = isUnavailable(error) || code === 'KV_CLOSED' || (code === 'KV_CONFLICT' && cause !== undefined);
