@@ -34,6 +34,7 @@ export type { ExportedPage, ExportOptions } from './client/bulk/export.ts';
 export { Client, type CloseOptions, type DrainOptions } from './client/client.ts';
 export type { Entry, SwapResult } from './client/connection/reply-decoders.ts';
 export type { StatusEvent } from './client/events.ts';
+export type { KeyVersion } from './client/history.ts';
 export { connect } from './client/index.ts';
 export type { Codec } from './client/input/codecs.ts';
 export type { Endpoint, HostAndPort } from './client/input/endpoints.ts';
@@ -44,6 +45,7 @@ export type { ConnectOptions, NearCacheOptions, ReadMode, RenewalMode } from './
 export type {
   DeleteOptions,
   ExpireOptions,
+  HistoryOptions,
   IncrementOptions,
   LockPutOptions,
   PutOptions,

@@ -43,7 +43,8 @@ interface Call {
 const CLIENT: Kind = [
   '',
   `get getEntry getMany put set delete deleteMany getAndDelete cas incr expire touch digest locate deletePrefix clear
-   publish subscribe mirror lock tryLock withLock register lead oncePer cached schedule distribute getEntryUnordered`,
+   publish subscribe mirror lock tryLock withLock register lead oncePer cached schedule distribute getEntryUnordered
+   rollback`,
   'batch atomic transaction load ping status connections close drain',
 ];
 const ADMIN = `views members partitions transfer changeSettings removeMember loadFromStore recover reform locks
@@ -70,7 +71,7 @@ const KINDS = new Map<unknown, Kind>([
   [SharedVine, ['vine.', 'get set gossip delete once', 'keys members ready end']],
 ]);
 /** The methods that return an async iterable. Each loop over it is one span. */
-const LOOPS = ['scan', 'range', 'watch', 'leaders', 'export', 'exportPartition', 'check'];
+const LOOPS = ['scan', 'range', 'history', 'watch', 'leaders', 'export', 'exportPartition', 'check'];
 /** The methods that return a handle and have no span. */
 const FACTORIES = 'namespace semaphore barrier latch rateLimiter lockManager admin adapterView'.split(' ');
 /**

@@ -8,6 +8,7 @@ import { describeValue, flag, number, OptionTable } from '../base/option-table.t
 import { NO_USER } from '../base/shares.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
+import { LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import * as op from '../protocol/opcode.ts';
 import { LOCK_SKIPS_GRACE, TTL_UNCHANGED } from '../protocol/write.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
@@ -27,11 +28,13 @@ import { type ExportedPage, type ExportOptions, exportAll, exportPartition } fro
 import { traceClient } from './call-traces.ts';
 import { ClientCore, NO_OPTIONS, type SharedParts } from './client-core.ts';
 import type { ClientPorts } from './connection/node-link.ts';
-import { type Content, type Entry, Shape, type SwapResult } from './connection/reply-decoders.ts';
+import { type Content, type Entry, type Outline, Shape, type SwapResult } from './connection/reply-decoders.ts';
 import type { ClientEvents } from './events.ts';
+import { type KeyVersion, listVersions, rollBack } from './history.ts';
 import {
   bufferCodec,
   type Codec,
+  decodeValue,
   encodeIncrement,
   encodeTtl,
   encodeValue,
@@ -55,6 +58,7 @@ import type { Read, Reader } from './input/read-types.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
+  type HistoryOptions,
   type IncrementOptions,
   type PutOptions,
   type ReadOptions,
@@ -539,6 +543,52 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
       operation.failsFast = options.failFast;
       this.#requester.target.submit(operation, options.signal);
     }) as Promise<Uint8Array>;
+  }
+
+  // History
+
+  /**
+   * Iterates over the previous states of a key, newest first. They are recorded while a policy gives the key's prefix a
+   * `history`. The current state is not listed, and a value with a TTL counts as absent.
+   * @throws KeyvalError KV_BAD_KEY if the key cannot have a history. A value that the codec cannot decode does not end
+   *   the iteration; its version has `error` set.
+   * @example
+   * ```ts
+   * for await (const { revision, value, replacedAt } of kv.history('config/flags')) {
+   *   console.log(revision, replacedAt.toISOString(), value);
+   * }
+   * ```
+   */
+  history<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    key: Key,
+    options?: HistoryOptions,
+  ): AsyncIterable<KeyVersion<Read<V, T, R>>>;
+  history(key: Key, options?: HistoryOptions): AsyncIterable<KeyVersion<V>> {
+    return listVersions(this.namespaceHost.bytes, key, options, (bytes) => decodeValue(this.#codec, bytes, key));
+  }
+
+  /**
+   * Restores a version that `history` lists, and returns the key's new revision. It writes the saved bytes unchanged and
+   * without a TTL. For the revision 0n, it deletes the key and returns 0n. `timeoutMs` applies to each request.
+   * @throws KeyvalError KV_NOT_FOUND if the history does not have the revision; KV_BAD_KEY if the key cannot have a
+   *   history; the errors of `put`, such as KV_CONFLICT if the key's current revision is not `ifRevision`.
+   * @example
+   * ```ts
+   * const current = await kv.getEntry('config/flags');
+   * const [previous] = await Array.fromAsync(kv.history('config/flags'));
+   * if (previous) await kv.rollback('config/flags', previous.revision, { ifRevision: current?.revision ?? 0n });
+   * ```
+   */
+  rollback(key: Key, revision: bigint, options?: DeleteOptions): Promise<bigint> {
+    return rollBack(this.namespaceHost, key, revision, options);
+  }
+
+  /** @internal Reads a key's current revision, size and TTL without its value. That is not a use of the key (C37). */
+  outline(key: Key, options?: RequestOptions): Promise<Outline<V> | null> {
+    return this.#requester.request(op.GETK, key, null, Shape.outline, options, (operation) => {
+      operation.flags = this.#requester.freshReadFlags | OmitFlag.any | LISTING_FLAG;
+    });
   }
 
   // Transactions and channels

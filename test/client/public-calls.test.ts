@@ -68,6 +68,8 @@ const common: Parameters<typeof handles<Namespace>>[2] = {
   subscribe: (kv, o, channel) => kv.subscribe({ channel, ...o }),
   scan: (kv, o, prefix) => first(kv.scan({ prefix, ...o })),
   range: (kv, o, prefix) => first(kv.range({ prefix, ...o })),
+  history: (kv, o, key) => first(kv.history(key, o)),
+  rollback: (kv, o, key) => kv.rollback(key, 7n, o),
   watch: async (kv, o, key) => {
     for await (const { type } of kv.watch({ key, ...o })) if (type === 'synced') break;
   },

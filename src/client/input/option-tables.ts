@@ -5,6 +5,7 @@ import { anything, bigint, flag, type Kinds, number, OptionTable } from '../../b
 import {
   type DeleteOptions,
   type ExpireOptions,
+  type HistoryOptions,
   type IncrementOptions,
   type LockPutOptions,
   type PutOptions,
@@ -36,6 +37,8 @@ export const cas: OptionTable<SwapOptions> = new OptionTable('cas', { ...request
 export const incr: OptionTable<IncrementOptions> = new OptionTable('incr', { ...requestKinds, ttlMs: number, fence });
 export const touch: OptionTable<ExpireOptions> = new OptionTable('touch', { ...changeKinds, fence });
 export const expire: OptionTable<ExpireOptions> = new OptionTable('expire', { ...changeKinds, fence });
+export const history: OptionTable<HistoryOptions> = new OptionTable('history', { ...requestKinds, values: flag });
+export const rollback: OptionTable<DeleteOptions> = new OptionTable('rollback', { ...changeKinds, fence });
 
 function requestTable(method: string): OptionTable<RequestOptions> {
   return new OptionTable(method, requestKinds);

@@ -34,6 +34,12 @@ export interface ReadOptions extends RequestOptions {
   readonly reads?: ReadMode;
 }
 
+/** The options of `history`. `timeoutMs` applies to each request. */
+export interface HistoryOptions extends RequestOptions {
+  /** Whether to fetch the values as well as the revisions and times. The default is true. */
+  readonly values?: boolean;
+}
+
 /** The options that every write accepts. */
 export interface WriteOptions extends RequestOptions {
   /**
@@ -52,7 +58,7 @@ export interface IncrementOptions extends WriteOptions {
   readonly ttlMs?: number;
 }
 
-/** The options of `delete`. */
+/** The options of `delete` and `rollback`. */
 export interface DeleteOptions extends WriteOptions {
   /** Applies the write only if the key has this revision; otherwise the write fails with KV_CONFLICT. */
   readonly ifRevision?: bigint;

@@ -6,6 +6,7 @@
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Content, Entry, SwapResult } from '../connection/reply-decoders.ts';
+import { type KeyVersion, listVersions, rollBack } from '../history.ts';
 import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -15,6 +16,7 @@ import type { Read, Reader } from '../input/read-types.ts';
 import {
   type DeleteOptions,
   type ExpireOptions,
+  type HistoryOptions,
   type IncrementOptions,
   type PutOptions,
   type ReadOptions,
@@ -235,6 +237,24 @@ export class Namespace<V = string, Input = V> {
     requireDeletablePrefix('clear', this.prefix);
     validateOptions(tables.clear, options);
     return this.#host.bytes.deletePrefix(this.#scope.keyOf(''), options);
+  }
+
+  /** Iterates over the previous states of a key, newest first. A version with an invalid value has `error` set. */
+  history<T = unknown, R = unknown>(
+    this: Reader<V, T>,
+    key: Key,
+    options?: HistoryOptions,
+  ): AsyncIterable<KeyVersion<Read<V, T, R>>>;
+  async *history(key: Key, options?: HistoryOptions): AsyncIterable<KeyVersion<V>> {
+    const fullKey = this.#scope.keyOf(key);
+    yield* listVersions(this.#host.bytes, fullKey, options, (bytes) =>
+      readValue(this.#host, this.#scope, fullKey, bytes, options),
+    );
+  }
+
+  /** Restores a version of a key, even if its value is invalid, and returns the new revision. See `Client.rollback`. */
+  async rollback(key: Key, revision: bigint, options?: DeleteOptions): Promise<bigint> {
+    return rollBack(this.#host, this.#scope.keyOf(key), revision, this.#scope.withFence(options));
   }
 
   /** Pipelines several operations, not atomically, and returns their results in the same order. */
