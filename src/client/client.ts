@@ -584,10 +584,13 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
     return rollBack(this.namespaceHost, key, revision, options);
   }
 
-  /** @internal Reads a key's current revision, size and TTL without its value. That is not a use of the key (C37). */
-  outline(key: Key, options?: RequestOptions): Promise<Outline<V> | null> {
+  /**
+   * @internal Reads a key's current revision, size and TTL, without the values that the `OmitFlag` selects. The read
+   * does not protect the key from eviction (C37).
+   */
+  outline(key: Key, options?: RequestOptions, omitted: number = OmitFlag.any): Promise<Outline<V> | null> {
     return this.#requester.request(op.GETK, key, null, Shape.outline, options, (operation) => {
-      operation.flags = this.#requester.freshReadFlags | OmitFlag.any | LISTING_FLAG;
+      operation.flags = this.#requester.freshReadFlags | omitted | LISTING_FLAG;
     });
   }
 

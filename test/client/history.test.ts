@@ -4,6 +4,7 @@ import { z } from 'zod';
 import { recordPrefixOf } from '../../src/base/history-keys.ts';
 import type { Client, KeyVersion } from '../../src/index.ts';
 import { testCluster } from '../../src/testing/index.ts';
+import { scenario } from '../node/support/stored-cluster.ts';
 
 const LARGE = 'x'.repeat(3_000_000);
 
@@ -168,4 +169,30 @@ test.serial('history skips malformed records, and large ones that vanish during 
   }
   t.is(values[0], 'small');
   t.false(values.includes(LARGE));
+});
+
+scenario('both calls wait for an earlier write, also behind a read that is pipelined with it', {}, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('config/', { history: 10 });
+  const revision = await kv.put('config/k', 'a');
+  await Promise.all([kv.put('config/k', 'b'), kv.get('config/k'), kv.rollback('config/k', revision)]);
+  const [, , values] = await Promise.all([
+    kv.put('config/k', 'c'),
+    kv.get('config/k'),
+    valuesOf(kv.history('config/k')),
+  ]);
+  t.deepEqual(values, ['a', 'b', 'a', null]);
+});
+
+scenario('a rollback is applied once although the primary fails during the call', {}, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('config/', { history: 10 });
+  const revision = await kv.put('config/k', 'good');
+  const ifRevision = await kv.put('config/k', 'bad');
+  const restored = kv.rollback('config/k', revision, { ifRevision });
+  await c.sleep(1);
+  c.kill([c.primary]);
+  const expected = { revision: await restored, value: 'good' };
+  t.like(await kv.getEntry('config/k'), expected);
+  t.deepEqual(await valuesOf(kv.history('config/k')), ['bad', 'good', null]);
 });

@@ -119,7 +119,7 @@ export class Replies {
    * ignored.
    */
   #onOutline(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    const outline = decoders.readOutline(frame, this.#decode);
+    const outline = decoders.readOutline(frame, operation.codec ?? this.#decode);
     if (operation.sink !== null && outline?.value === null) operation.sink.begin(link, outline);
     else this.#resolve(link, operation, outline);
   }
