@@ -5,6 +5,8 @@ export const ANNOUNCED_ACTIONS = [
   'delete-prefix',
   'import',
   'restore',
+  'rollback',
+  'purge-history',
   'pause-schedule',
   'resume-schedule',
   'run-schedule',
@@ -19,9 +21,9 @@ const AUDIT_TEXT_MAX = 256;
 export interface Announcement {
   readonly command: 'announce';
   readonly action: AnnouncedAction;
-  /** The prefix, the name of the schedule, or the source of an import. */
+  /** The key or prefix, the name of the schedule, or the source of an import. */
   readonly target: string;
-  /** The backup file of a restore. */
+  /** The backup file of a restore, or the time of a rollback. */
   readonly source?: string;
   /** The number of later announcements that the client has dropped. */
   omitted?: number;

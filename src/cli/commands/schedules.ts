@@ -13,11 +13,11 @@ import { quoted } from '../shared/key.ts';
 import { type Format, printResult, printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { fittedTable, shortened, table } from '../shared/table.ts';
+import { exactTimeText, parseZonedTime } from '../shared/time.ts';
 import type { Values } from '../shared/values.ts';
 
 const HEADINGS = ['NAME', 'SCHEDULE', 'LAST RUN', 'RESULT', 'NEXT RUN', 'STATE', 'MANUAL RUN', 'ERROR'];
 const HISTORY_HEADINGS = ['OCCURRENCE', 'ATTEMPT', 'STARTED', 'DURATION', 'RESULT', 'PROCESS', 'ERROR'];
-const ZONED_TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:\d\d)$/;
 
 const ACTIONS = { history: showHistory, pause, resume, run: requestRun, remove };
 type Action = keyof typeof ACTIONS;
@@ -168,13 +168,12 @@ function commandFor(action: Action, name: string): string {
 
 /** Prints milliseconds unless they are 0, because the exact time identifies an occurrence. */
 function formatTime(ms: number | null | undefined): string {
-  return ms ? new Date(ms).toISOString().replace('.000Z', 'Z') : '-';
+  return ms ? exactTimeText(ms) : '-';
 }
 
 function parseTime(text: string): number {
-  const [day, ms] = [ZONED_TIME.exec(text)?.[1], Date.parse(text)];
-  // Date.parse turns February 30 into a day in March.
-  if (day !== undefined && !Number.isNaN(ms) && new Date(day).toISOString().startsWith(day)) return ms;
+  const ms = parseZonedTime(text);
+  if (ms !== null) return ms;
   throw usage(
     `--occurrence must be a valid time with a zone, such as 2026-03-01T02:30:00Z, got ${quoted(text)}; copy it from --history`,
   );

@@ -1,10 +1,6 @@
 /** `keyval ttl KEY` prints the remaining TTL of a key. */
-import { type Outline, Shape } from '../../client/connection/reply-decoders.ts';
-import type { Key } from '../../client/input/key-buffer.ts';
-import { sendCustomRead } from '../../client/requests/requester.ts';
-import { LISTING_FLAG, OmitFlag } from '../../protocol/client-codec.ts';
 import type { Command } from '../shared/command.ts';
-import { type BytesClient, withClient } from '../shared/connection.ts';
+import { withClient } from '../shared/connection.ts';
 import { keyField, keyNotFound, keyOf, keyOptions } from '../shared/key.ts';
 import { printResult } from '../shared/output.ts';
 import { durationText } from '../shared/table.ts';
@@ -23,19 +19,11 @@ export const ttl: Command = {
   ],
   async run({ operands: [operand = ''], values, format }) {
     const key = keyOf(operand, values);
-    const entry = await withClient(values, (client) => readOutline(client, key));
+    const entry = await withClient(values, (client) => client.outline(key));
     if (entry === null) throw keyNotFound([operand]);
     await printResult(format, { ...keyField(key), ttlMs: entry.ttlMs }, textOf(entry.ttlMs));
   },
 };
-
-/** Reads a key without its value, which may be large. The read does not protect the key from eviction (C37). */
-function readOutline(client: BytesClient, key: Key): Promise<Outline<Uint8Array> | null> {
-  return sendCustomRead(client, key, (operation) => {
-    operation.shape = Shape.outline;
-    operation.flags = OmitFlag.any | LISTING_FLAG;
-  });
-}
 
 /** Formats a TTL as a rounded phrase on a terminal, and as an exact duration for scripts. */
 function textOf(ttlMs: number | null): string {

@@ -26,9 +26,9 @@ export async function previewDeletion(client: BytesClient, prefix: string, forma
 }
 
 /** A scan does not mark ephemeral keys, but their locks do. That listing is limited, and needs its own permission. */
-async function findEphemeralKeys(
+export async function findEphemeralKeys(
   client: BytesClient,
-  prefix: string,
+  prefix: Key,
 ): Promise<{ names: ReadonlySet<string>; isComplete: boolean }> {
   try {
     const { locks, truncated } = await client.admin().locks({ prefix, limit: LOCKS_LISTED_MAX });

@@ -225,6 +225,21 @@ test.serial('FLUSHALL has one line for all databases, and one for each audited k
   await takeLines(t, 'redis', ['flushall ', 'flushall redis/{db1}/c/f']);
 });
 
+test.serial('a rollback to a time and a purge are logged, unlike their dry runs', async (t) => {
+  await kv.admin().setPolicy('h/', { history: 1 });
+  await takeLines(t, 'native', ['set-policy h/']);
+  const env = { KEYVAL_USER: 'ann', KEYVAL_PASSWORD: PASSWORD };
+  const at = new Date().toISOString().replace('.000Z', 'Z');
+  for (const line of [`rollback --prefix h/ --at ${at}`, 'history --purge h/k'])
+    for (const rest of [['--dry-run'], []])
+      t.is((await keyval(t, address, [...line.split(' '), ...rest], { env })).code, 0);
+  const taken = await takeLines(t, 'native', ['rollback h/', 'purge-history h/k']);
+  t.like(
+    taken.find(({ action }) => action === 'rollback'),
+    { source: at, reportedByClient: true },
+  );
+});
+
 test.serial("a prefix deletion is announced once although the client's first node has stopped", async (t) => {
   await Promise.all(Array.from({ length: 20 }, (_, index) => kv.put(`f/${index}`, VALUE)));
   await cluster.nodes[0]?.close();

@@ -1,0 +1,81 @@
+/** `keyval history KEY` lists the previous values of a key, and `keyval history --purge` deletes them. */
+import { counted } from '../../base/counted.ts';
+import type { KeyVersion } from '../../client/history.ts';
+import { forEachInBatches, skipEphemeralKey } from '../../client/requests/delete-prefix.ts';
+import { usage } from '../../errors.ts';
+import { listRecords } from '../history/listed-keys.ts';
+import { noPolicyError, policiesOf, type Selection, selectionOf, withState } from '../history/selection.ts';
+import type { Command } from '../shared/command.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
+import { type BytesClient, withClient } from '../shared/connection.ts';
+import { keyOptions } from '../shared/key.ts';
+import { type ItemFormats, printItems } from '../shared/listing.ts';
+import { bytesField, type Format, oneLine, printResult } from '../shared/output.ts';
+import { note } from '../shared/streams.ts';
+
+const VERSION_FORMATS: ItemFormats<KeyVersion<Uint8Array>> = {
+  lineOf: ({ revision, replacedAt, value }) =>
+    `${revision}\t${replacedAt.toISOString()}\t${value === null ? '(absent)' : oneLine(value)}`,
+  documentOf: ({ revision, replacedAt, value }) => ({
+    revision: `${revision}`,
+    replacedAtMs: replacedAt.getTime(),
+    ...(value === null ? { value } : bytesField('value', value)),
+  }),
+};
+
+export const history: Command = {
+  name: 'history',
+  operands: ['KEY'],
+  optionalOperands: 1,
+  summary: 'list or purge the previous values of a key',
+  details: [
+    'Prints one line per version, newest first: its revision, the time at which it was replaced, and its value, separated by tabs and escaped as by keyval scan. Revision 0 means that the key was absent or had a TTL. The exit code is 3 if the key has no versions and no policy gives it a history.',
+    '--purge deletes the previous values for good, and leaves the current ones. It also works on a full node, at a quota, and after history=off.',
+  ].join('\n\n'),
+  options: {
+    ...keyOptions,
+    limit: valueOption('maximum number of versions to list'),
+    purge: flag('delete the previous values instead of listing them'),
+    prefix: valueOption('with --purge, select all keys that start with this prefix, instead of KEY'),
+    'dry-run': flag('with --purge, count the versions and delete nothing'),
+  },
+  examples: [
+    ['keyval history config/flags', 'list the previous values of a key'],
+    ['keyval history --purge config/password', 'erase the previous values of a key'],
+    ['keyval history --purge --prefix config/', 'free the memory of the histories under a prefix'],
+  ],
+  async run({ operands: [operand], values, format }) {
+    const purges = values.flag('purge');
+    const misplaced = (purges ? ['limit'] : ['prefix', 'dry-run']).find((name) => values.isGiven(name));
+    if (misplaced !== undefined) throw usage(`--${misplaced} ${purges ? 'cannot be combined with' : 'needs'} --purge`);
+    if (!purges && operand === undefined) throw usage('missing KEY; usage: keyval history KEY');
+    const selection = selectionOf('history --purge', operand, values);
+    const limit = values.integerInRange('limit', 1) ?? Number.POSITIVE_INFINITY;
+    await withClient(values, (client) =>
+      purges ? purge(client, selection, format, values.flag('dry-run')) : list(client, selection, format, limit),
+    );
+  },
+};
+
+async function list(client: BytesClient, selection: Selection, format: Format, limit: number): Promise<void> {
+  const count = await printItems(client.history(selection.name), format, VERSION_FORMATS, limit);
+  if ((await policiesOf(client, selection)).length === 0) {
+    if (count === 0) throw noPolicyError(selection);
+    note(`no policy records the changes of ${selection.label} any more, so the newest versions may be missing`);
+  } else if (count === 0) note(`${selection.label} has no previous values`);
+}
+
+async function purge(client: BytesClient, selection: Selection, format: Format, isDryRun: boolean): Promise<void> {
+  if (!isDryRun) client.dispatcher.announcements.add('purge-history', selection.name);
+  let purged = 0;
+  await forEachInBatches(listRecords(client, selection), async ({ name }) => {
+    if (isDryRun || (await client.delete(name).catch(skipEphemeralKey))) purged += 1;
+  }).catch((error: unknown) => {
+    throw isDryRun
+      ? error
+      : withState(error, 'some versions may have been purged, and it is safe to repeat the command');
+  });
+  const verb = isDryRun ? 'nothing was purged; without --dry-run, this purges' : 'purged';
+  const document = { ...selection.field, purged, ...(isDryRun && { dryRun: true }) };
+  await printResult(format, document, `${verb} ${counted(purged, 'version')}`);
+}

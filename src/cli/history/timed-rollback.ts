@@ -1,0 +1,125 @@
+/** Implements `keyval rollback --at`, which gives each key the state in its first record after that time. */
+import { recordPrefixOf } from '../../base/history-keys.ts';
+import { PrefixMatcher } from '../../base/prefix-matcher.ts';
+import { keyText } from '../../client/input/key-buffer.ts';
+import { awaitAllWrites } from '../../client/requests/many-keys.ts';
+import type { KeyvalError } from '../../errors.ts';
+import { OmitFlag } from '../../protocol/client-codec.ts';
+import type { BytesClient } from '../shared/connection.ts';
+import { quoted } from '../shared/key.ts';
+import { durationText } from '../shared/table.ts';
+import { exactTimeText } from '../shared/time.ts';
+import type { ListedKey, ListedRecord } from './listed-keys.ts';
+import type { HistoryPolicy } from './selection.ts';
+
+/** The number of keys with requests in flight. Each can hold two values that are not large. */
+const KEYS_PER_BATCH = 250;
+
+export const SKIP_REASONS = {
+  truncated: 'its history no longer reaches back to that time',
+  changed: 'it has changed during the rollback',
+  ephemeral: 'it is now ephemeral',
+  expiring: 'its value has a TTL and is therefore not in the history; --force overwrites it',
+} as const;
+
+/** What happens to a key. `unrecorded` leaves a key alone whose present value no history covers. */
+export type Step = { readonly key: Uint8Array } & (
+  | { readonly action: 'unchanged' | 'unrecorded' }
+  | { readonly action: 'restore' | 'delete'; readonly revision: bigint }
+  | { readonly action: 'skip'; readonly reason: keyof typeof SKIP_REASONS }
+);
+
+export interface RollbackPlan {
+  readonly atMs: number;
+  /** Sorted by prefix. */
+  readonly policies: readonly HistoryPolicy[];
+  readonly isDryRun: boolean;
+  readonly overwritesExpiring: boolean;
+  /** By `keyText`, the keys that are known to be ephemeral. Only a dry run needs them, because it tries no write. */
+  readonly ephemeralKeys: ReadonlySet<string>;
+}
+
+/** Returns the reason why a policy may lack records of the changes since `atMs`, or null if it has them. */
+export function findGap({ prefix, historySinceMs, historyTtlMs }: HistoryPolicy, atMs: number): string | null {
+  const expiredMs = Date.now() - historyTtlMs;
+  if (atMs >= Math.max(historySinceMs, expiredMs)) return null;
+  const cause =
+    historySinceMs > expiredMs ? 'its policy last changed then' : `its TTL is ${durationText(historyTtlMs)}`;
+  return `the history of ${quoted(prefix)} is complete only since ${exactTimeText(Math.max(historySinceMs, expiredMs))}, because ${cause}`;
+}
+
+export class TimedRollback {
+  readonly #client: BytesClient;
+  readonly #plan: RollbackPlan;
+  readonly #prefixes: PrefixMatcher;
+  /** Settles when the last key with a large value is done. Those run one at a time, to limit the memory. */
+  #largeKeys: Promise<unknown> = Promise.resolve();
+
+  constructor(client: BytesClient, plan: RollbackPlan) {
+    this.#client = client;
+    this.#plan = plan;
+    this.#prefixes = new PrefixMatcher(plan.policies.map(({ prefix }) => prefix));
+  }
+
+  /** Rolls the keys back, and yields their steps in order. After a failure, it waits for the writes in flight. */
+  async *run(keys: AsyncIterable<ListedKey>): AsyncGenerator<Step> {
+    const batch: ListedKey[] = [];
+    const runBatch = (): Promise<Step[]> => awaitAllWrites(batch.splice(0).map((listed) => this.#rollBack(listed)));
+    for await (const listed of keys) if (batch.push(listed) === KEYS_PER_BATCH) yield* await runBatch();
+    yield* await runBatch();
+  }
+
+  async #rollBack(listed: ListedKey): Promise<Step> {
+    const { key, current, records } = listed;
+    const { atMs, policies, overwritesExpiring, ephemeralKeys } = this.#plan;
+    const policy = policies[this.#prefixes.match(key, 0, key.length)];
+    if (policy === undefined || (records.length === 0 && recordPrefixOf(key) === null))
+      return { key, action: current === null ? 'unchanged' : 'unrecorded' };
+    if (findGap(policy, atMs) !== null) return { key, action: 'skip', reason: 'truncated' };
+    const isEphemeral = ephemeralKeys.size > 0 && ephemeralKeys.has(keyText(key));
+    const isExpiring = current !== null && current.ttlMs !== null;
+    const record = records.find(({ timeMs }) => timeMs > atMs);
+    if (record !== undefined && record === records[0] && records.length > policy.history)
+      return { key, action: 'skip', reason: 'truncated' };
+    if ((isExpiring || isEphemeral) && (record?.revision ?? 0n) === 0n) return { key, action: 'unrecorded' };
+    const isSaved = record?.revision === (current?.revision ?? 0n);
+    if (record === undefined || (isSaved && !isExpiring)) return { key, action: 'unchanged' };
+    if (isEphemeral) return { key, action: 'skip', reason: 'ephemeral' };
+    if (isExpiring && !isSaved && !overwritesExpiring) return { key, action: 'skip', reason: 'expiring' };
+    try {
+      return await (record.revision === 0n ? this.#delete(listed) : this.#restore(listed, record));
+    } catch (error) {
+      const { code } = error as KeyvalError;
+      if (code === 'KV_CONFLICT') return { key, action: 'skip', reason: 'changed' };
+      if (code !== 'KV_FENCED') throw error;
+      return record.revision === 0n ? { key, action: 'unrecorded' } : { key, action: 'skip', reason: 'ephemeral' };
+    }
+  }
+
+  async #delete({ key, current }: ListedKey): Promise<Step> {
+    if (!this.#plan.isDryRun) await this.#client.delete(key, { ifRevision: current?.revision ?? 0n });
+    return { key, action: 'delete', revision: 0n };
+  }
+
+  async #restore({ key, current }: ListedKey, { name, revision }: ListedRecord): Promise<Step> {
+    const client = this.#client;
+    const [saved, present] = await Promise.all([
+      client.outline(name, {}, OmitFlag.large),
+      current?.ttlMs === null ? client.outline(key, {}, OmitFlag.large) : null,
+    ]);
+    if (saved === null) return { key, action: 'skip', reason: 'changed' };
+    const write = async (): Promise<Step> => {
+      const value = saved.value ?? (await client.get(name));
+      if (value === null) return { key, action: 'skip', reason: 'changed' };
+      // Writing the same value again would push a version out of the history whenever the command is repeated.
+      const comparable = present?.size === saved.size ? (present.value ?? (await client.get(key))) : null;
+      if (comparable !== null && Buffer.compare(comparable, value) === 0) return { key, action: 'unchanged' };
+      if (!this.#plan.isDryRun) await client.put(key, value, { ifRevision: current?.revision ?? 0n });
+      return { key, action: 'restore', revision };
+    };
+    if (saved.value !== null) return write();
+    const written = this.#largeKeys.then(write);
+    this.#largeKeys = written.catch(() => undefined);
+    return written;
+  }
+}

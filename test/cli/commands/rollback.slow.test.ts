@@ -1,0 +1,195 @@
+/** Tests `keyval rollback`. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import test from 'ava';
+import { folderFor } from '../../helpers/notes.ts';
+import { PASSWORD, usersText } from '../../helpers/users.ts';
+import { contentOf, markTime, nodeWithHistory, ok, versionsOf } from '../history/support.ts';
+
+test.serial('rollback --to restores a revision or an absence, and respects its condition and fence', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  const good = await kv.put('config/k', 'good');
+  const bad = await kv.put('config/k', 'bad');
+  t.is((await run(`rollback config/k --to ${good} --if-revision ${good}`)).code, 4);
+  t.is((await run(`rollback config/k --to ${good} --fence 1`)).code, 6);
+  t.is((await run('rollback config/k --to 7')).code, 3);
+  const restored = await run(`rollback config/k --to ${good} --if-revision ${bad}`);
+  const entry = await kv.getEntry('config/k');
+  t.deepEqual([restored, entry?.value], [ok(`${entry?.revision}\n`), 'good']);
+  t.deepEqual(await run('rollback config/k --to 0 --output ndjson'), ok('{"key":"config/k","revision":"0"}\n'));
+  t.is(await kv.get('config/k'), null);
+});
+
+test.serial('one command undoes del --prefix of 10,000 keys, and a mirror follows it', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  await kv.load(Array.from({ length: 10_000 }, (_, n) => `{"key":"config/${n}","value":"v${n}"}\n`).join(''));
+  await kv.put('config/large', 'x'.repeat(2_000_000));
+  await kv.put('config/empty', '');
+  const before = await contentOf(kv);
+  await using mirror = await kv.mirror('config/');
+  const at = await markTime();
+  t.deepEqual(await run('del --prefix config/'), ok('deleted 10002 keys\n'));
+  await mirror.sync();
+  t.is(mirror.size, 0);
+  t.deepEqual(await run(`rollback --prefix config/ --at ${at}`), ok('restored 10002 keys and deleted 0 keys\n'));
+  await mirror.sync();
+  t.deepEqual(Object.fromEntries(mirror), before);
+  t.deepEqual(await run(`rollback --prefix config/ --at ${at}`), ok('restored 0 keys and deleted 0 keys\n'));
+  t.deepEqual(await versionsOf(kv, 'config/7'), [null, 'v7', null]);
+});
+
+test.serial('rollback --at previews and undoes a bad import, and can itself be undone', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  for (const key of ['config/a', 'config/ab', 'config/{tag}/b', 'config/same']) await kv.put(key, 'good');
+  const good = await contentOf(kv);
+  const beforeImport = await markTime();
+  const rows = ['a', '{tag}/b', 'new\\u001b'].map((name) => `{"key":"config/${name}","value":"bad"}\n`).join('');
+  t.is((await run('import -', { input: `${rows}{"key":"config/same","value":"good"}\n` })).code, 0);
+  const imported = await contentOf(kv);
+  const command = `rollback --prefix config/ --at ${beforeImport}`;
+  t.deepEqual(
+    await run(`${command} --dry-run`),
+    ok(
+      'restore\tconfig/a\ndelete\tconfig/new\\x1b\nrestore\tconfig/{tag}/b\n',
+      `keyval: nothing was written; --at ${beforeImport} restores 2 keys and deletes 1 key\n`,
+    ),
+  );
+  const [, deletion] = JSON.parse((await run(`${command} --dry-run --output json`)).stdout);
+  t.deepEqual(deletion, { key: 'config/new\x1b', action: 'delete', revision: '0' });
+  t.deepEqual(await contentOf(kv), imported);
+  const beforeRollback = await markTime();
+  t.deepEqual(JSON.parse((await run(`${command} --output json`)).stdout), {
+    prefix: 'config/',
+    atMs: Date.parse(beforeImport),
+    restored: 2,
+    deleted: 1,
+    skipped: 0,
+  });
+  t.deepEqual(await contentOf(kv), good);
+  t.is((await run(`rollback --prefix config/ --at ${beforeRollback}`)).code, 0);
+  t.deepEqual(await contentOf(kv), imported);
+});
+
+test.serial('rollback KEY --at affects no longer key, and accepts a duration', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  for (const key of ['config/a', 'config/ab']) await kv.put(key, 'old');
+  const at = await markTime();
+  for (const key of ['config/a', 'config/ab']) await kv.put(key, 'new');
+  t.deepEqual(await run('rollback config/a --at 0s'), ok('restored 0 keys and deleted 0 keys\n'));
+  t.deepEqual(await run(`rollback config/a --at ${at}`), ok('restored 1 key and deleted 0 keys\n'));
+  t.deepEqual(await contentOf(kv), { 'config/a': 'old', 'config/ab': 'new' });
+});
+
+test.serial('rollback --at reports the keys that it cannot restore safely, and exits with 4', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  for (const name of ['busy', 'ephemeral', 'got-ttl', 'overwritten']) await kv.put(`config/${name}`, 'old');
+  for (const name of ['had-ttl', 'has-ttl']) await kv.put(`config/${name}`, 'old', { ttlMs: 600_000 });
+  const at = await markTime();
+  for (let count = 0; count < 6; count += 1) await kv.put('config/busy', 'new');
+  await kv.expire('config/got-ttl', 600_000);
+  for (const name of ['overwritten', 'has-ttl']) await kv.put(`config/${name}`, 'new', { ttlMs: 600_000 });
+  for (const name of ['had-ttl', '.keep', 'member']) await kv.put(`config/${name}`, 'new');
+  for (const name of ['ephemeral', 'member']) {
+    await kv.delete(`config/${name}`);
+    await kv.register(`config/${name}`, 'new');
+  }
+  const notes = [
+    "skipped 'config/busy': its history no longer reaches back to that time",
+    "skipped 'config/ephemeral': it is now ephemeral",
+    "skipped 'config/overwritten': its value has a TTL and is therefore not in the history; --force overwrites it",
+    'the rollback ignores 3 keys with a TTL or without a history',
+    'KV_CONFLICT: the rollback is incomplete: it skips 3 keys',
+  ].map((line) => `keyval: ${line}\n`);
+  const preview = await run(`rollback --prefix config/ --at ${at} --dry-run`);
+  t.like(preview, {
+    code: 4,
+    stdout:
+      'skip\tconfig/busy\nskip\tconfig/ephemeral\nrestore\tconfig/got-ttl\ndelete\tconfig/had-ttl\nskip\tconfig/overwritten\n',
+  });
+  t.like(await run(`rollback --prefix config/ --at ${at}`), {
+    code: 4,
+    stdout: 'restored 1 key and deleted 1 key\n',
+    stderr: notes.join(''),
+  });
+  const untouched = ['.keep', 'busy', 'ephemeral', 'has-ttl', 'member', 'overwritten'];
+  t.deepEqual(await contentOf(kv), {
+    ...Object.fromEntries(untouched.map((name) => [`config/${name}`, 'new'])),
+    'config/got-ttl': 'old',
+  });
+  t.deepEqual(await versionsOf(kv, 'config/had-ttl'), ['new', null]);
+  t.is((await run(`rollback config/overwritten --at ${at} --force`)).code, 0);
+  for (const key of ['config/got-ttl', 'config/overwritten'])
+    t.like(await kv.getEntry(key), { value: 'old', ttlMs: null });
+});
+
+test.serial('rollback --at applies the longest policy to each key, and ignores keys without one', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  await kv.admin().setPolicy('config/short/', { history: 1 });
+  const keys = ['config/k', 'config/late/k', 'config/short/k', 'configuration'];
+  for (const key of keys) await kv.put(key, 'old');
+  const at = await markTime();
+  await kv.admin().setPolicy('config/late/', { history: 9 });
+  for (const key of [...keys, ...keys]) await kv.put(key, 'new');
+  const { code, stderr } = await run(`rollback --prefix config --at ${at}`);
+  t.is(code, 4);
+  t.regex(
+    stderr,
+    /late\/k.*\n.*short\/k.*\n.*ignores 1 key .*\n.*2 keys; the history of 'config\/late\/' is complete only/,
+  );
+  t.deepEqual(Object.values(await contentOf(kv, 'config')), ['old', 'new', 'new', 'new']);
+  t.is((await run(`rollback --prefix config/late/ --at ${at}`)).code, 2);
+});
+
+test.serial('rollback rejects a time that the history does not cover, and invalid arguments', async (t) => {
+  const { kv, run } = await nodeWithHistory(t);
+  await kv.admin().setPolicy('brief/', { history: 5, historyTtlMs: 1000 });
+  const at = await markTime();
+  await kv.put('config/k', 'v');
+  await sleep(1000);
+  const cases: [string, number, RegExp][] = [
+    ['--prefix config/ --at 1h', 2, /'config\/' is complete only since .*Z, because its policy last changed then/],
+    [`--prefix brief/ --at ${at}`, 2, /because its TTL is 1s/],
+    [`--prefix other/ --at ${at}`, 3, /no policy records the changes of the prefix 'other\/'/],
+    ['config/k --at 2999-01-01T00:00Z', 2, /must be in the past/],
+    ['config/k --at 2026-01-01T00:00', 2, /valid time with a zone/],
+    ['config/k --at 1767225600', 2, /duration with a unit/],
+    [`--prefix= --at ${at}`, 2, /must not be empty/],
+    ['--prefix config/ --to 0', 2, /--prefix needs --at/],
+    ['config/k --to 0 --dry-run', 2, /--dry-run needs --at/],
+    [`config/k --at ${at} --fence 1`, 2, /--fence needs --to/],
+    [`config/k --at ${at} --to 0`, 2, /either --to REVISION or --at TIME/],
+    ['config/.keep --to 0', 2, /KV_BAD_KEY/],
+  ];
+  for (const [line, code, message] of cases) {
+    const ended = await run(`rollback ${line}`);
+    t.is(ended.code, code, line);
+    t.regex(ended.stderr, message);
+  }
+  t.is(await kv.get('config/k'), 'v');
+});
+
+test.serial('a restricted user lists, rolls back and purges only its own keys', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  const own = ['config/shop/'];
+  writeFileSync(users, usersText([{ name: 'shop', read: ['config/news/', ...own], write: own }]));
+  const { kv, run } = await nodeWithHistory(t, { users, secret: 'the secret of the history tests' });
+  const asShop = (line: string) => run(line, { env: { KEYVAL_USER: 'shop', KEYVAL_PASSWORD: PASSWORD } });
+  const keys = ['config/bank/k', 'config/news/k', 'config/shop/k'];
+  for (const key of keys) await kv.put(key, 'old');
+  const at = await markTime();
+  await kv.atomic(['a', 'b'].map((name) => ({ put: `config/shop/{t}${name}`, value: 'new' })));
+  for (const key of keys) await kv.put(key, 'new');
+  t.regex((await asShop('history config/shop/{t}a')).stdout, /^0\t.*\(absent\)\n$/);
+  t.is((await asShop(`rollback --prefix config/shop/ --at ${at} --dry-run`)).code, 0);
+  t.deepEqual(await asShop(`rollback --prefix config/shop/ --at ${at}`), ok('restored 1 key and deleted 2 keys\n'));
+  const forbidden = ['config/', 'config/news/'].flatMap((prefix) => [
+    `rollback --prefix ${prefix} --at ${at}`,
+    `history --purge --prefix ${prefix}`,
+  ]);
+  for (const line of [...forbidden, 'history config/bank/k'])
+    t.regex((await asShop(line)).stderr, /KV_FORBIDDEN/, line);
+  t.deepEqual(await asShop('history --purge --prefix config/shop/'), ok('purged 7 versions\n'));
+  t.deepEqual(Object.values(await contentOf(kv)), ['new', 'new', 'old']);
+  t.deepEqual(await versionsOf(kv, 'config/news/k'), ['old', null]);
+});
