@@ -34,7 +34,6 @@ export type { ExportedPage, ExportOptions } from './client/bulk/export.ts';
 export { Client, type CloseOptions, type DrainOptions } from './client/client.ts';
 export type { Entry, SwapResult } from './client/connection/reply-decoders.ts';
 export type { StatusEvent } from './client/events.ts';
-export type { KeyVersion } from './client/history.ts';
 export { connect } from './client/index.ts';
 export type { Codec } from './client/input/codecs.ts';
 export type { Endpoint, HostAndPort } from './client/input/endpoints.ts';
@@ -82,6 +81,7 @@ export type { FailedRun, ScheduledRun, ScheduleOptions } from './client/recipes/
 export type { ManualRun, ScheduleAttempt, ScheduleHistoryEntry } from './client/recipes/schedule-state.ts';
 export { type AcquireOptions, Semaphore } from './client/recipes/semaphore.ts';
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
+export type { KeyVersion } from './client/requests/history.ts';
 export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';
 export type { ScannedEntry } from './client/requests/scan-entries.ts';
 export type { AtomicOperation, AtomicResult } from './client/transactions/operations.ts';

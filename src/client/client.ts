@@ -30,7 +30,6 @@ import { ClientCore, NO_OPTIONS, type SharedParts } from './client-core.ts';
 import type { ClientPorts } from './connection/node-link.ts';
 import { type Content, type Entry, type Outline, Shape, type SwapResult } from './connection/reply-decoders.ts';
 import type { ClientEvents } from './events.ts';
-import { type KeyVersion, listVersions, rollBack } from './history.ts';
 import {
   bufferCodec,
   type Codec,
@@ -96,6 +95,7 @@ import { type BatchOperation, type BatchResult, runBatch } from './requests/batc
 import { deleteListed, requireDeletablePrefix, skipEphemeralKey } from './requests/delete-prefix.ts';
 import type { Dispatcher } from './requests/dispatcher.ts';
 import { getAndDelete } from './requests/get-and-delete.ts';
+import { type KeyVersion, listVersions, rollBack } from './requests/history.ts';
 import { bytesOfPrefix } from './requests/key-span.ts';
 import { awaitAllWrites, validateKeys } from './requests/many-keys.ts';
 import { Operation } from './requests/operation.ts';

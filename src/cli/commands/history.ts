@@ -1,7 +1,7 @@
 /** `keyval history KEY` lists the previous values of a key, and `keyval history --purge` deletes them. */
 import { counted } from '../../base/counted.ts';
-import type { KeyVersion } from '../../client/history.ts';
 import { forEachInBatches, skipEphemeralKey } from '../../client/requests/delete-prefix.ts';
+import type { KeyVersion } from '../../client/requests/history.ts';
 import { usage } from '../../errors.ts';
 import { listRecords } from '../history/listed-keys.ts';
 import { noPolicyError, policiesOf, type Selection, selectionOf, withState } from '../history/selection.ts';

@@ -1,7 +1,7 @@
 /** The key or prefix that `keyval history` and `keyval rollback` work on, and the policies that record its changes. */
 import type { Policy } from '../../base/policies.ts';
 import { HISTORY_PREFIX } from '../../base/protected-keys.ts';
-import { requireRecordPrefix } from '../../client/history.ts';
+import { requireRecordPrefix } from '../../client/requests/history.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { keyField, keyOf, prefixInsteadOf, quoted } from '../shared/key.ts';

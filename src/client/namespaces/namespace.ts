@@ -6,7 +6,6 @@
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Content, Entry, SwapResult } from '../connection/reply-decoders.ts';
-import { type KeyVersion, listVersions, rollBack } from '../history.ts';
 import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -43,6 +42,7 @@ import { type ScheduledRun, type ScheduleOptions, schedule } from '../recipes/sc
 import { Semaphore } from '../recipes/semaphore.ts';
 import { type BatchOperation, type BatchResult, runBatch } from '../requests/batch.ts';
 import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
+import { type KeyVersion, listVersions, rollBack } from '../requests/history.ts';
 import type { RangeOptions, ScanOptions } from '../requests/scan.ts';
 import type { ScannedEntry } from '../requests/scan-entries.ts';
 import type { AtomicOperation, AtomicResult } from '../transactions/operations.ts';

@@ -11,7 +11,7 @@ import { contentOf, markTime } from './support.ts';
 test('a rollback skips the keys whose value or history changes after it has listed them', async (t) => {
   const node = await readyNode(t);
   await using kv = await node.client();
-  await using bytes = await node.client({ codec: 'buffer' });
+  await using bytes = await node.client<Uint8Array>({ codec: 'buffer' });
   await kv.admin().setPolicy('config/', { history: 5 });
   for (const name of ['deleted', 'purged', 'quiet', 'written']) await kv.put(`config/${name}`, 'old');
   const atMs = Date.parse(await markTime());

@@ -1,20 +1,20 @@
 /** Implements `history` and `rollback`, which read the records of a key's previous values with ordinary requests. */
-import { HISTORY_KEY_BYTES_MAX, parseRecordName, recordPrefixOf } from '../base/history-keys.ts';
-import { describeValue } from '../base/option-table.ts';
-import { KeyvalError, usage } from '../errors.ts';
-import { type Instant, instantAt } from '../waiting.ts';
-import type { ClientView } from './client.ts';
-import { type Key, keyText } from './input/key-buffer.ts';
-import { withKeyInMessage } from './input/key-in-errors.ts';
-import * as tables from './input/option-tables.ts';
+import { HISTORY_KEY_BYTES_MAX, parseRecordName, recordPrefixOf } from '../../base/history-keys.ts';
+import { describeValue } from '../../base/option-table.ts';
+import { KeyvalError, usage } from '../../errors.ts';
+import { type Instant, instantAt } from '../../waiting.ts';
+import type { ClientView } from '../client.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
+import { withKeyInMessage } from '../input/key-in-errors.ts';
+import * as tables from '../input/option-tables.ts';
 import {
   type DeleteOptions,
   type HistoryOptions,
   type RequestOptions,
   validateOptions,
-} from './input/request-options.ts';
-import type { NamespaceHost } from './namespaces/host.ts';
-import { type ScannedEntry, withoutValue } from './requests/scan-entries.ts';
+} from '../input/request-options.ts';
+import type { NamespaceHost } from '../namespaces/host.ts';
+import { type ScannedEntry, withoutValue } from './scan-entries.ts';
 
 /** A previous state of a key, as yielded by `history`. */
 export interface KeyVersion<V> {

@@ -1,10 +1,10 @@
 /** Tests `history` and `rollback` of clients and namespaces. */
 import test, { type ExecutionContext } from 'ava';
 import { z } from 'zod';
-import { recordPrefixOf } from '../../src/base/history-keys.ts';
-import type { Client, KeyVersion } from '../../src/index.ts';
-import { testCluster } from '../../src/testing/index.ts';
-import { scenario } from '../node/support/stored-cluster.ts';
+import { recordPrefixOf } from '../../../src/base/history-keys.ts';
+import type { Client, KeyVersion } from '../../../src/index.ts';
+import { testCluster } from '../../../src/testing/index.ts';
+import { scenario } from '../../node/support/stored-cluster.ts';
 
 const LARGE = 'x'.repeat(3_000_000);
 
