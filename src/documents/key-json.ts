@@ -39,6 +39,25 @@ export const KEY_DETAIL_SHAPES = {
     'value?': 'text',
     'value64?': 'base64',
   },
+  version: {
+    /** The revision of the saved value, or 0 if the key was absent. */
+    revision: 'digits',
+    /** The Unix time at which a write replaced this version. */
+    replacedAtMs: 'count',
+    /** The size of the value. Absent if the key was absent. */
+    'bytes?': 'count',
+    /** Present only if it was requested and is small enough. */
+    'value?': 'text',
+    'value64?': 'base64',
+  },
+  History: {
+    /** True if a policy currently saves the key's values. */
+    recording: 'flag',
+    /** The newest version comes first. The current state is not listed. */
+    versions: 'version[]',
+  },
+  /** The new revision, or 0 if the key is now absent. */
+  RolledBack: { revision: 'digits' },
   hotKey: {
     '...': 'keyName',
     /** The reads that all nodes together served in the last second. */
@@ -61,6 +80,8 @@ export const KEY_DETAIL_SHAPES = {
 type Shapes = typeof KEY_SHAPES & typeof KEY_DETAIL_SHAPES;
 export type KeyJson<Name extends keyof Shapes> = DocumentOf<Shapes, Name>;
 export type KeyDetails = KeyJson<'KeyDetails'>;
+export type KeyVersion = KeyJson<'version'>;
+export type HistoryDocument = KeyJson<'History'>;
 export type HotKey = KeyJson<'hotKey'>;
 export type HotKeysDocument = KeyJson<'HotKeys'>;
 export type ListingRow = KeyJson<'row'>;

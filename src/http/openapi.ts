@@ -24,13 +24,18 @@ export interface RouteDescription {
   readonly parameters?: Fields;
   readonly headers?: readonly string[];
   readonly body?: 'bytes' | 'form' | 'gossiped' | 'Transaction';
-  /** The response body for each status code: `value`, `gossiped`, `events`, `messages`, `text`, `nothing` or a schema. */
+  /**
+   * The response body for each status code: `value`, `versions`, `gossiped`, `events`, `messages`, `text`, `nothing` or
+   * a schema.
+   */
   readonly responses: Readonly<Record<number, string>>;
   /** The route that replaces this one if the request has the parameter `watch`. */
   readonly watch?: RouteDescription;
 }
 
-type Fields = Readonly<Record<string, { readonly schema: object; readonly description: string }>>;
+type Fields = Readonly<
+  Record<string, { readonly schema: object; readonly description: string; readonly required?: boolean }>
+>;
 
 const { text, flag, count, digits, positive } = PRIMITIVES;
 const valueType = schemaOf(KEY_SHAPES.row['type?']);
@@ -129,6 +134,7 @@ const headersOf: Readonly<Record<string, readonly string[]>> = {
   events: ['X-Accel-Buffering'],
   messages: ['X-Accel-Buffering'],
   Stored: ['ETag', 'Location'],
+  RolledBack: ['ETag'],
   Listing: ['Link', 'X-Age-Ms'],
   Error: ['ETag', 'X-Age-Ms', 'Retry-After', 'Allow'],
 };
@@ -140,7 +146,7 @@ const statusDescriptions: Readonly<Record<string, string>> = {
   400: 'The request is invalid.',
   401: 'The credentials are missing or invalid.',
   403: 'The user, host or origin is not allowed.',
-  404: 'The key or schedule does not exist.',
+  404: 'The key, version or schedule does not exist.',
   405: 'The method needs another parameter: key or prefix.',
   409: 'The key exists or does not hold an integer, the lock is busy or not held, or the schedule cannot accept the run.',
   412: 'A precondition or check failed, the fencing token is no longer valid, or the key is ephemeral.',
@@ -291,6 +297,7 @@ function bodyContentOf(kind: string): object {
 function contentOf(kind: string): object {
   if (kind === 'bytes' || kind === 'gossiped') return { 'application/octet-stream': {} };
   if (kind === 'value') return { ...contentOf('bytes'), ...contentOf('KeyDetails') };
+  if (kind === 'versions') return { ...contentOf('bytes'), ...contentOf('History') };
   if (kind === 'text') return { 'text/plain': {} };
   if (kind === 'events' || kind === 'messages') {
     const update = kind === 'events' ? 'WatchUpdate' : 'SubscriptionUpdate';

@@ -92,19 +92,31 @@ function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
  * response headers are evaluated again.
  */
 async function fetchLarge(call: Call, size: number): Promise<void> {
-  const { exchange, key, query, clients, node } = call;
+  const { exchange, key, query } = call;
   if (query.flag('local') || size <= BUFFERED_BYTES_MAX)
     return respond(call, await readWithValue(call, key, (bytes) => exchange.reserve(bytes)));
-  return clients.withStreamClient(call.caller, 0, async ({ dispatcher, timeoutMs }) => {
-    const read = new StreamedRead<Buffer>(dispatcher, key, timeoutMs, (endpoint, bytes) => {
-      // This node may have become the primary. In-memory channels have no backpressure, so reserve the full size.
-      if (endpoint === node.context.settings.address) exchange.reserve(bytes);
-    });
-    return respond(call, await read.outline, (_, outline) => {
+  return withStreamedRead(call, key, async (read) =>
+    respond(call, await read.outline, (_, outline) => {
       setValueHeaders(call, outline);
       return stream(call, outline.size, () => read.next());
-    });
-  });
+    }),
+  );
+}
+
+/** Starts to read a large value over a dedicated connection, which stays open until `send` has settled. */
+export function withStreamedRead(
+  { exchange, clients, caller, node }: Call,
+  key: Uint8Array,
+  send: (read: StreamedRead<Buffer>) => Promise<void>,
+): Promise<void> {
+  return clients.withStreamClient(caller, 0, ({ dispatcher, timeoutMs }) =>
+    send(
+      new StreamedRead<Buffer>(dispatcher, key, timeoutMs, (endpoint, bytes) => {
+        // This node may be the primary. In-memory channels have no backpressure, so reserve the full size.
+        if (endpoint === node.context.settings.address) exchange.reserve(bytes);
+      }),
+    ),
+  );
 }
 
 /**

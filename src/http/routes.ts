@@ -2,12 +2,14 @@
  * The table of all authenticated HTTP routes. It drives request dispatch, permission checks and the OpenAPI document.
  */
 
+import { PRIMITIVES } from '../documents/schema.ts';
 import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/admin/metrics-text.ts';
 import { PERMITS_MAX } from '../protocol/write.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
 import { publishMessage, subscribeToChannel, subscribeToPrefix } from './channels.ts';
+import { getHistory, postRollback } from './history.ts';
 import { limitRoute } from './limits.ts';
 import { lockAdminRoutes } from './lock-admin.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
@@ -120,6 +122,34 @@ const prefix: Methods = {
     serve: deletePrefix,
     query: ['all', 'strict'],
     responses: { 200: 'Deleted', 404: 'Error' },
+  },
+};
+
+const history: Methods = {
+  GET: {
+    summary: 'List the previous versions of a key, or read the value of one',
+    right: 'read',
+    serve: getHistory,
+    query: ['revision', 'values'],
+    parameters: {
+      revision: { schema: PRIMITIVES.digits, description: 'Returns the saved value of this revision as raw bytes.' },
+      values: { schema: PRIMITIVES.flag, description: 'Adds values of up to 64 KiB each, and 1 MiB in total.' },
+    },
+    responses: { 200: 'versions', 404: 'Error' },
+  },
+};
+
+const rollback: Methods = {
+  POST: {
+    summary: 'Restore a previous version of a key',
+    right: 'write',
+    serve: postRollback,
+    query: ['to'],
+    parameters: {
+      to: { schema: PRIMITIVES.digits, required: true, description: 'The revision to restore. 0 deletes the key.' },
+    },
+    headers: [...CONDITION, ...FENCE],
+    responses: { 200: 'RolledBack', 404: 'Error', 412: 'Error' },
   },
 };
 
@@ -255,6 +285,10 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/kv?key': selectedBy('key', key),
     '/kv?prefix': selectedBy('prefix', prefix),
     '/atomic': atomic,
+    '/history/{key}': history,
+    '/history?key': selectedBy('key', history),
+    '/rollback/{key}': rollback,
+    '/rollback?key': selectedBy('key', rollback),
     '/lock/{key}': lock,
     '/lock?key': selectedBy('key', lock),
     ...lockAdminRoutes,
@@ -318,6 +352,8 @@ export function routeOf(
   if (path.startsWith('/channel/'))
     return [path.endsWith('/') ? channelPrefix : channel, path.slice('/channel/'.length)];
   if (path.startsWith('/vine/')) return [path.endsWith('/') ? vinePrefix : vineKey, path.slice('/vine/'.length)];
+  if (path.startsWith('/history/') && path !== '/history/') return [history, path.slice('/history/'.length)];
+  if (path.startsWith('/rollback/') && path !== '/rollback/') return [rollback, path.slice('/rollback/'.length)];
   const selector = /(?:^|&)(key|prefix)(?:[=&]|$)/.exec(search)?.[1] as Selector | undefined;
   const selected = selector && routes.get(`${path}?${selector}`);
   return selected ? [selected, '', selector] : [routes.get(path), ''];

@@ -51,13 +51,14 @@ async function getTop({ exchange, caller, query, node, clients }: Call): Promise
 export function kindOfRequest(method: string, path: string): TopKind {
   const resource = path.split('/', 2)[1];
   if (resource === 'kv') return method === 'GET' || method === 'HEAD' ? 'reads' : 'writes';
+  if (resource === 'history') return 'reads';
   if (method !== 'POST') return 'other';
   if (resource === 'lock') return 'locks';
-  return resource === 'atomic' || resource === 'channel' || resource === 'limits' ? 'writes' : 'other';
+  return ['atomic', 'channel', 'limits', 'rollback'].includes(resource ?? '') ? 'writes' : 'other';
 }
 
 /** Returns true if the request's target is one key or lock, as opposed to a prefix or a channel. */
 export function namesOneKey(method: string, path: string, selector: string | undefined): boolean {
   if (path.startsWith('/kv')) return selector !== 'prefix' && !path.endsWith('/');
-  return kindOfRequest(method, path) === 'locks';
+  return path.startsWith('/history') || path.startsWith('/rollback') || kindOfRequest(method, path) === 'locks';
 }

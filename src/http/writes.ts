@@ -219,7 +219,7 @@ export function fenceOf({ exchange, caller }: Call, key: Buffer | null): WriteOp
   return { fence: { key: lockKey, token } };
 }
 
-function conditionOf({ exchange: { headers } }: Call): Condition {
+export function conditionOf({ exchange: { headers } }: Call): Condition {
   const { 'if-match': match, 'if-none-match': noneMatch } = headers;
   if (noneMatch === '*' && match === undefined) return 0n;
   if (noneMatch !== undefined) throw usage('on a write, If-None-Match must be * and cannot be combined with If-Match');
@@ -230,16 +230,21 @@ function conditionOf({ exchange: { headers } }: Call): Condition {
   return revision;
 }
 
-function withCondition<T>(condition: Condition, write: (precondition: DeleteOptions) => Promise<T>): Promise<T> {
-  return condition === '*' ? writeIfExists(write) : write(condition === null ? {} : { ifRevision: condition });
+/** Runs a write under a condition. For `If-Match: *`, `guess` is the revision to try first. */
+export function withCondition<T>(
+  condition: Condition,
+  write: (precondition: DeleteOptions) => Promise<T>,
+  guess: bigint = FIRST_GUESS,
+): Promise<T> {
+  return condition === '*' ? writeIfExists(write, guess) : write(condition === null ? {} : { ifRevision: condition });
 }
 
 /**
  * Implements `If-Match: *`: performs the write only if the key exists. Each conflict reports the key's current
  * revision, and the write is retried with that revision.
  */
-async function writeIfExists<T>(write: (precondition: DeleteOptions) => Promise<T>): Promise<T> {
-  let ifRevision = FIRST_GUESS;
+async function writeIfExists<T>(write: (precondition: DeleteOptions) => Promise<T>, guess: bigint): Promise<T> {
+  let ifRevision = guess;
   for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt += 1) {
     try {
       return await write({ ifRevision });

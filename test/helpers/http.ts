@@ -48,7 +48,7 @@ export function httpOf(address: string, options: RequestOptions = {}): Ask {
 }
 
 function mustBeDescribed(method: string, path: string, { status, headers, text, json }: Answer): void {
-  const template = path.replace(/(?<=^\/(?:kv|lock|limits|channel|vine)\/).+/, (rest) =>
+  const template = path.replace(/(?<=^\/(?:kv|history|rollback|lock|limits|channel|vine)\/).+/, (rest) =>
     rest.endsWith('/') ? '{prefix}/' : '{key}',
   );
   const operation = description.paths[template]?.[method.toLowerCase()];
