@@ -40,7 +40,7 @@ function checkModuleImport(layer: Layer, { target, isTypeOnly }: Import): string
 }
 
 /** The build bundles these development packages into the dashboard. */
-const bundledInUi = ['preact', 'uplot'];
+const bundledInUi = ['diff', 'preact', 'uplot'];
 
 /** Reports imports of packages outside `dependencies`, because a user's installation has no development packages. */
 export function packageRule(dependencies: readonly string[]): (tree: SourceTree) => Violation[] {

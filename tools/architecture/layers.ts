@@ -239,7 +239,14 @@ export const layers: readonly Layer[] = [
   // The dashboard runs in the browser, and reaches the node only through the HTTP API.
   {
     files: 'ui/',
-    may: ['ui/', 'base/packed-preview.ts', 'base/printable.ts', 'base/raw-text.ts', 'base/arrays.ts'],
+    may: [
+      'ui/',
+      'base/history-keys.ts',
+      'base/packed-preview.ts',
+      'base/printable.ts',
+      'base/raw-text.ts',
+      'base/arrays.ts',
+    ],
     mayTypes: ['documents/', 'protocol/'],
     packages: true,
   },

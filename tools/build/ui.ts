@@ -8,7 +8,7 @@ import { type BuildOptions, build, buildSync, type OutputFile } from 'esbuild';
 import type { UiFiles } from '../../src/io/http/ui-files.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-const LIBRARIES = ['preact', 'uplot'];
+const LIBRARIES = ['diff', 'preact', 'uplot'];
 const TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
   '.js': 'text/javascript; charset=utf-8',

@@ -12,6 +12,7 @@ import { Empty, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
 import { usePoll } from '../shared/poll.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
+import { DeletedKey } from './history.tsx';
 import { type Cursor, cursorOf, type KeyPage, loadPage, type Row } from './key-pages.ts';
 import { fitsInUrl, folderOf, shortenKey } from './key-text.ts';
 import {
@@ -161,6 +162,7 @@ function LivePage({ prefix, layout, cursor }: ResultsProps): VNode {
     <Live polled={polled}>
       {({ rows, previous, next }) => (
         <>
+          {!previous && prefix !== folderOf(prefix) && rows[0]?.name !== prefix && <DeletedKey name={prefix} />}
           {rows.length > 0 ? (
             <Rows rows={rows} prefix={prefix} layout={layout} />
           ) : (

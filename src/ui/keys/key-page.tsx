@@ -11,6 +11,7 @@ import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
 import { isEditable, useEditSlot } from './edit.tsx';
+import { History, useHistory } from './history.tsx';
 import { deleteKey, downloadKey, isConflict, type StoredKey } from './key-requests.ts';
 import { folderOf, shortenKey } from './key-text.ts';
 import { Breadcrumbs, Ephemeral, linkToPrefix, WriteError } from './parts.tsx';
@@ -34,6 +35,8 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
   const [isDownloading, setDownloading] = useState(false);
   const [error, setError] = useState<ApiError | null>(null);
   const { data } = polled;
+  const history = useHistory(name, data);
+  const isRestorable = history.data?.recording && data?.ttlMs === undefined;
   const mayWrite = may(user, 'write', name);
   const listedRights = { ...user, truncated: false };
   const maySeeLock = may(listedRights, 'lock', name) || may(listedRights, 'admin', name);
@@ -51,7 +54,8 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
     setError(null);
     try {
       await deleteKey(api, name, revision);
-      navigate(linkToPrefix(folderOf(name)), { replace: true });
+      if (isRestorable) polled.refresh();
+      else navigate(linkToPrefix(folderOf(name)), { replace: true });
     } catch (failure) {
       setError(toApiError(failure));
       polled.refresh();
@@ -107,6 +111,7 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
           )
         }
       </Live>
+      {data !== undefined && <History name={name} history={history} current={data} onChanged={polled.refresh} />}
       {deleting !== null && (
         <Confirm
           title="Delete this key?"
@@ -115,8 +120,8 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
           onClose={() => setDeleting(null)}
         >
           <p>
-            <UserText text={shortenKey(name)} /> will be deleted if it still has revision {deleting}. This cannot be
-            undone.
+            <UserText text={shortenKey(name)} /> will be deleted if it still has revision {deleting}.{' '}
+            {isRestorable ? 'You can restore it from its history.' : 'This cannot be undone.'}
           </p>
         </Confirm>
       )}

@@ -1,6 +1,6 @@
 /** Reads, writes and deletes single keys. Every change is conditional on the revision that the user has seen. */
 import { type CollectionPreview, previewCollection } from '../../base/packed-preview.ts';
-import type { KeyDetails } from '../../documents/key-json.ts';
+import type { KeyDetails, KeyVersion } from '../../documents/key-json.ts';
 import { type Api, ApiError } from '../shared/api.ts';
 import { decodeBase64, textToBytes } from '../shared/bytes.ts';
 import { withQuery } from '../shared/query.ts';
@@ -81,9 +81,32 @@ export async function deleteKey(api: Api, key: string, revision: string): Promis
   await api.json(withQuery('kv', { key }), { method: 'DELETE', headers: conditionOn(revision) });
 }
 
-/** Saves the current value as a file. A plain link would not send the user's credentials. */
-export async function downloadKey(api: Api, key: string): Promise<void> {
-  const response = await api.request(withQuery('kv', { key }), { timeoutMs: TRANSFER_TIMEOUT_MS });
+/** Returns a version from a key's history, or null if it represents the key's absence. */
+export async function readVersion(
+  api: Api,
+  key: string,
+  { revision, bytes }: KeyVersion,
+  signal: AbortSignal,
+): Promise<StoredKey | null> {
+  if (bytes === undefined) return null;
+  const response =
+    bytes > PREVIEW_BYTES_MAX ? null : await api.request(withQuery('history', { key, revision }), { signal });
+  const value = response && new Uint8Array(await response.arrayBuffer());
+  return { bytes, revision, ttlMs: undefined, value, collection: value && previewCollection(value) };
+}
+
+/**
+ * Restores the version `to` if the key has `revision` or, if that is null, does not exist.
+ * @throws ApiError KV_CONFLICT otherwise.
+ */
+export async function rollBackKey(api: Api, key: string, to: string, revision: string | null): Promise<void> {
+  await api.json(withQuery('rollback', { key, to }), { method: 'POST', headers: conditionOn(revision) });
+}
+
+/** Saves the current value, or the saved one with `revision`, as a file. A plain link would send no credentials. */
+export async function downloadKey(api: Api, key: string, revision?: string): Promise<void> {
+  const path = withQuery(revision === undefined ? 'kv' : 'history', { key, revision });
+  const response = await api.request(path, { timeoutMs: TRANSFER_TIMEOUT_MS });
   const blob = await response.blob().catch(() => {
     throw new ApiError(0, 'KV_UNREACHABLE', 'the download was interrupted; try again');
   });

@@ -49,9 +49,16 @@ export function KeyProperties({ stored }: { readonly stored: StoredKey }): VNode
   return <Properties class="facts" values={values} />;
 }
 
-export function Value({ stored, format }: { readonly stored: StoredKey; readonly format: Format }): VNode {
-  const { value, collection } = stored;
-  return collection && format === 'elements' ? <Elements {...collection} /> : <Bytes value={value} format={format} />;
+interface ValueProps {
+  readonly stored: StoredKey;
+  readonly format: Format;
+  /** The accessible name of the value. */
+  readonly label?: string;
+}
+
+export function Value(props: ValueProps): VNode {
+  const { collection } = props.stored;
+  return collection && props.format === 'elements' ? <Elements {...collection} /> : <Bytes {...props} />;
 }
 
 function Elements({ summary, columns, rows }: CollectionPreview): VNode {
@@ -74,7 +81,7 @@ function Elements({ summary, columns, rows }: CollectionPreview): VNode {
   );
 }
 
-function Bytes({ value, format }: { readonly value: Uint8Array | null; readonly format: Format }): VNode {
+function Bytes({ stored: { value }, format, label = 'Stored value' }: ValueProps): VNode {
   const shown = useMemo(() => value && formatValue(value, format), [value, format]);
   if (shown === null)
     return <Empty>This value is larger than {formatBytes(PREVIEW_BYTES_MAX)}, so it has no preview.</Empty>;
@@ -83,7 +90,7 @@ function Bytes({ value, format }: { readonly value: Uint8Array | null; readonly 
     <>
       {shown.note !== '' && <p class="hint">{shown.note}</p>}
       {/* biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to focus a region to scroll it */}
-      <section class={`key-value ${format}`} aria-label="Stored value" tabIndex={0}>
+      <section class={`key-value ${format}`} aria-label={label} tabIndex={0}>
         <pre>{shown.text}</pre>
       </section>
     </>

@@ -4,11 +4,6 @@ import type { ScheduleJson } from '../../documents/schedule-json.ts';
 import { Badge } from '../shared/page.tsx';
 
 const TONES = { requested: 'info', running: 'info', succeeded: 'ok', failed: 'danger' } as const;
-const dates = new Intl.DateTimeFormat('en', { dateStyle: 'medium', timeStyle: 'long', hourCycle: 'h23' });
-
-export function formatDate(ms: number | null | undefined): string {
-  return typeof ms === 'number' ? dates.format(ms) : '–';
-}
 
 export function isPaused({ pausedAtMs }: ScheduleJson<'schedule'>): boolean {
   return typeof pausedAtMs === 'number';

@@ -5,13 +5,13 @@ import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
 import type { ScheduleJson } from '../../documents/schedule-json.ts';
 import { Confirm } from '../shared/confirm.tsx';
-import { formatDuration } from '../shared/format.ts';
+import { formatDate, formatDuration } from '../shared/format.ts';
 import { Card, ErrorNotice, Live, Notice, Page, Properties, UserText } from '../shared/page.tsx';
 import { useDocument } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
-import { formatDate, hasPendingRun, isPaused, Result, State } from './parts.tsx';
+import { hasPendingRun, isPaused, Result, State } from './parts.tsx';
 
 const POLL_MS = 2000;
 const ACTIONS = {

@@ -2,13 +2,13 @@
 import type { VNode } from 'preact';
 import type { ScheduleJson } from '../../documents/schedule-json.ts';
 import { Clipped, PrefixSelect } from '../locks/parts.tsx';
-import { formatDuration } from '../shared/format.ts';
+import { formatDate, formatDuration } from '../shared/format.ts';
 import { Empty, Live, Notice, Page, Table } from '../shared/page.tsx';
 import { useDocument } from '../shared/poll.ts';
 import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { useSession } from '../shared/session.ts';
-import { formatDate, isPaused, Result, State } from './parts.tsx';
+import { isPaused, Result, State } from './parts.tsx';
 import { ScheduleDetail } from './schedule-detail.tsx';
 
 const POLL_MS = 5000;

@@ -10,6 +10,7 @@ const TIME_UNITS = [
 const integer = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 const threeDigits = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
 const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
+const dates = new Intl.DateTimeFormat('en', { dateStyle: 'medium', timeStyle: 'long', hourCycle: 'h23' });
 
 export function formatCount(count: number): string {
   return integer.format(count);
@@ -42,4 +43,9 @@ export function formatDuration(ms: number): string {
 /** Formats a Unix time in milliseconds as the local time of day, on a 24-hour clock. */
 export function formatTime(unixMs: number): string {
   return clock.format(unixMs);
+}
+
+/** Formats a Unix time in milliseconds as the local date and time, with the time zone. */
+export function formatDate(ms: number | null | undefined): string {
+  return typeof ms === 'number' ? dates.format(ms) : '–';
 }
