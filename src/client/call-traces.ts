@@ -48,7 +48,7 @@ const CLIENT: Kind = [
   'batch atomic transaction load ping status connections close drain',
 ];
 const ADMIN = `views members partitions transfer changeSettings removeMember loadFromStore recover reform locks
-  waitedLocks schedules`;
+  waitedLocks schedules policies setPolicy`;
 const KINDS = new Map<unknown, Kind>([
   [Namespace, CLIENT],
   [Lock, ['lock.', '', 'get put delete convert release']],

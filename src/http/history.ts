@@ -2,8 +2,8 @@
 import { parseRecordName } from '../base/history-keys.ts';
 import { HISTORY_MAX } from '../base/policies.ts';
 import type { Client } from '../client/client.ts';
-import { type KeyVersion as ListedVersion, requireRecordPrefix } from '../client/history.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
+import { type KeyVersion as ListedVersion, requireRecordPrefix } from '../client/requests/history.ts';
 import { bytesField, type HistoryDocument, type KeyJson, type KeyVersion } from '../documents/key-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { BUFFERED_BYTES_MAX } from '../gateway/clients.ts';

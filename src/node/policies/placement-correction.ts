@@ -81,7 +81,7 @@ export class PlacementCorrection {
     // The placement may give the odd replica to another member than the computed shares do.
     const missing = this.#shares.largest - this.#shares.own - Number(this.#tables.size > this.#shares.own);
     this.scales.fill(1);
-    if (missing <= 0 || this.#tables.size === 0) return;
+    if (missing <= 0 || this.#tables.size < 2) return; // A single replica may be that of a large tag.
     const sample = this.#tables.values().take(SAMPLE_REPLICAS).toArray();
     for (const quota of this.#untaggedQuotas) {
       const sizes = Float64Array.from(sample, ({ used }) => used[quota] as number).sort();

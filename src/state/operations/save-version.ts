@@ -4,6 +4,7 @@
  *     versions u8 | `EndsAbsence` u8 | ttlMs u48 | unixMs u48 | key
  */
 import { BLOCK_BYTES_MAX } from '../../base/arena.ts';
+import { compareBytes } from '../../base/byte-order.ts';
 import { bytesEqual, readU48 } from '../../base/bytes.ts';
 import * as names from '../../base/history-keys.ts';
 import { KeyRange } from '../../keyspace/key-range.ts';
@@ -50,9 +51,16 @@ export function applySaveVersion(state: PartitionState): void {
     slot < 0 ? 0 : keys.epoch(slot),
     slot < 0 ? 0 : keys.operation(slot),
   );
-  const newestMs = trim(state, length, data[body + SAVE_VERSIONS] as number);
-  const timeMs = Math.max(newestMs, readU48(data, body + SAVE_TIME));
-  names.writeDigits(name, length + names.RECORD_TIME, names.TIME_DIGITS, timeMs);
+  names.writeDigits(name, length + names.RECORD_TIME, names.TIME_DIGITS, readU48(data, body + SAVE_TIME));
+  const count = findRecords(keys, length);
+  if (count > 0) {
+    const newest = keys.keyChunk(records[0] as number);
+    const newestEnd = keys.keyOffset(records[0] as number) + length;
+    const saved = names.RECORD_SAVED_REVISION;
+    const isReplacement = bytesEqual(name, length + saved, newest, newestEnd + saved, names.REVISION_DIGITS);
+    orderAfter(newest, newestEnd, length);
+    trim(state, length, count, data[body + SAVE_VERSIONS] as number, Number(isReplacement));
+  }
 
   const deadlineMs = entry.timeMs + readU48(data, body + SAVE_TTL);
   const large = slot < 0 ? null : keys.largeValue(slot);
@@ -70,17 +78,28 @@ function writeRevision(at: number, epoch: number, operation: number): void {
 }
 
 /**
- * Removes the record that the one in `name[0, length)` replaces, and the oldest of those beyond the newest `versions`.
- * Returns the time of the newest record, or 0 if there was none.
+ * Raises the time and the revision in `name[0, length)` if the record name that ends at `newest[end]` has later ones.
+ * The clock of an earlier primary may have been ahead, and an imported record may come from higher epochs.
  */
-function trim({ keys, keyListeners }: PartitionState, length: number, versions: number): number {
-  const count = findRecords(keys, length);
-  if (count === 0) return 0;
-  const newest = keys.keyChunk(records[0] as number);
-  const end = keys.keyOffset(records[0] as number) + length;
+function orderAfter(newest: Uint8Array, end: number, length: number): void {
   const newestMs = names.readDigits(newest, end + names.RECORD_TIME, names.TIME_DIGITS);
-  const saved = names.RECORD_SAVED_REVISION;
-  const replaced = Number(bytesEqual(name, length + saved, newest, end + saved, names.REVISION_DIGITS));
+  if (newestMs > names.readDigits(name, length + names.RECORD_TIME, names.TIME_DIGITS))
+    names.writeDigits(name, length + names.RECORD_TIME, names.TIME_DIGITS, newestMs);
+  const own = length + names.RECORD_NUMBERS;
+  const other = end + names.RECORD_NUMBERS;
+  if (compareBytes(name, own, own + names.REVISION_DIGITS, newest, other, other + names.REVISION_DIGITS) > 0) return;
+  const operation = names.readDigits(newest, other + HALF_DIGITS, HALF_DIGITS);
+  writeRevision(own, names.readDigits(newest, other, HALF_DIGITS), operation + 1);
+}
+
+/** Removes the newest of the `count` `records` if `replaced` is 1, and the oldest of those beyond `versions`. */
+function trim(
+  { keys, keyListeners }: PartitionState,
+  length: number,
+  count: number,
+  versions: number,
+  replaced: number,
+): void {
   const firstExcess = Math.max(versions + replaced, count - REMOVALS_MAX + replaced);
   for (let index = 0; index < count; index += 1) {
     if (index >= replaced && index < firstExcess) continue;
@@ -88,7 +107,6 @@ function trim({ keys, keyListeners }: PartitionState, length: number, versions: 
     keys.remove(records[index] as number);
     keyListeners.notify(KeyChange.removed, removedName, 0, length);
   }
-  return newestMs;
 }
 
 /** Fills `records` with the slots of the records of the same key as `name[0, length)`, newest first. Returns their number. */

@@ -22,3 +22,19 @@ scenario('a key retains its last values, and failed conditions push none out', {
     );
   t.deepEqual(await savedValues(kv, 'config/k'), ['c', 'd', 'e', 'f']);
 });
+
+scenario('new records follow an imported one with a higher revision and a later time', {}, async (t, c) => {
+  const kv = c.client;
+  const later = `f000000000000007${'1'.padStart(16, '0')}f00000000000/.keep`;
+  await kv.put(`.keyval-history/c/k\0{c/k}${later}`, 'imported');
+  await kv.put('c/k', 'a');
+  await kv.admin().setPolicy('c/', { history: 2 });
+  for (const value of 'bc') await kv.put('c/k', value);
+  t.deepEqual(await savedValues(kv, 'c/k'), ['imported', 'a', 'b']);
+  await kv.put('c/k', 'd');
+  const versions = await Array.fromAsync(kv.history('c/k'), ({ value, replacedAt }) => [value, Number(replacedAt)]);
+  t.deepEqual(
+    versions,
+    ['c', 'b', 'a'].map((value) => [value, 0xf00000000000]),
+  );
+});
