@@ -3,6 +3,7 @@ import { compareRevisions, type Revision } from '../../base/revision.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { Node } from '../../node/node.ts';
+import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
@@ -64,6 +65,23 @@ export function appliedMapOf({ node, lastMap }: Seat): ClusterMap | null {
 
 function newestOf(maps: ClusterMap[]): ClusterMap | null {
   return maps.sort((one, other) => other.version - one.version)[0] ?? null;
+}
+
+/** Calls `watch` with each primary role that `node` takes from now on, so that a check can hook into it. */
+export function onNewPrimary(
+  { context, dataPlane: { catchUp } }: Node,
+  watch: (primary: PartitionPrimary) => void,
+): void {
+  const seen = new WeakSet<PartitionPrimary>();
+  const { configured } = catchUp;
+  catchUp.configured = (id): void => {
+    const primary = context.primaries[id] ?? null;
+    if (primary !== null && !seen.has(primary)) {
+      seen.add(primary);
+      watch(primary);
+    }
+    configured.call(catchUp, id);
+  };
 }
 
 /** Calls `watch` with each partition state that `node` creates from now on, so that a check can hook into it. */

@@ -32,7 +32,7 @@ import { MapWatch } from './cluster-map-watch.ts';
 import { DeadlockWatch } from './deadlock-watch.ts';
 import { evictedKeyOf, faultOfEviction, protectedKeyOf } from './eviction-check.ts';
 import { LockObserver } from './lock-observer.ts';
-import { onNewState } from './newest-state.ts';
+import { onNewPrimary, onNewState } from './newest-state.ts';
 import { digestOf } from './replica-digest.ts';
 import { SilenceWatch } from './silence-watch.ts';
 
@@ -82,8 +82,6 @@ export class Observer {
   readonly #histories: History[] = [];
   /** Checks the lock invariants over the entire run. */
   readonly #locks: LockObserver = new LockObserver((rule, text) => this.#fail(rule, text));
-  /** The primaries whose methods have already been wrapped. */
-  readonly #epochs: WeakSet<PartitionPrimary> = new WeakSet();
   /**
    * The last observed commit index of each replica. The key is the replica's state object, which is replaced when a
    * partition restarts empty.
@@ -121,14 +119,9 @@ export class Observer {
     this.#counters.count('nodeStarts');
     if (this.#cluster.seats.some(({ node: other }) => other !== null && other.protocolVersion < node.protocolVersion))
       this.#counters.count('mixedStarts');
-    const { catchUp } = node.dataPlane;
     onNewState(node, (state, partition) => this.#watchState({ seat, node, partition, state, chain: 0 }));
     this.deadlocks.started(node);
-    const { configured } = catchUp;
-    catchUp.configured = (partition): void => {
-      this.#watchEpoch(seat, node, partition);
-      configured.call(catchUp, partition);
-    };
+    onNewPrimary(node, (partition) => this.#watchEpoch(seat, node, partition));
   }
 
   /** Resets the tracking of the cluster map after all nodes' state directories were restored from a backup. */
@@ -138,10 +131,8 @@ export class Observer {
 
   // ---- primaries
 
-  #watchEpoch(seat: Seat, node: Node, id: number): void {
-    const partition = node.context.primaries[id] ?? null;
-    if (partition === null || this.#epochs.has(partition)) return;
-    this.#epochs.add(partition);
+  #watchEpoch(seat: Seat, node: Node, partition: PartitionPrimary): void {
+    const { id } = partition;
     const { epochs } = this.#histories[id] as History;
     const known = epochs.get(partition.epoch);
     const name = hexOf(node.context.incarnation);

@@ -141,6 +141,9 @@ export const happenings = {
   quotaRecounts: 'counts of quotas compared with a recount',
   recountsAfterLoads: 'quotas recounted after a load',
   recountsAfterDifferences: 'quotas recounted after a differential snapshot',
+  versionsSaved: 'versions saved in a history',
+  versionsExpired: 'versions of a history expired',
+  savesWithoutWrites: 'saved versions whose write a failover lost',
 } as const;
 
 export type Happening = keyof typeof happenings;

@@ -2,11 +2,23 @@
 import type { Policy } from '../../../src/base/policies.ts';
 import type { KeyTable } from '../../../src/keyspace/key-table.ts';
 
+export const RECORD_PREFIX = '.keyval-history/';
+
+const RECORD = /^\.keyval-history\/([^\0]+)\0(?:\{\1\})?([0-9a-f]{16})([0-9a-f]{16})([0-9a-f]{12})\/\.keep$/;
 const decoder = new TextDecoder();
 
 export function keyAt(keys: KeyTable, slot: number): string {
   const start = keys.keyOffset(slot);
   return decoder.decode(keys.keyChunk(slot).subarray(start, start + keys.keyLength(slot)));
+}
+
+/** Returns the parts of a history record's name, or null for any other key. `savedAt` is the record's own revision. */
+export function readRecordName(
+  name: string,
+): { key: string; savedAt: bigint; revision: bigint; timeMs: number } | null {
+  const [, key, savedAt, revision, time] = RECORD.exec(name) ?? [];
+  if (key === undefined) return null;
+  return { key, savedAt: BigInt(`0x${savedAt}`), revision: BigInt(`0x${revision}`), timeMs: Number(`0x${time}`) };
 }
 
 /** Returns the policy with the longest prefix of `key` among those that have `rule`. */
@@ -18,5 +30,5 @@ export function policyOf(policies: readonly Policy[], rule: 'quotaBytes' | 'hist
 
 /** Returns the policy against whose quota `key` counts. */
 export function quotaOf(policies: readonly Policy[], key: string): Policy | undefined {
-  return policyOf(policies, 'quotaBytes', key.replace(/^\.schedules\//, ''));
+  return policyOf(policies, 'quotaBytes', (readRecordName(key)?.key ?? key).replace(/^\.schedules\//, ''));
 }

@@ -14,7 +14,9 @@ import { SideClient } from '../combined/side-client.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { PolicyPlan } from '../worlds/policies.ts';
+import { HistoryWatch } from './history-watch.ts';
 import { QuotaWatch } from './quota-watch.ts';
+import { Separation } from './separation.ts';
 import { type Step, Tenant } from './tenants.ts';
 
 const MIB = 2 ** 20;
@@ -33,6 +35,9 @@ const NEIGHBORS = [
   '.schedules/calm/a',
   '.schedules/pool/a',
 ];
+const HISTORIES = [1, 1, 2, 3, 3, 12] as const;
+const HISTORY_TTLS_MS = [1000, 5000, 86_400_000, 86_400_000] as const;
+const SEPARATED_KEY = '{conf}/separated';
 const CHANGE_MS = 2500;
 const RETRY_MS = 200;
 /** The time for the last calls of the tenants, and for each step of the cleanup. */
@@ -43,6 +48,7 @@ type Change = readonly [prefix: string, change: PolicyChange];
 export class PolicyRun extends RunPart {
   readonly quotas: QuotaWatch = new QuotaWatch(this.load);
   readonly #rejections: RejectionWatch = new RejectionWatch(this.load);
+  readonly #histories: HistoryWatch | null;
   readonly #plan: PolicyPlan;
   readonly #untilMs: number;
   #tenant: Tenant | null = null;
@@ -51,18 +57,20 @@ export class PolicyRun extends RunPart {
   /** @param untilMs The time at which the faults end. */
   constructor(load: Workload, plan: PolicyPlan, untilMs: number) {
     super(load);
+    this.#histories = plan.recorded.length === 0 ? null : new HistoryWatch(load, plan.recorded);
     this.#plan = plan;
     this.#untilMs = untilMs;
   }
 
   started(node: Node): void {
     this.quotas.started(node);
+    this.#histories?.started(node);
     this.#rejections.started(node);
   }
 
   /** Call it after the workload has created its clients, because faults select a client by its index. */
   start(): void {
-    const { tight, cacheShare } = this.#plan;
+    const { tight, cacheShare, edited } = this.#plan;
     const tenant = new Tenant(new SideClient(this.load), this.#rejections);
     this.#tenant = tenant;
     this.load.recorder.onRejected ??= (key, value): void => this.#rejections.writeRejected(key, value);
@@ -70,6 +78,8 @@ export class PolicyRun extends RunPart {
     this.#repeat(tenant.side, 'operator', this.#operator(tenant.side));
     for (const prefix of tight) this.#repeat(tenant.side, `flood ${prefix}`, tenant.flood(prefix, cacheShare));
     if (tight.length > 0) this.#repeat(tenant.side, 'neighbor', tenant.neighbor(NEIGHBORS));
+    if (edited.length > 0)
+      for (const name of ['editor 1', 'editor 2']) this.#repeat(tenant.side, name, tenant.editor(edited));
   }
 
   /** Repeats `step` until the faults end, but only while the cluster's version has policies. */
@@ -93,12 +103,22 @@ export class PolicyRun extends RunPart {
   /** Sets the plan's policies, and then changes one at random in each step. */
   #operator(side: SideClient): Step {
     const { random } = side;
-    const { tight } = this.#plan;
+    const { tight, recorded } = this.#plan;
+    const drawHistory = (): PolicyChange => ({
+      history: pick(random, HISTORIES),
+      historyTtlMs: pick(random, HISTORY_TTLS_MS),
+    });
     const initial: Change[] = tight.map((prefix) => [prefix, { quotaBytes: MIB }]);
-    const choices: (() => Change)[] = [
+    for (const prefix of recorded) if (chance(random, 0.7)) initial.push([prefix, drawHistory()]);
+    const ofQuotas: (() => Change)[] = [
       () => [pick(random, tight), { quotaBytes: pick(random, TIGHT_QUOTAS) }],
       () => [pick(random, WIDE_PREFIXES), { quotaBytes: chance(random, 0.6) ? WIDE_BYTES : 'off' }],
     ];
+    const ofHistories: (() => Change)[] = [
+      () => [pick(random, recorded), drawHistory()],
+      () => [pick(random, recorded), { history: pick(random, [...HISTORIES, 'off', 'off']) }],
+    ];
+    const choices = [...(tight.length > 0 ? ofQuotas : []), ...(recorded.length > 0 ? ofHistories : [])];
     return async () => {
       const [first] = initial;
       if (first === undefined) await side.sleep(random.float() * CHANGE_MS);
@@ -120,7 +140,7 @@ export class PolicyRun extends RunPart {
   async finishFaults(): Promise<void> {
     const { side, keys } = this.#tenant as Tenant;
     await this.runUntil('progress', CALLS_MS, () => (this.#loops === 0 ? null : 'a call of a tenant has no reply'));
-    await this.quotas.mustFinishCounts();
+    await this.check();
     const findTight = (): string | undefined =>
       newestMapOf(this.cluster)?.policies?.find(({ quotaBytes = WIDE_BYTES }) => quotaBytes < WIDE_BYTES)?.prefix;
     await this.#mustFinish('widening the quotas', async () => {
@@ -129,9 +149,26 @@ export class PolicyRun extends RunPart {
         await side.sleep(RETRY_MS);
       }
     });
+    if (this.#histories !== null) await this.#separate();
     await this.#mustFinish("deleting the tenants' keys", () =>
       Promise.all([...keys].map((key) => side.attempt('tenant', side.client.delete(key)))),
     );
+  }
+
+  /** Checks the counts and the records of all replicas. */
+  async check(): Promise<void> {
+    await this.quotas.mustFinishCounts();
+    this.#histories?.compareAll();
+  }
+
+  async #separate(): Promise<void> {
+    const tenant = this.#tenant as Tenant;
+    if (!this.supports(POLICIES_VERSION) || this.cluster.settings.memoryBytesMax > 0) return;
+    await this.#mustFinish('setting a history', async () => {
+      await this.#change(tenant.side, ['{conf}/', { history: 3 }]);
+      await tenant.put(SEPARATED_KEY, 0);
+    });
+    await new Separation(this.load).inject(tenant, SEPARATED_KEY);
   }
 
   async #mustFinish(what: string, calls: Step): Promise<void> {

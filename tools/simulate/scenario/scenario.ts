@@ -415,7 +415,7 @@ class Scenario {
     this.#runner.plan(this.faults);
     if (this.#sick !== null) this.#figures = [await new SickRun(this.#load, this.#sick).run(this.#untilMs)];
     else await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
-    await this.#policies?.finishFaults();
+    if (this.#policies !== null) await this.#finishPolicies(this.#policies);
     await this.#combined?.mustRecover(this.#store);
     const healedMs = world.nowMs;
     if (this.#layoutDraws !== null && this.#apps === null) await this.#checkLayout(this.#layoutDraws);
@@ -435,7 +435,7 @@ class Scenario {
     if (this.#draws !== null && this.#sick === null && this.#apps === null) await this.#runSizes(this.#draws);
     await this.#coordination?.mustDropFeeds();
     await this.#load.memory.mustRebalance();
-    await this.#policies?.quotas.mustFinishCounts();
+    await this.#policies?.check();
     return this.#result();
   }
 
@@ -443,6 +443,13 @@ class Scenario {
   async #checkLayout(draws: Draws): Promise<void> {
     this.#observer.deadlocks.unhealed();
     await new LayoutPromise(this.#load).check(draws);
+    this.#observer.deadlocks.healed();
+  }
+
+  /** Ends the changes of the policies. That may inject a further fault, during which deadlocks may persist. */
+  async #finishPolicies(policies: PolicyRun): Promise<void> {
+    this.#observer.deadlocks.unhealed();
+    await policies.finishFaults();
     this.#observer.deadlocks.healed();
   }
 

@@ -10,6 +10,8 @@ export interface PolicyPlan {
   readonly cacheShare: number;
   /** The prefixes that have a history at times. */
   readonly recorded: readonly string[];
+  /** Those of them that a tenant edits. The ordinary workload writes to the others. */
+  readonly edited: readonly string[];
 }
 
 const TIGHT = {
@@ -33,14 +35,14 @@ export function drawPolicies(draws: Draws, settings: ClusterSettings, isDrill: b
   const kind = draws.pick('policies', [...times(3, ['none']), 'quotas', 'quotas', 'history', 'both']);
   if (kind === 'none') return null;
   const quotas = kind === 'history' ? { tight: [], cacheShare: 0 } : drawQuotas(draws, isDrill);
-  if (kind === 'quotas') return { ...quotas, recorded: [] };
+  if (kind === 'quotas') return { ...quotas, recorded: [], edited: [] };
   // On a full node, records may make a delete fail, and the checks of full clusters rely on deletes.
   const hasWorkload = settings.memoryBytesMax === 0 && draws.pick('history-of-workload', [false, true, true]);
-  const withinQuotas = quotas.tight.map((prefix) => `${prefix}setting/`);
-  return { ...quotas, recorded: [...RECORDED, ...withinQuotas, ...(hasWorkload ? WORKLOAD : [])] };
+  const edited = [...RECORDED, ...quotas.tight.map((prefix) => `${prefix}setting/`)];
+  return { ...quotas, recorded: [...edited, ...(hasWorkload ? WORKLOAD : [])], edited };
 }
 
-function drawQuotas(draws: Draws, isDrill: boolean): Omit<PolicyPlan, 'recorded'> {
+function drawQuotas(draws: Draws, isDrill: boolean): Omit<PolicyPlan, 'recorded' | 'edited'> {
   const shape = draws.pick('quota-prefixes', ['tagged', 'untagged', 'nested', ...times(isDrill ? 0 : 1, ['empty'])]);
   return { tight: TIGHT[shape], cacheShare: CACHE_SHARES[draws.pick('quota-keys', ['cache', 'mixed', 'permanent'])] };
 }
