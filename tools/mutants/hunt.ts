@@ -22,6 +22,7 @@ const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   campaign: SECONDS,
   coordination: SECONDS,
   worlds: 0, // Each seed draws its duration.
+  policies: 0,
   sick: DEFAULT_MIX.lasts,
   apps: DEFAULT_MIX.lasts,
   raft: 20,

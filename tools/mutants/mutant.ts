@@ -11,7 +11,8 @@
  * The second line names what must detect the mutant: a test file, or a simulation and the maximum number of seeds. The
  * simulations are plain clusters (`simulate`), the default mix of `npm run simulate` without (`campaign`) or with
  * (`coordination`) transactions, watches and ephemeral keys, lasting faults (`sick`), sick applications (`apps`),
- * seeds that draw their entire configuration (`worlds`), and the Raft core alone (`raft`).
+ * seeds that draw their entire configuration without (`worlds`) or with quotas and histories (`policies`), and the Raft
+ * core alone (`raft`).
  * The `-` lines must occur exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes
  * may follow, each with its file name.
  */
@@ -110,7 +111,7 @@ export function unfit(mutants: readonly Mutant[]): string[] {
       return [(error as Error).message];
     }
     const exists =
-      ['simulate', 'campaign', 'coordination', 'sick', 'apps', 'worlds', 'raft'].includes(mutant.detector) ||
+      ['simulate', 'campaign', 'coordination', 'sick', 'apps', 'worlds', 'policies', 'raft'].includes(mutant.detector) ||
       existsSync(join(ROOT, mutant.detector));
     return exists ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.detector}`];
   });

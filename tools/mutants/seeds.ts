@@ -15,6 +15,13 @@ async function mixOf(optionsOf: (seconds: number) => Partial<Mix>): Promise<Run>
     (await runScenario(runOptions(seed, { ...DEFAULT_MIX, ...optionsOf(seconds) }))).breach?.rule ?? null;
 }
 
+/** Returns a function that simulates the nth world, with the dimensions that `set` fixes. */
+async function worldsWith(set: string): Promise<Run> {
+  const { FIRST_WORLD_SEED } = await import('../simulate/worlds/draws.ts');
+  const run = await mixOf((seconds) => ({ seconds: seconds || null, set }));
+  return (seed, seconds) => run(FIRST_WORLD_SEED + seed, seconds);
+}
+
 const simulations: Readonly<Record<string, () => Promise<Run>>> = {
   simulate: async () => {
     const { runScenario } = await import('../simulate/scenario/scenario.ts');
@@ -24,11 +31,8 @@ const simulations: Readonly<Record<string, () => Promise<Run>>> = {
   coordination: () => mixOf((seconds) => ({ seconds, coordination: 'all' })),
   sick: () => mixOf((lasts) => ({ lasts, sick: 'all' })),
   apps: () => mixOf((lasts) => ({ lasts, sick: 'apps' })),
-  worlds: async () => {
-    const { FIRST_WORLD_SEED } = await import('../simulate/worlds/draws.ts');
-    const run = await mixOf((seconds) => ({ seconds: seconds || null }));
-    return (seed, seconds) => run(FIRST_WORLD_SEED + seed, seconds);
-  },
+  worlds: () => worldsWith('policies=none'),
+  policies: () => worldsWith('policies=both,version=9'),
   raft: async () => {
     const { runSeed } = await import('../../test/raft/support/world.ts');
     return async (seed, seconds) => {

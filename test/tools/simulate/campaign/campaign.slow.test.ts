@@ -23,6 +23,8 @@ test.serial('a campaign resumes with its interrupted seed, and reports dimension
   t.is(status, 0, stdout);
   t.regex(stdout, /^ {2}layout: \S+ \([12]\)/m);
   t.regex(stdout, /^ {2}src\/node\/peers\/multicast-search\.ts \(\d+\): \d+-\d+/m);
+  t.regex(stdout, /^entries applied +[1-9]\d* +2$/m);
+  t.regex(stdout, /^keys evicted by a quota +\d+ +[012]$/m);
   t.regex(stdout, /^6 seeds passed and 0 failed/m);
   const tally = readTally(file);
   t.deepEqual([tally?.nextSeed, tally?.pending], [SEED + 2, []]);

@@ -88,6 +88,6 @@ for (const [seed, title] of [
   [100_042_172, 'R19: a distant replica rejoins under steady writes at version 5'],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
-    t.is((await runScenario({ seed, drawsRun: true })).breach, null);
+    t.is((await runScenario({ seed, drawsRun: true, set: { policies: 'none' } })).breach, null);
   });
 }

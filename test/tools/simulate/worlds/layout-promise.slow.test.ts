@@ -12,6 +12,7 @@ const DEFAULTS = {
   'round-trip': '10',
   'slow-nodes': 'set-aside',
   'catch-up': 'false',
+  policies: 'none',
 };
 const THROUGH = { kind: 'local', mode: 'through' } as const;
 const CASES = [

@@ -17,6 +17,7 @@ function runWorld(set: Choices): Promise<RunResult> {
       partitions: '1',
       'round-trip': '1',
       operator: 'false',
+      policies: 'none',
       'watch-backlog-bytes': '8192',
       'value-bytes': '65537',
       'catch-up-bytes': '65537',
