@@ -38,6 +38,8 @@ const NEIGHBORS = [
 const HISTORIES = [1, 1, 2, 3, 3, 12] as const;
 const HISTORY_TTLS_MS = [1000, 5000, 86_400_000, 86_400_000] as const;
 const SEPARATED_KEY = '{conf}/separated';
+/** If the policies were in force for less than this during the faults, the tenants continue for this long after them. */
+const ACTIVE_MS_MIN = 4000;
 const CHANGE_MS = 2500;
 const RETRY_MS = 200;
 /** The time for the last calls of the tenants, and for each step of the cleanup. */
@@ -50,7 +52,9 @@ export class PolicyRun extends RunPart {
   readonly #rejections: RejectionWatch = new RejectionWatch(this.load);
   readonly #histories: HistoryWatch | null;
   readonly #plan: PolicyPlan;
-  readonly #untilMs: number;
+  #untilMs: number;
+  #firstChangeAtMs: number | null = null;
+  #isOver = false;
   #tenant: Tenant | null = null;
   #loops = 0;
 
@@ -82,22 +86,19 @@ export class PolicyRun extends RunPart {
       for (const name of ['editor 1', 'editor 2']) this.#repeat(tenant.side, name, tenant.editor(edited));
   }
 
-  /** Repeats `step` until the faults end, but only while the cluster's version has policies. */
+  /** Repeats `step` during the faults, but only while the cluster's version has policies. */
   #repeat(side: SideClient, what: string, step: Step): void {
     this.#loops += 1;
     side.repeat(what, async () => {
-      if (this.world.nowMs >= this.#untilMs) {
+      if (this.#isOver) {
         this.#loops -= 1;
         return false;
       }
-      await (this.supports(POLICIES_VERSION) && this.#maySend(what) ? step() : side.sleep(RETRY_MS));
+      const isDue = this.world.nowMs < this.#untilMs && this.supports(POLICIES_VERSION);
+      // The tenants wait for the first policy, so that they meet it even in a short run.
+      await (isDue && (what === 'operator' || this.#firstChangeAtMs !== null) ? step() : side.sleep(RETRY_MS));
       return true;
     });
-  }
-
-  /** The tenants wait for the first policy, so that they meet it even in a short run. */
-  #maySend(what: string): boolean {
-    return what === 'operator' || this.counters.happened.policyChanges > 0;
   }
 
   /** Sets the plan's policies, and then changes one at random in each step. */
@@ -133,12 +134,18 @@ export class PolicyRun extends RunPart {
     const result = await side.attempt('policy', side.client.admin().setPolicy(prefix, change, { force: true }));
     if (result instanceof KeyvalError) return false;
     this.counters.count('policyChanges');
+    this.#firstChangeAtMs ??= this.world.nowMs;
     return true;
   }
 
   /** Call it when the cluster serves again after the faults. */
   async finishFaults(): Promise<void> {
     const { side, keys } = this.#tenant as Tenant;
+    if (this.#untilMs - (this.#firstChangeAtMs ?? this.#untilMs) < ACTIVE_MS_MIN) {
+      this.#untilMs = this.world.nowMs + ACTIVE_MS_MIN;
+      await this.world.run(ACTIVE_MS_MIN);
+    }
+    this.#isOver = true;
     await this.runUntil('progress', CALLS_MS, () => (this.#loops === 0 ? null : 'a call of a tenant has no reply'));
     await this.check();
     const findTight = (): string | undefined =>
