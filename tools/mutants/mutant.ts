@@ -111,8 +111,9 @@ export function unfit(mutants: readonly Mutant[]): string[] {
       return [(error as Error).message];
     }
     const exists =
-      ['simulate', 'campaign', 'coordination', 'sick', 'apps', 'worlds', 'policies', 'raft'].includes(mutant.detector) ||
-      existsSync(join(ROOT, mutant.detector));
+      ['simulate', 'campaign', 'coordination', 'sick', 'apps', 'worlds', 'policies', 'raft'].includes(
+        mutant.detector,
+      ) || existsSync(join(ROOT, mutant.detector));
     return exists ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.detector}`];
   });
 }

@@ -6,7 +6,10 @@
  *   watch judge all other evictions, which they accept only from a node that lacks memory.
  * - A rejection names the quota of one of the write's keys. It is final only if the write could exceed that quota (Q6).
  */
+import { largestOf } from '../../../src/base/arrays.ts';
 import type { Policy } from '../../../src/base/policies.ts';
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import { dataMembers } from '../../../src/cluster/electorate.ts';
 import type { KeyTable } from '../../../src/keyspace/key-table.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
@@ -18,6 +21,7 @@ import { keyEndOf, WRITE_KEY } from '../../../src/protocol/write.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { onNewState } from '../../../src/testing/observers/newest-state.ts';
 import type { Happening } from '../../../src/testing/world/counters.ts';
+import { balancedShares } from '../scenario/balanced-fit.ts';
 import { type RunContext, RunPart } from '../scenario/run-part.ts';
 import { keyAt, quotaOf } from './names.ts';
 
@@ -109,10 +113,12 @@ export class QuotaWatch extends RunPart<RunContext> {
       if (node === null) continue;
       const counts = node.context.replicas.flatMap((one) => (one ? [recount(one.state.keys, policiesOf(node))] : []));
       for (const { prefix, usedBytes } of node.dataPlane.policies.quotas?.facts() ?? []) {
-        const bytes = counts.reduce((sum, count) => sum + (count.get(prefix)?.used ?? 0), 0);
-        // A node's surplus replicas are exempt from an untagged quota (Q3).
+        const sizes = counts.map((count) => count.get(prefix)?.used ?? 0).sort((one, other) => one - other);
+        const bytes = sizes.reduce((sum, size) => sum + size, 0);
+        // For an untagged prefix, a node exempts its surplus replicas, and adds its median one for each that it lacks (Q3).
         const isExact = /\{.+\}/.test(prefix) || this.cluster.seats.length === 1;
-        if (isExact ? usedBytes !== bytes : usedBytes > bytes)
+        const addedBytesMax = (largestShareOf(node) - 1) * (sizes[(sizes.length - 1) >> 1] ?? 0);
+        if (isExact ? usedBytes !== bytes : usedBytes > bytes + addedBytesMax)
           this.world.fail('Q4: wrong count', `${host} reports ${usedBytes} bytes for '${prefix}', but holds ${bytes}`);
       }
     }
@@ -160,6 +166,12 @@ export class QuotaWatch extends RunPart<RunContext> {
 
 function policiesOf({ clusterMap }: Node): readonly Policy[] {
   return clusterMap?.policies ?? [];
+}
+
+/** Returns the most replicas that any node has in a balanced placement. */
+function largestShareOf({ clusterMap }: Node): number {
+  const map = clusterMap as ClusterMap;
+  return largestOf(balancedShares(map.partitions.length, map.settings.replicas, dataMembers(map)));
 }
 
 /** Returns the node's own figure. A recount would first apply the entries that its backups have deferred (R27). */

@@ -1,5 +1,5 @@
 /**
- * Separates a `saveVersion` entry from its write by a failover (Q10). Both usually travel in one batch, so random faults
+ * Separates a `saveVersion` entry from its write by a failover (Q12). Both usually travel in one batch, so random faults
  * almost never do that. The history watch checks the result.
  */
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
