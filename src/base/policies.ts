@@ -72,7 +72,7 @@ function findPrefixError(prefix: string): string | null {
     return 'the prefix of a policy must be valid Unicode text without a zero byte';
   const reserved = [SCHEDULE_INDEX_PREFIX, HISTORY_PREFIX].find((start) => prefix.startsWith(start));
   if (reserved === undefined) return null;
-  return `a key under '${reserved}' follows the policy of the rest of its name, so set the policy without that start`;
+  return `a key under '${reserved}' follows the policy of the rest of its name, so omit '${reserved}' from the prefix`;
 }
 
 function isOutside(value: number | undefined, min: number, max: number): boolean {

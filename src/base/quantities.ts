@@ -8,9 +8,9 @@ export function parseDurationMs(text: string): number | null {
   return parseQuantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h|d)$/, UNIT_MS);
 }
 
-/** Parses a size such as `1048576`, `1024K`, `1M` or `1.5G` into bytes. Returns null if it is invalid. */
+/** Parses a size such as `1048576`, `1024K`, `1M`, `1.5G` or `2MiB` into bytes. Returns null if it is invalid. */
 export function parseByteSize(text: string): number | null {
-  return parseQuantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)$/, UNIT_BYTES);
+  return parseQuantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)(?:(?<=[KMG])IB?)?$/, UNIT_BYTES);
 }
 
 /** Returns a size in MiB with at most two decimals, such as `1.5 MiB`. */

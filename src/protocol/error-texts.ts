@@ -179,14 +179,13 @@ export function splitCheckReason(message: string, partition: number): string[] {
 export const QUOTA_TEXT_START = 'quota exceeded: ';
 
 const QUOTA_ADVICE = {
-  temporary: 'while other writes are in flight or keys are being evicted; retry later',
-  full: 'beside its other keys; delete some of them, or raise the quota with keyval policy set',
-  unevictable:
-    'beside the keys that cannot be evicted; delete keys without a TTL, or raise the quota with keyval policy set',
+  temporary: ' until other writes have ended or keys have been evicted; retry later',
+  full: '; delete some of its keys, or use keyval policy set to raise its quota',
+  unevictable: ', and only keys with a TTL can be evicted; delete other keys of the prefix, or use keyval policy set to raise its quota',
 } as const;
 
 export function quotaText(prefix: string, quotaBytes: number, cause: keyof typeof QUOTA_ADVICE): string {
-  return `${QUOTA_TEXT_START}the write does not fit into the ${mebibytesText(quotaBytes)} of ${prefixText(prefix)} ${QUOTA_ADVICE[cause]}`;
+  return `${QUOTA_TEXT_START}the write does not fit into the ${mebibytesText(quotaBytes)} of ${prefixText(prefix)}${QUOTA_ADVICE[cause]}`;
 }
 
 export function isQuotaText(message: string): boolean {

@@ -2,9 +2,16 @@
 import { counted } from '../../base/counted.ts';
 import { forEachInBatches, skipEphemeralKey } from '../../client/requests/delete-prefix.ts';
 import type { KeyVersion } from '../../client/requests/history.ts';
-import { usage } from '../../errors.ts';
+import { KeyvalError, usage } from '../../errors.ts';
 import { listRecords } from '../history/listed-keys.ts';
-import { noPolicyError, policiesOf, type Selection, selectionOf, withState } from '../history/selection.ts';
+import {
+  noMatchText,
+  noPolicyError,
+  policiesOf,
+  type Selection,
+  selectionOf,
+  withState,
+} from '../history/selection.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
@@ -30,7 +37,7 @@ export const history: Command = {
   summary: 'list or purge the previous values of a key',
   details: [
     'Prints one line per version, newest first: its revision, the time at which it was replaced, and its value, separated by tabs and escaped as by keyval scan. Revision 0 means that the key was absent or had a TTL. The exit code is 3 if the key has no versions and no policy gives it a history.',
-    '--purge deletes the previous values for good, and leaves the current ones. It also works on a full node, at a quota, and after history=off.',
+    '--purge deletes the previous values for good, and leaves the current ones, which the next write or delete saves. It also works on a full node, at a quota, and after history=off.',
   ].join('\n\n'),
   options: {
     ...keyOptions,
@@ -41,7 +48,7 @@ export const history: Command = {
   },
   examples: [
     ['keyval history config/flags', 'list the previous values of a key'],
-    ['keyval history --purge config/password', 'erase the previous values of a key'],
+    ['keyval history --purge config/password', 'delete the previous values of a key'],
     ['keyval history --purge --prefix config/', 'free the memory of the histories under a prefix'],
   ],
   async run({ operands: [operand], values, format }) {
@@ -68,13 +75,21 @@ async function list(client: BytesClient, selection: Selection, format: Format, l
 async function purge(client: BytesClient, selection: Selection, format: Format, isDryRun: boolean): Promise<void> {
   if (!isDryRun) client.dispatcher.announcements.add('purge-history', selection.name);
   let purged = 0;
-  await forEachInBatches(listRecords(client, selection), async ({ name }) => {
-    if (isDryRun || (await client.delete(name).catch(skipEphemeralKey))) purged += 1;
+  await forEachInBatches(listRecords(client, selection), async ({ name, key }) => {
+    const onError = (error: KeyvalError): boolean => {
+      // The node's message names the record, which would mean little to the user.
+      if (error.code !== 'KV_FORBIDDEN') return skipEphemeralKey(error);
+      throw new KeyvalError(error.code, `the purge needs the permission 'write' for '${oneLine(key)}'`, {
+        cause: error,
+      });
+    };
+    if (isDryRun || (await client.delete(name).catch(onError))) purged += 1;
   }).catch((error: unknown) => {
     throw isDryRun
       ? error
       : withState(error, 'some versions may have been purged, and it is safe to repeat the command');
   });
+  if (purged === 0) note(noMatchText(selection, 'version'));
   const verb = isDryRun ? 'nothing was purged; without --dry-run, this purges' : 'purged';
   const document = { ...selection.field, purged, ...(isDryRun && { dryRun: true }) };
   await printResult(format, document, `${verb} ${counted(purged, 'version')}`);

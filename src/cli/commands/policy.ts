@@ -1,6 +1,6 @@
 /** `keyval policy ACTION` lists and changes the policies of prefixes, such as their memory quotas. */
 import { counted } from '../../base/counted.ts';
-import { POLICIES_MAX } from '../../base/policies.ts';
+import { POLICIES_MAX, type Policy, type PolicyChange } from '../../base/policies.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { encodingOfJson } from '../../io/fs/text-encoding.ts';
 import { FILE_BYTES_MAX, readNamedFile } from '../../io/fs/watched-file.ts';
@@ -48,6 +48,12 @@ const actions: readonly PolicyAction[] = [
   },
 ];
 
+const REMOVAL_HINT = 'to remove a policy, run keyval policy set PREFIX quota=off history=off';
+const HINTS: ReadonlyMap<string, string> = new Map([
+  ...['rm', 'del', 'delete', 'remove', 'unset'].map((name) => [name, REMOVAL_HINT] as const),
+  ...['get', 'show', 'list'].map((name) => [name, 'did you mean ls?'] as const),
+]);
+
 const options: OptionTable = { force: flag('(set, load) continue even if a quota would be below its current use') };
 
 export const policy: Command = {
@@ -56,17 +62,21 @@ export const policy: Command = {
   optionalOperands: 3,
   takesMore: true,
   choices: { ACTION: actions.map(({ name }) => name) },
-  summary: 'list and set the memory quotas of prefixes',
+  summary: 'list and set the memory quotas and histories of prefixes',
   details: actions.map(({ synopsis, summary }) => `policy ${synopsis}: ${summary}.`).join('\n\n'),
   options,
   examples: [
     ["keyval policy set '{shop}/' quota=1G", 'limit the keys that start with {shop}/ to 1 GiB'],
     ["keyval policy set '' quota=200M", 'limit all other keys together'],
+    ['keyval policy set config/ history=10', 'retain the last 10 values of each key that starts with config/'],
+    ['keyval policy set config/ quota=off history=off', 'remove a policy'],
     ['keyval policy ls', 'show the use of each quota'],
     ['keyval policy load policies.json', 'restore the output of keyval policy ls --output json'],
   ],
   run(invocation) {
     const [name = 'ls', ...operands] = invocation.operands;
+    const hint = HINTS.get(name);
+    if (hint !== undefined) throw usage(`unknown action '${name}'; ${hint}`);
     const action = selectAction(
       { name: 'policy', actions, options },
       name,
@@ -89,13 +99,30 @@ async function set({ operands, values, format }: Invocation): Promise<void> {
   if (prefix.endsWith('*'))
     note("PREFIX is not a pattern, so its * matches only a literal *; '' covers all other keys");
   const force = values.flag('force');
-  const { warnings } = await withClient(values, (client) => client.admin().setPolicy(prefix, change, { force }));
+  const [before, { warnings }] = await withClient(values, async (client) => {
+    const admin = client.admin();
+    return [await admin.policiesWithoutUse(), await admin.setPolicy(prefix, change, { force })] as const;
+  });
+  for (const remark of remarksOn(prefix, change, before)) note(remark);
   for (const warning of warnings) note(warning);
   await printResult(
     format,
     { prefix, ...change, warnings },
     `set ${operands.slice(1).join(' ')} for ${quoted(prefix)}`,
   );
+}
+
+/** Returns what an operator may not expect of a change, given the policies `before` it. */
+function remarksOn(prefix: string, change: PolicyChange, before: readonly Policy[]): string[] {
+  const old = before.find((policy) => policy.prefix === prefix);
+  const bare = (name: string): string => name.replaceAll(/[{}'"]/g, '').toLowerCase();
+  const similar = old ? undefined : before.find((policy) => bare(policy.prefix) === bare(prefix));
+  if (similar) return [`${quoted(prefix)} matches other keys than ${quoted(similar.prefix)}, which has a policy too`];
+  if (old?.history === undefined) return [];
+  const { history = old.history, historyTtlMs = old.historyTtlMs } = change;
+  if (history === 'off') return ['the saved versions remain until they expire; keyval history --purge deletes them'];
+  const isSame = history === old.history && historyTtlMs === old.historyTtlMs;
+  return isSame ? [] : ['keyval rollback --at cannot reach back beyond this change, but --to can'];
 }
 
 async function load({ operands: [path], values, format }: Invocation): Promise<void> {
@@ -128,7 +155,7 @@ async function load({ operands: [path], values, format }: Invocation): Promise<v
 }
 
 async function readText(path: string): Promise<string> {
-  if (path !== '-') return readNamedFile({ option: 'FILE', path });
+  if (path !== '-') return readNamedFile({ option: 'policy load', path });
   const bytes = await readInput(FILE_BYTES_MAX);
   return new TextDecoder(encodingOfJson(bytes)).decode(bytes);
 }

@@ -3,7 +3,14 @@ import { counted } from '../../base/counted.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { listKeys } from '../history/listed-keys.ts';
-import { noPolicyError, policiesOf, type Selection, selectionOf, withState } from '../history/selection.ts';
+import {
+  noMatchText,
+  noPolicyError,
+  policiesOf,
+  type Selection,
+  selectionOf,
+  withState,
+} from '../history/selection.ts';
 import { findGap, type RollbackPlan, SKIP_REASONS, type Step, TimedRollback } from '../history/timed-rollback.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
@@ -22,6 +29,8 @@ const OPTIONS_OF_TO = ['if-revision', ...Object.keys(fenceOptions)];
 const OPTIONS_OF_AT = ['prefix', 'dry-run', 'force'];
 /** A time that was copied from a history can be this far ahead of the local clock. */
 const CLOCK_SKEW_MS_MAX = 60_000;
+
+const MEMORY_ADVICE = 'raise the limit and repeat the rollback, but do not purge the versions that it has to restore';
 
 const STEP_FORMATS: ItemFormats<Step> = {
   lineOf: ({ action, key }) => `${action}\t${oneLine(key)}`,
@@ -58,7 +67,7 @@ export const rollback: Command = {
     ['keyval rollback --prefix config/ --at 2026-03-01T02:30:00Z', 'restore all keys with a prefix'],
   ],
   async run({ operands: [operand], values, format }) {
-    const [revision, at] = [values.revision('to'), values.text('at')];
+    const [revision, at] = [parseTo(values.text('to')), values.text('at')];
     if ((revision === undefined) === (at === undefined)) throw usage('pass either --to REVISION or --at TIME');
     const misplaced = (at === undefined ? OPTIONS_OF_AT : OPTIONS_OF_TO).find((name) => values.isGiven(name));
     if (misplaced !== undefined) throw usage(`--${misplaced} needs ${at === undefined ? '--at' : '--to'}`);
@@ -71,12 +80,24 @@ export const rollback: Command = {
   },
 };
 
-async function restoreRevision({ name, field }: Selection, to: bigint, values: Values, format: Format): Promise<void> {
+async function restoreRevision(selection: Selection, to: bigint, values: Values, format: Format): Promise<void> {
+  const { name, field } = selection;
   const ifRevision = values.revision('if-revision');
   const options = { ...(ifRevision !== undefined && { ifRevision }), ...fenceOf(name, values) };
-  const revision = await withClient(values, (client) => client.rollback(name, to, options));
+  const revision = await withClient(values, (client) =>
+    client.rollback(name, to, options).catch(async (error: KeyvalError) => {
+      const hasNoPolicy = error.code === 'KV_NOT_FOUND' && (await policiesOf(client, selection)).length === 0;
+      if (hasNoPolicy) throw noPolicyError(selection);
+      throw error.code === 'KV_OUT_OF_MEMORY' ? withState(error, MEMORY_ADVICE) : error;
+    }),
+  );
   const line = revision === 0n && process.stdout.isTTY ? 'deleted' : revisionText(revision);
   await printResult(format, { ...field, revision: `${revision}` }, line);
+}
+
+function parseTo(text: string | undefined): bigint | undefined {
+  if (text === undefined || /^\d{1,20}$/.test(text)) return text === undefined ? text : BigInt(text);
+  throw usage(`--to must be a revision that keyval history KEY lists, got ${quoted(text)}; for a time, use --at`);
 }
 
 function parseAt(text: string): number {
@@ -97,7 +118,9 @@ async function planOf(client: BytesClient, selection: Selection, atMs: number, v
   // A nested policy with a shorter history must not prevent the rollback of the other keys.
   const isEnclosed = Buffer.byteLength(policies[0].prefix) <= selection.name.length;
   if (gaps[0] !== null && (isEnclosed || !gaps.includes(null)))
-    throw usage(`cannot roll back to ${exactTimeText(atMs)}: ${gaps[0]}; pass a later time, or restore a backup`);
+    throw usage(
+      `cannot roll back to ${exactTimeText(atMs)}: ${gaps[0]}; pass a later time, restore a version that keyval history KEY lists with --to, or restore a backup`,
+    );
   const isDryRun = values.flag('dry-run');
   const ephemeralKeys = isDryRun ? (await findEphemeralKeys(client, selection.name)).names : new Set<string>();
   return { atMs, policies, isDryRun, overwritesExpiring: values.flag('force'), ephemeralKeys };
@@ -109,7 +132,7 @@ async function restoreTime(
   plan: RollbackPlan,
   format: Format,
 ): Promise<void> {
-  const at = exactTimeText(plan.atMs);
+  const [at, startedAt] = [exactTimeText(plan.atMs), exactTimeText(Date.now() - 1)];
   const counts = { restore: 0, delete: 0, skip: 0, unchanged: 0, unrecorded: 0 };
   async function* changes(): AsyncGenerator<Step> {
     for await (const step of new TimedRollback(client, plan).run(listKeys(client, selection))) {
@@ -121,19 +144,19 @@ async function restoreTime(
   if (plan.isDryRun) await printItems(changes(), format, STEP_FORMATS);
   else {
     client.dispatcher.announcements.add('rollback', selection.name, at);
-    await Array.fromAsync(changes()).catch((error: unknown) => {
-      throw withState(
-        error,
-        `some keys may have been rolled back, and it is safe to repeat the command with --at ${at}`,
-      );
+    await Array.fromAsync(changes()).catch((error: KeyvalError) => {
+      const advice = error.code === 'KV_OUT_OF_MEMORY' ? MEMORY_ADVICE : 'it is safe to repeat the command';
+      throw withState(error, `some keys may have been rolled back to --at ${at}; ${advice}`);
     });
   }
   const { restore: restored, delete: deleted, skip: skipped, unrecorded } = counts;
+  if (Object.values(counts).every((count) => count === 0)) note(noMatchText(selection, 'key or version'));
   if (unrecorded > 0) note(`the rollback ignores ${counted(unrecorded, 'key')} with a TTL or without a history`);
   const [restoredText, deletedText] = [counted(restored, 'key'), counted(deleted, 'key')];
   if (plan.isDryRun) note(`nothing was written; --at ${at} restores ${restoredText} and deletes ${deletedText}`);
   else {
     const document = { ...selection.field, atMs: plan.atMs, restored, deleted, skipped };
+    if (restored + deleted > 0 && process.stderr.isTTY) note(`to undo this rollback, use --at ${startedAt}`);
     await unlessReaderGone(printResult(format, document, `restored ${restoredText} and deleted ${deletedText}`));
   }
   // The records of a nested policy may have expired, so its deleted keys cannot be counted.

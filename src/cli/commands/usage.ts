@@ -19,7 +19,7 @@ export const usage: Command = {
   optionalOperands: 1,
   summary: 'show the keys and bytes by prefix, and the largest keys',
   details:
-    'The primaries count their keys, and send no values. BYTES is the length of the keys and values, without replicas and overhead. NO TTL is the share of those bytes that never expires. If quotas apply to the keys, their use is shown too. The command requires the read permission for PREFIX. The exit code is 1 if some partitions could not be counted.',
+    'The primaries count their keys, and send no values. BYTES is the length of the keys and values, without replicas and overhead. NO TTL is the share of those bytes that never expires. If quotas apply to the keys, their use is shown too. It includes the previous values of a history, which are under .keyval-history/. The command requires the read permission for PREFIX. The exit code is 1 if some partitions could not be counted.',
   options: {
     delimiters: valueOption('the characters that end a prefix', '/:'),
     limit: valueOption('number of top-level prefixes to list; large ones are always listed', `${USAGE_LIMIT.default}`),

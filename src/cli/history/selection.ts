@@ -57,6 +57,13 @@ export function noPolicyError({ label }: Selection): KeyvalError {
   return new KeyvalError('KV_NOT_FOUND', text);
 }
 
+/** Returns the warning for a selection that has no key and no version, which is probably a typo. */
+export function noMatchText({ label, isPrefix, name }: Selection, noun: string): string {
+  const hint =
+    !isPrefix && /[/:]$/.test(name.toString()) ? '; to select all keys that start with it, use --prefix' : '';
+  return `no ${noun} matches ${label}${hint}`;
+}
+
 /** Adds the state in which a failed command has left the keys to its error. */
 export function withState(cause: unknown, state: string): unknown {
   return cause instanceof KeyvalError ? new KeyvalError(cause.code, `${cause.message}; ${state}`, { cause }) : cause;

@@ -34,7 +34,14 @@ const SETTINGS: ReadonlyMap<string, Setting> = new Map<string, Setting>([
       parse: orOff((text) => (/^\d+$/.test(text) ? Number(text) : null)),
     },
   ],
-  ['history-ttl', { field: 'historyTtlMs', rule: 'a duration (such as 12h or 30d)', parse: parseDurationMs }],
+  [
+    'history-ttl',
+    {
+      field: 'historyTtlMs',
+      rule: 'a duration with a unit (such as 12h or 30d)',
+      parse: (text) => (/\d$/.test(text) ? null : parseDurationMs(text)),
+    },
+  ],
 ]);
 const SET_USAGE = "usage: keyval policy set PREFIX NAME=VALUE…, such as keyval policy set '{shop}/' quota=1G";
 
@@ -80,7 +87,8 @@ const policySchema = v.strictObject(
     historySinceMs: v.exactOptional(v.unknown()),
     use: v.exactOptional(v.unknown()),
   },
-  'a policy must be an object with "prefix" and the settings "quotaBytes", "history" or "historyTtlMs"',
+  ({ expected, received }) =>
+    `${expected === 'never' ? `the field ${received} is unknown; ` : ''}a policy must be an object with "prefix" and the settings "quotaBytes", "history" or "historyTtlMs"`,
 );
 const FILE_RULE = 'expected an object with the list "policies", as keyval policy ls --output json prints it';
 const fileSchema = v.object({ policies: v.array(policySchema, FILE_RULE) }, FILE_RULE);
@@ -97,7 +105,7 @@ export function parsePolicyFile(text: string, source: string): PrefixChange[] {
   try {
     document = new JsonDocument(text);
   } catch (error) {
-    throw error instanceof JsonSyntaxError ? invalid(error.position, error.message) : error;
+    throw error instanceof JsonSyntaxError ? invalid(error.position, `${error.message}; ${FILE_RULE}`) : error;
   }
   const result = v.safeParse(fileSchema, document.value);
   if (!result.success) {
@@ -109,6 +117,7 @@ export function parsePolicyFile(text: string, source: string): PrefixChange[] {
     const position = (): TextPosition => document.positionOf(['policies', index]);
     const problem = findPolicyError(prefix, change);
     if (problem !== null) throw invalid(position(), problem);
+    if (prefix.includes('\ufffd')) throw invalid(position(), 'the prefix has invalid bytes; save the file as UTF-8');
     if (changes.has(prefix)) throw invalid(position(), `the prefix ${quoted(prefix)} appears twice`);
     if ('historyTtlMs' in change && !('history' in change))
       throw invalid(position(), '"historyTtlMs" requires "history"');

@@ -32,5 +32,7 @@ function quotaCells({ prefix, quotaBytes, use }: PolicyInfo): string[] {
 
 function historyCell({ history, historyTtlMs }: PolicyInfo): string {
   if (history === undefined) return '-';
-  return historyTtlMs === undefined ? `${history}` : `${history} for ${durationText(historyTtlMs)}`;
+  return historyTtlMs === undefined
+    ? `${history}`
+    : `last ${history}, for ${durationText(historyTtlMs).replace(/ 0\w$/, '')}`;
 }

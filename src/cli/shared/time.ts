@@ -1,6 +1,6 @@
 /** Parses and prints points in time. */
 
-const ZONED_TIME = /^(\d{4}-\d\d-\d\d)T\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:\d\d)$/;
+const ZONED_TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|[+-]\d\d:?\d\d)$/;
 
 /** Parses a time with a zone, such as `2026-03-01T02:30:00Z`, into Unix milliseconds. Returns null if it is invalid. */
 export function parseZonedTime(text: string): number | null {

@@ -73,7 +73,10 @@ export function writeRangePage(
     to.user?.may('read', body, start + codec.RANGE_PREFIX, codec.rangeFromAt(body, start)) === false;
   let count = 0;
   for (; !merge.isDone && count < entriesMax && frames.frameBytes < SCAN_PAGE_BYTES_MAX; merge.advance()) {
-    if (isOnlyRecords && !isRecord(merge.keys, merge.slot)) continue;
+    if (isOnlyRecords && !isRecord(merge.keys, merge.slot)) {
+      to.units += 1;
+      continue;
+    }
     writeEntry(to, merge.keys, merge.slot, (primaries[merge.source] as RangePartition).logTimeMs(), withValues);
     count += 1;
   }

@@ -41,7 +41,8 @@ export class Histories {
       copyBytes(bytes, keyStart, keyEnd, body, entry.SAVE_KEY);
       const length = entry.SAVE_KEY + keyEnd - keyStart;
       partition.primary.append(EntryKind.saveVersion, partition.logTimeMs(), body, 0, length);
-      partition.log.addBuiltBytes(copiedLength(keys, keys.find(bytes, keyStart, keyEnd)));
+      if (!changes.isCertain)
+        partition.log.addBuiltBytes(savedLength(keys, keys.find(bytes, keyStart, keyEnd), changes));
     }
   }
 }
@@ -49,19 +50,17 @@ export class Histories {
 /** Returns what the record for a change counts against a quota, or 0 if none is created. `slot` is that of the key. */
 export function recordQuotaCost(keys: KeyTable, slot: number, change: WriteChanges, bytes: Uint8Array): number {
   if (!entry.createsRecord(keys, slot, change.endsAbsence)) return 0;
-  const valueLength = slot < 0 || keys.lifetime(slot) !== 0 ? 0 : keys.valueLength(slot);
-  return quotaCostOf(recordNameLength(bytes, change.keyStart, change.keyEnd) + valueLength);
+  return quotaCostOf(recordNameLength(bytes, change.keyStart, change.keyEnd) + savedLength(keys, slot, change));
 }
 
-/** Like `recordQuotaCost`, for the node's memory. A delete needs only what the record takes beyond the key. */
+/** Like `recordQuotaCost`, for the node's memory. A value that the write certainly frees needs none. */
 export function recordMemory(keys: KeyTable, slot: number, change: WriteChanges, bytes: Uint8Array): number {
   if (!entry.createsRecord(keys, slot, change.endsAbsence)) return 0;
   const nameLength = recordNameLength(bytes, change.keyStart, change.keyEnd);
-  if (change.effect === Effect.remove) return bytesNeeded(nameLength, 0) - (change.keyEnd - change.keyStart);
-  return keys.growthBytesPerKey + bytesNeeded(nameLength, copiedLength(keys, slot));
+  return keys.growthBytesPerKey + bytesNeeded(nameLength, change.isCertain ? 0 : savedLength(keys, slot, change));
 }
 
-/** Returns the number of bytes that a record copies from the key in `slot`. It shares the array of a large value. */
-function copiedLength(keys: KeyTable, slot: number): number {
-  return slot < 0 || keys.lifetime(slot) !== 0 || keys.largeValue(slot) !== null ? 0 : keys.valueLength(slot);
+/** A value whose TTL is being removed counts already, because the next write in flight would save it. */
+function savedLength(keys: KeyTable, slot: number, { effect }: WriteChanges): number {
+  return slot >= 0 && (keys.lifetime(slot) === 0 || effect === Effect.touch) ? keys.valueLength(slot) : 0;
 }

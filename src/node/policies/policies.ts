@@ -30,7 +30,7 @@ import { WriteGrowth } from './write-growth.ts';
 const ROUND_MS = 5;
 
 const PURGE_ADVICE =
-  '; the key has a history, so even a delete needs memory for the previous value, and keyval history --purge frees it';
+  '; the key has a history, so even a delete needs memory, and keyval history --purge frees some only by discarding the previous values for good';
 
 export interface Rejection {
   readonly code: Code;
@@ -187,7 +187,9 @@ export class Policies {
     const growsSlightly = slot >= 0 && (effect === Effect.increment || isScheduleState(bytes, keyStart, keyEnd));
     const mayUseReserve = isRemoval || growsSlightly || effect === Effect.storeEphemeral;
     const evictableBytes = slot >= 0 && keys.isEvictable(slot) ? oldBytes : 0;
-    this.#growth.add(quota, newBytes + recordBytes - oldBytes, evictableBytes, mayUseReserve);
+    // A record is made before the write is applied, and remains beside the old value if the write fails.
+    const keyGrowth = recordBytes > 0 && !change.isCertain ? Math.max(0, newBytes - oldBytes) : newBytes - oldBytes;
+    this.#growth.add(quota, keyGrowth + recordBytes, evictableBytes, mayUseReserve);
   }
 
   #admitRecords(partition: PartitionPrimary): boolean {

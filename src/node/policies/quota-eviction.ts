@@ -8,13 +8,12 @@ import type { QuotaLedger } from './quota-ledger.ts';
 
 /** The number of random keys among which the best victim is chosen. */
 const SAMPLE_KEYS = 8;
-/** The most keys, and bytes of their names, that all primaries of a node evict for one quota in one round. */
-export const ROUND_KEYS_MAX = 2048;
+/** The most bytes of names that a primary evicts for one quota in one round. */
 const ROUND_NAME_BYTES_MAX: number = 64 * 1024;
 
 /**
  * Evicts `fraction` of a quota's evictable keys in a partition, rounded at random to an integer. Without an `order` of
- * use, it prefers the keys that are closest to expiry.
+ * use, it prefers the keys that are closest to expiry. The quota must have an evictable key in the partition.
  */
 export function evictFraction(
   partition: PartitionPrimary,
@@ -27,7 +26,6 @@ export function evictFraction(
   const { keys } = partition.state;
   const usage = keys.usage as PrefixUsage;
   const count = usage.evictableCounts[quota] as number;
-  if (count === 0) return;
   let nameBytes = 0;
   for (let left = Math.floor(fraction * count + random.u32() / 2 ** 32); left > 0; left -= 1) {
     if (!partition.writable || nameBytes >= ROUND_NAME_BYTES_MAX) return;

@@ -9,7 +9,7 @@ import type { QuotaFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 import type { Evictor } from '../eviction/evictor.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import { evictFraction, ROUND_KEYS_MAX } from './quota-eviction.ts';
+import { evictFraction } from './quota-eviction.ts';
 import { type LedgerSums, QuotaLedger } from './quota-ledger.ts';
 import { QuotaUsage } from './quota-usage.ts';
 import type { WriteGrowth } from './write-growth.ts';
@@ -18,6 +18,8 @@ import type { WriteGrowth } from './write-growth.ts';
 const EVICTION_SHARE = 0.9;
 const BATCH_SHARE = 0.01;
 const RESERVE_SHARE = 1.1;
+/** The most keys that all primaries of a node evict in one round. */
+const ROUND_KEYS_MAX = 2048;
 /** How long memory is set aside for a delayed write. It is longer than a client's pause between two attempts. */
 const DEMAND_MS = 2000;
 
@@ -75,9 +77,12 @@ export class Quotas implements LedgerSums {
     const bytes = growth.net[quota] as number;
     const pendingBytes = this.pendingBytes[quota] as number;
     const limit = this.limits[quota] as number;
-    if (bytes > 0) return this.usage.usedBytes(quota) + pendingBytes + bytes <= limitFor(limit, growth);
-    // Many writes in flight could each replace the same key with a new one, so their number is limited too.
-    return growth.gross[quota] === 0 || pendingBytes <= limit * (RESERVE_SHARE - 1);
+    const expectedBytes = this.usage.usedBytes(quota) + pendingBytes;
+    // Concurrent writes that replace one key with another could all count on the same delete.
+    if (bytes <= 0) return growth.gross[quota] === 0 || pendingBytes === 0 || expectedBytes <= limit * RESERVE_SHARE;
+    // A smaller write must not take the memory that is set aside for a larger one.
+    const neededBytes = growth.mayUseReserve ? bytes : Math.max(bytes, this.#activeDemandBytes(quota));
+    return expectedBytes + neededBytes <= limitFor(limit, growth);
   }
 
   /**
@@ -100,7 +105,7 @@ export class Quotas implements LedgerSums {
     const levelBytes = isStuck ? usedBytes : Math.min(usedBytes, this.#defaultLevel(quota));
     if (levelBytes > remainingBytesMax && levelBytes - this.#evictableOnPrimaries(quota) > remainingBytesMax)
       return false;
-    if (bytes >= (this.#demandBytes[quota] as number) || nowMs > (this.#demandUntilMs[quota] as number)) {
+    if (bytes >= this.#activeDemandBytes(quota)) {
       this.#demandBytes[quota] = bytes;
       this.#demandUntilMs[quota] = nowMs + DEMAND_MS;
     }
@@ -150,27 +155,39 @@ export class Quotas implements LedgerSums {
   evict(): void {
     const { primaries, random, nowMs } = this.#context;
     const { uses } = this.#eviction;
-    let ready: PartitionPrimary[] | undefined;
+    let tooFull = 0;
     for (let quota = 0; quota < this.limits.length; quota += 1) {
       const highBytes = (this.#defaultLevel(quota) + (this.limits[quota] as number)) / 2;
       if (this.usage.usedBytes(quota) <= highBytes) this.#relievedAtMs[quota] = nowMs;
-      const fraction = this.#fractionToEvict(quota);
-      if (fraction === 0) continue;
-      ready ??= primaries.filter((one): one is PartitionPrimary => one?.writable === true && !one.ledger?.isEvicting);
-      const count = ready.reduce((sum, { state }) => sum + (state.keys.usage?.evictableCounts[quota] ?? 0), 0);
+      if (this.#fractionToEvict(quota) > 0) tooFull += 1;
+    }
+    if (tooFull === 0) return;
+    // A table that has just been loaded is not counted yet.
+    const ready = primaries.filter(
+      (one): one is PartitionPrimary =>
+        !!one?.state.keys.usage && !!one.state.keys.evictableCount && one.writable && !one.ledger?.isEvicting,
+    );
+    for (let quota = 0; quota < this.limits.length; quota += 1) {
+      const wanted = this.#fractionToEvict(quota);
+      if (wanted === 0) continue;
+      const countIn = ({ state }: PartitionPrimary): number => state.keys.usage?.evictableCounts[quota] ?? 0;
+      const fraction = Math.min(wanted, ROUND_KEYS_MAX / tooFull / ready.reduce((sum, one) => sum + countIn(one), 0));
       for (const partition of ready) {
+        if (countIn(partition) === 0) continue;
         const order = uses.isOn ? uses.orderOf(partition.state.keys) : null;
-        const limited = Math.min(fraction, ROUND_KEYS_MAX / count);
-        evictFraction(partition, this.#ledgerOf(partition), quota, limited, order, random);
+        evictFraction(partition, this.#ledgerOf(partition), quota, fraction, order, random);
       }
     }
-    for (const partition of ready ?? []) if (partition.ledger?.isEvicting) partition.changed();
+    for (const partition of ready) if (partition.ledger?.isEvicting) partition.changed();
+  }
+
+  #activeDemandBytes(quota: number): number {
+    return this.#context.nowMs <= (this.#demandUntilMs[quota] as number) ? (this.#demandBytes[quota] as number) : 0;
   }
 
   #fractionToEvict(quota: number): number {
     const limit = this.limits[quota] as number;
-    const isDemanded = this.#context.nowMs <= (this.#demandUntilMs[quota] as number);
-    const demandBytes = isDemanded ? (this.#demandBytes[quota] as number) : 0;
+    const demandBytes = this.#activeDemandBytes(quota);
     const excessBytes = this.usage.usedBytes(quota) - Math.min(this.#defaultLevel(quota), limit - demandBytes);
     const evictableBytes = this.usage.evictableBytes(quota);
     if (excessBytes <= 0 || evictableBytes === 0) return 0;

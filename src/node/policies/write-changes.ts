@@ -26,6 +26,7 @@ export const Effect = {
   touch: 5,
 } as const;
 
+const CONDITIONS: number = write.WriteFlag.ifRevision | write.WriteFlag.fenced;
 const digits: Uint8Array = new Uint8Array(DECIMAL_BYTES_MAX);
 
 /** A cursor over the keys that a write may change. It must not be interleaved with other cursors over the write. */
@@ -35,6 +36,8 @@ export class WriteChanges {
   effect: number = Effect.touch;
   /** The `EndsAbsence` case in which the write could leave the key with a value that has no TTL. */
   endsAbsence: number = EndsAbsence.never;
+  /** True for a put or delete of one key that has no condition, and therefore certainly replaces the key's value. */
+  isCertain = false;
   /** The length of the new value, or the offset of the amount of an increment. */
   #argument = 0;
   #bytes: Uint8Array = digits;
@@ -46,6 +49,8 @@ export class WriteChanges {
   reset(row: OperationRow, bytes: Uint8Array, start: number, end: number): this {
     this.#bytes = bytes;
     this.#kind = row.entryKind as number;
+    this.isCertain =
+      (this.#kind === WriteKind.put || this.#kind === WriteKind.remove) && !write.hasFlag(bytes, start, CONDITIONS);
     this.keyStart = start + write.WRITE_KEY;
     this.keyEnd = write.keyEndOf(bytes, start);
     this.#keys = row.keys === null ? null : row.keys.keysIn(bytes, this.keyEnd, end);

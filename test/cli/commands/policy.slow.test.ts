@@ -30,6 +30,13 @@ test.serial('policy set changes and removes a quota, and needs --force below the
   t.regex(stdout, /^"\\u001b\[2J\\n\*" +2\.0 MiB +0 B /m);
   t.is((await run('set', '', 'quota=off')).code, 0);
   t.like(JSON.parse((await run('ls', '--output', 'ndjson')).stdout), { prefix: '\x1b[2J\n*', quotaBytes: 2 * MIB });
+  t.regex((await run('rm', 'c/')).stderr, /to remove a policy, run .* quota=off history=off/);
+  t.regex((await run('set', '{c}/', 'history=3', 'history-ttl=5000')).stderr, /a duration with a unit/);
+  t.is((await run('set', '{c}/', 'history=3')).stderr, '');
+  t.regex((await run('ls')).stdout, /last 3, for 30d$/m);
+  t.regex((await run('set', 'c/', 'history=3')).stderr, /matches other keys than '\{c\}\/'/);
+  t.regex((await run('set', '{c}/', 'history=4')).stderr, /--at cannot reach back beyond this change/);
+  t.regex((await run('set', '{c}/', 'history=off')).stderr, /remain until they expire/);
 });
 
 test.serial('policy load restores the output of ls, and changes nothing if the file is invalid', async (t) => {
@@ -44,6 +51,13 @@ test.serial('policy load restores the output of ls, and changes nothing if the f
   t.regex(
     (await load(saved.replace(`${MIB}`, '7'))).stderr,
     /KV_USAGE: standard input:\d+:\d+: .*no policy was changed/,
+  );
+  t.regex((await load('{"policies":[{"prefix":"a","quota":1}]}')).stderr, /the field "quota" is unknown/);
+  const latin1 = join(folderFor(t), 'latin1.json');
+  writeFileSync(latin1, saved.replace('shop/', 'café/'), 'latin1');
+  t.regex(
+    (await keyval(t, target.address, ['policy', 'load', latin1])).stderr,
+    /invalid bytes; save the file as UTF-8/,
   );
   const many = Array.from({ length: 65 }, (_, index) => ({ prefix: `${index}/`, quotaBytes: MIB }));
   t.regex((await load(JSON.stringify({ policies: many }))).stderr, /65 policies, but the limit is 64/);

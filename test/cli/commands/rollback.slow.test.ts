@@ -160,6 +160,9 @@ test.serial('rollback rejects a time that the history does not cover, and invali
     [`config/k --at ${at} --fence 1`, 2, /--fence needs --to/],
     [`config/k --at ${at} --to 0`, 2, /either --to REVISION or --at TIME/],
     ['config/.keep --to 0', 2, /KV_BAD_KEY/],
+    ['config/k --to 10m', 2, /that keyval history KEY lists, got '10m'; for a time, use --at/],
+    ['plain --to 0', 3, /no policy records the changes of the key 'plain'/],
+    [`config/ --at ${at.replace('Z', '+0000')}`, 0, /no key or version matches the key 'config\/'.*use --prefix/],
   ];
   for (const [line, code, message] of cases) {
     const ended = await run(`rollback ${line}`);
@@ -168,6 +171,21 @@ test.serial('rollback rejects a time that the history does not cover, and invali
   }
   t.is(await kv.get('config/k'), 'v');
 });
+
+test.serial(
+  'a rollback that fails at a quota advises against a purge, and succeeds once the quota is raised',
+  async (t) => {
+    const { kv, run } = await nodeWithHistory(t);
+    await kv.admin().setPolicy('config/', { quotaBytes: 2 ** 20 });
+    await kv.put('config/k', 'g'.repeat(400_000));
+    const at = await markTime();
+    await kv.put('config/k', 'b'.repeat(400_000));
+    t.regex((await run(`rollback config/k --at ${at}`)).stderr, /quota exceeded.*raise the limit.*do not purge/);
+    t.like(await run('policy set config/ quota=2MiB'), { code: 0, stderr: '' });
+    t.like(await run(`rollback config/k --at ${at}`), { code: 0 });
+    t.is(await kv.get('config/k'), 'g'.repeat(400_000));
+  },
+);
 
 test.serial('a restricted user lists, rolls back and purges only its own keys', async (t) => {
   const users = join(folderFor(t), 'users.json');
@@ -189,6 +207,10 @@ test.serial('a restricted user lists, rolls back and purges only its own keys', 
   ]);
   for (const line of [...forbidden, 'history config/bank/k'])
     t.regex((await asShop(line)).stderr, /KV_FORBIDDEN/, line);
+  t.regex(
+    (await asShop('history --purge config/news/k')).stderr,
+    /needs the permission 'write' for 'config\/news\/k';/,
+  );
   t.deepEqual(await asShop('history --purge --prefix config/shop/'), ok('purged 7 versions\n'));
   t.deepEqual(Object.values(await contentOf(kv)), ['new', 'new', 'old']);
   t.deepEqual(await versionsOf(kv, 'config/news/k'), ['old', null]);

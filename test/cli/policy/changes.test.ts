@@ -50,7 +50,7 @@ test('parsePolicyFile gives the position and the cause of each error', (t) => {
     ['', /^p\.json:1:1: expected a value/],
     ['[]', /^p\.json:1:1: expected an object with the list "policies"/],
     [second('null'), /^p\.json:2:1: a policy must be an object/],
-    [second('{"prefix":"b/","quota":1}'), /^p\.json:2:\d+: a policy must be an object/],
+    [second('{"prefix":"b/","quota":1}'), /^p\.json:2:\d+: the field "quota" is unknown; a policy must be an object/],
     [second('{"prefix":"b/","quotaBytes":"1G"}'), /^p\.json:2:29: "quotaBytes" must be a number/],
     [second('{"prefix":"b/","quotaBytes":5}'), /^p\.json:2:1: .*at least/],
     [second('{"prefix":"b/"}'), /^p\.json:2:1: .*is empty/],

@@ -155,3 +155,39 @@ scenario(
     t.true(await kv.delete(`c/${deleted}`));
   },
 );
+
+scenario('deletes that fail their condition cannot take a quota above 110 %', DISTANT, async (t, c) => {
+  const kv = c.client;
+  const keys = Array.from({ length: 45 }, (_, at) => `{c}/${at}`);
+  await Promise.all(keys.map((key) => kv.put(key, 'v'.repeat(20_000))));
+  await kv.admin().setPolicy('{c}/', { quotaBytes: MIB, history: 3 });
+  const deletes = keys.map((key) => ({ delete: key }));
+  await t.throwsAsync(kv.atomic([{ check: '{c}/0', revision: 1n }, ...deletes]), NEEDS_PURGE);
+  const clients = keys.map(() => c.sim.addClient({ timeoutMs: 20_000 }).client);
+  await countOutcomes(clients.map((client, at) => client.delete(keys[at] as string, { ifRevision: 1n })));
+  t.true(highestUse(c, '{c}/') <= 1.1, `the use is ${highestUse(c, '{c}/')}`);
+  await purge(kv);
+  t.is(await kv.deletePrefix('{c}/'), keys.length);
+});
+
+scenario(
+  'deleting a large prefix that has a history evicts no key of another prefix',
+  { ...cacheWith('lru'), ...DISTANT, memoryBytesMax: 32 * MIB },
+  async (t, c) => {
+    const count = await flood(c, 4 * MIB, { prefix: 'other/' });
+    for (let batch = 0; batch < 10; batch += 1)
+      await Promise.all(Array.from({ length: 50 }, (_, at) => c.client.put(`{c}/${batch}/${at}`, 'v'.repeat(30_000))));
+    await c.client.admin().setPolicy('{c}/', { history: 3 });
+    t.is(await c.client.deletePrefix('{c}/'), 500);
+    await c.sleep(500);
+    t.is((await keysOf(c, 'other/')).length, count);
+  },
+);
+
+scenario('pipelined changes of a TTL cannot copy a value beyond its quota', DISTANT, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('c/', { quotaBytes: MIB, history: 100 });
+  await kv.put('c/k', 'v'.repeat(300_000), { ttlMs: HOUR_MS });
+  await countOutcomes(Array.from({ length: 80 }, (_, at) => kv.expire('c/k', at % 2 ? HOUR_MS : Infinity)));
+  t.true(highestUse(c, 'c/') <= 1.1, `the use is ${highestUse(c, 'c/')}`);
+});

@@ -307,3 +307,37 @@ scenario(
     await t.throwsAsync(c.client.put(`${own}k`, 'x'), OVER_QUOTA);
   },
 );
+
+scenario('repeated races of transactions that replace the same key do not accumulate', DISTANT, async (t, c) => {
+  const value = 'v'.repeat(5000);
+  await c.client.admin().setPolicy('{a}/', { quotaBytes: MIB });
+  await c.client.put('{a}/100/0', value);
+  await fillQuota(c, '{a}/filler/');
+  for (let round = 100; round < 130; round += 1) {
+    const replace = (at: number): Promise<unknown> =>
+      c.client.atomic([{ delete: `{a}/${round}/0` }, { put: `{a}/${round + 1}/${at}`, value }]);
+    await countOutcomes(Array.from({ length: 10 }, (_, at) => replace(at)));
+  }
+  t.true(highestUse(c, '{a}/') < 1.11, `the use is ${highestUse(c, '{a}/')}`);
+});
+
+cacheScenario('a flood of small writes does not starve a large one', { ...DISTANT, ...UNLIMITED }, async (t, c) => {
+  await c.client.admin().setPolicy('{a}/', { quotaBytes: 2 * MIB });
+  const flooded = flood(c, 80 * MIB, { prefix: '{a}/small/', loops: 100 });
+  await c.sleep(500);
+  const { client } = c.sim.addClient({ timeoutMs: 3000 });
+  await t.notThrowsAsync(client.atomic([{ put: '{a}/large', value: 'v'.repeat(400_000), ttlMs: HOUR_MS }]));
+  await flooded;
+});
+
+scenario('a quota evicts while the table of another primary is not counted yet', cacheWith('lru'), async (t, c) => {
+  await flood(c, 1.2 * MIB);
+  await c.client.admin().setPolicy('cache/', { quotaBytes: 2 * MIB });
+  const node = nodeOf(c.primary);
+  const { quotas } = node.dataPlane.policies;
+  node.context.primaries[0]?.state.keys.usage?.detach();
+  quotas?.limits.fill(MIB / 2);
+  c.sim.world.schedule(c.primary.process, 0, () => quotas?.evict());
+  await c.sleep(1000);
+  t.true(evictedKeys(c) > 0);
+});
