@@ -2,7 +2,7 @@
 import type { PolicyChange } from '../../src/base/policies.ts';
 import type { RespClient } from '../../tools/resp-client.ts';
 import { cacheScenario, MIB } from '../node/eviction/support.ts';
-import { fillQuota, highestUse, quotaFacts } from '../node/policies/support.ts';
+import { DISTANT, fillQuota, highestUse, quotaFacts } from '../node/policies/support.ts';
 import { type StoredCluster, scenario } from '../node/support/stored-cluster.ts';
 import { inTurn, pipelined } from './support/clients.ts';
 import { codesOf, SimGateway } from './support/simulated.ts';
@@ -177,5 +177,25 @@ scenario(
     t.regex(`${await redis.call('FLUSHDB')}`, /^-AMBIGUOUS some keys may remain.*quota exceeded.*--purge/);
     await c.client.deletePrefix(`.keyval-history/${DB1}`);
     t.is(await redis.call('FLUSHDB'), '+OK');
+  },
+);
+
+cacheScenario(
+  "with one partition, a flood at one database's quota does not delay the messages of another",
+  { ...DISTANT, partitions: 1, memoryBytesMax: 0 },
+  async (t, c) => {
+    await c.client.admin().setPolicy(DB1, { quotaBytes: MIB });
+    const gateway = new SimGateway(c);
+    let count = 0;
+    const flood = Array.from({ length: 80 }, async () => {
+      const redis = await gateway.connect();
+      await inTurn(redis, 'SELECT 1');
+      while (count < 1000) await inTurn(redis, `SET k${count++} ${'v'.repeat(8000)} EX 1000`);
+    });
+    const other = await gateway.connect();
+    await inTurn(other, 'SELECT 2', 'PUBLISH channel first');
+    await c.until(() => count > 300);
+    t.false(await c.waits(inTurn(other, 'PUBLISH channel second')));
+    await Promise.all(flood);
   },
 );

@@ -23,6 +23,8 @@ export interface ReplyTarget {
   readonly closed: boolean;
   /** The user whose permissions apply to this connection, if any. */
   readonly user?: User | null;
+  /** The name that the client gave at its login. */
+  readonly name?: string;
   /** The hex prefix shared by all session IDs on this connection, or '-' if it has not used a session yet. */
   owner: string;
   /**

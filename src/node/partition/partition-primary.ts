@@ -36,6 +36,7 @@ import { isBeyondWindow, isVeryOld } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { ApplyStatus, type PartitionState } from '../../state/partition-state.ts';
+import { isGatewayName } from '../access/access.ts';
 import type { Connection } from '../connection/connection.ts';
 import { unitsOfBulk } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
@@ -339,7 +340,9 @@ export class PartitionPrimary {
     if (isEarly) return replyEarly(to, messageId);
     const { policies } = this.#host;
     const violation = policies.isOn ? policies.check(this, kind, bytes, start, end) : null;
-    if (violation?.code === 'KV_OVERLOADED') this.#paced.add(kind, attachment, bytes, start);
+    // A gateway orders each user's commands itself, and one user's quota must not delay the messages of the others.
+    if (violation?.code === 'KV_OVERLOADED' && !isGatewayName(to.name ?? ''))
+      this.#paced.add(kind, attachment, bytes, start);
     if (violation !== null) return reject(to, messageId, violation.code, violation.text);
     if (!this.expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
