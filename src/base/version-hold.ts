@@ -1,5 +1,5 @@
 /**
- * Encodes a node's `--hold-version` in its incarnation (H36). A commander of any release copies the incarnation into the
+ * Encodes a node's `--hold-version` in its incarnation. A commander of any release copies the incarnation into the
  * cluster map, so the hold is known while its node is down, and the map stays readable for releases without holds.
  *
  *     5 random bytes | 40 1d | version u8

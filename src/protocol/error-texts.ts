@@ -181,7 +181,8 @@ export const QUOTA_TEXT_START = 'quota exceeded: ';
 const QUOTA_ADVICE = {
   temporary: ' until other writes have ended or keys have been evicted; retry later',
   full: '; delete some of its keys, or use keyval policy set to raise its quota',
-  unevictable: ', and only keys with a TTL can be evicted; delete other keys of the prefix, or use keyval policy set to raise its quota',
+  unevictable:
+    ', and only keys with a TTL can be evicted; delete other keys of the prefix, or use keyval policy set to raise its quota',
 } as const;
 
 export function quotaText(prefix: string, quotaBytes: number, cause: keyof typeof QUOTA_ADVICE): string {

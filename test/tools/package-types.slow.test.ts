@@ -22,7 +22,7 @@ test.serial(
     const types = files.filter((file) => file.startsWith('.dist/types/'));
     t.is(types.filter((file) => !file.includes('/shared')).length, 16);
     const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
-    t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPV]\d{1,2}\b.*/gm), null);
+    t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPQV]\d{1,2}\b.*/gm), null);
   },
 );
 
