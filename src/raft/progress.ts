@@ -32,8 +32,11 @@ export class Progress {
   snapshotSentMs = 0;
   /** The time of the follower's last reply of any kind in this term. */
   heardMs: number;
-  /** The time of the follower's last reply that showed that its disk is not holding up any entry. */
-  storedMs: number;
+  /**
+   * The time of the follower's last reply that showed that its disk is not holding up any entry. Unlike `heardMs`, it
+   * assumes nothing before the first reply, because a new leader must not rely on a voter that may be gone (H14).
+   */
+  storedMs: number = Number.NEGATIVE_INFINITY;
   /** The highest heartbeat round that the follower has acknowledged. */
   round = 0;
   /** The last heartbeat round sent to the follower. `#roundBeforeProbe` is its value when the last probe was sent. */
@@ -48,7 +51,6 @@ export class Progress {
     this.id = id;
     this.next = next;
     this.heardMs = nowMs;
-    this.storedMs = nowMs;
     this.inFlight = new InFlight(settings.inFlightMessagesMax, settings.inFlightBytesMax);
   }
 

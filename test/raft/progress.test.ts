@@ -78,3 +78,7 @@ test('InFlight limits appends by count and by bytes, and frees them in order', (
   sent.clear();
   t.deepEqual([sent.count, sent.bytes], [0, 0]);
 });
+
+test('H14: a follower that has not replied to a new leader has no time at which it stored an entry', (t) => {
+  t.is(new Progress(2, 5, settings, 1000).storedMs, Number.NEGATIVE_INFINITY);
+});
