@@ -4,7 +4,7 @@ const ZONED_TIME = /^(\d{4}-\d\d-\d\d)[T ]\d\d:\d\d(?::\d\d(?:\.\d{1,3})?)?(?:Z|
 
 /** Parses a time with a zone, such as `2026-03-01T02:30:00Z`, into Unix milliseconds. Returns null if it is invalid. */
 export function parseZonedTime(text: string): number | null {
-  const [day, ms] = [ZONED_TIME.exec(text)?.[1], Date.parse(text)];
+  const [day, ms] = [ZONED_TIME.exec(text)?.[1], Date.parse(text.replace(' ', 'T'))];
   // Date.parse turns February 30 into a day in March.
   return day !== undefined && !Number.isNaN(ms) && new Date(day).toISOString().startsWith(day) ? ms : null;
 }

@@ -50,7 +50,8 @@ export class Histories {
 /** Returns what the record for a change counts against a quota, or 0 if none is created. `slot` is that of the key. */
 export function recordQuotaCost(keys: KeyTable, slot: number, change: WriteChanges, bytes: Uint8Array): number {
   if (!entry.createsRecord(keys, slot, change.endsAbsence)) return 0;
-  return quotaCostOf(recordNameLength(bytes, change.keyStart, change.keyEnd) + savedLength(keys, slot, change));
+  const valueLength = slot >= 0 && keys.lifetime(slot) === 0 ? keys.valueLength(slot) : 0;
+  return quotaCostOf(recordNameLength(bytes, change.keyStart, change.keyEnd) + valueLength);
 }
 
 /** Like `recordQuotaCost`, for the node's memory. A value that the write certainly frees needs none. */

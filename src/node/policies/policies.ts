@@ -187,9 +187,16 @@ export class Policies {
     const growsSlightly = slot >= 0 && (effect === Effect.increment || isScheduleState(bytes, keyStart, keyEnd));
     const mayUseReserve = isRemoval || growsSlightly || effect === Effect.storeEphemeral;
     const evictableBytes = slot >= 0 && keys.isEvictable(slot) ? oldBytes : 0;
-    // A record is made before the write is applied, and remains beside the old value if the write fails.
-    const keyGrowth = recordBytes > 0 && !change.isCertain ? Math.max(0, newBytes - oldBytes) : newBytes - oldBytes;
-    this.#growth.add(quota, keyGrowth + recordBytes, evictableBytes, mayUseReserve);
+    let growthBytes = newBytes - oldBytes + recordBytes;
+    let worstBytes = growthBytes;
+    if (recordBytes > 0 && slot >= 0) {
+      // A record is made before the write is applied, and remains beside the old value if the write fails.
+      if (!change.isCertain) worstBytes = Math.max(growthBytes, recordBytes);
+      if (!change.replacesCommitted(keys, slot)) growthBytes = worstBytes;
+    }
+    // If one of several writes in flight removes the TTL, the next one saves the value after all.
+    if (hasHistory && slot >= 0 && keys.lifetime(slot) !== 0) worstBytes = newBytes + recordBytes;
+    this.#growth.add(quota, growthBytes, worstBytes, evictableBytes, mayUseReserve);
   }
 
   #admitRecords(partition: PartitionPrimary): boolean {
@@ -236,7 +243,7 @@ export class Policies {
     const evicting = this.#host.evictor.isOn ? 'unevictable' : 'full';
     const prefix = quotas.usage.prefixes.names[quota] as string;
     const text = quotaText(prefix, quotas.limits[quota] as number, isTemporary ? 'temporary' : evicting);
-    if (!isTemporary) quotas.onRejected(quota);
+    if (!isTemporary) quotas.onRejected(quota, this.#growth);
     return this.#rejection(isTemporary ? 'KV_OVERLOADED' : 'KV_OUT_OF_MEMORY', text);
   }
 

@@ -77,7 +77,8 @@ export class Quotas implements LedgerSums {
     const bytes = growth.net[quota] as number;
     const pendingBytes = this.pendingBytes[quota] as number;
     const limit = this.limits[quota] as number;
-    const expectedBytes = this.usage.usedBytes(quota) + pendingBytes;
+    const contendedBytes = pendingBytes === 0 ? 0 : (growth.contended[quota] as number);
+    const expectedBytes = this.usage.usedBytes(quota) + pendingBytes + contendedBytes;
     // Concurrent writes that replace one key with another could all count on the same delete.
     if (bytes <= 0) return growth.gross[quota] === 0 || pendingBytes === 0 || expectedBytes <= limit * RESERVE_SHARE;
     // A smaller write must not take the memory that is set aside for a larger one.
@@ -124,8 +125,10 @@ export class Quotas implements LedgerSums {
     }
   }
 
-  onRejected(quota: number): void {
+  /** Counts a write that has failed for good, and frees the memory that an earlier attempt of it has set aside. */
+  onRejected(quota: number, growth: WriteGrowth): void {
     addAt(this.rejectedWrites, quota, 1);
+    if (growth.net[quota] === this.#demandBytes[quota]) this.#demandBytes[quota] = 0;
   }
 
   #ledgerOf(partition: PartitionPrimary): QuotaLedger {

@@ -41,6 +41,7 @@ export class WriteChanges {
   /** The length of the new value, or the offset of the amount of an increment. */
   #argument = 0;
   #bytes: Uint8Array = digits;
+  #start = 0;
   #kind = 0;
   #keys: KeyCursor | null = null;
   #isBeforeOnlyKey = false;
@@ -48,9 +49,9 @@ export class WriteChanges {
   /** Starts at the write in `bytes[start, end)`, for which `writesKey` must be true. */
   reset(row: OperationRow, bytes: Uint8Array, start: number, end: number): this {
     this.#bytes = bytes;
+    this.#start = start;
     this.#kind = row.entryKind as number;
-    this.isCertain =
-      (this.#kind === WriteKind.put || this.#kind === WriteKind.remove) && !write.hasFlag(bytes, start, CONDITIONS);
+    this.isCertain = this.#replacesOneKey && !write.hasFlag(bytes, start, CONDITIONS);
     this.keyStart = start + write.WRITE_KEY;
     this.keyEnd = write.keyEndOf(bytes, start);
     this.#keys = row.keys === null ? null : row.keys.keysIn(bytes, this.keyEnd, end);
@@ -75,6 +76,23 @@ export class WriteChanges {
       return this.#set(key.neverGrows ? Effect.touch : Effect.create, key.valueBytes);
     const { isRead: isIfAbsent, valueBytes, ttlMs } = key as ReturnType<typeof rowsIn>;
     return this.#set(isIfAbsent ? Effect.create : Effect.store, valueBytes, ttlMs, EndsAbsence.always);
+  }
+
+  /** Returns whether the write replaces the existing key in `slot`, provided that no write in flight changes it first. */
+  replacesCommitted(keys: KeyTable, slot: number): boolean {
+    const bytes = this.#bytes;
+    const start = this.#start;
+    if (this.isCertain) return true;
+    return (
+      this.#replacesOneKey &&
+      !write.hasFlag(bytes, start, write.WriteFlag.fenced) &&
+      readU32(bytes, start + write.WRITE_EPOCH) === keys.epoch(slot) >>> 0 &&
+      readU32(bytes, start + write.WRITE_OPERATION) === keys.operation(slot) >>> 0
+    );
+  }
+
+  get #replacesOneKey(): boolean {
+    return this.#kind === WriteKind.put || this.#kind === WriteKind.remove;
   }
 
   /** Returns the length of the value after the write, or `ABSENT`. `slot` is that of the key now, or -1. */

@@ -191,3 +191,40 @@ scenario('pipelined changes of a TTL cannot copy a value beyond its quota', DIST
   await countOutcomes(Array.from({ length: 80 }, (_, at) => kv.expire('c/k', at % 2 ? HOUR_MS : Infinity)));
   t.true(highestUse(c, 'c/') <= 1.1, `the use is ${highestUse(c, 'c/')}`);
 });
+
+scenario('pipelined puts over values with a TTL cannot copy them beyond the quota', DISTANT, async (t, c) => {
+  const kv = c.client;
+  const value = 'v'.repeat(30_000);
+  await kv.admin().setPolicy('{c}/', { quotaBytes: MIB, history: 10 });
+  for (let key = 0; key < 30; key += 1) await kv.put(`{c}/${key}`, value, { ttlMs: HOUR_MS });
+  await countOutcomes(Array.from({ length: 150 }, (_, at) => kv.put(`{c}/${Math.floor(at / 5)}`, value)));
+  t.true(highestUse(c, '{c}/') <= 1.01, `the use is ${highestUse(c, '{c}/')}`);
+});
+
+scenario('removing a TTL and a conditional rollback need no memory for a copy of the value', {}, async (t, c) => {
+  const kv = c.client;
+  await kv.admin().setPolicy('c/', { quotaBytes: MIB, history: 3 });
+  await kv.put('c/large', 'v'.repeat(700_000), { ttlMs: HOUR_MS });
+  await kv.expire('c/large', Infinity);
+  const good = await kv.put('c/k', 'good');
+  const bad = await kv.put('c/k', 'v'.repeat(200_000));
+  await t.throwsAsync(kv.rollback('c/k', good, { ifRevision: good }), NEEDS_PURGE);
+  await kv.rollback('c/k', good, { ifRevision: bad });
+  t.is(await kv.get('c/k'), 'good');
+});
+
+scenario(
+  'concurrent writes that expect the same revision cannot copy values beyond the quota',
+  DISTANT,
+  async (t, c) => {
+    await c.client.admin().setPolicy('{c}/', { quotaBytes: MIB, history: 10 });
+    const keys = Array.from({ length: 30 }, (_, at) => `{c}/${at}`);
+    const value = 'v'.repeat(15_000);
+    const revisions = await Promise.all(keys.map((key) => c.client.put(key, value)));
+    const writes = keys.flatMap((key, at) =>
+      [value, ''].map((next) => c.client.put(key, next, { ifRevision: revisions[at] as bigint })),
+    );
+    await countOutcomes(writes);
+    t.true(highestUse(c, '{c}/') <= 1.01, `the use is ${highestUse(c, '{c}/')}`);
+  },
+);

@@ -341,3 +341,16 @@ scenario('a quota evicts while the table of another primary is not counted yet',
   await c.sleep(1000);
   t.true(evictedKeys(c) > 0);
 });
+
+scenario(
+  'a delayed write that finally fails leaves no memory set aside',
+  { ...cacheWith('lru'), ...DISTANT, ...UNLIMITED },
+  async (t, c) => {
+    await c.client.admin().setPolicy('{a}/', { quotaBytes: MIB });
+    await flood(c, 100_000, { prefix: '{a}/cache/' });
+    for (let key = 0; key < 8; key += 1) await c.client.put(`{a}/${key}`, 'v'.repeat(50_000));
+    const writes = ['x', 'y'].map((name) => c.client.atomic([{ put: `{a}/${name}`, value: 'v'.repeat(350_000) }]));
+    t.deepEqual(await countOutcomes(writes), { ok: 1, KV_OUT_OF_MEMORY: 1 });
+    await t.notThrowsAsync(c.client.put('{a}/small', 'v', { timeoutMs: 500 }));
+  },
+);

@@ -7,6 +7,7 @@ import test from 'ava';
 import type { Client, KeyvalError } from '../../../src/index.ts';
 import { bytesOfText } from '../../../src/redis/reply.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { buildEntry } from '../../../tools/cluster/checkout.ts';
 import type { ClusterNode } from '../../../tools/cluster/cluster-node.ts';
 import { RespClient } from '../../../tools/resp-client.ts';
 import { until } from '../../../tools/until.ts';
@@ -59,6 +60,8 @@ test('a flood and a full quota cost a third team no key and no memory error, thr
   writeFileSync(secretFile, SECRET, { mode: 0o600 });
   const security = [...certificates.args, '--users', users, '--secret-file', secretFile];
   const cluster = await servingCluster(t, PORT, {
+    // Stripping types at startup takes so much memory that a node of this size would evict keys to stay within it (H9).
+    entry: await buildEntry(),
     hasState: true,
     args: [...security, '--max-memory', '64M', '--eviction', 'lru', '--store-mode', 'through'],
     ownArgs: (directory) => ['--store', `sqlite:${join(directory, 'keys.db')}`],
@@ -99,6 +102,8 @@ test('a flood and a full quota cost a third team no key and no memory error, thr
   };
 
   await Promise.all([floodBy(70e6), untilArchiveIsRejected()]);
+  const archivePolicy = (await operator.admin().policies()).find(({ prefix }) => prefix === PREFIXES.archive);
+  t.true(Number(archivePolicy?.use?.usedBytes) <= 1.01 * QUOTA_BYTES);
   await Promise.all([floodBy(30e6), sleep(100).then(() => victim.kill())]);
   await Promise.all([floodBy(20e6), victim.start()]);
   await cluster.kill();
