@@ -50,7 +50,9 @@ export class Leases {
     const { incarnation, memory, members, clusterMap, nowMs } = this.#context;
     const { frames } = connection;
     const grants = peer.isNamed && members.self !== NO_MEMBER && peer.lease.heardSent > 0;
-    const hasHealth = peer.protocolVersion >= LINK_HEALTH_VERSION;
+    // A hold can lower the version of a link between two current nodes, whose commander still needs the sizes (H34).
+    const version = peer.supportsStandIns ? this.#context.settings.own.protocolVersion : peer.protocolVersion;
+    const hasHealth = version >= LINK_HEALTH_VERSION;
     const isLong = peer.roundTrips.currentMs > SLOW_LINK_MS;
     const linkFlags = (hasHealth ? BeatFlag.health : 0) | (isLong ? BeatFlag.longLease : 0);
     const stateFlags = (memory.full ? BeatFlag.memoryFull : 0) | (peer.vouches ? BeatFlag.vouches : 0);

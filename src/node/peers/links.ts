@@ -268,6 +268,7 @@ export class Links {
     disconnect(peer);
     peer.incarnation = incarnation.slice();
     peer.stalledUntilMs = Number.NEGATIVE_INFINITY;
+    peer.supportsStandIns = false;
     peer.uploads.clear();
     peer.lease.restart();
     this.#context.members.checkIncarnation(peer);

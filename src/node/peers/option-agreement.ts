@@ -4,7 +4,7 @@
  */
 
 import { hexOf } from '../../base/bytes.ts';
-import { OPTION_AGREEMENT_VERSION } from '../../base/versions.ts';
+import { LINK_HEALTH_VERSION, OPTION_AGREEMENT_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { OptionMismatch } from '../../protocol/node-facts.ts';
@@ -47,7 +47,7 @@ export class OptionAgreement {
   /** Sends this node's options to a peer, if the peer is connected and supports that. */
   announceTo({ control, protocolVersion }: Peer): void {
     if (control === null || protocolVersion < OPTION_AGREEMENT_VERSION) return;
-    const { access, incarnation } = this.#context;
+    const { access, incarnation, settings } = this.#context;
     const heartbeat = this.#isBeating ? { heartbeat: 'yes' } : {};
     control.frames.begin(OPTS, 0);
     encodeOptions(control.frames, {
@@ -55,7 +55,7 @@ export class OptionAgreement {
       ...access.fingerprints(incarnation),
       ...heartbeat,
       'max-memory': `${this.#context.memory.limits.writes}`,
-      'stand-ins': 'yes',
+      ...(settings.own.protocolVersion >= LINK_HEALTH_VERSION && { 'stand-ins': 'yes' }),
     });
     control.frames.end();
   }

@@ -182,3 +182,14 @@ scenario('the commander writes no upgrade entry that would be rejected', FROM_8,
   await c.sleep(100);
   t.is(node.controlStatus().lastIndex, lastIndex);
 });
+
+scenario(
+  "H34: nodes with a hold of 6 still receive the sizes of each other's partitions",
+  { isUpgraded: true, upgradedFrom: VERSION_6 },
+  async (t, c) => {
+    await restart(c, c.seats, heldAt(VERSION_6));
+    t.is(versionOf(c), VERSION_6);
+    for (const { node } of c.seats)
+      for (const slot of [0, 1, 2]) t.truthy(node?.dataPlane.leases.health.of(slot)?.sizes, `the report of ${slot}`);
+  },
+);
