@@ -160,8 +160,10 @@ async function restoreDeletedKey(scene: Scene): Promise<void> {
   await region(page, 'Stored value', 'last value');
   t.is(await client.get('shop/gone'), 'last value');
 
-  await page.locator('summary', { hasText: 'Absent' }).last().click();
-  await button(page, 'Restore').last().click();
+  // A version renders its buttons shortly after it opens, and the version above already has a button of the same name.
+  const absent = page.locator('details', { has: page.locator('summary', { hasText: 'Absent' }) }).last();
+  await absent.locator('summary').click();
+  await absent.getByRole('button', { name: 'Restore', exact: true }).click();
   await button(page, 'Delete key').click();
   await page.getByText('This key does not exist.').waitFor();
 }
