@@ -92,7 +92,9 @@ for (const [workMs, runs] of [
   });
 }
 
-const BOTH_NAMES = findExample('schedules.md', 'switchAt');
+const RENAMING = findExample('schedules.md', 'switchAt');
+/** The example's write hides a repeated run, so this variant counts the runs of each occurrence instead. */
+const BOTH_NAMES = RENAMING.replace(/shop\.cas\((.*), 0n, 'due'/, 'shop.incr($1, 1');
 
 /** Returns the renaming example without one of its schedules, and without the checks of the time. */
 function versionWithout(schedule: 'oldSchedule' | 'newSchedule'): string {
@@ -127,6 +129,16 @@ test.serial('renaming a schedule as the guide describes runs each occurrence onc
     [{ name: '{shop}/newsletter', overdue: false }],
   );
   for (const stop of running) await stop();
+});
+
+test.serial('a repeated run of the renaming example leaves the mailing of its occurrence unchanged', async (t) => {
+  await using cluster = await testCluster({ now: new Date('2030-01-15T04:30:00Z') });
+  const kv = await cluster.client();
+  await kv.put('{shop}/mailings/2030-01-15T05:00:00.000Z', 'sent');
+  const stop = await start(cluster, RENAMING);
+  await cluster.advance(2 * HOUR_MS);
+  t.deepEqual((await valuesBelow(kv, '{shop}/mailings/')).sort(), ['due', 'sent']);
+  await stop();
 });
 
 test.serial('simply changing the name of a schedule runs an occurrence twice during the deployment', async (t) => {
