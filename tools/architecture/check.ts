@@ -1,12 +1,12 @@
 /** Lists the architecture rules that the source tree must satisfy, each keyed by a one-line description. */
 import { headerCommentRule, spreadRule, versionNameRule } from './form-rules.ts';
 import {
-  clientCycleRule,
   clientEntryRule,
   cycleRule,
   layerRule,
   packageRule,
   subfolderCycleRule,
+  typeCycleRule,
 } from './import-rules.ts';
 import type { Rule } from './source-tree.ts';
 import { coreWordRule, messageRule, simulatedWordRule, timerRule } from './word-rules.ts';
@@ -22,7 +22,8 @@ export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule
     ["the client's entry point loads no server code and no package", clientEntryRule],
     ['run-time imports form no cycle between files', cycleRule],
     ['run-time imports form no cycle between the subfolders of client/ or node/', subfolderCycleRule],
-    ['an import cycle in the client has at most 20 files, counting type imports', clientCycleRule(20)],
+    ['an import cycle in the client has at most 20 files, counting type imports', typeCycleRule('client/', 20)],
+    ['an import cycle in the node has at most 55 files, counting type imports', typeCycleRule('node/', 55)],
     ['core modules are synchronous and use no clock, random numbers or process state', coreWordRule],
     ['protocol/, node/ and client/ get time and random numbers only from injected interfaces', simulatedWordRule],
     ['only io/ sets real timers', timerRule],

@@ -123,11 +123,11 @@ export function subfolderCycleRule(tree: SourceTree): Violation[] {
     .map(({ file, from, to }) => at(file, 0, `the folders ${from}/ and ${to}/ import each other`));
 }
 
-/** Reports each group of more than `filesMax` files of the client that all import each other, also through types. */
-export function clientCycleRule(filesMax: number): Rule {
+/** Reports each group of more than `filesMax` files in `folder` that all import each other, also through types. */
+export function typeCycleRule(folder: string, filesMax: number): Rule {
   return (tree) => {
     const imports = new Map([...tree].map(([path, file]) => [path, new Set(file.imports.map(({ target }) => target))]));
-    const files = [...tree.values()].filter(({ path }) => path.startsWith('client/'));
+    const files = [...tree.values()].filter(({ path }) => path.startsWith(folder));
     const reachable = new Map(files.map(({ path }) => [path, reachableFrom(imports, path)]));
     const reaches = (from: SourceFile, to: SourceFile): boolean => reachable.get(from.path)?.has(to.path) === true;
     return files.flatMap((file) => {

@@ -7,7 +7,6 @@ import { isNeeded } from '../../cluster/aside.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
-import type { Links } from './links.ts';
 import type { Peer } from './peer.ts';
 
 export class KnownMembers {
@@ -28,7 +27,7 @@ export class KnownMembers {
   }
 
   /** Updates the peers from a new cluster map. Connects to all members and stops dialing removed ones. */
-  clusterMapChanged(clusterMap: ClusterMap, links: Pick<Links, 'to' | 'forget'>): void {
+  clusterMapChanged(clusterMap: ClusterMap, links: { to(name: string): Peer; forget(name: string): void }): void {
     const { control, settings } = this.#context;
     const own = memberOf(clusterMap, control.nodeId);
     const self = own !== null && own.incarnation === this.#incarnation ? own.slot : NO_MEMBER;
@@ -53,7 +52,7 @@ export class KnownMembers {
     this.#unneeded = partitions.map((partition) => aside.filter((slot) => !isNeeded(clusterMap, partition, slot)));
   }
 
-  #leave(peer: Peer, links: Pick<Links, 'forget'>): void {
+  #leave(peer: Peer, links: { forget(name: string): void }): void {
     peer.slot = NO_MEMBER;
     peer.isNamed = false;
     // Nodes in --peers are always dialed.

@@ -174,17 +174,22 @@ test('two folders that import each other are reported, even without a cycle betw
   t.deepEqual(judge(rooms('import type')), []);
 });
 
-test('a cycle of type imports in the client is reported if it has more than 20 files', (t) => {
-  const ring = (length: number) =>
-    Object.fromEntries(
-      Array.from({ length }, (_, at) => [
-        `client/${at}.ts`,
-        `${comment}import type { A } from './${(at + 1) % length}.ts';`,
-      ]),
+for (const [folder, filesMax] of Object.entries({ client: 20, node: 55 })) {
+  test(`a cycle of type imports in the ${folder} is reported if it has more than ${filesMax} files`, (t) => {
+    const ring = (length: number) =>
+      Object.fromEntries(
+        Array.from({ length }, (_, at) => [
+          `${folder}/${at}.ts`,
+          `${comment}import type { A } from './${(at + 1) % length}.ts';`,
+        ]),
+      );
+    t.deepEqual(judge(ring(filesMax)), []);
+    t.regex(
+      judge(ring(filesMax + 1)).join('\n'),
+      new RegExp(`^\\S+ ${filesMax + 1} files import each other: [^\\n]+$`),
     );
-  t.deepEqual(judge(ring(20)), []);
-  t.regex(judge(ring(21)).join('\n'), /^\S+ 21 files import each other: [^\n]+$/);
-});
+  });
+}
 
 test('an import cycle is reported unless one of its imports is type-only', (t) => {
   const circle = (kind: string): Record<string, string> => ({
