@@ -33,9 +33,8 @@ export function tallySmoke(output: string, exitCode: number): Tally {
 
 /** Counts the mutants of a slice. Those that a slow machine did not finish are listed, and count as neither. */
 export function tallyMutants(output: string, exitCode: number): Tally {
-  const { passed, failed } = tallySmoke(output, exitCode);
   const closing = output.split('\n').filter((line) => line.endsWith('(unfinished at the time limit)'));
-  return { passed, failed: exitCode === 0 && closing.length > 0 ? 0 : failed, closing };
+  return { ...tallySmoke(output, exitCode), closing };
 }
 
 /** Returns the lines of the last stage in the output of `npm test`. */

@@ -18,7 +18,9 @@ export const SLICE_SECONDS = 120;
  * failed one.
  */
 export const SLICE_LIMIT_MS = 115_000;
+/** The typical CPU time of a simulation. One that needs many seeds can take longer than the entire slice. */
 const SIMULATION_SECONDS = 20;
+const SIMULATIONS_MAX = 2;
 /** The time to start ava and load the source. */
 const START_SECONDS = 3;
 const TIMES = recordedTimes();
@@ -35,25 +37,31 @@ export function readSourceHash(): string {
   return stdout.trim();
 }
 
-/** Shuffles the mutants by `sourceHash`, and returns the first ones that fit into `SLICE_SECONDS`. */
+/**
+ * Shuffles the mutants by `sourceHash`, and returns the first ones that fit into `SLICE_SECONDS`. The mutants of test
+ * files have recorded times, so they are the majority and run first, starting with the shortest. A slice can then pass
+ * even if none of its simulations finishes.
+ */
 export function chooseSlice(mutants: readonly Mutant[], sourceHash: string): Mutant[] {
   const usesRealTime = realTimeDetector(ROOT);
   const rankOf = ({ breaks }: Mutant): number => hash('sha256', sourceHash + breaks, 'buffer').readUIntBE(0, 6);
-  const slice: Mutant[] = [];
+  const [tested, simulated]: [Mutant[], Mutant[]] = [[], []];
   let secondsLeft = SLICE_SECONDS;
   for (const mutant of mutants.toSorted((one, other) => rankOf(one) - rankOf(other))) {
     // The detector also runs on the unmodified source.
     const seconds = 2 * estimateSeconds(mutant);
-    if (seconds > secondsLeft || (isTest(mutant.detector) && usesRealTime(mutant.detector))) continue;
-    slice.push(mutant);
+    if (seconds > secondsLeft) continue;
+    if (isTest(mutant.detector) ? usesRealTime(mutant.detector) : simulated.length === SIMULATIONS_MAX) continue;
+    (isTest(mutant.detector) ? tested : simulated).push(mutant);
     secondsLeft -= seconds;
   }
-  return slice;
+  tested.sort((one, other) => estimateSeconds(one) - estimateSeconds(other));
+  return [...tested, ...simulated.slice(0, Math.max(0, tested.length - 1))];
 }
 
 /**
- * Tests the mutants until `signal` aborts, and prints one line for each. Returns false if one survived. A mutant that
- * is unfinished at that time counts neither as detected nor as a survivor.
+ * Tests the mutants until `signal` aborts, and prints one line for each. Returns false if one survived, or unless more
+ * than half of them finished in time.
  */
 export async function huntSlice(
   slice: readonly Mutant[],
@@ -64,6 +72,7 @@ export async function huntSlice(
   const baseline = new Baseline(unmodified, limits);
   const queue = slice.values();
   let hasPassed = true;
+  let finished = slice.length;
   const work = async (): Promise<void> => {
     using scratch = new Scratch(signal);
     for (const mutant of queue) {
@@ -75,11 +84,14 @@ export async function huntSlice(
         print(`  ✔ ${title}`);
       } catch (error) {
         const isLate = error === signal.reason;
-        hasPassed &&= isLate;
+        if (isLate) finished -= 1;
+        else hasPassed = false;
         print(isLate ? `  - ${title} (unfinished at the time limit)` : `  ✘ ${title} (${(error as Error).message})`);
       }
     }
   };
   await Promise.all(Array.from({ length: jobs }, work));
-  return hasPassed;
+  if (finished > slice.length / 2) return hasPassed;
+  print(`  ✘ only ${finished} of ${slice.length} mutants finished, expected more than half; use an idle machine`);
+  return false;
 }

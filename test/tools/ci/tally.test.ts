@@ -1,6 +1,6 @@
 /** Tests the parsing of test counts from the output of a CI run. */
 import test from 'ava';
-import { failureReport, tallySmoke } from '../../../tools/ci/tally.ts';
+import { failureReport, tallyMutants, tallySmoke } from '../../../tools/ci/tally.ts';
 
 const before =
   '── 3/4: Architecture ──\n\n  ✔ the source was found\n  ─\n\n  11 tests passed\n── 4/4: Tests (ava) ──\n\n';
@@ -19,4 +19,10 @@ test('the CI summary counts unparsable smoke output or a non-zero exit code as o
 test('tallySmoke counts passed and failed smoke checks', (t) => {
   t.deepEqual(tallySmoke('  ✔ a\n  ✔ b\n', 0), { passed: 2, failed: 0, closing: [] });
   t.deepEqual(tallySmoke('  ✔ a\n  ✘ b: no\n', 1), { passed: 1, failed: 1, closing: [] });
+});
+
+test('tallyMutants counts a failure if no mutant finished, whatever the exit code', (t) => {
+  const unfinished = '  - a (unfinished at the time limit)';
+  t.deepEqual(tallyMutants(unfinished, 0), { passed: 0, failed: 1, closing: [unfinished] });
+  t.is(tallyMutants(`  ✔ b\n  ✔ c\n${unfinished}`, 0).failed, 0);
 });
