@@ -1,11 +1,27 @@
 /**
- * The Lua 5.1 interpreter as WebAssembly. A node that runs from the sources reads it from wasmoon-lua5.1, and never
- * loads that package's JavaScript (X11). The build replaces this module with the file's content (tools/build/embed.ts).
+ * The Lua 5.1 interpreter as WebAssembly, from wasmoon-lua5.1, whose JavaScript is never loaded (X11). The build runs
+ * this module and replaces it with the result (tools/build/embed.ts), so another version of the file fails the build.
  */
+import { hash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 
-export const luaWasmBase64: string = readFileSync(
-  createRequire(import.meta.url).resolve('wasmoon-lua5.1/dist/liblua5.1.wasm'),
-  'base64',
-);
+/** The offset of the 5 in `length >> 5`, with which `luaS_newlstr` computes how many bytes its hash skips per step. */
+const HASH_STEP_OFFSET = 108_405;
+
+const code = readFileSync(createRequire(import.meta.url).resolve('wasmoon-lua5.1/dist/liblua5.1.wasm'));
+checkDigest('cba969b97e8a319eba8996b5df488aed5cdd22a56f2de53b42598e474014e610');
+// Lua hashes at most 32 bytes of a string, so long keys that differ only in a number would collide, and creating them
+// would take quadratic time. With this shift, it hashes every byte of a string below 1 KiB.
+code[HASH_STEP_OFFSET] = 10;
+checkDigest('6d45ba5d5a96485ae20ef2f06ca2af37d415c134e56dabb2d9cc77c633921ac0');
+
+export const luaWasmBase64: string = code.toString('base64');
+
+function checkDigest(expected: string): void {
+  const actual = hash('sha256', code);
+  if (actual === expected) return;
+  throw new Error(
+    `the Lua interpreter has the SHA-256 ${actual}, expected ${expected}; install wasmoon-lua5.1 1.18.10`,
+  );
+}

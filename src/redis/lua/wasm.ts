@@ -84,23 +84,8 @@ export const GLOBALS_INDEX: number = -10002;
 /** Emscripten implements `longjmp`, and thereby Lua's errors, as an exception of the host. */
 const LONG_JUMP: symbol = Symbol('longjmp');
 
-/**
- * The instructions with which `luaS_newlstr` computes `length >> 5`, the number of bytes that its hash skips per step.
- */
-const HASH_STEP_CODE = '41057622054b';
-const HASH_STEP_SHIFT = 10;
-
-/**
- * Compiles the interpreter so that it hashes every byte of a string below 1 KiB. Lua samples at most 32 bytes, so long
- * keys that differ only in a number would collide, and creating them would take quadratic time.
- */
 export function compileInterpreter(): Promise<WasmModule> {
-  const code = Buffer.from(luaWasmBase64, 'base64');
-  const at = code.indexOf(HASH_STEP_CODE, 0, 'hex');
-  if (at < 0 || code.includes(HASH_STEP_CODE, at + 1, 'hex'))
-    throw new Error('the Lua interpreter is not the pinned version of wasmoon-lua5.1; reinstall keyval');
-  code[at + 1] = HASH_STEP_SHIFT;
-  return WebAssembly.compile(code);
+  return WebAssembly.compile(Buffer.from(luaWasmBase64, 'base64'));
 }
 
 /** Creates an instance whose system calls all throw. `onHeapFull` must throw too, because the memory may not grow. */
