@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 const manifest = (path: string) => JSON.parse(readFileSync(new URL(path, import.meta.url), 'utf8'));
 const { scripts } = manifest('package.json');
 /** These packages of tools/dev are run as programs, loaded through createRequire, or found by the compiler. */
-const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|typedoc-plugin-missing-exports|@types\/(?!express-session).*)$/;
+const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|sqlite3|typedoc-plugin-missing-exports|@types\/(?!express-session).*)$/;
 /**
  * The root package's files import the packages of tools/dev, which knip would report as unlisted. If one of them is no
  * longer imported, knip's hint to remove it from `ignoreDependencies` fails the run.
@@ -41,8 +41,8 @@ const root = {
     'tools/public-types/record.ts',
   ],
   project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/{apps,nest}/**'],
-  // The first two are loaded through a path in node_modules.
-  ignoreDependencies: ['rollup-plugin-dts', 'rollup', ...devPackages],
+  // The first three are loaded through a path in node_modules.
+  ignoreDependencies: ['rollup-plugin-dts', 'rollup', 'wasmoon-lua5.1', ...devPackages],
 };
 
 export default {

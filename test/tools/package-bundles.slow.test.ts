@@ -74,7 +74,7 @@ for (const [title, bundle, format, source] of [
     t.deepEqual(others, []);
     t.notRegex(readFileSync(join(folder, file as string), 'utf8'), /pino|piscina|package\.json/);
     t.regex(readFileSync(join(folder, file as string), 'utf8'), /keyval needs Node\.js/, 'the version check is kept');
-    t.regex(readFileSync(join(folder, file as string), 'utf8'), /! croner\s.*MIT/, 'the licence notice is kept');
+    t.regex(readFileSync(join(folder, file as string), 'utf8'), /! croner [\d.]+\s.*MIT/, 'the licence notice is kept');
     const { address } = await server.node();
     const { stdout, stderr } = await run(process.execPath, [join(folder, file as string), address, title]);
     t.deepEqual([stdout, stderr], ['hello true\n', '']);

@@ -39,8 +39,18 @@ function checkModuleImport(layer: Layer, { target, isTypeOnly }: Import): string
   return `${layer.files} may not import ${target}`;
 }
 
-/** The build bundles these development packages into the dashboard. */
-const bundledInUi = ['diff', 'preact', 'uplot'];
+/** The development packages that the build embeds, and the source files that may import them. */
+const embeddedBy: Readonly<Record<string, string>> = {
+  diff: 'ui/',
+  preact: 'ui/',
+  uplot: 'ui/',
+  'jsonc-parser': 'json/jsonc.ts',
+};
+
+function isEmbedded(path: string, name: string): boolean {
+  const importer = embeddedBy[name];
+  return importer !== undefined && path.startsWith(importer);
+}
 
 /** Reports imports of packages outside `dependencies`, because a user's installation has no development packages. */
 export function packageRule(dependencies: readonly string[]): (tree: SourceTree) => Violation[] {
@@ -49,7 +59,7 @@ export function packageRule(dependencies: readonly string[]): (tree: SourceTree)
       file.imports
         .filter(({ target, isRelative }) => !isRelative && !isBuiltin(target))
         .filter(({ target, isTypeOnly }) => !isTypeOnly && !dependencies.includes(packageName(target)))
-        .filter(({ target }) => !(file.path.startsWith('ui/') && bundledInUi.includes(packageName(target))))
+        .filter(({ target }) => !isEmbedded(file.path, packageName(target)))
         .map(({ target, position }) => at(file, position, `${target} is not in the dependencies of package.json`)),
     );
 }

@@ -10,6 +10,7 @@ import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync 
 import { join } from 'node:path';
 import { bundle } from './bundle.ts';
 import { embedFiles } from './embed.ts';
+import { allNotices } from './embedded-libraries.ts';
 import { listFiles } from './files.ts';
 import { type ErrorOutput, run } from './run.ts';
 import { rollUpTypes } from './types.ts';
@@ -65,6 +66,7 @@ async function makeDist(root: string, dist: string, errorOutput: ErrorOutput): P
     const exitCode = await run(root, 'typescript/bin/tsc', args, errorOutput);
     if (exitCode !== 0) return exitCode;
     await embedFiles(root, compiled);
+    writeFileSync(join(dist, 'EMBEDDED.txt'), allNotices());
     const types = rollUpTypes(root, declarations, join(dist, 'types'), errorOutput);
     await bundle(compiled, dist).finally(() => types);
     return await types;

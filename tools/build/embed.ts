@@ -4,8 +4,9 @@
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { dirname, join } from 'node:path';
-import { embedYargs } from './yargs.ts';
+import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
+import { noticeOf } from './embedded-libraries.ts';
 
 interface Bundler {
   buildSync(options: Readonly<Record<string, unknown>>): { readonly outputFiles: readonly { readonly text: string }[] };
@@ -15,7 +16,7 @@ const require = createRequire(import.meta.url);
 
 /**
  * Rewrites the compiled modules in `dist` to inline what they would load at run time: the package version, `ws`,
- * croner, jsonc-parser, yargs, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
+ * croner, jsonc-parser, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
  */
 export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
@@ -23,8 +24,7 @@ export async function embedFiles(root: string, dist: string): Promise<void> {
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
   embedCroner(join(dist, 'client/recipes/schedule-croner.js'));
   embedJsonc(join(dist, 'json/jsonc.js'));
-  await embedYargs(join(dist, 'cli/shared/yargs.js'));
-  embedLua(join(dist, 'io/lua/wasm-file.js'));
+  await embedLua(join(dist, 'io/lua/wasm-file.js'));
   const { bundleUi } = await import('./ui.ts');
   rewrite(dist, 'io/http/ui-files', () => ({ uiFiles: bundleUi(root) }));
   rewrite(dist, 'client/renewal/program', () => ({ program: programOf(join(dist, 'client/renewal/worker.js')) }));
@@ -50,42 +50,31 @@ function programOf(entry: string): string {
  */
 function embedWs(file: string): void {
   if (!existsSync(file)) return;
-  const entry = require.resolve('ws');
-  const licence = readFileSync(join(dirname(entry), 'LICENSE'), 'utf8');
-  const code = bundle(entry, { format: 'cjs', external: ['bufferutil', 'utf-8-validate'] });
-  const body = `/*! ws\n${licence}*/\nconst module = {};\n${code}return module.exports;`;
+  const code = bundle(require.resolve('ws'), { format: 'cjs', external: ['bufferutil', 'utf-8-validate'] });
+  const body = `/*! ${noticeOf('ws')}*/\nconst module = {};\n${code}return module.exports;`;
   writeFileSync(file, `export function evaluateEmbeddedWs(require) {\n${body}\n}\n`);
 }
 
 /** Embeds croner and its licence in a function, so that only programs with a cron expression evaluate it. */
 function embedCroner(file: string): void {
   if (!existsSync(file)) return;
-  const entry = require.resolve('croner');
-  const licence = readFileSync(join(dirname(entry), '../LICENSE'), 'utf8');
-  const body = `/*! croner\n${licence}*/\nconst module = {};\n${bundle(entry, { format: 'cjs' })}return module.exports;`;
+  const code = bundle(require.resolve('croner'), { format: 'cjs' });
+  const body = `/*! ${noticeOf('croner')}*/\nconst module = {};\n${code}return module.exports;`;
   writeFileSync(file, `export function evaluateCroner() {\n${body}\n}\n`);
 }
 
 /** Inlines the ES module build of jsonc-parser, with its licence. */
 function embedJsonc(file: string): void {
   if (!existsSync(file)) return;
-  const licence = readFileSync(require.resolve('jsonc-parser/LICENSE.md'), 'utf8');
   const code = bundle(file, { format: 'esm', mainFields: ['module'] });
-  writeFileSync(file, `/*! jsonc-parser\n${licence}*/\n${code}`);
+  writeFileSync(file, `/*! ${noticeOf('jsonc-parser')}*/\n${code}`);
 }
 
-/** Returns the terms of the embedded Lua interpreter. Its package omits the notice of Lua itself. */
-export function luaLicence(): string {
-  const licence = readFileSync(require.resolve('wasmoon-lua5.1/LICENSE'), 'utf8');
-  const lua = 'It contains Lua 5.1.5, Copyright (C) 1994-2012 Lua.org, PUC-Rio, under the same terms.';
-  return `wasmoon-lua5.1\n${licence}\n${lua}\n`;
-}
-
-/** Inlines the WebAssembly file of wasmoon-lua5.1, with its licence. */
-function embedLua(file: string): void {
+/** Inlines the Lua interpreter, which the module `file` reads, verifies and patches. */
+async function embedLua(file: string): Promise<void> {
   if (!existsSync(file)) return;
-  const base64 = readFileSync(require.resolve('wasmoon-lua5.1/dist/liblua5.1.wasm'), 'base64');
-  writeFileSync(file, `/*! ${luaLicence()}*/\nexport const luaWasmBase64 = '${base64}';\n`);
+  const { luaWasmBase64 } = (await import(pathToFileURL(file).href)) as { readonly luaWasmBase64: string };
+  writeFileSync(file, `/*! ${noticeOf('wasmoon-lua5.1')}*/\nexport const luaWasmBase64 = '${luaWasmBase64}';\n`);
 }
 
 function bundle(entry: string, options: Readonly<Record<string, unknown>>): string {

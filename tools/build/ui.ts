@@ -1,25 +1,20 @@
 /** Bundles the dashboard (src/ui/) for the browser, together with the licences of the libraries that it contains. */
 import { createHash } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { basename, extname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
 import { type BuildOptions, build, buildSync, type OutputFile } from 'esbuild';
 import type { UiFiles } from '../../src/io/http/ui-files.ts';
+import { noticeOf } from './embedded-libraries.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
-const LIBRARIES = ['diff', 'preact', 'uplot'];
+const LIBRARIES = ['diff', 'preact', 'uplot'] as const;
 const TYPES: Readonly<Record<string, string>> = {
   '.html': 'text/html; charset=utf-8',
   '.js': 'text/javascript; charset=utf-8',
   '.css': 'text/css; charset=utf-8',
   '.svg': 'image/svg+xml',
 };
-
-/** Returns the name and the licence text of each library in the dashboard. */
-export function uiLicences(root: string): string[] {
-  return LIBRARIES.map((name) => `${name}\n${readFileSync(join(root, 'node_modules', name, 'LICENSE'), 'utf8')}`);
-}
 
 export function bundleUi(root: string): UiFiles {
   return toUiFiles(buildSync(optionsOf(root)).outputFiles);
@@ -31,7 +26,7 @@ export async function bundleUiAsync(): Promise<UiFiles> {
 }
 
 function optionsOf(root: string): BuildOptions & { write: false } {
-  const licences = uiLicences(root).map((licence) => `/*! ${licence}*/`);
+  const licences = LIBRARIES.map((name) => `/*! ${noticeOf(name)}*/`);
   return {
     absWorkingDir: join(root, 'src/ui'),
     entryPoints: ['index.html', 'icon.svg', 'app.tsx', 'app.css'],

@@ -3,8 +3,7 @@ import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { luaLicence } from '../build/embed.ts';
-import { uiLicences } from '../build/ui.ts';
+import { allNotices } from '../build/embedded-libraries.ts';
 import { manifestOf, PROGRAM_DIRECTORY } from './program.ts';
 import type { Tree } from './tree.ts';
 
@@ -35,7 +34,7 @@ export function addDocuments(tree: Tree, root: string, release: Release): void {
     tree.write(`${DOCUMENTS}/${path}`, read(path));
   }
   for (const path of ['docs', 'examples']) tree.copyDirectory(join(root, path), `${DOCUMENTS}/${path}`);
-  tree.write(`${DOCUMENTS}/copyright`, copyright(read('LICENSE'), [...uiLicences(root), luaLicence()]));
+  tree.write(`${DOCUMENTS}/copyright`, copyright(read('LICENSE')));
   compress(`${DOCUMENTS}/copyright.Node.js`, nodeLicence(root, nodeVersion));
   compress(`${DOCUMENTS}/changelog`, read('CHANGELOG.md'));
   compress(`${DOCUMENTS}/changelog.Debian`, changelog(release, nodeVersion));
@@ -62,13 +61,13 @@ function nodeLicence(root: string, version: string): string {
   return `https://github.com/nodejs/node/blob/v${version}/LICENSE\n`;
 }
 
-function copyright(licence: string, embeddedLicences: readonly string[]): string {
+function copyright(licence: string): string {
   return `${licence}
 /${PROGRAM_DIRECTORY}/node is Node.js; its terms are in copyright.Node.js.gz.
 Each library in /${PROGRAM_DIRECTORY}/node_modules has its terms in its directory.
-The dashboard and the Lua engine contain the following libraries.
+The program also contains copies of the following libraries.
 
-${embeddedLicences.join('\n\n')}
+${allNotices()}
 `;
 }
 

@@ -5,12 +5,11 @@
  * Operands such as KEY and VALUE are read from `_` instead of being declared as positionals. yargs parses declared
  * positionals a second time, which would turn `-` into an empty string and drop the arguments after `--`.
  */
-import type { Argv, Options } from 'yargs';
+import yargs, { type Argv, type Options } from 'yargs';
 import { nearest } from '../../base/nearest.ts';
 import { usage } from '../../errors.ts';
 import { version } from '../../version.ts';
 import { formats } from './output.ts';
-import { yargs } from './yargs.ts';
 
 /** The suggestions that shell completion offers for a value: file names, a fixed list of words, or nothing. */
 export type Completes = 'files' | 'nothing' | readonly string[];

@@ -79,7 +79,7 @@ needs('dpkg').serial('the packaged program serves WebSocket and the dashboard, a
   const { stdout } = await run(join(cwd, 'node'), ['--input-type=module', '--eval', program], { cwd });
   t.is(stdout, 'hello true\n200\n');
   const { stdout: copyright } = await run('cat', [join(packages, 'unpacked/usr/share/doc/keyval/copyright')]);
-  t.regex(copyright, /^preact\n.*Copyright.*^uplot\n.*Copyright/ms);
+  t.regex(copyright, /^croner [\d.]+\n.*^preact [\d.]+\n.*Copyright.*^uplot [\d.]+\n.*Copyright/ms);
 });
 
 needs('dpkg', 'lintian').serial('lintian finds no error and no warning in the Debian package', async (t) => {
