@@ -126,10 +126,12 @@ function toGossip(first: Buffer, socket: Socket, channel: SocketChannel, handler
   chunksTo(handler)(first);
 }
 
-/** Pushes `chunk` back onto the socket and resets the stream to its initial state, as if nothing had been read. */
+/** Pushes `chunk` back onto the socket, and pauses the socket until it has a new `data` listener. */
 function unread(socket: Socket, chunk: Buffer): Socket {
-  Object.assign(socket, { readableFlowing: null }).unshift(chunk);
-  return socket;
+  socket.pause().unshift(chunk);
+  return socket.on('newListener', function onListener(event: string): void {
+    if (event === 'data') socket.off('newListener', onListener).resume();
+  });
 }
 
 /**
@@ -141,11 +143,13 @@ function unread(socket: Socket, chunk: Buffer): Socket {
  */
 function readFrames(accepted: Socket, channel: SocketChannel): void {
   const { _handle: handle, _server: server } = accepted as SocketParts;
-  if (channel.isTls || !handle || !server || accepted.readableLength > 0) {
-    accepted.on('data', chunksTo(channel.handler));
-    return;
+  if (!channel.isTls && handle && server && accepted.readableLength === 0) {
+    const options = { handle, onread: readingFor(channel), allowHalfOpen: true };
+    const moved = new Socket(options as ConstructorParameters<typeof Socket>[0]);
+    if ((moved as SocketParts)._handle === handle) {
+      Object.assign(accepted, { _handle: null, _server: null });
+      return channel.moveTo(Object.assign(moved, { _server: server }));
+    }
   }
-  Object.assign(accepted, { _handle: null, _server: null });
-  const options = { handle, onread: readingFor(channel), allowHalfOpen: true };
-  channel.moveTo(Object.assign(new Socket(options as ConstructorParameters<typeof Socket>[0]), { _server: server }));
+  accepted.on('data', chunksTo(channel.handler));
 }

@@ -26,7 +26,7 @@ export const BURST_BYTES_MAX: number = 512 * 1024;
 const LARGE_WRITE_BYTES: number = 64 * 1024;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
 
-/** The undocumented internal fields of a Node.js socket that keyval uses. */
+/** The undocumented internal fields of a Node.js socket that keyval uses (docs/internals/decisions.md). */
 export interface SocketParts {
   /** The native handle. Its `writeQueueSize` is the number of bytes that the kernel has not accepted yet. */
   _handle?: { readonly writeQueueSize?: number } | null;

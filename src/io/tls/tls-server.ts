@@ -1,8 +1,9 @@
 /** Performs the server side of TLS handshakes on sockets passed in by the acceptor. */
 import { constants } from 'node:crypto';
-import type { Socket } from 'node:net';
-import { createServer, type SecureContextOptions, type Server, type TLSSocket } from 'node:tls';
+import { Socket } from 'node:net';
+import { createServer, type SecureContextOptions, type Server, TLSSocket } from 'node:tls';
 import type { TlsTexts } from '../../base/ports.ts';
+import { usage } from '../../errors.ts';
 import type { SocketChannel, SocketParts } from '../net/socket-channel.ts';
 import type { ClientExpiry } from './client-expiry.ts';
 import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
@@ -33,6 +34,7 @@ export class TlsServer {
   #isScheduled = false;
 
   constructor(texts: TlsTexts, isRequired: boolean, clients: ClientExpiry | null = null) {
+    requireParentField();
     this.isRequired = isRequired;
     this.#clients = clients;
     this.#server = createServer({
@@ -130,7 +132,7 @@ function serverOptions(texts: TlsTexts): SecureContextOptions {
 }
 
 interface ServerInternals {
-  readonly _sharedCreds: { readonly context: { setAllowPartialTrustChain(): void } };
+  readonly _sharedCreds?: { readonly context?: { setAllowPartialTrustChain?(): void } };
 }
 
 /**
@@ -138,7 +140,23 @@ interface ServerInternals {
  * `allowPartialTrustChain` to its context, so it is set on the context directly.
  */
 function trustIntermediates(server: Server, { ca }: TlsTexts): void {
-  if (ca !== undefined) (server as unknown as ServerInternals)._sharedCreds.context.setAllowPartialTrustChain();
+  if (ca === undefined) return;
+  const context = (server as ServerInternals)._sharedCreds?.context;
+  if (context?.setAllowPartialTrustChain === undefined) throw missingField('tls.Server._sharedCreds');
+  context.setAllowPartialTrustChain();
+}
+
+/** Checks the only link from a TLS socket to the socket that it wraps. Without it, no handshake could finish. */
+function requireParentField(): void {
+  const plain = new Socket();
+  const secured = new TLSSocket(plain, { isServer: true });
+  const hasField = (secured as SocketParts)._parent === plain;
+  secured.destroy();
+  if (!hasField) throw missingField('TLSSocket._parent');
+}
+
+function missingField(name: string): Error {
+  return usage(`cannot serve TLS, because Node.js ${process.versions.node} lacks ${name}; use Node.js 24`);
 }
 
 function identify(secured: TLSSocket, channel: SocketChannel, clients: ClientExpiry | null): void {

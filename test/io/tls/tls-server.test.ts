@@ -1,10 +1,12 @@
 /** The limits on TLS handshakes. Sockets are in-memory streams, so that event-loop turns can be counted. */
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { connect } from 'node:tls';
+import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { listen } from '../../../src/io/net/acceptor.ts';
 import type { SocketChannel } from '../../../src/io/net/socket-channel.ts';
@@ -86,3 +88,19 @@ for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
     t.false(await resumes(server));
   });
 }
+
+test('a TLS server fails at its start if Node.js lacks a private field that it needs', async (t) => {
+  const start = (removal: string): Promise<unknown> => {
+    const program = `import tls from 'node:tls';
+      const { TlsServer } = await import('${new URL('../../../src/io/tls/tls-server.ts', import.meta.url)}');
+      ${removal}
+      new TlsServer(${JSON.stringify({ ...texts, ca: read(own.options.tlsCa) })}, true);`;
+    return promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
+  };
+  await t.notThrowsAsync(start(''));
+  const init = `const { _init } = tls.TLSSocket.prototype;
+    tls.TLSSocket.prototype._init = function (...args) { _init.apply(this, args); delete this._parent; };`;
+  await t.throwsAsync(start(init), { message: /cannot serve TLS, because Node\.js \S+ lacks TLSSocket\._parent/ });
+  const context = 'delete Object.getPrototypeOf(tls.createSecureContext().context).setAllowPartialTrustChain;';
+  await t.throwsAsync(start(context), { message: /cannot serve TLS, because Node\.js \S+ lacks tls\.Server/ });
+});
