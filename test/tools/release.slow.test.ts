@@ -13,7 +13,7 @@ const PAGES = ['docs/guide/service.md', 'docs/reference/cli.md'];
 const UPGRADING = 'docs/operations/upgrading.md';
 const VERSIONS = 'tools/upgrade/versions.ts';
 
-function repository(t: ExecutionContext, ciExitCode = 0, benchExitCode = 0) {
+function repository(t: ExecutionContext, ciExitCode = 0, benchExitCode = 0, hostileExitCode = 0) {
   const path = mkdtempSync(join(tmpdir(), 'keyval-repository-'));
   t.teardown(() => rmSync(path, { recursive: true }));
   const git = (...args: string[]) => execFileSync('git', args, { cwd: path, encoding: 'utf8' }).trim();
@@ -26,6 +26,7 @@ function repository(t: ExecutionContext, ciExitCode = 0, benchExitCode = 0) {
   writeFileSync(join(path, UPGRADING), read(UPGRADING).replace(row, 'not released yet'));
   const scripts = {
     package: `sh -c 'touch "$1/keyval_$npm_package_version.deb"'`,
+    hostile: `exit ${hostileExitCode}`,
     bench: `sh -c 'echo $0 $(git rev-parse --short=7 HEAD) > .git/measured; exit ${benchExitCode}'`,
   };
   writeFileSync(join(path, 'package.json'), JSON.stringify({ name: 'keyval', version, scripts, files: [] }));
@@ -73,5 +74,11 @@ test.serial('a release that fails leaves no commit, tag or package', (t) => {
 test.serial('a failed comparison with the previous release prevents the release, even with --tested', (t) => {
   const { path, git, options } = repository(t, 0, 1);
   t.throws(() => release(path, { ...options, tested: true }), { message: /'npm run bench -- release' failed/ });
+  t.deepEqual([git('log', '--format=%s'), git('tag')], ['Start', '']);
+});
+
+test.serial('a failed hostile run prevents the release, even with --tested', (t) => {
+  const { path, git, options } = repository(t, 0, 0, 1);
+  t.throws(() => release(path, { ...options, tested: true }), { message: /'npm run hostile' failed/ });
   t.deepEqual([git('log', '--format=%s'), git('tag')], ['Start', '']);
 });

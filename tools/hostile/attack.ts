@@ -40,10 +40,10 @@ export interface Attack {
   /** Describes what the attack sends, and how the node must react. */
   readonly does: string;
   /**
-   * If false, the latency of the well-behaved clients that run during the attack is not checked. This suits an attack
-   * that starts its own cluster, which those clients do not use.
+   * The limit for the p99 latency of the well-behaved clients, if it differs from the default. It is infinite for an
+   * attack that starts its own cluster, which those clients do not use.
    */
-  readonly timed?: boolean;
+  readonly honestP99Ms?: number;
   /**
    * If true, the well-behaved clients that run during the attack use the standalone node that requires authentication,
    * instead of the cluster.
@@ -53,6 +53,9 @@ export interface Attack {
   readonly needsTls?: boolean;
   run(context: AttackContext): Promise<void>;
 }
+
+/** A node applies a transaction in one step, so that it is atomic. The largest ones may delay others for this long. */
+export const LARGEST_WRITES_P99_MS = 250;
 
 /** The timeouts for a node's expected reactions. Tests, which do not check timings, raise them. */
 export const patience: { hangMs: number; lateMs: number } = {

@@ -186,9 +186,10 @@ class AttackRunner implements AsyncDisposable {
     const row = { attack: attack.name, findings, crashes, peakBytes, growthBytes, nodeCpuMs, attackerCpuMs };
     const failures = [
       ...findings.texts,
+      ...(honest.operations > 0 ? [] : ['the honest clients completed no call']),
       ...loadFailures(recorded, await judgeHistories(recorded.histories)),
       ...honest.errors.map(({ code, count, message }) => `honest clients: ${count} × ${code}: ${message}`),
-      ...(attack.timed !== false && honest.p99Ms > HONEST_P99_MS ? [`honest p99 ${honest.p99Ms.toFixed(1)} ms`] : []),
+      ...(honest.p99Ms <= (attack.honestP99Ms ?? HONEST_P99_MS) ? [] : [`honest p99 ${honest.p99Ms.toFixed(1)} ms`]),
       ...(growthBytes > GROWTH_BYTES ? [`memory grew by ${Math.round(growthBytes / 2 ** 20)} MiB`] : []),
       ...(this.#demotions > demotions ? ['a node was marked down or set aside'] : []),
       ...(crashes > 0 ? ['a node has ended'] : []),

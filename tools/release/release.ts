@@ -47,6 +47,8 @@ export function release(root: string, options: ReleaseOptions): string {
   run(clone, 'npm', 'run', 'package', '--', '--out', packages, ...maintainer);
   run(clone, 'npm', 'pack', '--loglevel=warn', '--pack-destination', packages);
   if (!options.tested) run(root, '.ci/run', '--full');
+  // The tests run the attacks too, but do not check their timings.
+  run(root, 'npm', 'run', 'hostile');
   // In the clone, the newest release is already this one.
   run(root, 'npm', 'run', 'bench', '--', 'release');
 

@@ -15,6 +15,7 @@ import {
   type AttackContext,
   attachTo,
   keysOf,
+  LARGEST_WRITES_P99_MS,
   newSession,
   partitionsOf,
   patience,
@@ -29,24 +30,29 @@ const LEASE_MS = 5000;
 /** The value of a lock request's wait time that means "never time out". */
 const FOR_EVER: number = 2 ** 48 - 1;
 
-interface Burst extends Pick<Attack, 'name' | 'does'> {
+interface Burst extends Pick<Attack, 'name' | 'does' | 'honestP99Ms'> {
   /** The error codes that are acceptable in addition to KV_OVERLOADED. */
   readonly rejections?: readonly string[];
   /** The number of replies that each frame receives. */
   readonly answersEach?: number;
   /** True if the frames are writes. Their sequence numbers must then be increased each time that they are resent. */
   readonly areWrites?: boolean;
+  /** True if the frames are transactions of one size. Each that does not commit is repeated until it does. */
+  readonly mustCommit?: boolean;
   frames(context: AttackContext, table: RoutingTable, wire: Wire): Promise<readonly Buffer[]>;
 }
 
-function burstAttack({ name, does, rejections = [], answersEach = 1, areWrites = false, frames }: Burst): Attack {
+function burstAttack(burst: Burst): Attack {
+  const { rejections = [], answersEach = 1, areWrites = false, mustCommit = false, frames, ...attack } = burst;
   const run = async (context: AttackContext): Promise<void> => {
     const { tally, nodes, seconds } = context;
     const { wire, welcome } = await Wire.login(nodes[0] as string);
     const all = await frames(context, welcome.table, wire);
     const bytes = Buffer.concat(all);
     const answers = all.length * answersEach;
-    wire.onFrame = ({ opcode }): void => {
+    let commits = 0;
+    wire.onFrame = ({ opcode, body }): void => {
+      if (opcode === 'DONE' && body[0] === 1) commits += 1;
       if (opcode === 'FAIL') tally.refused += 1;
       else tally.answered += 1;
     };
@@ -54,12 +60,23 @@ function burstAttack({ name, does, rejections = [], answersEach = 1, areWrites =
     let longestMs = 0;
     while (performance.now() < endMs && !wire.closed) {
       const startMs = performance.now();
+      const wanted = commits + all.length;
       await oneBurst(context, wire, bytes, answers);
       longestMs = Math.max(longestMs, performance.now() - startMs);
       if (areWrites) nextSequences(bytes, all.length);
+      // A busy partition rejects most of a burst, which alone would not show how much a commit delays others.
+      for (const lateMs = performance.now() + patience.hangMs; mustCommit && commits < wanted; ) {
+        if (wire.closed || performance.now() > lateMs) {
+          tally.failed(`${wanted - commits} of ${all.length} transactions did not commit`);
+          break;
+        }
+        await oneBurst(context, wire, bytes.subarray(0, bytes.length / all.length), 1);
+        nextSequences(bytes, 1);
+      }
       await pause(Math.min(startMs + BURST_EVERY_MS, endMs) - performance.now());
     }
     tally.notes.push(`${answers} answered in at most ${Math.round(longestMs)} ms`);
+    if (mustCommit) tally.notes.push(`${commits} transactions committed`);
     // A busy machine can stall a node beyond its read lease. The node then closes the connection with one error (R12).
     const hasStalled = describeReply(wire.failure).includes(STALLED_TEXT);
     if (hasStalled) tally.notes.push('the node stalled and closed the connection');
@@ -70,7 +87,7 @@ function burstAttack({ name, does, rejections = [], answersEach = 1, areWrites =
     tally.expect([...wire.kinds].every(isAllowed), `refused: ${describeReply(wire.failure)}`);
     wire.destroy();
   };
-  return { name, does: `sends bursts of ${does}`, run };
+  return { ...attack, does: `sends bursts of ${attack.does}`, run };
 }
 
 async function oneBurst({ tally }: AttackContext, wire: Wire, bytes: Buffer, answers: number): Promise<void> {
@@ -155,13 +172,13 @@ function operations(tag: string, kind: number, argument?: Uint8Array): bodies.Op
 
 /** Returns a builder for a transaction with the most operations and bytes. The written keys expire after `ttlMs`. */
 async function largestTransaction(
-  { random }: AttackContext,
+  { random, seconds }: AttackContext,
   table: RoutingTable,
   wire: Wire,
   tag: string,
   ttlMs: number,
 ): Promise<(sequence: number) => Buffer> {
-  const attachment = await attachTo(wire, table, tag, newSession(random), LEASE_MS);
+  const attachment = await attachTo(wire, table, tag, newSession(random), Math.ceil(seconds * 1000) + 2 * LEASE_MS);
   const checks = operations(`${tag}} absent {`, AtomicKind.checkRevision, bodies.u64(0n));
   const payloadWith = (valueBytes: number): Buffer => {
     const puts = operations(tag, AtomicKind.put, Buffer.concat([bodies.u48(ttlMs), Buffer.alloc(valueBytes)]));
@@ -260,9 +277,10 @@ const attacks: readonly Burst[] = [
   // attacks that send scans and range reads.
   {
     name: 'burst-transactions',
-    does: 'transactions with 4,096 checks, 4,096 writes and 1.75 MiB',
-    rejections: ['KV_NO_SESSION'],
+    does: 'transactions with 4,096 checks, 4,096 writes and 1.75 MiB; each must commit',
+    honestP99Ms: LARGEST_WRITES_P99_MS,
     areWrites: true,
+    mustCommit: true,
     async frames(context, table, wire) {
       const [tag] = keysOf(table, 1, 'transaction ') as [string];
       const body = await largestTransaction(context, table, wire, tag, 5000);

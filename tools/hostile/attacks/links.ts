@@ -23,7 +23,7 @@ const ALLOWED_CODES =
 export const tamperedLinks: Attack = {
   name: 'tampered-links',
   does: 'duplicates, drops, reorders, delays, replays and misroutes the frames between nodes',
-  timed: false,
+  honestP99Ms: Number.POSITIVE_INFINITY,
   run: (context) => tamperWith(context, tamperings),
 };
 

@@ -2,7 +2,7 @@
 import { headerOf } from '../../../src/base/packed.ts';
 import { connect } from '../../../src/index.ts';
 import { encodeCommand, RespClient } from '../../resp-client.ts';
-import { type Attack, patience, type Tally, untilOver } from '../attack.ts';
+import { type Attack, LARGEST_WRITES_P99_MS, patience, type Tally, untilOver } from '../attack.ts';
 
 const MALFORMED = [
   '*1\r\n'.repeat(1000),
@@ -115,6 +115,7 @@ const BLOCK_KEYS = 10_000;
 const largestBlocks: Attack = {
   name: 'redis-largest-blocks',
   does: 'sends blocks that write 10,000 keys and almost 7 MiB back to back on 4 connections; each must commit',
+  honestP99Ms: LARGEST_WRITES_P99_MS,
   async run({ nodes: [node = ''], seconds, tally }) {
     const keys = Array.from({ length: BLOCK_KEYS }, (_, index) => `{hostile-block}${index}`.padEnd(100, 'k'));
     const sets = keys.map((key) => ['SET', key, 'v'.repeat(480), 'PX', '5000']);
