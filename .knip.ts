@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 const manifest = (path: string) => JSON.parse(readFileSync(new URL(path, import.meta.url), 'utf8'));
 const { scripts } = manifest('package.json');
 /** These packages of tools/dev are run as programs, loaded through createRequire, or found by the compiler. */
-const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|sqlite3|typedoc-plugin-missing-exports|@types\/(?!express-session).*)$/;
+const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|sqlite3|@types\/(?!express-session).*)$/;
 /**
  * The root package's files import the packages of tools/dev, which knip would report as unlisted. If one of them is no
  * longer imported, knip's hint to remove it from `ignoreDependencies` fails the run.
@@ -17,7 +17,6 @@ const root = {
   entry: [
     ...programs,
     'tools/build/strip-types.mjs',
-    'tools/docs/plain-search.js',
     'src/{index,client,vine}.ts',
     'src/testing/index.ts',
     'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',
@@ -40,7 +39,7 @@ const root = {
     'tools/launchers/systemd-checks.ts',
     'tools/public-types/record.ts',
   ],
-  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/{apps,nest}/**'],
+  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/{apps,nest}/**', '!tools/docs/**'],
   // The first three are loaded through a path in node_modules.
   ignoreDependencies: ['rollup-plugin-dts', 'rollup', 'wasmoon-lua5.1', ...devPackages],
 };

@@ -24,6 +24,7 @@ export type { VineOptions };
 
 /**
  * A member of a gossip group. It holds a local copy of the group's shared map, in which the last write of a key wins.
+ * @interface
  */
 export type Vine = StandaloneVine;
 

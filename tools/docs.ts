@@ -1,14 +1,36 @@
 /** `npm run docs`: builds a site with the manual and the API reference in `.docs/`, or in the given folder. */
-import { registerHooks } from 'node:module';
-import { fileURLToPath } from 'node:url';
+import { spawnSync } from 'node:child_process';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 
-// Redirects imports of `typescript` to TypeScript 6. typedoc needs the compiler's JavaScript API, which TypeScript 7 no
-// longer has.
-registerHooks({
-  resolve: (specifier, context, next) =>
-    next(specifier === 'typescript' ? '@typescript/typescript6' : specifier, context),
-});
-const { buildSite } = await import('./docs/site.ts');
+const folder = join(import.meta.dirname, 'docs');
 
-const output = process.argv[2] ?? fileURLToPath(new URL('../.docs', import.meta.url));
-if (!(await buildSite(output))) process.exitCode = 1;
+/** Runs a program in tools/docs/, and exits if it fails. */
+function run(program: string, ...args: string[]): void {
+  const { status, error } = spawnSync(program, args, { cwd: folder, stdio: 'inherit' });
+  if (error) console.error(`Cannot run ${program}: ${error.message}`);
+  if (status !== 0) process.exit(status ?? 1);
+}
+
+/** Installs the site's packages, unless they were installed from the same lock file. Later builds need no network. */
+function installPackages(): void {
+  const lock = readFileSync(join(folder, 'package-lock.json'), 'utf8');
+  const installedLock = join(folder, 'node_modules', '.installed-lock.json');
+  if (existsSync(installedLock) && readFileSync(installedLock, 'utf8') === lock) return;
+  console.log("Installing the site's packages from tools/docs/package-lock.json …");
+  run(
+    'npm',
+    'ci',
+    '--prefix',
+    folder,
+    '--include=dev',
+    '--ignore-scripts',
+    '--prefer-offline',
+    '--no-audit',
+    '--no-fund',
+  );
+  writeFileSync(installedLock, lock);
+}
+
+installPackages();
+run(process.execPath, 'build.ts', resolve(process.argv[2] ?? join(import.meta.dirname, '../.docs')));

@@ -1,110 +1,207 @@
-/** Tests `npm run docs`, and opens the site in Chromium from file://. */
+/** Tests `npm run docs`, and opens the site in Chromium from the disk and from a server below a URL prefix. */
 import { execFile } from 'node:child_process';
-import { existsSync, globSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { once } from 'node:events';
+import { globSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import type { AddressInfo } from 'node:net';
 import { tmpdir } from 'node:os';
-import { join, relative } from 'node:path';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { basename, dirname, join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
-import test from 'ava';
+import test, { type ExecutionContext } from 'ava';
+import express from 'express';
 import type { Page } from 'playwright-core';
+import { findBrokenLinks } from '../../tools/docs/links.ts';
 import { needs } from '../helpers/needs.ts';
 import { openPage, scrollsSideways } from '../ui/support/browser.ts';
+import { SEARCHES } from './docs/support/searches.ts';
 
-const VIEWPORTS = { desktop: { width: 1280, height: 800 }, phone: { width: 360, height: 740 } };
-const SEARCHES = {
-  cron: 'docs/guide/schedules.html',
-  stampede: 'docs/guide/caching.html',
-  idempotency: 'docs/guide/idempotency.html',
-  KV_LOCK_LOST: 'docs/guide/locks.html',
-  '--fencing:': 'docs/guide/fencing.html',
-};
-const API_SAMPLES = ['connect', 'Client', 'Lock', 'startNode', 'Vine', 'simulate'];
-const TIMEOUT_MS = 600_000;
+const VIEWPORTS = { desktop: { width: 1280, height: 800 }, phone: { width: 390, height: 800 } };
+const CLIENT_PAGE = 'api/keyval/classes/Client.html';
+const TIMEOUT_MS = 900_000;
 
 const folder = mkdtempSync(join(tmpdir(), 'keyval-test-'));
-const find = (...patterns: string[]): string[] => globSync(patterns, { cwd: folder });
-const read = (path: string): string => readFileSync(join(folder, path), 'utf8');
-const urlOf = (path: string): string => pathToFileURL(join(folder, path)).href;
-const pathOf = (url: string | URL): string => relative(folder, fileURLToPath(url));
-const apiPageOf = (name: string): string => find(`*/*.${name}.html`)[0] ?? `no page for ${name}`;
+const site = join(folder, 'site');
+const onDisk = pathToFileURL(`${site}/`).href;
+const find = (...patterns: string[]): string[] => globSync(patterns, { cwd: site });
+const read = (path: string): string => readFileSync(join(site, path), 'utf8');
+const node = (...args: string[]) => promisify(execFile)(process.execPath, args);
 
-/** Waits for the links that match `selector`, and returns the paths of their targets. */
-async function linksOf(page: Page, selector: string): Promise<string[]> {
-  await page.locator(selector).first().waitFor({ state: 'attached' });
-  const urls = await page.evaluate<string[]>(`Array.from(document.querySelectorAll('${selector}'), (a) => a.href)`);
-  return urls.map(pathOf);
+/** Serves the site below a prefix until the test ends, and returns the URL of its root. */
+async function serve(t: ExecutionContext): Promise<string> {
+  const server = express().use('/some/prefix', express.static(site)).listen(0, '127.0.0.1');
+  t.teardown(() => void server.close());
+  await once(server, 'listening');
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}/some/prefix/`;
+}
+
+/** Waits until the page's scripts have started. */
+async function started(page: Page): Promise<void> {
+  await page.waitForFunction('Boolean(document.querySelector("#app")?.__vue_app__)');
+}
+
+/** Opens a page. The test fails if that page, or a later one, logs an error or contacts another host. */
+async function open(t: ExecutionContext, url: string, viewport = VIEWPORTS.desktop): Promise<Page> {
+  const page = await openPage(t, url, { viewport });
+  t.timeout(TIMEOUT_MS);
+  await started(page);
+  return page;
+}
+
+/** Types a query into the open search box, and returns the URLs of the results. */
+async function search(page: Page, query: string): Promise<string[]> {
+  await page.locator('#localsearch-input').clear();
+  await page.locator('a.result').first().waitFor({ state: 'detached' });
+  await page.locator('#localsearch-input').fill(query);
+  await page.locator('a.result').first().waitFor();
+  return page.evaluate<string[]>('Array.from(document.querySelectorAll("a.result"), (link) => link.href)');
 }
 
 test.before('the site builds without a warning', async (t) => {
   t.timeout(TIMEOUT_MS);
-  const { stdout, stderr } = await promisify(execFile)(process.execPath, ['tools/docs.ts', folder]);
-  t.notRegex(stdout + stderr, /warning/);
+  const { stdout, stderr } = await node('tools/docs.ts', site);
+  t.notRegex(stdout + stderr, /warning|\(!\)|not loaded/i);
 });
 
 test.after.always(() => rmSync(folder, { recursive: true, force: true }));
 
-test.serial('the generated API reference covers every entry point', (t) => {
-  for (const name of API_SAMPLES) t.regex(read(apiPageOf(name)), /Example/, name);
-  t.regex(read(apiPageOf('Client')), /Throws.*KV_LOCK_BUSY/s);
+test.serial("the site's own code has no type errors", async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const { stdout } = await node('node_modules/typescript/bin/tsc', '-p', 'tools/docs').catch((error) => error);
+  t.is(stdout, '');
 });
 
-test.serial('every local link on every page leads to a file of the site and to an existing anchor', (t) => {
-  const pages = new Map(find('**/*.html', '.*/**/*.html').map((path) => [path, read(path)]));
-  const assets = new Set(find('{assets,media}/*'));
-  const broken = new Set<string>();
-  for (const [path, html] of pages) {
-    const links = html.matchAll(/<(?:a|img|link|script)\b[^>]* (?:href|src)="(?!https?:|mailto:)([^"]*)"/g);
-    for (const link of new Set(Array.from(links, ([, link = '']) => link))) {
-      const url = new URL(link, urlOf(path));
-      const anchor = url.hash && ` id="${decodeURIComponent(url.hash.slice(1))}"`;
-      if (!assets.has(pathOf(url)) && !pages.get(pathOf(url))?.includes(anchor)) broken.add(`${path}: ${link}`);
-    }
-  }
-  t.true(pages.has('examples/compose.yaml.html'));
-  t.deepEqual([...broken], []);
+test.serial('the build rejects a folder with other files, and leaves them alone', async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const other = join(folder, 'other');
+  mkdirSync(other);
+  writeFileSync(join(other, 'notes.txt'), '');
+  await t.throwsAsync(node('tools/docs.ts', other), { message: /contains files but no site/ });
+  t.deepEqual(readdirSync(other), ['notes.txt']);
+});
+
+test.serial('the site has no broken links, and has pages for the files outside docs/', (t) => {
+  t.deepEqual(findBrokenLinks(site), []);
+  for (const path of ['examples/compose.yaml', 'src/ARCHITECTURE', 'CHANGELOG']) t.is(find(`${path}.html`).length, 1);
+});
+
+test.serial('Markdown is rendered as on GitHub, with its anchors and without templates or components', async (t) => {
+  t.timeout(TIMEOUT_MS);
+  const markdown =
+    '# 1. The `--port` flag\n\n# A\n\n# A\n\nUse <name> in {{ x }} {shop}\n\n<!-- hidden -->\n\n`<!-- code -->`';
+  const program = `
+    import { MARKDOWN } from './tools/docs/markdown.ts';
+    import { createMarkdownRenderer } from './tools/docs/node_modules/vitepress/dist/node/index.js';
+    console.log((await createMarkdownRenderer('.', MARKDOWN)).render(process.argv[1], {}));`;
+  const { stdout: html } = await node('--input-type=module', '-e', program, markdown);
+  t.deepEqual(html.match(/(?<= id=")[^"]*/g), ['1-the---port-flag', 'a', 'a-1']);
+  t.regex(html, /^<div v-pre>.*<p>Use &lt;name&gt; in \{\{ x \}\} \{shop\}<\/p>\s*<p><code>&lt;!-- code --&gt;/s);
+});
+
+test.serial('the API reference has a page for each exported value, and none for a private name', async (t) => {
+  const { exports } = JSON.parse(readFileSync('package.json', 'utf8'));
+  const sources = Object.values<{ default?: string }>(exports).flatMap(
+    (entry) => entry.default?.replace(/\.dist(.*)\.js/, 'src$1.ts') ?? [],
+  );
+  const exportStatements = sources.flatMap(
+    (path) => readFileSync(path, 'utf8').match(/^export (type )?\{[^}]*\}|^export [a-z ]+ \w+/gm) ?? [],
+  );
+  const exported = new Set(exportStatements.join(' ').match(/\w+/g));
+  const names = find('api/**/*.html').map((path) => basename(path, '.html'));
+  t.deepEqual(
+    names.filter((name) => name !== 'README' && !exported.has(name)),
+    [],
+  );
+  const values = await Promise.all(['index', 'testing/index', 'vine'].map((name) => import(`../../src/${name}.ts`)));
+  t.deepEqual(
+    values.flatMap(Object.keys).filter((name) => name !== 'default' && !names.includes(name)),
+    [],
+  );
+  t.regex(read(CLIENT_PAGE), /Throws.*KV_LOCK_BUSY/s);
+  t.regex(read('api/keyval/vine/interfaces/Vine.html'), / id="listen"/);
+  t.notRegex(read(CLIENT_PAGE), /&lt;a id=/);
 });
 
 for (const [device, viewport] of Object.entries(VIEWPORTS)) {
-  needs('chromium').serial(`on a ${device}, searches list the right page among the first three`, async (t) => {
-    const page = await openPage(t, urlOf('index.html'), { viewport });
-    await page.locator('#tsd-search-status:empty').waitFor({ state: 'attached' });
+  needs('chromium').serial(`on a ${device}, searches list the right page among three different ones`, async (t) => {
+    const page = await open(t, `${onDisk}index.html`, viewport);
     await page.getByRole('button', { name: 'Search' }).click();
+    const misses: string[] = [];
     for (const [query, expected] of Object.entries(SEARCHES)) {
-      await page.locator('#tsd-search-input').clear();
-      await page.locator('#tsd-search-results:empty').waitFor({ state: 'attached' });
-      await page.locator('#tsd-search-input').fill(query);
-      const results = await linksOf(page, '#tsd-search-results a');
-      t.true(results.slice(0, 3).includes(expected), `${query} finds ${results.join(', ')}`);
+      const pages = (await search(page, query)).slice(0, 3).map((url) => url.slice(onDisk.length).split('.html')[0]);
+      const isFound = expected.split(' ').some((path) => pages.includes(`docs/${path}`));
+      if (!isFound || new Set(pages).size < pages.length) misses.push(`${query} finds ${pages.join(', ')}`);
     }
+    t.deepEqual(misses, []);
   });
 }
 
-needs('chromium').serial('the navigation lists each page of the manual once, and opens it on a phone', async (t) => {
-  const page = await openPage(t, urlOf('index.html'), { viewport: VIEWPORTS.phone });
-  const links = await linksOf(page, '#tsd-nav-container a');
+for (const [place, rootOf] of Object.entries({ 'from the disk': () => onDisk, 'below a URL prefix': serve })) {
+  needs('chromium').serial(`${place}, the search, the menu and the link to the home page work`, async (t) => {
+    const root = await rootOf(t);
+    const page = await open(t, root + CLIENT_PAGE, VIEWPORTS.phone);
+    const arrive = async (path: string): Promise<void> => {
+      await page.waitForURL((url) => url.href.split('#')[0] === root + path);
+      await started(page);
+      t.is(await page.title(), /<title>(.*)<\/title>/.exec(read(path))?.[1] as string);
+    };
+    await page.getByRole('button', { name: 'Search' }).click();
+    await search(page, 'backup');
+    await page.keyboard.press('Enter');
+    await arrive('docs/operations/backup.html');
+    await page.getByRole('button', { name: 'Menu' }).click();
+    await page.locator('.VPSidebar a[href$="/operations/tls.html"]').click();
+    await arrive('docs/operations/tls.html');
+    await page.locator('.VPNavBarTitle a').click();
+    await arrive('index.html');
+  });
+}
+
+test.serial('the menu lists each page of the manual once', (t) => {
+  const [menu = ''] = /<aside class="VPSidebar".*?<\/aside>/s.exec(read('index.html')) ?? [];
   const manual = globSync('docs/**/*.md').map((path) => path.replace(/md$/, 'html'));
-  t.deepEqual(links.filter((path) => path.startsWith('docs/')).sort(), manual.sort());
-  t.deepEqual(
-    links.filter((path) => !existsSync(join(folder, path))),
-    [],
-  );
-  await page.getByLabel('Menu').click();
-  await page.locator('#tsd-nav-container summary', { hasText: 'Operations' }).click();
-  await page.locator('#tsd-nav-container').getByRole('link', { name: 'TLS', exact: true }).click();
-  await page.waitForURL(urlOf('docs/operations/tls.html'));
+  t.deepEqual(menu.match(/(?<= href="\.\/)docs\/[^"]*/g)?.sort(), manual.sort());
 });
 
-needs('chromium').serial('pages load without errors or external requests, and fit both widths', async (t) => {
-  const page = await openPage(t, urlOf('index.html'));
-  t.timeout(TIMEOUT_MS);
-  // The search index is the same for all pages and takes most of their time, so only the other tests unpack it.
-  await page.addInitScript('Object.defineProperty(window, "searchData", { set() {} })');
+needs('chromium').serial('on a desktop, 120 columns of code fit, and longer lines do not wrap', async (t) => {
+  const page = await open(t, `${onDisk}docs/guide/locks.html`);
+  const measure = (columns: number) =>
+    page.evaluate<{ scrolls: boolean; fontSize: number }>(`{
+      const code = document.querySelector('.vp-doc pre code');
+      code.textContent = 'word '.repeat(${columns / 5 - 1}) + 'words';
+      const pre = code.parentElement;
+      ({ scrolls: pre.scrollWidth > pre.clientWidth, fontSize: parseFloat(getComputedStyle(code).fontSize) });
+    }`);
+  for (const width of [1280, 1440, 1536, 1920]) {
+    await page.setViewportSize({ width, height: 800 });
+    const { scrolls, fontSize } = await measure(120);
+    t.false(scrolls, `at ${width} px`);
+    t.true(fontSize >= 12, `at ${width} px`);
+    t.true((await measure(200)).scrolls, `at ${width} px`);
+  }
+});
+
+needs('chromium').serial('on a phone, every cell of the error table is visible without scrolling', async (t) => {
+  const page = await open(t, `${onDisk}docs/reference/errors.html`, VIEWPORTS.phone);
+  const cells = await page.evaluate<{ text: string; isVisible: boolean }[]>(`
+    Array.from(document.querySelectorAll('td:not(:empty)'), (cell) => {
+      const { right, width } = cell.getBoundingClientRect();
+      return { text: cell.textContent, isVisible: width > 100 && right <= innerWidth };
+    })`);
+  t.true(cells.some(({ text }) => text === 'KV_LOCK_LOST'));
+  t.deepEqual(
+    cells.filter(({ isVisible }) => !isVisible),
+    [],
+  );
+});
+
+needs('chromium').serial('pages load without errors or network requests, and fit both widths', async (t) => {
+  const root = await serve(t);
+  const page = await open(t, root);
+  const apiSamples = Array.from(Map.groupBy(find('api/keyval/*/*.html'), dirname).values(), ([first = '']) => first);
   const problems: string[] = [];
-  for (const path of [...find('*.html', '{docs,examples,src}/**/*.html'), ...API_SAMPLES.map(apiPageOf)]) {
-    await page.goto(urlOf(path));
-    await page.waitForFunction(
-      'document.querySelector("#tsd-nav-container a") !== null && !document.body.style.display',
-    );
+  for (const path of [...find('*.html', '{docs,examples,src}/**/*.html'), CLIENT_PAGE, ...apiSamples]) {
+    await page.goto(root + path);
+    await started(page);
     if (await page.evaluate('[...document.images].some((image) => image.naturalWidth === 0)'))
       problems.push(`${path} has a broken image`);
     for (const [device, viewport] of Object.entries(VIEWPORTS)) {

@@ -1,7 +1,7 @@
 /** The sets of released tests, and how each is connected to the current code in an extracted copy of its release. */
 import { execFileSync } from 'node:child_process';
 import { cpSync, globSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join, posix } from 'node:path';
+import { basename, join, posix } from 'node:path';
 import { present, RELEASED_VERSION_6, RELEASED_VERSION_7, RELEASED_VERSION_8 } from '../upgrade/versions.ts';
 import { findPrivateTests, redirectImports } from './public-imports.ts';
 
@@ -88,6 +88,7 @@ function read(root: string, files: readonly string[]): Map<string, string> {
 function copyCurrent(root: string, parts: readonly string[]): void {
   for (const part of parts) {
     rmSync(join(root, part), { recursive: true, force: true });
-    cpSync(join(present.root, part), join(root, part), { recursive: true });
+    const filter = (path: string): boolean => basename(path) !== 'node_modules';
+    cpSync(join(present.root, part), join(root, part), { recursive: true, filter });
   }
 }

@@ -1,71 +1,64 @@
-/** Turns files of the repository into pages of the site. */
-import { readdirSync, readFileSync, statSync } from 'node:fs';
-import { extname, join, relative } from 'node:path';
-import { type Converter, DocumentReflection, MinimalSourceFile, normalizePath, type ProjectReflection } from 'typedoc';
-
-export const ROOT: string = join(import.meta.dirname, '../..');
+/** Collects the files of the repository that the site shows, and turns them into Markdown. */
+import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import { basename, extname, join } from 'node:path';
+import { IMAGE, targetOf } from './paths.ts';
 
 /** The highlighter's language for each file extension. Other files are shown as plain text. */
-export const LANGUAGES: Readonly<Record<string, string>> = {
-  '.js': 'javascript',
+const LANGUAGES: Readonly<Record<string, string>> = {
+  '.conf': 'nginx',
+  '.html': 'html',
+  '.js': 'js',
   '.json': 'json',
-  '.mjs': 'javascript',
+  '.mjs': 'js',
   '.py': 'python',
   '.service': 'ini',
-  '.sh': 'bash',
+  '.sh': 'sh',
   '.sql': 'sql',
-  '.ts': 'typescript',
+  '.timer': 'ini',
+  '.ts': 'ts',
   '.yaml': 'yaml',
   '.yml': 'yaml',
 };
 
-const IMAGE = /\.(gif|jpe?g|png|svg|webp)$/;
+const CODE = /(`+)[\s\S]*?\1/g;
+const LINK = /(?:\]\(|^\[[^\]]+\]: +)([^\s)]+)/gm;
+
+export interface Sources {
+  /** The Markdown of each page, by the path of its file or folder. */
+  readonly pages: ReadonlyMap<string, string>;
+  readonly images: readonly string[];
+}
 
 /** Returns the Markdown of a page: the entries of a folder, a Markdown file itself, or the code in any other file. */
-function markdownOf(path: string): MinimalSourceFile {
-  const file = normalizePath(join(ROOT, path));
+function markdownOf(root: string, path: string): string {
+  const file = join(root, path);
   if (statSync(file).isDirectory()) {
     const names = readdirSync(file).filter((name) => !name.startsWith('.') && name !== 'node_modules');
-    const list = names.map((name) => `- [${name}](${name})`).join('\n');
-    return new MinimalSourceFile(`# ${path}/\n\n${list}`, normalizePath(join(file, 'README.md')));
+    return `# ${path}/\n\n${names.map((name) => `- [${name}](${basename(path)}/${name})\n`).join('')}`;
   }
   const text = readFileSync(file, 'utf8');
-  // Unlike GitHub, typedoc collapses the first run of hyphens in a heading's anchor, so the links must do the same.
-  if (path.endsWith('.md')) return new MinimalSourceFile(text.replace(/(\]\([^):#]*#[\w-]*?)--+/g, '$1-'), file);
+  if (path.endsWith('.md')) return text;
   const fence = '`````';
-  return new MinimalSourceFile(
-    `# ${path}\n\n${fence}${LANGUAGES[extname(path)] ?? 'text'}\n${text.trimEnd()}\n${fence}`,
-    file,
-  );
+  return `# ${path}\n\n${fence}${LANGUAGES[extname(path)] ?? 'text'}\n${text.trimEnd()}\n${fence}\n`;
 }
 
 /**
- * Adds a page for each of `paths` and for everything that they link to, and returns the pages by path. Linked source
- * files become pages too, because a browser would download a plain copy instead of showing it.
+ * Collects `paths` and everything below `root` that they link to. Linked source files become pages too, because a
+ * browser would download a plain copy instead of showing it. Missing files are left to the check of the built site.
  */
-export function addPages(
-  converter: Converter,
-  project: ProjectReflection,
-  paths: readonly string[],
-): Map<string, DocumentReflection> {
-  const pages = new Map<string, DocumentReflection>();
+export function collectSources(root: string, paths: readonly string[]): Sources {
+  const pages = new Map<string, string>();
   const wanted = new Set(paths);
+  const images: string[] = [];
   for (const path of wanted) {
-    const source = markdownOf(path);
-    const { content } = converter.parseRawComment(source, project.files);
-    const title = /^# (.+)/m.exec(source.text)?.[1]?.replaceAll('`', '') ?? path;
-    const page = new DocumentReflection(title, project, content, { path });
-    project.addChild(page);
-    project.registerReflection(page, undefined, normalizePath(join(ROOT, path)));
-    // A link to a folder may end with a slash.
-    project.files.registerReflectionPath(normalizePath(join(ROOT, path, '/')), page);
-    pages.set(path, page);
-    for (const file of project.files.getMediaPaths()) if (!IMAGE.test(file)) wanted.add(relative(ROOT, file));
+    if (path.startsWith('..') || path === '.' || !existsSync(join(root, path))) continue;
+    if (IMAGE.test(path)) {
+      images.push(path);
+      continue;
+    }
+    const markdown = markdownOf(root, path);
+    pages.set(path, markdown);
+    for (const [, link = ''] of markdown.replace(CODE, '').matchAll(LINK)) wanted.add(targetOf(link, path) ?? path);
   }
-  return pages;
-}
-
-/** Returns the path, from the repository's root, of the file that a page shows. */
-export function pathOf(page: DocumentReflection): string {
-  return page.frontmatter.path as string;
+  return { pages, images };
 }

@@ -4,7 +4,7 @@
  */
 import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { changed, type Mutant, ROOT, readSource } from './mutant.ts';
 
 const COPIED = ['src', 'tools', 'test', 'docs', 'package.json', 'tsconfig.json'] as const;
@@ -18,7 +18,8 @@ export class Scratch implements Disposable {
 
   constructor(signal?: AbortSignal) {
     this.signal = signal;
-    for (const path of COPIED) cpSync(join(ROOT, path), join(this.directory, path), { recursive: true });
+    const filter = (path: string): boolean => basename(path) !== 'node_modules';
+    for (const path of COPIED) cpSync(join(ROOT, path), join(this.directory, path), { recursive: true, filter });
     symlinkSync(join(ROOT, 'node_modules'), join(this.directory, 'node_modules'));
   }
 
