@@ -1,5 +1,5 @@
 /** Maps the words that readers know from other systems to the words of the manual. */
-import { termOf } from './terms.ts';
+import { termsOf } from './terms.ts';
 
 /** Each line has the readers' words, and after the colon the words that are searched for as well. */
 const SYNONYMS = `
@@ -22,10 +22,19 @@ const SYNONYMS = `
   performance throughput latency: benchmarks
   mock fake: test
   oom: memory
-  cas: swap
+  swap optimistic: cas
+  rest: http
+  crash dies outage: failure failing failover
+  brain quorum consensus: quorum majority
+  downgrade: upgrading rollback
+  feature toggle: settings mirror
+  region datacenter: zone
+  binary: buffer bytes
+  acquire: lock
+  timeout: wait
+  increment counter: incr
+  scale scaling: adding removing
 `;
-
-const termsOf = (words: string): string[] => words.split(' ').flatMap((word) => termOf(word) || []);
 
 const synonyms = new Map(
   SYNONYMS.trim()

@@ -15,7 +15,7 @@ const WORD_BOUNDARY = /[-_]|(?<=\p{Ll})(?=\p{Lu}\p{Ll})/u;
  * Returns the words of `text`. A compound name yields its words and also their concatenation, so `--max-memory`,
  * `maxMemory` and `maxmemory` find each other, and rank above a text that merely has both words.
  */
-export function tokenize(text: string): string[] {
+function tokenize(text: string): string[] {
   return (text.replace(/&#?\w+;/g, ' ').match(NAME) ?? []).flatMap((name) => {
     const words = name.split(WORD_BOUNDARY);
     return words.length > 1 ? [words.join(''), ...words] : words;
@@ -23,9 +23,14 @@ export function tokenize(text: string): string[] {
 }
 
 /** Returns the stem of a word, or null for a stop word. */
-export function termOf(word: string): string | null {
+function termOf(word: string): string | null {
   const lowerCase = word.toLowerCase();
   return STOP_WORDS.has(lowerCase) ? null : stemmer(lowerCase);
+}
+
+/** Returns the distinct stems in `text`. */
+export function termsOf(text: string): string[] {
+  return [...new Set(tokenize(text).flatMap((word) => termOf(word) ?? []))];
 }
 
 /** An entry of the index is a section. `title` is its heading, and `titles` has the headings above it. */
