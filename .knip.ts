@@ -31,7 +31,7 @@ const root = {
     'test/adapters/support/{express-app,keyv-suite}.ts',
     'test/{{http,redis}/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
     'src/io/{store,threads}/worker.ts',
-    'tools/bench/{*/*-bench,coordination/watchers,growth/growth,micro/micro}.ts',
+    'tools/bench/{*/*-bench,coordination/watchers,scale/holders,growth/growth,micro/micro}.ts',
     'tools/bench/{bench,busy-key,collections,crossover,dashboard,deadlocks,echo,eviction,fairness,healing,hot,http,install,keyval,longest-step,partition,peers,policies,redis,redis-import,relay,release,schedule-process,schedules,size,usage,wait-queues}.ts',
     'tools/{ci,smoke,ci/missing-packages,compatibility/run,counts/run,mutants/seeds,package/wait-ready,upgrade/program}.ts',
     'tools/test/{ava.config,batch,exit-watch,loop-delay,resolver,serial,stopwatch}.ts',

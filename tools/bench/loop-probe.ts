@@ -29,12 +29,13 @@ export function probeArguments(folder: string): string[] {
 
 /**
  * Reads the event-loop samples that the measured processes wrote to `folder`. Returns their total CPU time and their
- * longest stalls between two Unix times.
+ * longest stalls between two Unix times. It leaves out the first `startUpMs` of each process.
  */
-export function loadBetween(folder: string, fromMs: number, untilMs: number): Load {
+export function loadBetween(folder: string, fromMs: number, untilMs: number, startUpMs = 0): Load {
   return readdirSync(folder)
-    .flatMap((name) => readFileSync(join(folder, name), 'utf8').split('\n').slice(0, -1))
-    .map((line) => JSON.parse(line) as Load & { atMs: number })
+    .map((name) => readFileSync(join(folder, name), 'utf8').split('\n').slice(0, -1))
+    .map((lines) => lines.map((line) => JSON.parse(line) as Load & { atMs: number }))
+    .flatMap((records) => records.filter(({ atMs }) => atMs >= (records[0]?.atMs ?? 0) + startUpMs))
     .filter(({ atMs }) => atMs > fromMs && atMs <= untilMs)
     .reduce(combined, NO_LOAD);
 }

@@ -11,6 +11,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
     './coordination/coordination-bench.ts',
     'transactions and watches compared with etcd, semaphores with Redis, and watchers in a failover',
   ],
+  scale: ['./scale/scale-bench.ts', 'millions of keys, and many locks and clients, beside Redis and etcd'],
   release: ['./release.ts', 'requests, Redis commands and a restart, compared with the newest release'],
   partition: ['./partition.ts', 'keys in one partition, compared with keys that are spread over 32'],
   collections: ['./collections.ts', 'the cost of an edit by the size of its Redis collection'],

@@ -202,7 +202,10 @@ export async function fillRedis(server: RedisServer, data: DataSet): Promise<voi
 }
 
 /** Loads the data set in large transactions. */
-export async function fillEtcd(cluster: EtcdCluster, data: DataSet): Promise<void> {
+export async function fillEtcd(
+  cluster: Pick<EtcdCluster, 'client'> & { readonly pids: readonly number[] },
+  data: DataSet,
+): Promise<void> {
   for (const keys of data.batches(ETCD_BATCH_OPERATIONS)) {
     const success = keys.map((key) => ({ request_put: { key: Buffer.from(key), value: Buffer.from(valueFor(key)) } }));
     await cluster.client.kv.txn({ success });
