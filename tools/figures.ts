@@ -31,6 +31,11 @@ export function percentile(values: readonly number[], percent: number): number {
   return sorted[Math.max(0, Math.ceil((percent / 100) * sorted.length) - 1)] ?? Number.NaN;
 }
 
+/** Returns true if `value` is above `limit`, or if either is NaN, which means that nothing was measured. */
+export function exceeds(value: number, limit: number): boolean {
+  return !(value <= limit);
+}
+
 export interface Percentiles {
   readonly count: number;
   readonly p50: number;

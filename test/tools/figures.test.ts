@@ -1,6 +1,6 @@
 /** Tests the statistics and table formatting that the tools share. */
 import test from 'ava';
-import { digits, percentile, spreadOf, spreadText, table } from '../../tools/figures.ts';
+import { digits, exceeds, percentile, spreadOf, spreadText, table } from '../../tools/figures.ts';
 
 test('spreadOf returns the median, minimum and maximum, and throws for an empty list', (t) => {
   t.deepEqual(spreadOf([3, 1, 2]), { median: 2, min: 1, max: 3 });
@@ -29,4 +29,12 @@ test('a Markdown table right-aligns numbers and leaves empty cells blank', (t) =
     '| what   |   n |\n| ------ | --: |\n| a      |   1 |\n| bcdefg |     |',
   );
   t.is(table(['what'], []), '');
+});
+
+test('a figure exceeds its limit if it is higher, or if either was not measured', (t) => {
+  t.false(exceeds(2, 2));
+  t.false(exceeds(Infinity, Infinity));
+  t.true(exceeds(3, 2));
+  t.true(exceeds(percentile([], 99), 2));
+  t.true(exceeds(2, 0 / 0));
 });

@@ -162,8 +162,8 @@ async function countWrong(client: Client, keys: number, valueBytes: number): Pro
 }
 
 /**
- * Runs the membership `change` under load and prints the results. Returns false if requests failed or updates were
- * lost.
+ * Runs the membership `change` under load and prints the results. Returns false if requests failed, none
+ * succeeded, or updates were lost.
  */
 async function measure(stage: Stage, change: (stage: Stage) => Promise<void>, calmMs: number): Promise<boolean> {
   const { client, load } = stage;
@@ -184,7 +184,7 @@ async function measure(stage: Stage, change: (stage: Stage) => Promise<void>, ca
   console.log(`operations: ${operations.toLocaleString('en')}; failed: ${errors}`);
   for (const { count, code, message } of counts.errors) console.log(`  ${count} × ${code}, first: ${message}`);
   console.log(`lost updates: ${lost}; that nobody made: ${surplus}; counters not read: ${unread}`);
-  return errors + lost + surplus + unread === 0;
+  return operations > 0 && errors + lost + surplus + unread === 0;
 }
 
 await runTool(tool, async ({ case: name, size, valueBytes, rate, seconds, port, logs }) => {

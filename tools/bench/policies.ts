@@ -1,7 +1,7 @@
 /** `npm run bench -- policies`: what quotas and histories cost, on three nodes. It fails if a cost exceeds its limit. */
 import { tmpdir } from 'node:os';
 import type { Client, PolicyChange } from '../../src/client.ts';
-import { percentile, ratiosOf } from '../figures.ts';
+import { exceeds, percentile, ratiosOf } from '../figures.ts';
 import { forEachItem } from '../load.ts';
 import { decimal, integer, runTool } from '../options.ts';
 import { alternate } from './sampling.ts';
@@ -44,7 +44,9 @@ async function compare(name: string, settings: Settings): Promise<Comparison[]> 
   const variants = { on: measureWith(true), off: measureWith(false) };
   await alternate(WARM_UP_ROUNDS, variants);
   const { on, off } = await alternate(rounds, variants);
-  if (percentile(ratiosOf(on, off), 50) > ratioMax) exceeded.push(`${name} costs more than ${ratioMax} times as much`);
+  const ratio = percentile(ratiosOf(on, off), 50);
+  if (exceeds(ratio, ratioMax))
+    exceeded.push(`${name} costs ${ratio.toFixed(2)} times as much, expected at most ${ratioMax}`);
   return [[`${name}: the nodes' CPU µs for a put`, on, 'no policy', off]];
 }
 

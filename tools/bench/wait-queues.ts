@@ -5,7 +5,7 @@
 
 import { type Client, connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { currentMachine, digits, machineText, table } from '../figures.ts';
+import { currentMachine, digits, exceeds, machineText, table } from '../figures.ts';
 import { integer, runTool } from '../options.ts';
 import { until } from '../until.ts';
 
@@ -36,7 +36,7 @@ await runTool(
     const cells = rows.map(({ phase, ms, largeMs }) => [phase, ...[ms, largeMs, largeMs / ms].map(digits)]);
     const columns = ['operation', `CPU ms for ${waits}`, `CPU ms for ${10 * waits}`, 'ratio'];
     process.stdout.write(`${table(columns, cells)}\n${machineText(currentMachine())}\n`);
-    return rows.every(({ ms, largeMs }) => largeMs <= RATIO_MAX * ms) ? 0 : 1;
+    return rows.some(({ ms, largeMs }) => exceeds(largeMs / ms, RATIO_MAX)) ? 1 : 0;
   },
 );
 

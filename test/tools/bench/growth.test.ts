@@ -15,3 +15,8 @@ test('the scaling benchmark ignores growth in CPU time or memory if both measure
   t.is(cellOf([3, 40], 64), '<64');
   t.is(cellOf([1.2, 13.2], 0.2), '1.20 → 13.2 (11.0×)');
 });
+
+test('the scaling benchmark fails if a cost was not measured', (t) => {
+  t.true(growsTooFast({ cpuMs: [Number.NaN, 20], kibibytes: [100, 1000] }));
+  t.true(growsTooFast({ cpuMs: [2, 20], kibibytes: [100, Number.NaN] }));
+});

@@ -2,7 +2,7 @@
  * The growth benchmark measures CPU time and memory at a typical input size and at ten times that size. This module
  * computes the ratio of the two costs, checks that it is at most `RATIO_MAX`, and formats it as a table cell.
  */
-import { digits } from '../../figures.ts';
+import { digits, exceeds } from '../../figures.ts';
 
 export const FACTOR = 10;
 export const RATIO_MAX = 15;
@@ -28,7 +28,7 @@ export function ratioOf([usual, large]: Pair, resolution: number): number | null
 
 export function growsTooFast({ cpuMs, kibibytes }: Costs): boolean {
   const ratios = [ratioOf(cpuMs, RESOLUTION.cpuMs), ratioOf(kibibytes, RESOLUTION.kibibytes)];
-  return ratios.some((ratio) => ratio !== null && ratio > RATIO_MAX);
+  return ratios.some((ratio) => ratio !== null && exceeds(ratio, RATIO_MAX));
 }
 
 /** Formats the costs at both input sizes and their ratio as a table cell, such as `1.20 → 13.1 (10.9×)`. */
