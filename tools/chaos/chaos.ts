@@ -7,7 +7,8 @@
  * with bank/audit.ts, for the recipes scenario with recipes/judge.ts, and for the service scenario with
  * service/site.ts.
  *
- * Exit codes: 0 if all checks passed; 1 if a check failed or a cluster did not start; 2 for invalid options.
+ * Exit codes: 0 if all checks passed; 1 if a check failed, a cluster did not start or the run was interrupted; 2 for
+ * invalid options.
  */
 
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -107,7 +108,8 @@ async function runSelected(options: ChaosOptions, operands: readonly string[]): 
   for (const name of selected) {
     if (!stop.signal.aborted) failed = !(await runScenario(name, options, stop.signal)) || failed;
   }
-  return failed ? 1 : 0;
+  if (stop.signal.aborted) console.log('FAILED: the run was interrupted, so its checks are incomplete');
+  return failed || stop.signal.aborted ? 1 : 0;
 }
 
 if (process.argv[2] === 'durability') await runAlone(durabilityTool, runDurability);

@@ -18,6 +18,11 @@ export function expectNone(what: string, found: readonly string[]): Check {
   return { what, found: `${first}${rest}`, held: found.length === 0 };
 }
 
+/** Like `expectNone`, but the check also fails if `tried`, the number of things that it examined, is 0. */
+export function expectNoneAmong(tried: number, what: string, found: readonly string[]): Check {
+  return expectNone(what, tried > 0 ? found : [...found, 'nothing was tried']);
+}
+
 export function checkTable(title: string, checks: readonly Check[]): string {
   const rows = checks.map(({ what, found, held }) => [what, held ? 'yes' : 'NO', found]);
   return tableText([title, 'held', 'found'], rows);

@@ -9,6 +9,7 @@ import type { Client } from '../../src/index.ts';
 import { ReadsFlag } from '../../src/protocol/client-codec.ts';
 import { HelloFlag } from '../../src/protocol/hello-codec.ts';
 import { bytes16, frame, hello, u8, u32 } from '../../test/helpers/bodies.ts';
+import { exceeds } from '../figures.ts';
 import { codeIn, describeReply, type ReceivedFrame, Wire } from '../hostile/wire.ts';
 import { type RunningLoops, startLoops } from '../load.ts';
 
@@ -62,8 +63,15 @@ export interface Read {
   answer: number | string | null;
 }
 
+/** Returns true if the result is below the acknowledged value, or is not a number. */
 export function isStale({ answer, least }: Read): boolean {
-  return typeof answer === 'number' && answer < least;
+  return typeof answer === 'number' && exceeds(least, answer);
+}
+
+/** Returns the modes in which no read returned an acknowledged write, so that none could have been stale. */
+export function findUntestedModes(reads: readonly Read[]): ReadMode[] {
+  const tested = reads.filter(({ answer, least }) => typeof answer === 'number' && least > 0);
+  return readModes.filter((mode) => !tested.some((read) => read.mode === mode));
 }
 
 /** Repeatedly reads the test keys over one connection to one node, and records the results to detect stale reads. */

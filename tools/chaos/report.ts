@@ -31,6 +31,7 @@ export function faultsOutcome({ planned, incidents, end, judgements, complaints 
   const unknown = end.totals.unknown / Math.max(1, requestsOf(end));
   const failures = [
     ...incidentFailures(planned, incidents),
+    ...(end.totals.succeeded === 0 ? ['no request succeeded'] : []),
     ...(unknown > UNKNOWN_SHARE_MAX ? [`${percent(unknown, 1)} of the requests have an unknown outcome`] : []),
     ...loadFailures(end, judgements),
     ...complaints,
@@ -63,6 +64,7 @@ export function incidentFailures(planned: number, incidents: readonly Incident[]
 export function loadFailures({ unread }: Pick<Recorded, 'unread'>, judgements: readonly Judgement[]): string[] {
   return [
     ...(unread > 0 ? [`${count(unread, 'key')} could not be read at the end`] : []),
+    ...(judgements.length === 0 ? ['no history was recorded'] : []),
     ...judgements.flatMap(({ violations }) => violations),
   ];
 }

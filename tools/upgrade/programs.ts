@@ -7,7 +7,7 @@
 import { execFile } from 'node:child_process';
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Check, expectNone } from '../chaos/check.ts';
+import { type Check, expectNone, expectNoneAmong } from '../chaos/check.ts';
 import type { Say } from '../chaos/scene.ts';
 import { loopbackAddresses } from '../cluster/addresses.ts';
 import { nodeEntry } from '../cluster/checkout.ts';
@@ -147,7 +147,7 @@ async function runExamples(released: Version, folder: string, endpoints: readonl
     );
     found.push(...complaint(await run(process.execPath, [file], app)).map((text) => `example ${index + 1}: ${text}`));
   }
-  return expectNone(`${examples.length} examples of the released README`, found);
+  return expectNoneAmong(examples.length, `${examples.length} examples of the released README`, found);
 }
 
 /** Runs the released and the current CLI against current nodes, and compares the results of each command. */

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EXPIRE_VERSION } from '../../src/base/versions.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
-import { type Check, expectNone } from '../chaos/check.ts';
+import { type Check, expectNone, expectNoneAmong } from '../chaos/check.ts';
 import { judgeHistories } from '../chaos/judging.ts';
 import type { Load, LoadEnd } from '../chaos/load.ts';
 import { type JudgedLocks, judgeLocks, lockFailures, readLast } from '../chaos/locks/judging.ts';
@@ -181,7 +181,7 @@ async function judged({ ends, locks, checks }: Seen, { say }: RollingOptions): P
   return [
     ...checks,
     ...(await judgeLoads(ends)),
-    expectNone(`${rounded(granted)} locks were granted, none twice`, lockFailures(locks)),
+    expectNoneAmong(granted, `${rounded(granted)} locks were granted, none twice`, lockFailures(locks)),
   ];
 }
 
@@ -194,7 +194,11 @@ export async function judgeLoads(ends: readonly LoadEnd[]): Promise<Check[]> {
   );
   const requests = ends.map((end) => rounded(requestsOf(end)));
   return [
-    expectNone(`${requests.join(' and ')} requests of released and present clients: none failed for good`, failed),
+    expectNoneAmong(
+      Math.min(...ends.map(requestsOf)),
+      `${requests.join(' and ')} requests of released and present clients: none failed for good`,
+      failed,
+    ),
     expectNone(
       'all histories are linearizable, and nothing acknowledged is lost',
       loadFailures({ unread }, judgements),

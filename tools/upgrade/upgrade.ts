@@ -11,7 +11,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Check, checkTable } from '../chaos/check.ts';
 import { STORE_KINDS, type StoreSetup } from '../cluster/store.ts';
-import { decimal, integer, runTool, seed, someOf, text } from '../options.ts';
+import { decimal, integer, runTool, seed, someOf, text, usage } from '../options.ts';
 import { openDirectories } from './directories.ts';
 import { runPrograms } from './programs.ts';
 import { rollBackStopped, rollBackUnderLoad } from './rollback.ts';
@@ -82,6 +82,8 @@ await runTool(
     },
   },
   async ({ only, from, ...options }) => {
+    if (only.every((part) => setupsOf(part, from).length === 0))
+      throw usage(`--only ${only} has no checks for ${from}; select another part or a later release`);
     await using version = await released(from);
     const folder = await mkdtemp(join(tmpdir(), 'keyval-upgrade-'));
     const checks: Check[] = [];

@@ -3,7 +3,13 @@ import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import test from 'ava';
 import type { Client } from '../../../src/index.ts';
-import { CountingWrites, DirectReader, isStale } from '../../../tools/chaos/direct-reads.ts';
+import {
+  CountingWrites,
+  DirectReader,
+  findUntestedModes,
+  isStale,
+  type Read,
+} from '../../../tools/chaos/direct-reads.ts';
 import { frame } from '../../helpers/bodies.ts';
 
 const LISTEN = '127.0.0.1:27310';
@@ -62,4 +68,17 @@ test('a read sent directly to one node is flagged as stale if it misses an alrea
     new Set(['old 6 7']),
   );
   t.true(reads.filter(({ answer }) => answer === 7 || answer === 9).length >= 4);
+});
+
+const read: Read = { key: 'k', mode: 'lease', least: 7, isAcrossPause: false, answer: 7 };
+
+test('a read is flagged as stale if its value cannot be parsed', (t) => {
+  t.false(isStale(read));
+  t.true(isStale({ ...read, answer: Number.NaN }));
+});
+
+test('a read mode is untested until one of its reads returns a value after an acknowledged write', (t) => {
+  t.deepEqual(findUntestedModes([]), ['strict', 'lease']);
+  for (const change of [{ answer: null }, { answer: 'MOVD' }, { least: 0 }])
+    t.deepEqual(findUntestedModes([read, { ...read, mode: 'strict', ...change }]), ['strict']);
 });

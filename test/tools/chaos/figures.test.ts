@@ -127,6 +127,8 @@ test('a chaos run fails on lost data, consistency violations, node errors or too
   const failures = (change: Partial<FaultsReport>): number => faultsOutcome({ ...good, ...change }).failures.length;
   t.is(failures({ end: { ...end, unread: 1 } }), 1);
   t.is(failures({ end: { ...end, totals: { succeeded: 940, refused: 9, unknown: 51 } } }), 1);
+  t.is(failures({ end: { ...end, totals: { succeeded: 0, refused: 1000, unknown: 0 } } }), 1);
+  t.is(failures({ judgements: [] }), 1);
   t.is(failures({ planned: 2 }), 0, 'a planned fault may be skipped for lack of time');
   t.is(failures({ incidents: [] }), 1);
   t.is(failures({ incidents: [{ ...incident, blocker: 'a node is down' }] }), 1);

@@ -27,3 +27,8 @@ test('the resident memory check fails if usage is stable but above the RAM that 
 test('the resident memory check fails if it has fewer than 15 measurements', (t) => {
   t.throws(() => checkResidentMemory(MEASURED.slice(0, 14), LIMIT), { message: /at least 15 rounds, got 14/ });
 });
+
+test('the resident memory check fails if a round has no measurement', (t) => {
+  for (const bytes of [0, Number.NaN, Math.max()])
+    t.throws(() => checkResidentMemory(MEASURED.with(29, bytes), LIMIT), { message: /no node reported .* round 30/ });
+});

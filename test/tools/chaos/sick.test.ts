@@ -57,6 +57,12 @@ test('a slow node may double the put p99 from 5 s on, or from 8 s on if it is a 
   t.regex(missesOf('delay:50', stalled('put', 0, 9000), { roles: ['primary'] }), /p99 from 8 s on/);
 });
 
+test('a latency target is missed if no put was measured before or during the fault', (t) => {
+  const gets = callsWith().filter(({ kind }) => kind === 'get');
+  t.regex(missesOf('loss:5', { healthy: gets }), /put p99 .* at most NaN ms/);
+  t.regex(missesOf('loss:5', { calls: gets }), /put p99 from 5 s on is NaN ms/);
+});
+
 test('a failed call or a lost lock is a miss even at the start of a fault', (t) => {
   const calls = callsWith(({ kind, startMs }) => kind === 'get' && startMs === 0 && { error: 'KV_DEADLINE' });
   for (const fault of ['freeze:300', 'uniform:500'])

@@ -99,6 +99,12 @@ export async function stops(options: StopOptions, onRound?: (round: StopRound) =
   return rounds;
 }
 
+/** Returns the faults of all rounds, and a failure if they had no acknowledged write that could have been lost. */
+export function stopFailures(rounds: readonly Pick<StopRound, 'acknowledged' | 'faults'>[]): string[] {
+  const faults = rounds.flatMap((round) => round.faults);
+  return rounds.some(({ acknowledged }) => acknowledged > 0) ? faults : [...faults, 'no write was acknowledged'];
+}
+
 /** The record of one stop and restart of the cluster, with the values of all keys before and after it. */
 interface Recording {
   readonly isOutage: boolean;

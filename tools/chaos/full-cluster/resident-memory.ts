@@ -26,11 +26,13 @@ export interface Plateau {
 /**
  * Checks that memory has stopped growing, and returns the peaks. `residentBytes` has the peak of each round.
  *
- * @throws Error if there are too few rounds, or if the memory was still growing or exceeded the size in the manual
+ * @throws Error if measurements are missing, or if the memory was still growing or exceeded the size in the manual
  */
 export function checkResidentMemory(residentBytes: readonly number[], maxMemory: number): Plateau {
   const rounds = residentBytes.length;
   if (rounds < ROUNDS_MIN) throw new Error(`finding a plateau takes at least ${ROUNDS_MIN} rounds, got ${rounds}`);
+  const unmeasured = residentBytes.findIndex((bytes) => !(bytes > 0));
+  if (unmeasured >= 0) throw new Error(`no node reported its resident memory in round ${unmeasured + 1}`);
   const lastThird = rounds - Math.floor(rounds / 3);
   const earlierBytes = Math.max(...residentBytes.slice(0, lastThird));
   const lastBytes = Math.max(...residentBytes.slice(lastThird));

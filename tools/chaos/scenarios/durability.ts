@@ -4,7 +4,7 @@ import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../../cluster/store.t
 import { spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, flag, integer, someOf, type Tool, usage } from '../../options.ts';
 import { type CrashOptions, crashes } from '../durability/crashes.ts';
-import { type StopOptions, type StopRound, stops } from '../durability/stops.ts';
+import { type StopOptions, type StopRound, stopFailures, stops } from '../durability/stops.ts';
 import { ONE_PARTITION_HELP, titleWith } from '../one-partition.ts';
 import type { Outcome } from '../report.ts';
 
@@ -119,6 +119,6 @@ async function runStops(options: StopOptions): Promise<Result> {
   const head = [name, 'stops', 'writes', 'lost', 'non-zero exit', 'rescue applied', 'loss: none', 'slowest node, s'];
   return {
     text: table(head, rows),
-    failures: rounds.flatMap(({ faults }) => faults.map((text) => `${name}: ${text}`)),
+    failures: stopFailures(rounds).map((text) => `${name}: ${text}`),
   };
 }

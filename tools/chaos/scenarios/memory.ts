@@ -7,6 +7,7 @@
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Client } from '../../../src/index.ts';
 import { buildEntry } from '../../cluster/checkout.ts';
+import type { ProcessCluster } from '../../cluster/cluster.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { rounded, tableText } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
@@ -60,12 +61,22 @@ export async function runMemory(course: Course): Promise<Outcome> {
       for (const text of round.failures)
         failures.push(`${fault} backup ${isCache ? 'with' : 'without'} eviction: ${text}`);
     }
+    failures.push(...sizeCheckFailures(scene.cluster));
   });
   return {
     title: titleWith(`values of 100 bytes to 8 MiB with a failing backup, --max-memory ${options.maxMemory}M`, options),
     text: `${tableText(['backup', 'eviction', 'written MiB', 'peak so far MiB'], rows)}\n\n${requestLines(end)}`,
     failures: [...failures, ...loadFailures(end, judgements), ...complaints],
   };
+}
+
+/** Reports a missing peak or limit, without which the cluster's `complaints` accept a process of any size. */
+export function sizeCheckFailures(cluster: Pick<ProcessCluster, 'peakBytes' | 'logged'>): string[] {
+  const hasLimit = cluster.logged('memory limit').some(({ bytes }) => typeof bytes === 'number');
+  return [
+    ...(cluster.peakBytes > 0 ? [] : ['the size of the processes was not measured']),
+    ...(hasLimit ? [] : ['no node logged its memory limit']),
+  ];
 }
 
 /**

@@ -8,7 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { count, rounded, tableText } from '../../figures.ts';
-import { CountingWrites, DirectReader, isStale, type Read, readModes } from '../direct-reads.ts';
+import { CountingWrites, DirectReader, findUntestedModes, isStale, type Read, readModes } from '../direct-reads.ts';
 import { pauseProcess } from '../pause.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, PARTITIONS, type Scene, startScene } from '../scene.ts';
@@ -93,6 +93,7 @@ function outcomeOf(rounds: readonly Round[], planned: number, complaints: readon
     ...rounds.flatMap(({ blocker }) => (blocker === null ? [] : [`not recovered in time after a pause: ${blocker}`])),
     ...(rounds.length < planned ? [`only ${rounds.length} of ${planned} pauses`] : []),
     ...(taken === 0 ? ['no partition was taken over: nothing was tried'] : []),
+    ...findUntestedModes(reads).map((mode) => `no ${mode} read returned a value: nothing was tried`),
     ...complaints,
   ];
   const text = `${tableText(heads, rows)}\n${count(rounds.length, 'pause')}; ${count(taken, 'partition')} had been taken over when the node woke`;

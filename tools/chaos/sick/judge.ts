@@ -1,5 +1,5 @@
 /** Computes the figures of one case of the sick scenario, and compares them with its target. */
-import { count, digits, milliseconds, percentile } from '../../figures.ts';
+import { count, digits, exceeds, milliseconds, percentile } from '../../figures.ts';
 
 /** A gap above this is a stall. Waiting for the failure detector takes more than twice as long. */
 const STALL_MS = 250;
@@ -72,7 +72,7 @@ export function judge(target: Target, { healthy, calls, lostLocks, lostWrites, s
     misses.push(`${count(errors.length, 'call')} failed (${[...new Set(errors)].join(', ')})`);
   if (target.noneSetAside && setAside.length > 0) misses.push(`false alarm: ${setAside.join(', ')}`);
   const limit = (what: string, ms: number, maxMs: number): void => {
-    if (ms > maxMs) misses.push(`${what} is ${digits(ms)} ms, expected at most ${digits(maxMs)} ms`);
+    if (exceeds(ms, maxMs)) misses.push(`${what} is ${digits(ms)} ms, expected at most ${digits(maxMs)} ms`);
   };
   limit('the read gap', readGap, readGapMs);
   limit('the write gap', writeGap, writeGapMs);
