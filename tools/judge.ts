@@ -25,7 +25,9 @@ function judgeFile(file: string, { json, maxSteps }: Options): ExitCode {
   try {
     const verdict = judgeHistory(file, maxSteps === null ? {} : { maxSteps });
     process.stdout.write(`${json ? JSON.stringify(toJson(verdict)) : formatVerdict(verdict)}\n`);
-    return ExitCode[verdict.verdict];
+    if (verdict.verdict !== 'linearizable' || verdict.summary.ok > 0) return ExitCode[verdict.verdict];
+    process.stderr.write(`judge: no operation in ${file} succeeded, so its verdict proves nothing\n`);
+    return ExitCode.undecided;
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
     process.stderr.write(`judge: ${error.code}: ${error.message}\n`);
@@ -54,7 +56,8 @@ await runTool(
       maxSteps: integer('give up a search after this many backtracking steps (undecided, exit code 3)', null, 0),
     },
     operands: 'FILE…',
-    notes: 'Exit codes: 0 linearizable; 1 not linearizable; 2 invalid options or a malformed file; 3 undecided.',
+    notes:
+      'Exit codes: 0 linearizable; 1 not linearizable; 2 invalid options or a malformed file; 3 undecided, or no operation succeeded.',
   },
   async (options, files) => {
     if (files.length === 0) throw usage('specify at least one history file');

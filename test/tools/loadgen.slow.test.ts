@@ -47,7 +47,11 @@ test('on SIGTERM, loadgen prints its report and exits with 0', async (t) => {
   const args = ['--endpoints', endpoint, '--seconds', 'Infinity', '--keys', '10', '--loops', '4', '--verify'];
   const { child, end } = start([...args, '--output', 'json']);
   await using client = await connect(cluster.addresses);
-  while ((await client.get('loadgen:key:9')) === null) await delay(20);
+  const hasIncrement = async (): Promise<boolean> => {
+    const entries = await Array.fromAsync(client.scan({ prefix: 'loadgen:', values: true }));
+    return entries.some(({ key, value }) => `${key}`.includes(':counter:') && Number(value) > 0);
+  };
+  while (!(await hasIncrement())) await delay(20);
   child.kill('SIGTERM');
   const { code, stdout, stderr } = await end;
   t.is(stderr, '');

@@ -24,6 +24,13 @@ export function reportText(report: FuzzReport): string {
   ].join('\n\n');
 }
 
+/** Returns the targets among `names` that ran no mutated input or covered no code. */
+export function findUntested({ targets }: Pick<FuzzReport, 'targets'>, names: readonly string[]): string[] {
+  return names.filter(
+    (name) => !targets.some(({ target, ranMs, covered }) => target === name && ranMs > 0 && covered > 0),
+  );
+}
+
 function share(covered: number, blocks: number): string {
   return `${covered} of ${blocks} (${percent(covered, blocks)})`;
 }

@@ -91,10 +91,15 @@ function kindReport(kind: Kind, counts: Counts, seconds: number): KindReport | n
   };
 }
 
-/** Returns the exit code: 1 if updates were lost or duplicated, a counter was unreadable, or every operation failed. */
-export function exitCodeOf({ increments, operations, errors }: Report): 0 | 1 {
-  if (increments !== null && increments.lost + increments.surplus + increments.unread > 0) return 1;
-  return operations === 0 && errors.length > 0 ? 1 : 0;
+/**
+ * Returns the exit code. It is 1 if no operation succeeded, and with `--verify` if no increment succeeded, updates were
+ * lost or duplicated, or a counter was unreadable.
+ */
+export function exitCodeOf({ increments, operations }: Report): 0 | 1 {
+  if (operations === 0) return 1;
+  if (increments === null) return 0;
+  const { underLock, byCas, lost, surplus, unread } = increments;
+  return underLock + byCas === 0 || lost + surplus + unread > 0 ? 1 : 0;
 }
 
 const columns = ['operation', 'count', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'max ms', 'refused'];

@@ -41,6 +41,15 @@ export function formatCounters(counters: Counters, cpuSeconds: number, times: nu
   ].join('\n\n');
 }
 
+/**
+ * Returns what should have happened in the runs but did not. Every selection of seeds needs a successful operation,
+ * because an empty history is not checked. If `isComplete` is true, every kind of fault and event is needed too.
+ */
+export function findUntried(counters: Counters, isComplete: boolean): string[] {
+  const hasSuccess = counters.operations.values().some(({ ok }) => ok > 0);
+  return [...(hasSuccess ? [] : ['a successful operation']), ...(isComplete ? counters.missing : [])];
+}
+
 /** Returns a line with the value of each dimension that the seed drew, or no line if it drew none. */
 export function formatWorld({ drawn }: RunResult): string[] {
   const values = Object.entries(drawn).map(([dimension, value]) => `${dimension}=${value}`);

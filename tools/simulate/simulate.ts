@@ -9,7 +9,7 @@ import { Counters } from '../../src/testing/world/counters.ts';
 import { decimal, flag, integer, oneOf, runTool, text, usage } from '../options.ts';
 import { ingredients } from './combined/plan.ts';
 import { runSeeds, type SeedRequest } from './jobs.ts';
-import { formatCounters, formatFailure, formatWorld, SEEDS_FOR_ALL } from './report.ts';
+import { findUntried, formatCounters, formatFailure, formatWorld, SEEDS_FOR_ALL } from './report.ts';
 import { drillKinds } from './scenario/drills.ts';
 import { plannedFaults, type RunOptions, type RunResult, runScenario, runSeed } from './scenario/scenario.ts';
 import { faultsAsText, faultsOfText, shrink } from './scenario/shrink.ts';
@@ -132,9 +132,10 @@ async function runRange(options: Options): Promise<number> {
     options.combine === 'some' &&
     options.coordination !== 'none' &&
     seeds >= SEEDS_FOR_ALL;
-  if (!isComplete || counters.missing.length === 0) return ExitCode.passed;
+  const untried = findUntried(counters, isComplete);
+  if (untried.length === 0) return ExitCode.passed;
   process.stdout.write(
-    `\nnever happened: ${counters.missing.join(', ')}\n` +
+    `\nnever happened: ${untried.join(', ')}\n` +
       'Every seed passed, but none tested these events. Run more seeds, because some events occur only once in several hundred.\n',
   );
   return ExitCode.untried;

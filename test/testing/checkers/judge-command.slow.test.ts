@@ -68,6 +68,12 @@ test('the history checker CLI exits with 3 if it reaches --max-steps without a v
   t.regex(stdout, /UNDECIDED on 1 key/);
 });
 
+test('the history checker CLI exits with 3 if no operation succeeded', async (t) => {
+  const { code, stderr } = await judge(fileOf('unknown.ndjson', linesOf(increments)));
+  t.is(code, 3);
+  t.regex(stderr, /no operation in .*unknown\.ndjson succeeded/);
+});
+
 test('the history checker CLI prints one object per file with --json, including timestamps and line numbers', async (t) => {
   const { code, stdout } = await judge('--json', good, bad);
   const [first, second] = stdout

@@ -1,4 +1,5 @@
 /** Tests the worker threads of `npm run fuzz` and its finding files. */
+import { spawnSync } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,7 +7,7 @@ import test from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
 import { type Finding, readFinding, writeFinding } from '../../../tools/fuzz/engine/finding.ts';
 import { SharedMemory } from '../../../tools/fuzz/engine/shared-memory.ts';
-import { findingText, reportText } from '../../../tools/fuzz/report.ts';
+import { findingText, findUntested, reportText } from '../../../tools/fuzz/report.ts';
 import { type FuzzOptions, runFuzz } from '../../../tools/fuzz/supervisor.ts';
 
 const folder = mkdtempSync(join(tmpdir(), 'keyval-fuzz-'));
@@ -43,6 +44,25 @@ test("the fuzzer's watchdog thread can read the most recent inputs of the worker
   t.deepEqual([watcher.started, watcher.targetIndex], [3, 3]);
   t.deepEqual(watcher.inputs(10), [Uint8Array.of(2, 3), new Uint8Array(0)]);
   t.deepEqual(watcher.inputs(1), [new Uint8Array(0)]);
+});
+
+test('a target is untested if it is missing, ran no mutated input or covered no code', (t) => {
+  const good = { target: 'good', tried: 9, ranMs: 1, corpus: 9, covered: 1, blocks: 2 };
+  const targets = [good, { ...good, target: 'idle', ranMs: 0 }, { ...good, target: 'blind', covered: 0 }];
+  t.deepEqual(findUntested({ targets }, ['good', 'idle', 'blind', 'missing']), ['idle', 'blind', 'missing']);
+});
+
+test('the fuzzer fails if its time ends before a mutation, or if a finding has no inputs to replay', (t) => {
+  t.timeout(120_000);
+  const fuzz = (...args: string[]) =>
+    spawnSync(process.execPath, ['tools/fuzz/fuzz.ts', ...args], { encoding: 'utf8' });
+  const short = fuzz('--target', 'decoder', '--seconds', '0.001', '--corpus', join(folder, 'short'));
+  t.is(short.status, 1);
+  t.regex(short.stderr, /No mutated input reached the code of decoder/);
+  const leak: Finding = { target: 'decoder', kind: 'memory', message: 'leak', stack: '', seed: 1, inputs: [] };
+  const replay = fuzz('--reproduce', writeFinding(folder, leak));
+  t.is(replay.status, 2);
+  t.regex(replay.stderr, /has no inputs to replay/);
 });
 
 test("a short fuzzer run covers most of a codec's code and finds no failure", async (t) => {

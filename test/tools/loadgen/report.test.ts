@@ -1,6 +1,6 @@
 /** Tests the text form of the load generator's report. */
 import test from 'ava';
-import { type Report, reportText } from '../../../tools/loadgen/report.ts';
+import { exitCodeOf, type Report, reportText } from '../../../tools/loadgen/report.ts';
 
 const quiet: Report = {
   seed: 7,
@@ -72,4 +72,12 @@ test('the loadgen report lists errors by code, lost increments and the history f
   ]) {
     t.true(text.split('\n').includes(line), line);
   }
+});
+
+test('loadgen exits with 1 if no operation succeeded, or if --verify had no increment to check', (t) => {
+  const increments = { underLock: 0, byCas: 0, unknown: 2, lost: 0, surplus: 0, unread: 0 };
+  t.is(exitCodeOf(quiet), 0);
+  t.is(exitCodeOf({ ...quiet, operations: 0 }), 1);
+  t.is(exitCodeOf({ ...quiet, increments }), 1);
+  t.is(exitCodeOf({ ...quiet, increments: { ...increments, byCas: 1 } }), 0);
 });

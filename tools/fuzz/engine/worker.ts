@@ -95,7 +95,8 @@ async function fuzzOneTurn(index: number, until: number): Promise<void> {
   const campaign = campaigns[index] as Campaign;
   memory.target(index);
   campaign.enter();
-  const end = Math.min(until, performance.now() + TURN_MS);
+  // In a short run, the remaining targets of this round share the remaining time.
+  const end = performance.now() + Math.min(TURN_MS, (until - performance.now()) / (campaigns.length - index));
   while (performance.now() < end) await campaign.step();
   checkMemory(campaign);
   send({ kind: 'figures', targets: figures() });

@@ -58,6 +58,10 @@ async function campaign(options: Options): Promise<number> {
     if (tally.seeds % SEEDS_PER_PROGRESS_LINE === 0) print(`${tally.seeds} seeds have run.`);
   });
   print(`\n${formatTally(tally, lines, allLines ? Number.POSITIVE_INFINITY : FILES_LISTED)}`);
+  if (tally.seeds === 0) {
+    print('No seed has run on this code; raise --minutes.');
+    return 3;
+  }
   return Object.keys(tally.failures).length === 0 ? 0 : 1;
 }
 
@@ -72,7 +76,7 @@ await runTool<Options>(
     options: OPTIONS,
     notes: `You can interrupt a campaign at any time. The same command continues it, unless the code has changed.
 
-Exit codes: 0 every seed of the campaign passed; 1 a seed failed; 2 invalid options.`,
+Exit codes: 0 every seed of the campaign passed; 1 a seed failed; 2 invalid options; 3 no seed has run.`,
   },
   campaign,
 );

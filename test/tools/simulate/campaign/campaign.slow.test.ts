@@ -48,6 +48,14 @@ test.serial('a campaign fails for a saved failure, and repeats that seed first a
   t.is(readTally(file)?.nextSeed, SEED + 9);
 });
 
+test.serial('a campaign exits with 3 if no seed has run on the current code', (t) => {
+  const { file, run } = setUp(t);
+  saveTally(file, { ...newTally('other code', SEED + 9), seeds: 9, failures: { [SEED]: 'R5: a reason' } });
+  const { status, stdout } = run('--minutes', '0');
+  t.is(status, 3);
+  t.regex(stdout, /^No seed has run/m);
+});
+
 test.serial('a campaign does not overwrite a file with other contents', (t) => {
   const { file, run } = setUp(t);
   writeFileSync(file, 'notes');
