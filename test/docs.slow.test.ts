@@ -72,6 +72,13 @@ test.after.always('stop the nodes and remove the package', async () => {
   rmSync(installation, { recursive: true });
 });
 
+test('the manual has programs and commands for the following tests to run', (t) => {
+  const texts = [...pages.values()];
+  t.true([...pages.keys()].flatMap(programsIn).length >= 50);
+  t.true(texts.flatMap(commandsIn).length >= 10);
+  t.true(texts.flatMap((text) => linesIn(text, '', 'keyval-node ')).length > 0);
+});
+
 for (const [path, text] of pages) {
   const programs = SEPARATELY_RUN_PAGES.includes(path) ? [] : programsIn(path);
   for (const [index, { language, code }] of programs.entries()) {

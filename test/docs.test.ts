@@ -16,6 +16,7 @@ test('the README has at most 150 lines, lists five pages, and links to the index
 
 test('the index links to every user page', (t) => {
   const index = readText(INDEX);
+  t.true(userPages.includes(API));
   const missing = userPages.filter((page) => page !== INDEX && !index.includes(`](${page.slice('docs/'.length)})`));
   t.deepEqual(missing, []);
 });
@@ -40,6 +41,10 @@ function findInternalMembers(): Set<string> {
 }
 
 const manifest = JSON.parse(readText('package.json')) as { exports: Record<string, string | { default: string }> };
+
+test('package.json has the entry points whose exports are compared with the API reference', (t) => {
+  for (const subpath of ['.', './client', './testing']) t.is(typeof manifest.exports[subpath], 'object', subpath);
+});
 
 for (const [subpath, target] of Object.entries(manifest.exports)) {
   if (typeof target === 'string') continue;

@@ -42,7 +42,7 @@ export async function runStages(
   }
 }
 
-/** Returns the report, whose last line is `N passed, N failed`. A stage with missing results counts as one failure. */
+/** Returns the report, whose last line is `N passed, N failed`. An empty or incomplete stage counts as a failure. */
 export function summarize(stages: readonly Stage[], log: string): { text: string; failed: number } {
   const results = readResults(log);
   const lines: string[] = [];
@@ -59,6 +59,10 @@ export function summarize(stages: readonly Stage[], log: string): { text: string
       details.push(...last.failures.map((failure) => `  ✘ ${name}: ${failure}`));
       const earlier = attempts.slice(0, -1).flatMap(({ failures }) => failures);
       details.push(...earlier.map((failure) => `  --failed repeated ${name} after this failure: ${failure}`));
+    }
+    if (names.length === 0) {
+      failed += 1;
+      details.push('  ✘ the stage has no test files');
     }
     if (finished.length < names.length) {
       failed += 1;

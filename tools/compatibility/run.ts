@@ -20,10 +20,12 @@ const DETAIL_LENGTH_MAX = 4000;
 
 const { positionals: filters } = parseArgs({ allowPositionals: true });
 const total = { tests: 0, files: 0, leftOut: 0, accepted: 0, faults: 0 };
+const unusedFilters = new Set(filters);
 
 await buildEntry();
 for (const suite of SUITES) await checkSuite(suite);
 if (total.tests === 0) fail(`no test was selected; check the filters: ${filters.join(' ')}`);
+for (const filter of unusedFilters) fail(`the filter '${filter}' selects no test`);
 print(
   `${total.tests} tests in ${total.files} files, ${total.leftOut} files left out, ` +
     `${total.accepted} accepted differences, ${total.faults} faults`,
@@ -42,6 +44,8 @@ async function checkSuite(suite: Suite): Promise<void> {
   for (const [file, reason] of leftOut) print(`left out: ${name}/${file} ${reason}`);
   total.leftOut += leftOut.size;
   const files = wanted.filter((file) => !leftOut.has(file));
+  for (const filter of filters)
+    if (files.some((file) => `${name}/${file}`.includes(filter))) unusedFilters.delete(filter);
   if (files.length === 0) {
     if (filters.length === 0) fail(`${name} has no tests; check its patterns in tools/compatibility/suites.ts`);
     return;

@@ -17,3 +17,11 @@ export function findRises(measured: Report, recorded: Report): string[] {
     return risen.map((kind) => `${name}: ${kind} rose from ${limits[kind]} to ${counts[kind]}`);
   });
 }
+
+/** Describes each recorded count whose workload or counter has stopped working, so that it could never rise. */
+export function findUnmeasured(measured: Report, recorded: Report): string[] {
+  return Object.entries(recorded).flatMap(([name, limits]) => {
+    const missing = KINDS.filter((kind) => limits[kind] > 0 && !measured[name]?.[kind]);
+    return missing.map((kind) => `${name}: no ${kind} were counted, expected about ${limits[kind]}`);
+  });
+}

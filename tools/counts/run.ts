@@ -8,7 +8,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { registerHooks } from 'node:module';
 import { parseArgs } from 'node:util';
 import { tableText } from '../figures.ts';
-import { findRises, KINDS, zeroCounts } from './counts.ts';
+import { findRises, findUnmeasured, KINDS, zeroCounts } from './counts.ts';
 import { instrument, type Site } from './instrument.ts';
 
 const SOURCES = new URL('../../src/', import.meta.url).href;
@@ -52,10 +52,11 @@ const report = await measure(tally, options.lines ? printLines : () => undefined
 const rows = Object.entries(report).map(([name, counts]) => [name, ...KINDS.map((kind) => counts[kind].toFixed(3))]);
 process.stdout.write(`${tableText(['for each operation', ...KINDS], rows)}\n`);
 if (options.record) writeFileSync(RECORDED, `${JSON.stringify(report, null, 2)}\n`);
-const rises = findRises(report, JSON.parse(readFileSync(RECORDED, 'utf8')));
-if (rises.length > 0) {
-  const advice = "To find the cause, run 'npx node tools/counts/run.ts --lines'. To accept the rise, use --record.";
-  process.stderr.write(`${rises.join('\n')}\n${advice}\n`);
+const recorded = JSON.parse(readFileSync(RECORDED, 'utf8'));
+const problems = [...findRises(report, recorded), ...findUnmeasured(report, recorded)];
+if (problems.length > 0) {
+  const advice = "To find the cause, run 'npx node tools/counts/run.ts --lines'. To accept the change, use --record.";
+  process.stderr.write(`${problems.join('\n')}\n${advice}\n`);
   process.exitCode = 1;
 }
 

@@ -58,6 +58,7 @@ if (mode === 'tls') {
   using relays = new Relays();
   process.exitCode = await runAva([SUITES, ...NOT_THROUGH_RELAY], { TEST_RELAY_FOLDER: relays.folder });
   console.log(`  ${relays.connections} connections went through a relay`);
+  if (relays.connections === 0) process.exitCode ||= 1;
 } else {
   console.error(`the mode must be tls, websocket or relay, got '${mode}'`);
   process.exitCode = 2;

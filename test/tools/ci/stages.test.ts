@@ -74,3 +74,11 @@ test('no tests run until the prerequisite has passed', async (t) => {
 test('an exit code that no result explains fails the files of the stage', async (t) => {
   t.regex((await prepare(t)({ crashes: 'c' })).text, /✘ c: slow exited with 7\n6 passed, 1 failed$/);
 });
+
+test('a stage without test files fails', (t) => {
+  const stage: Stage = { title: 'fast', names: [], run: () => Promise.resolve(0) };
+  t.deepEqual(summarize([stage], join(folderFor(t), 'results')), {
+    text: 'fast: FAILED\n  ✘ the stage has no test files\n0 passed, 1 failed',
+    failed: 1,
+  });
+});

@@ -17,6 +17,7 @@ needs('git-history').serial('the compatibility check fails if it selects no test
   const { exitCode, output } = await check('no-such-file');
   t.is(exitCode, 1);
   t.regex(output, /no test was selected/);
+  t.regex(output, /FAULT: the filter 'no-such-file' selects no test/);
 });
 
 needs('git-history', 'linux', 'chromium', 'nginx', 'postgres').serial(

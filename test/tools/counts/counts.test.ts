@@ -1,7 +1,7 @@
 /** Tests the counters that are inserted into source code, and the comparison with the recorded counts. */
 import { runInNewContext } from 'node:vm';
 import test from 'ava';
-import { findRises, KINDS, zeroCounts } from '../../../tools/counts/counts.ts';
+import { findRises, findUnmeasured, KINDS, zeroCounts } from '../../../tools/counts/counts.ts';
 import { instrument } from '../../../tools/counts/instrument.ts';
 
 const CASES: readonly (readonly [source: string, calls: number, allocations: number])[] = [
@@ -32,3 +32,10 @@ for (const kind of KINDS) {
     t.deepEqual(findRises(reportOf(1), reportOf(2)), []);
   });
 }
+
+test('findUnmeasured reports a recorded count that is missing, zero or NaN', (t) => {
+  const reportOf = (calls: number) => ({ get: { ...zeroCounts(), calls } });
+  for (const measured of [{}, reportOf(0), reportOf(Number.NaN)])
+    t.deepEqual(findUnmeasured(measured, reportOf(2)), ['get: no calls were counted, expected about 2']);
+  t.deepEqual(findUnmeasured(reportOf(1), reportOf(2)), []);
+});
