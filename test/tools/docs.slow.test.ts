@@ -162,23 +162,30 @@ test.serial('the menu lists each page of the manual once', (t) => {
   t.deepEqual(menu.match(/(?<= href="\.\/)docs\/[^"]*/g)?.sort(), manual.sort());
 });
 
-needs('chromium').serial('on a desktop, 120 columns of code fit, and longer lines do not wrap', async (t) => {
-  const page = await open(t, `${onDisk}docs/guide/locks.html`);
-  const measure = (columns: number) =>
-    page.evaluate<{ scrolls: boolean; fontSize: number }>(`{
+needs('chromium').serial(
+  'on a desktop, the menu and 120 columns of code fit, and longer lines do not wrap',
+  async (t) => {
+    const page = await open(t, `${onDisk}docs/guide/locks.html`);
+    const measure = (columns: number) =>
+      page.evaluate<{ scrolls: boolean; fontSize: number }>(`{
       const code = document.querySelector('.vp-doc pre code');
       code.textContent = 'word '.repeat(${columns / 5 - 1}) + 'words';
       const pre = code.parentElement;
       ({ scrolls: pre.scrollWidth > pre.clientWidth, fontSize: parseFloat(getComputedStyle(code).fontSize) });
     }`);
-  for (const width of [1280, 1440, 1536, 1920]) {
-    await page.setViewportSize({ width, height: 800 });
-    const { scrolls, fontSize } = await measure(120);
-    t.false(scrolls, `at ${width} px`);
-    t.true(fontSize >= 12, `at ${width} px`);
-    t.true((await measure(200)).scrolls, `at ${width} px`);
-  }
-});
+    for (const width of [1280, 1440, 1536, 1920]) {
+      await page.setViewportSize({ width, height: 800 });
+      const { scrolls, fontSize } = await measure(120);
+      t.false(scrolls, `at ${width} px`);
+      t.true(fontSize >= 12, `at ${width} px`);
+      t.true((await measure(200)).scrolls, `at ${width} px`);
+      t.false(
+        await page.locator('.VPSidebar').evaluate((menu) => menu.scrollWidth > menu.clientWidth),
+        `at ${width} px`,
+      );
+    }
+  },
+);
 
 needs('chromium').serial('on a phone, every cell of the error table is visible without scrolling', async (t) => {
   const page = await open(t, `${onDisk}docs/reference/errors.html`, VIEWPORTS.phone);
