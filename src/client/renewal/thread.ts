@@ -16,12 +16,6 @@ import type {
   RenewalWork,
 } from './work.ts';
 
-/**
- * The worker's heap limit. The worker holds only a few connections, and a leak in it must not exhaust the program's
- * memory.
- */
-const HEAP_MEBIBYTES_MAX = 64;
-
 interface RenewedClient {
   /** Called when the renewal thread has failed. */
   readonly failed: (error: KeyvalError) => void;
@@ -61,7 +55,6 @@ export class RenewalThread implements RenewalHost {
       execArgv: [],
       // bufferutil aborts the entire process if its thread is terminated while the add-on loads.
       env: { ...process.env, NODE_OPTIONS: '', WS_NO_BUFFER_UTIL: '1' },
-      resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
     worker.on('message', ({ client, partition, token }: LockBrokenNotice) =>
       this.#clients.get(client)?.breakSuspected(partition, token),

@@ -109,3 +109,13 @@ test.serial(
     t.notRegex(message, /bufferutil/);
   },
 );
+
+test.serial('the renewal thread has enough heap for the connections of thousands of clients', async (t) => {
+  // The arrays take 240 MB, as much as about 5,000 clients of three nodes.
+  const script = `const arrays = Array.from({ length: 300 }, () => new Array(100_000).fill(0.5));
+    throw new Error('allocated ' + arrays.length + ' arrays')`;
+  const thread = new RenewalThread(0, `data:text/javascript,${encodeURIComponent(script)}`);
+  using _timer = setInterval(() => undefined, 1000);
+  const { message } = await new Promise<Error>((resolve) => thread.begin({} as never, resolve, () => undefined));
+  t.regex(message, /allocated 300 arrays/);
+});
