@@ -27,6 +27,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   schedules: ['./schedules.ts', 'the memory and CPU time of many schedules, compared with two releases'],
   eviction: ['./eviction.ts', 'the hit rate of a cache under each eviction policy, compared with Redis'],
   policies: ['./policies.ts', 'the cost of a put with quotas and with a history'],
+  sizing: ['./sizing.ts', "the memory of two clusters, compared with the manual's formula"],
   size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
   bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],
   healing: ['./healing.ts', 're-replication when members join, leave or fail'],
