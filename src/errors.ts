@@ -169,7 +169,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'The request may or may not have taken effect; read before trying again.',
   ),
   KV_DEADLINE: row(15, true, 'not-done', error, 'The deadline passed before the request was started.'),
-  KV_ABORTED: row(16, false, 'not-done', error, 'The AbortSignal fired before the request was sent.'),
+  KV_ABORTED: row(16, false, 'not-done', error, 'The AbortSignal fired before the request was sent, or during a wait.'),
   KV_OVERLOADED: row(17, true, 'not-done', error, 'A bounded queue is full; try again later.'),
   KV_OUT_OF_MEMORY: row(
     18,
