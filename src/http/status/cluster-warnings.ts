@@ -325,8 +325,9 @@ function holdWarnings({ holds = [], clusterVersion = 1 }: ClusterSummary, nodes:
 }
 
 function setupWarnings({ summary, nodes, witnesses = [], versions }: ClusterReports): WarningDocument[] {
+  const remedy = 'If a third zone is down, restore it. Otherwise, add a witness in a third zone.';
   const found = (summary?.criticalZones ?? []).map((zone) =>
-    warning('critical-zone', null, toSentence(criticalZoneText(zone)), 'Add a witness in a third zone.'),
+    warning('critical-zone', null, toSentence(criticalZoneText(zone)), remedy),
   );
   const reported = nodes.map(({ endpoint, protocol }) => ({ address: endpoint, protocolVersion: protocol }));
   const upgrade = upgradeLines(summary, versions ?? reported)
