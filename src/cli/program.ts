@@ -121,7 +121,7 @@ function parserOf(args: readonly string[], commands: readonly Command[], onChoic
       (own: Argv, isHelp?: boolean) => {
         own.options(command.options);
         if (isHelp) return own.usage(usageOf(command)).epilogue(examplesText(command.examples));
-        // yargs formats the help on every run, and loads its layout libraries unless the help is empty. Its types omit
+        // yargs formats the help on every run, which is slow unless the help is empty. The types of yargs omit
         // the null that removes the usage line.
         own.usage(null as unknown as string);
         return optionNames(args, [command]).reduce((rest, name) => rest.hide(name), own.wrap(null));

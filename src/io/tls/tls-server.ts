@@ -142,7 +142,8 @@ interface ServerInternals {
 function trustIntermediates(server: Server, { ca }: TlsTexts): void {
   if (ca === undefined) return;
   const context = (server as ServerInternals)._sharedCreds?.context;
-  if (context?.setAllowPartialTrustChain === undefined) throw missingField('tls.Server._sharedCreds');
+  if (context?.setAllowPartialTrustChain === undefined)
+    throw missingField('setAllowPartialTrustChain, which --tls-ca needs');
   context.setAllowPartialTrustChain();
 }
 
@@ -156,7 +157,7 @@ function requireParentField(): void {
 }
 
 function missingField(name: string): Error {
-  return usage(`cannot serve TLS, because Node.js ${process.versions.node} lacks ${name}; use Node.js 24`);
+  return usage(`cannot serve TLS, because this runtime lacks ${name}; use Node.js 24`);
 }
 
 function identify(secured: TLSSocket, channel: SocketChannel, clients: ClientExpiry | null): void {

@@ -100,7 +100,9 @@ test('a TLS server fails at its start if Node.js lacks a private field that it n
   await t.notThrowsAsync(start(''));
   const init = `const { _init } = tls.TLSSocket.prototype;
     tls.TLSSocket.prototype._init = function (...args) { _init.apply(this, args); delete this._parent; };`;
-  await t.throwsAsync(start(init), { message: /cannot serve TLS, because Node\.js \S+ lacks TLSSocket\._parent/ });
+  await t.throwsAsync(start(init), { message: /cannot serve TLS, because this runtime lacks TLSSocket\._parent/ });
   const context = 'delete Object.getPrototypeOf(tls.createSecureContext().context).setAllowPartialTrustChain;';
-  await t.throwsAsync(start(context), { message: /cannot serve TLS, because Node\.js \S+ lacks tls\.Server/ });
+  await t.throwsAsync(start(context), {
+    message: /cannot serve TLS, because this runtime lacks setAllowPartialTrustChain/,
+  });
 });
