@@ -18,7 +18,7 @@ test.before('build the package and list its files', async () => {
 
 test('the npm package contains only the build, the launchers, the docs and the examples', (t) => {
   const allowed =
-    /^(?:\.dist\/.+\.js|\.dist\/cjs\/[\w-]+\.cjs|\.dist\/types\/[\w-]+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|docs\/dashboard\.png|docs\/images\/[\w-]+\.svg|examples\/(?:service\/)?[\w.-]+|LICENSE|package\.json)$/;
+    /^(?:\.dist\/.+\.js|\.dist\/cjs\/[\w-]+\.cjs|\.dist\/types\/[\w-]+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|docs\/dashboard\.png|docs\/images\/[\w-]+\.svg|examples\/(?:service\/)?[\w.-]+|\.dist\/EMBEDDED\.txt|LICENSE|package\.json)$/;
   t.deepEqual(
     files.filter((file) => !allowed.test(file)),
     [],
