@@ -110,6 +110,10 @@ export function bytesEqual(a: Uint8Array, aStart: number, b: Uint8Array, bStart:
   return true;
 }
 
+export function startsWith(bytes: ArrayLike<number>, prefix: Uint8Array | readonly number[]): boolean {
+  return prefix.every((byte, at) => bytes[at] === byte);
+}
+
 /** Returns true if `bytes[start, end)` ends with `suffix`. */
 export function endsWith(bytes: Uint8Array, start: number, end: number, suffix: Uint8Array): boolean {
   return end - start >= suffix.length && bytesEqual(suffix, 0, bytes, end - suffix.length, suffix.length);

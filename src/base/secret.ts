@@ -3,6 +3,7 @@
  * A client authenticates with the secret exactly as it was given, and the node accepts all common encodings of its own
  * secret. This module also removes credentials from URLs in messages.
  */
+import { startsWith } from './bytes.ts';
 
 const UTF8_BOM = [0xef, 0xbb, 0xbf] as const;
 const UTF16_BOM = [0xff, 0xfe] as const;
@@ -23,10 +24,6 @@ export function normalizeSecret(given: Uint8Array): Uint8Array {
   if (startsWith(bytes, UTF8_BOM)) bytes = bytes.slice(UTF8_BOM.length);
   while (bytes.at(-1) === LINE_FEED || bytes.at(-1) === CARRIAGE_RETURN) bytes.pop();
   return Uint8Array.from(bytes);
-}
-
-function startsWith(bytes: readonly number[], mark: readonly number[]): boolean {
-  return mark.every((byte, at) => bytes[at] === byte);
 }
 
 /**

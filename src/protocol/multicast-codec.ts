@@ -8,7 +8,9 @@
  * keyed with the cluster secret, or zeros if there is no secret. A cluster name has at most 64 characters, so a reply
  * is always shorter than its query and cannot amplify traffic.
  */
+
 import { ByteWriter } from '../base/byte-writer.ts';
+import { startsWith } from '../base/bytes.ts';
 import type { Crypto } from '../base/ports.ts';
 import { secretVariants } from '../base/secret.ts';
 import { decodeExactly, readText } from './control-codec.ts';
@@ -61,10 +63,6 @@ export function decodeDatagram(bytes: Uint8Array, secret: Uint8Array | null, cry
     return { nonce, cluster, address: null };
   });
   return datagram !== null && isProven(bytes, end, secret, crypto) ? datagram : null;
-}
-
-function startsWith(bytes: Uint8Array, prefix: Uint8Array): boolean {
-  return prefix.every((byte, at) => bytes[at] === byte);
 }
 
 function isProven(bytes: Uint8Array, end: number, secret: Uint8Array | null, crypto: Crypto): boolean {

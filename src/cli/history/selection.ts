@@ -1,4 +1,5 @@
 /** The key or prefix that `keyval history` and `keyval rollback` work on, and the policies that record its changes. */
+import { startsWith } from '../../base/bytes.ts';
 import type { Policy } from '../../base/policies.ts';
 import { HISTORY_PREFIX } from '../../base/protected-keys.ts';
 import { requireRecordPrefix } from '../../client/requests/history.ts';
@@ -67,8 +68,4 @@ export function noMatchText({ label, isPrefix, name }: Selection, noun: string):
 /** Adds the state in which a failed command has left the keys to its error. */
 export function withState(cause: unknown, state: string): unknown {
   return cause instanceof KeyvalError ? new KeyvalError(cause.code, `${cause.message}; ${state}`, { cause }) : cause;
-}
-
-function startsWith(name: Buffer, prefix: Buffer): boolean {
-  return prefix.equals(name.subarray(0, prefix.length));
 }

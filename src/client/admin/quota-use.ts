@@ -1,4 +1,5 @@
 /** Selects the quotas that the status and the usage report. */
+import { startsWith } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ClusterAdmin } from './cluster-admin.ts';
 import { type PolicyInfo, type UpNode, withUse } from './policies.ts';
@@ -27,8 +28,4 @@ export async function quotasOfUsage(admin: ClusterAdmin, { prefix, hasPolicies }
   return quotas
     .filter((quota) => quota === enclosing || startsWith(Buffer.from(quota.prefix), prefix))
     .flatMap(({ use }) => use ?? []);
-}
-
-function startsWith(bytes: Buffer, start: Buffer): boolean {
-  return bytes.subarray(0, start.length).equals(start);
 }
