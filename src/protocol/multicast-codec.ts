@@ -8,7 +8,6 @@
  * keyed with the cluster secret, or zeros if there is no secret. A cluster name has at most 64 characters, so a reply
  * is always shorter than its query and cannot amplify traffic.
  */
-
 import { ByteWriter } from '../base/byte-writer.ts';
 import { startsWith } from '../base/bytes.ts';
 import type { Crypto } from '../base/ports.ts';

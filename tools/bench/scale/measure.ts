@@ -1,7 +1,7 @@
 /** The two measurements of the scale benchmark: many keys, and many clients that hold locks. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Child } from '../../child.ts';
-import { digits } from '../../figures.ts';
+import { digits, exceeds } from '../../figures.ts';
 import { startLoops } from '../../load.ts';
 import { processCpuMs, processUsage, untilIdle } from '../../proc.ts';
 import { secondsFor } from '../sampling.ts';
@@ -28,7 +28,7 @@ export function faultsOf([small = {}, large = {}]: readonly Figures[]): string[]
   const excesses = Object.entries(large).flatMap(([row, cost]) => {
     const [, resolution] = COSTS.find(([pattern]) => pattern.test(row)) ?? [];
     const before = small[row] as number;
-    if (resolution === undefined || cost <= GROWTH_MAX * Math.max(before, resolution)) return [];
+    if (resolution === undefined || !exceeds(cost, GROWTH_MAX * Math.max(before, resolution))) return [];
     return `'${row}' grew from ${digits(before)} to ${digits(cost)}`;
   });
   return [...losses, ...excesses];
@@ -42,8 +42,7 @@ export async function measureKeys(system: System, data: DataSet): Promise<Figure
   const startMs = Date.now();
   const figures = await measureCost(system, 'the import', () => system.fill(data));
   figures['memory per key: bytes'] = ((figures['memory growth of a server: MiB'] as number) * MIB) / data.size;
-  if (system.failOver !== undefined)
-    figures['failover: s'] = await secondsFor(() => system.failOver?.() as Promise<void>);
+  if (system.failOver !== undefined) figures['failover: s'] = await secondsFor(system.failOver.bind(system));
   figures['rebuilt replica: s'] = await secondsFor(() => system.rebuild());
   if (system.longestStepMs !== undefined) figures['longest step of a node: CPU ms'] = system.longestStepMs(startMs);
   await system.stop();
@@ -84,8 +83,7 @@ export async function measureHolders(system: System, { clients, locksEach, holdM
   figures['CPU time of holding: % of a core'] = (100 * (processCpuMs(system.pids) - cpuMs)) / holdMs;
   if (system.failOver !== undefined) {
     const startedMs = performance.now();
-    await system.failOver();
-    figures['failover: s'] = (performance.now() - startedMs) / 1000;
+    figures['failover: s'] = await secondsFor(system.failOver.bind(system));
     await askAll({ type: 'write' });
     figures['until every client has written: s'] = (performance.now() - startedMs) / 1000;
     await delay(holdMs);
