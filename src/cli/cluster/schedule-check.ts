@@ -9,6 +9,7 @@ import { formatKey } from '../../client/input/key-in-errors.ts';
 import { KeyvalError } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
 import { shortened } from '../shared/table.ts';
+import { exactTimeText } from '../shared/time.ts';
 
 const WAIT_MS = 2000;
 /**
@@ -62,7 +63,7 @@ export function schedulesText(check: ScheduleCheck): string {
     ),
     ...linesOf(
       check.paused,
-      ({ pausedAtMs }) => `has been paused since ${timeText(pausedAtMs as number)}`,
+      ({ pausedAtMs }) => `has been paused since ${exactTimeText(pausedAtMs as number)}`,
       'end a pause with keyval schedules --resume NAME',
     ),
     ...(check.truncated
@@ -79,9 +80,5 @@ function linesOf(schedules: readonly ScheduleInfo[], describe: (one: ScheduleInf
 
 function failureText({ last }: ScheduleInfo): string {
   if (last?.result !== 'failed') return 'has failed, and is running again';
-  return `has failed for the occurrence ${timeText(last.scheduledAtMs)}: ${printable(shortened(last.error ?? 'no error was recorded'))}`;
-}
-
-function timeText(unixMs: number): string {
-  return new Date(unixMs).toISOString().replace('.000Z', 'Z');
+  return `has failed for the occurrence ${exactTimeText(last.scheduledAtMs)}: ${printable(shortened(last.error ?? 'no error was recorded'))}`;
 }
