@@ -1,10 +1,10 @@
 /** The configuration of knip, which finds unused files, exports and dependencies. */
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 
 const manifest = (path: string) => JSON.parse(readFileSync(new URL(path, import.meta.url), 'utf8'));
 const { scripts } = manifest('package.json');
 /** These packages of tools/dev are run as programs, loaded through createRequire, or found by the compiler. */
-const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|sqlite3|@types\/(?!express-session).*)$/;
+const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|sqlite3|@types\/.*)$/;
 /**
  * The root package's files import the packages of tools/dev, which knip would report as unlisted. If one of them is no
  * longer imported, knip's hint to remove it from `ignoreDependencies` fails the run.
@@ -47,6 +47,8 @@ const root = {
 export default {
   workspaces: { '.': root },
   ignoreWorkspaces: ['tools/dev', 'tools/node'],
+  // The result must not depend on whether the checkout has been built.
+  ignore: existsSync(new URL('.dist', import.meta.url)) ? ['.dist/**'] : [],
   treatConfigHintsAsErrors: true,
   ignoreExportsUsedInFile: true,
   // Tests run optional system programs, and some constants deliberately have two names.
