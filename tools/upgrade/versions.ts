@@ -29,6 +29,7 @@ export const RELEASED_VERSION_8 = '8cd1ff7';
 /** The releases from protocol version 5 on, which `npm run release` extends. */
 export const RECENT_RELEASES: readonly [string, ...string[]] = [
   // The newest is first.
+  '6f80eaa',
   RELEASED_VERSION_8,
   RELEASED_VERSION_7,
   RELEASED_VERSION_6,
