@@ -92,15 +92,3 @@ test('the built entry points share one copy of each module, and import.meta.url 
   t.is(index.Shared, client.Shared);
   t.true(index.url.endsWith('/.dist/base/where.js'));
 });
-
-test("the build replaces the private names of a node's classes, but not those of the client's", async (t) => {
-  const folder = makeCheckout(t);
-  const instance = 'new (class { #count = 1; read() { return this.#count; } })()';
-  mkdirSync(join(folder, 'src', 'client'));
-  write(folder, 'base/one.ts', `export const one: object = ${instance};\n`);
-  write(folder, 'client/two.ts', `export const two: object = ${instance};\n`);
-  write(folder, 'index.ts', `export { one } from './base/one.ts';\nexport { two } from './client/two.ts';\n`);
-  await buildIfChanged(folder);
-  const { one, two } = await import(join(folder, '.dist', 'index.js'));
-  t.deepEqual([Object.keys(one), Object.keys(two)], [['$count'], []]);
-});

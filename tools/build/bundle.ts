@@ -9,7 +9,6 @@ import type { InputOptions, OutputOptions, Plugin } from 'rolldown';
 import { commonJsOptions } from './commonjs.ts';
 import { bindConstants } from './constants.ts';
 import { listFiles } from './files.ts';
-import { replacePrivateNames } from './private-names.ts';
 
 /** The entry points that applications import. */
 const LIBRARY =
@@ -46,7 +45,7 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
     writeChunks(
       {
         input: Object.fromEntries(entries.map((file) => [file.replace(/\.js$/, ''), join(compiled, file)])),
-        plugins: [plainNames(compiled), constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
+        plugins: [constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
       },
       { dir: dist, chunkFileNames: ({ moduleIds }) => locatedAmong(moduleIds)[0] ?? 'chunks/[name].js' },
     ),
@@ -91,17 +90,6 @@ type LocatedAmong = (moduleIds: readonly string[]) => string[];
 function usesOwnUrl(file: string): boolean {
   const code = readFileSync(file, 'utf8');
   return code.includes('import.meta') && /^(?!\s*(?:\/\/|\/?\*)).*\bimport\.meta\b/m.test(code);
-}
-
-/** The folders on a request's path through a node. They have no public class, so no application sees their members. */
-const REQUEST_PATH = /^(base|io\/net|keyspace|lock|node|protocol|replication|state)\//;
-
-function plainNames(compiled: string): Plugin {
-  return {
-    name: 'plain-names',
-    transform: (code, id) =>
-      REQUEST_PATH.test(relative(compiled, id).replaceAll(sep, '/')) ? replacePrivateNames(code) : null,
-  };
 }
 
 const constants: Plugin = {
