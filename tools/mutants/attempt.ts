@@ -1,21 +1,13 @@
-/**
- * Runs simulation seeds or a test file against a scratch copy of the source, and reports whether they detect the
- * injected bug.
- */
+/** Runs simulation seeds against a scratch copy of the source, and reports whether they detect the injected bug. */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import type { Scratch } from './scratch.ts';
 
-/** One JSON line that the child process (seeds.ts) prints before it runs a simulation seed, or after the seed fails. */
-export interface SeedEvent {
-  readonly seed: number;
-  readonly detectedBy: string | null;
-}
-
+/** The result of some seeds. The child process (seeds.ts) prints one as JSON before each seed, and after a failure. */
 export interface Attempt {
-  /** The rule, assertion or test that failed, or null if nothing failed. */
+  /** The rule or assertion that failed, or null if nothing failed. */
   readonly detectedBy: string | null;
-  /** The last simulation seed that ran, or 0 if a test file was run instead of a simulation. */
+  /** The last simulation seed that ran. */
   readonly seed: number;
 }
 
@@ -26,12 +18,11 @@ export interface SeedRange {
   readonly seconds: number;
 }
 
-const AVA = 'node_modules/ava/entrypoints/cli.js';
-/** A seed or test file that prints nothing for this long is assumed to be in an endless loop. */
+/** A seed that prints nothing for this long is assumed to be in an endless loop. */
 const SILENT_MS_MAX = 180_000;
 
 /**
- * Matches the errors of patched source code that cannot be loaded. Such a patch fails every test, which must not count
+ * Matches the errors of patched source code that cannot be loaded. Such a patch fails every seed, which must not count
  * as detecting the injected bug.
  */
 const DOES_NOT_LOAD = /ERR_MODULE_NOT_FOUND|ERR_INVALID_TYPESCRIPT_SYNTAX|SyntaxError/;
@@ -47,7 +38,7 @@ export async function trySeeds(
   const events = output
     .split('\n')
     .filter((line) => line.startsWith('{"seed"'))
-    .map((line) => JSON.parse(line) as SeedEvent);
+    .map((line) => JSON.parse(line) as Attempt);
   const last = events.at(-1);
   if (last === undefined) throw new Error(`no seed was run: ${errors || output}`);
   if (last.detectedBy !== null) return last;
@@ -55,15 +46,6 @@ export async function trySeeds(
   if (code === 0) return { seed: last.seed, detectedBy: null };
   if (DOES_NOT_LOAD.test(errors)) throw new Error(`the changed source does not load: ${errors}`);
   return { seed: last.seed, detectedBy: `the process exited: ${firstError(errors)}` };
-}
-
-export async function tryTest(scratch: Scratch, file: string): Promise<Attempt> {
-  const { output, errors, code, isStuck } = await run(scratch, [AVA, file]);
-  if (code === 0) return { seed: 0, detectedBy: null };
-  if (isStuck) return { seed: 0, detectedBy: 'it does not terminate' };
-  if (DOES_NOT_LOAD.test(output + errors)) throw new Error(`the changed source does not load: ${output}${errors}`);
-  const failed = /✘ \[fail\]: (.*)/.exec(output)?.[1];
-  return { seed: 0, detectedBy: failed ?? firstError(output + errors) };
 }
 
 function firstError(text: string): string {

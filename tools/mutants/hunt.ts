@@ -1,12 +1,12 @@
 /**
- * Tests one mutant (an injected bug) by running its test file, or simulation seeds until one fails. The same test or
- * seed must pass on the unmodified source, because otherwise it would appear to detect every mutant.
+ * Tests one mutant (an injected bug) by running simulation seeds until one fails. The same seed must pass on the
+ * unmodified source, because otherwise it would appear to detect every mutant.
  */
 import { KeyvalError } from '../../src/errors.ts';
 import { SECONDS } from '../simulate/scenario/scenario.ts';
 import { DEFAULT_MIX } from '../simulate/seed-mix.ts';
-import { type Attempt, trySeeds, tryTest } from './attempt.ts';
-import type { Mutant } from './mutant.ts';
+import { type Attempt, trySeeds } from './attempt.ts';
+import type { Mutant, Simulation } from './mutant.ts';
 import type { Scratch } from './scratch.ts';
 
 export interface HuntOptions {
@@ -17,7 +17,7 @@ export interface HuntOptions {
 }
 
 /** How many seconds of simulated time each seed runs by default, for each kind of simulation. */
-const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
+const DEFAULT_SECONDS: Readonly<Record<Simulation, number>> = {
   simulate: 30,
   campaign: SECONDS,
   coordination: SECONDS,
@@ -35,14 +35,14 @@ const BASELINE_SEEDS = 5;
 
 export interface Hunted {
   readonly mutant: Mutant;
-  /** The rule, assertion or test that detected the mutant, or null if it survived. */
+  /** The rule or assertion that detected the mutant, or null if it survived. */
   readonly detectedBy: string | null;
-  /** The number of simulation seeds that ran, including the one that detected the injected bug. 0 for a test file. */
+  /** The number of simulation seeds that ran, including the one that detected the injected bug. */
   readonly seeds: number;
   readonly seconds: number;
 }
 
-/** Runs tests and seeds on the unmodified source, and remembers which seeds pass. */
+/** Runs seeds on the unmodified source, and remembers which seeds pass. */
 export class Baseline {
   readonly #scratch: Scratch;
   readonly #seconds: number | undefined;
@@ -54,28 +54,24 @@ export class Baseline {
   }
 
   /**
-   * Checks that `detector` passes on the source without an injected bug. A detector is either a test file or a
-   * simulation, which is run with its first `BASELINE_SEEDS` random seeds.
-   * @throws KeyvalError KV_USAGE if it fails.
+   * Checks that the first `BASELINE_SEEDS` seeds of a simulation pass on the source without an injected bug.
+   * @throws KeyvalError KV_USAGE if one fails.
    */
-  async mustPass(detector: string): Promise<void> {
-    const { detectedBy, seed } = isTest(detector)
-      ? await tryTest(this.#scratch, detector)
-      : await trySeeds(this.#scratch, detector, {
-          first: 1,
-          count: BASELINE_SEEDS,
-          seconds: secondsOf(detector, this.#seconds),
-        });
+  async mustPass(detector: Simulation): Promise<void> {
+    const range = { first: 1, count: BASELINE_SEEDS, seconds: this.#seconds ?? DEFAULT_SECONDS[detector] };
+    const { detectedBy, seed } = await trySeeds(this.#scratch, detector, range);
     if (detectedBy === null) return;
-    const what = isTest(detector) ? detector : `${detector}, seed ${seed},`;
-    throw new KeyvalError('KV_USAGE', `${what} fails without any mutant (${detectedBy}); fix that first`);
+    throw new KeyvalError(
+      'KV_USAGE',
+      `${detector}, seed ${seed}, fails without any mutant (${detectedBy}); fix that first`,
+    );
   }
 
-  passes(detector: string, seed: number): Promise<boolean> {
+  passes(detector: Simulation, seed: number): Promise<boolean> {
     const name = `${detector} ${seed}`;
     let known = this.#known.get(name);
     if (known === undefined) {
-      const range = { first: seed, count: 1, seconds: secondsOf(detector, this.#seconds) };
+      const range = { first: seed, count: 1, seconds: this.#seconds ?? DEFAULT_SECONDS[detector] };
       known = trySeeds(this.#scratch, detector, range).then(({ detectedBy }) => detectedBy === null);
       this.#known.set(name, known);
     }
@@ -83,26 +79,16 @@ export class Baseline {
   }
 }
 
-function secondsOf(detector: string, seconds: number | undefined): number {
-  return seconds ?? (DEFAULT_SECONDS[detector] as number);
-}
-
-export function isTest(detector: string): boolean {
-  return detector.endsWith('.test.ts');
-}
-
 export async function hunt(
   scratch: Scratch,
   baseline: Baseline,
   mutant: Mutant,
-  { seedsMax = mutant.seedsMax, seconds }: HuntOptions,
+  { seedsMax = mutant.seedsMax, seconds = DEFAULT_SECONDS[mutant.detector] }: HuntOptions,
 ): Promise<Hunted> {
   const startMs = performance.now();
   scratch.apply(mutant);
   try {
-    const { detectedBy, seed } = isTest(mutant.detector)
-      ? await tryTest(scratch, mutant.detector)
-      : await findDetectingSeed(scratch, baseline, mutant.detector, seedsMax, secondsOf(mutant.detector, seconds));
+    const { detectedBy, seed } = await findDetectingSeed(scratch, baseline, mutant.detector, seedsMax, seconds);
     return { mutant, detectedBy, seeds: seed, seconds: (performance.now() - startMs) / 1000 };
   } finally {
     scratch.restore();
@@ -112,7 +98,7 @@ export async function hunt(
 async function findDetectingSeed(
   scratch: Scratch,
   baseline: Baseline,
-  detector: string,
+  detector: Simulation,
   seedsMax: number,
   seconds: number,
 ): Promise<Attempt> {

@@ -1,6 +1,6 @@
 /**
- * Parses and applies mutants, which are small source patches that each break one design rule. They are listed in
- * patches/ in this format:
+ * Parses and applies mutants, which are small source patches that each break one design rule. They prove that the
+ * checks of the simulations can fail, and are listed in patches/ in this format:
  *
  *     ## R5: committed as soon as the first backup holds it
  *     simulate 60
@@ -8,11 +8,10 @@
  *     - if (held < commit) commit = held;
  *     + if (backup === 0 && held < commit) commit = held;
  *
- * The second line names what must detect the mutant: a test file, or a simulation and the maximum number of seeds. The
- * simulations are plain clusters (`simulate`), the default mix of `npm run simulate` without (`campaign`) or with
- * (`coordination`) transactions, watches and ephemeral keys, lasting faults (`sick`), sick applications (`apps`),
- * seeds that draw their entire configuration without (`worlds`) or with quotas and histories (`policies`), and the Raft
- * core alone (`raft`).
+ * The second line names the simulation that must detect the mutant, and the maximum number of seeds. The simulations
+ * are plain clusters (`simulate`), the default mix of `npm run simulate` without (`campaign`) or with (`coordination`)
+ * transactions, watches and ephemeral keys, lasting faults (`sick`), sick applications (`apps`), seeds that draw their
+ * entire configuration without (`worlds`) or with quotas and histories (`policies`), and the Raft core alone (`raft`).
  * The `-` lines must occur exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes
  * may follow, each with its file name.
  */
@@ -24,6 +23,18 @@ import { KeyvalError } from '../../src/errors.ts';
 export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const FOLDER = join(ROOT, 'tools/mutants/patches');
 
+export const SIMULATIONS = [
+  'simulate',
+  'campaign',
+  'coordination',
+  'sick',
+  'apps',
+  'worlds',
+  'policies',
+  'raft',
+] as const;
+export type Simulation = (typeof SIMULATIONS)[number];
+
 interface Edit {
   /** The path relative to the root of the checkout. */
   readonly file: string;
@@ -34,8 +45,8 @@ interface Edit {
 export interface Mutant {
   readonly rule: string;
   readonly breaks: string;
-  /** The simulation or test file that must detect the mutant. */
-  readonly detector: string;
+  /** The simulation that must detect the mutant. */
+  readonly detector: Simulation;
   /** The simulation must detect the mutant within this many seeds. */
   readonly seedsMax: number;
   readonly edits: readonly Edit[];
@@ -52,13 +63,14 @@ export function parseMutants(text: string): Mutant[] {
 }
 
 const FORMAT =
-  /^(?<rule>.+?): (?<breaks>.+)\n(?<detector>\S+)(?: (?<seeds>[1-9]\d*))?\n(?<edits>(?:[^-+\s].*\n(?:- .*\n)+(?:\+ .*\n)*)+)\n*$/;
+  /^(?<rule>.+?): (?<breaks>.+)\n(?<simulation>\S+) (?<seeds>[1-9]\d*)\n(?<edits>(?:[^-+\s].*\n(?:- .*\n)+(?:\+ .*\n)*)+)\n*$/;
 const EDIT = /^([^-+\s].*)\n((?:- .*\n)+)((?:\+ .*\n)*)/gm;
 const RELATIVE_IMPORT = /\b(?:from|import)[\s(]*['"](\.\.?\/[^'"]+)['"]/g;
 
 function parseMutant(text: string): Mutant {
-  const { rule = '', breaks = '', detector = '', seeds = '1', edits = '' } = FORMAT.exec(text)?.groups ?? {};
-  if (edits === '')
+  const { rule = '', breaks = '', simulation, seeds, edits = '' } = FORMAT.exec(text)?.groups ?? {};
+  const detector = SIMULATIONS.find((name) => name === simulation);
+  if (detector === undefined)
     throw invalidMutant(text.split('\n')[0] as string, 'it is malformed; tools/mutants/mutant.ts describes the format');
   const lines = (marked: string): string => marked.replaceAll(/^. /gm, '').trimEnd();
   const found = [...edits.matchAll(EDIT)].map(([, file = '', find = '', replace = '']) => {
@@ -102,19 +114,15 @@ function patternFor(code: string): RegExp {
   return new RegExp(tokens.join('\\s*'), 'g');
 }
 
-/** Returns one message for each mutant whose patch no longer applies or whose test file is missing. */
+/** Returns one message for each mutant whose patch no longer applies. */
 export function unfit(mutants: readonly Mutant[]): string[] {
   return mutants.flatMap((mutant) => {
     try {
       changed(mutant, readSource);
+      return [];
     } catch (error) {
       return [(error as Error).message];
     }
-    const exists =
-      ['simulate', 'campaign', 'coordination', 'sick', 'apps', 'worlds', 'policies', 'raft'].includes(
-        mutant.detector,
-      ) || existsSync(join(ROOT, mutant.detector));
-    return exists ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.detector}`];
   });
 }
 

@@ -1,6 +1,6 @@
 /**
  * `npm run mutants`: mutation testing. Injects known bugs into a copy of the source, one at a time, and checks that a
- * simulation or a test detects each of them.
+ * simulation detects each of them.
  *
  * Exit codes: 0 if all mutants were detected; 1 if one survived; 2 for invalid options, a patch that no longer applies,
  * or a seed that fails on the unmodified source.
@@ -8,9 +8,9 @@
 import { decimal, flag, integer, runTool, text, usage } from '../options.ts';
 import { selectShard, shardOption } from '../shard.ts';
 import { Baseline, type Hunted, hunt } from './hunt.ts';
-import { type Mutant, readMutants, unfit } from './mutant.ts';
+import { type Mutant, readMutants, SIMULATIONS, unfit } from './mutant.ts';
 import { Scratch } from './scratch.ts';
-import { chooseSlice, estimateSeconds, huntSlice, readSourceHash, SLICE_LIMIT_MS } from './slice.ts';
+import { chooseSlice, huntSlice, isQuick, readSourceHash, SLICE_LIMIT_MS } from './slice.ts';
 
 /** The maximum width of the table column that says what detected a mutant. */
 const DETECTOR_WIDTH_MAX = 70;
@@ -27,12 +27,7 @@ function print(line: string): void {
 
 function choose(mutants: readonly Mutant[], only: string | null): readonly Mutant[] {
   const chosen = mutants.filter(
-    ({ breaks, rule, detector }) =>
-      only === null ||
-      breaks.includes(only) ||
-      rule === only ||
-      detector === only ||
-      (only.includes('/') && detector.startsWith(only)),
+    ({ breaks, rule, detector }) => only === null || breaks.includes(only) || rule === only || detector === only,
   );
   if (chosen.length === 0) throw usage(`--only: no mutant or rule matches '${only}'`);
   return chosen;
@@ -70,7 +65,6 @@ function runSlice(mutants: readonly Mutant[], { jobs, seeds, seconds }: Options)
   if ((seeds ?? seconds) !== null) throw usage('--slice uses the limits in the patches; omit --seeds and --seconds');
   const sourceHash = readSourceHash();
   const slice = chooseSlice(mutants, sourceHash);
-  if (slice.length === 0) throw usage('--slice leaves out all of these mutants; run them without it');
   print(`Testing ${slice.length} of ${mutants.length} mutants for the source tree ${sourceHash}.`);
   // The limit includes the start of this process.
   const signal = AbortSignal.timeout(Math.max(0, SLICE_LIMIT_MS - Math.ceil(performance.now())));
@@ -80,7 +74,7 @@ function runSlice(mutants: readonly Mutant[], { jobs, seeds, seconds }: Options)
 function row({ mutant, detectedBy, seeds, seconds }: Hunted): string {
   const what = detectedBy?.replace(/^(?:Violation|AssertionError): /, '').replaceAll('|', '/');
   const short = what === undefined ? '**nothing**' : what.slice(0, DETECTOR_WIDTH_MAX);
-  return `| ${mutant.breaks} | ${mutant.rule} | ${short} | ${seeds === 0 ? '' : seeds} | ${seconds.toFixed(1)} |`;
+  return `| ${mutant.breaks} | ${mutant.rule} | ${short} | ${seeds} | ${seconds.toFixed(1)} |`;
 }
 
 await runTool(
@@ -91,7 +85,7 @@ await runTool(
     notes: 'For example: npm run mutants -- --only R5',
     options: {
       only: text(
-        'run only the mutants that match this rule, part of a name, simulation (simulate, campaign, coordination, sick, apps, raft) or test path',
+        `run only the mutants that match this rule, part of a name, or simulation (${SIMULATIONS.join(', ')})`,
         null,
       ),
       seeds: integer('maximum number of seeds per mutant, overriding the limit in its patch', null),
@@ -106,7 +100,7 @@ await runTool(
     },
   },
   async ({ only, shard, slice, fit, ...options }) => {
-    const chosen = selectShard(choose(readMutants(), only), shard, estimateSeconds);
+    const chosen = selectShard(choose(readMutants(), only), shard, (mutant) => (isQuick(mutant) ? 1 : 20));
     mustFit(chosen);
     if (fit) print(`all ${chosen.length} mutants apply to the source`);
     return fit || (await (slice ? runSlice : huntAll)(chosen, options)) ? 0 : 1;

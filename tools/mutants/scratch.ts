@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { changed, type Mutant, ROOT, readSource } from './mutant.ts';
 
-const COPIED = ['src', 'tools', 'test', 'docs', 'package.json', 'tsconfig.json'] as const;
+const COPIED = ['src', 'tools', 'test', 'package.json'] as const;
 
 export class Scratch implements Disposable {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'keyval-mutant-'));

@@ -3,7 +3,8 @@
  * inside the mutated copy of the source. It prints a JSON line before each seed and after a failure.
  */
 import type { Mix } from '../simulate/seed-mix.ts';
-import type { SeedEvent } from './attempt.ts';
+import type { Attempt } from './attempt.ts';
+import type { Simulation } from './mutant.ts';
 
 type Run = (seed: number, seconds: number) => Promise<string | null>;
 
@@ -22,7 +23,7 @@ async function worldsWith(set: string): Promise<Run> {
   return (seed, seconds) => run(FIRST_WORLD_SEED + seed, seconds);
 }
 
-const simulations: Readonly<Record<string, () => Promise<Run>>> = {
+const simulations: Readonly<Record<Simulation, () => Promise<Run>>> = {
   simulate: async () => {
     const { runScenario } = await import('../simulate/scenario/scenario.ts');
     return async (seed, seconds) => (await runScenario({ seed, seconds })).breach?.rule ?? null;
@@ -58,11 +59,11 @@ process.on('unhandledRejection', (error) => {
   process.exit(0);
 });
 
-function report(event: SeedEvent): void {
+function report(event: Attempt): void {
   process.stdout.write(`${JSON.stringify(event)}\n`);
 }
 
-const run = await (simulations[simulation] as () => Promise<Run>)();
+const run = await simulations[simulation as Simulation]();
 for (; seed < first + count; seed += 1) {
   report({ seed, detectedBy: null });
   const detectedBy = await run(seed, seconds);

@@ -1,33 +1,22 @@
 /**
  * Chooses and tests the mutants of `npm run mutants:slice`. The choice depends on the source and not on the machine,
- * and so does the result of each mutant, because tests that use real time are left out.
+ * and so does the result of each mutant.
  */
 import { spawnSync } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { usage } from '../options.ts';
-import { recordedTimes } from '../test/times.ts';
-import { realTimeDetector } from '../test/traits.ts';
-import { Baseline, hunt, isTest } from './hunt.ts';
+import { Baseline, hunt } from './hunt.ts';
 import { type Mutant, ROOT } from './mutant.ts';
 import { Scratch } from './scratch.ts';
 
-/** The estimated CPU time of a slice. Two idle cores need about half of the time limit for it. */
-export const SLICE_SECONDS = 120;
-/**
- * The time limit of a slice. It is below the idle limits of ava and attempt.ts, so that neither takes a slow run for a
- * failed one.
- */
+/** The time limit of a slice. It is below the idle limit of attempt.ts, which would take a slow run for a failed one. */
 export const SLICE_LIMIT_MS = 115_000;
-/** The typical CPU time of a simulation. One that needs many seeds can take longer than the entire slice. */
-const SIMULATION_SECONDS = 20;
-const SIMULATIONS_MAX = 2;
-/** The time to start ava and load the source. */
-const START_SECONDS = 3;
-const TIMES = recordedTimes();
+/** The number of mutants in a slice that need a simulated cluster. One can take longer than the entire slice. */
+const CLUSTER_MUTANTS = 2;
 
-/** Estimates the CPU time of one run of a mutant's detector. */
-export function estimateSeconds({ detector }: Mutant): number {
-  return isTest(detector) ? START_SECONDS + (TIMES[detector]?.[1] ?? 1) : SIMULATION_SECONDS;
+/** Returns true if the mutant is detected in about a second, because its simulation runs only the Raft core. */
+export function isQuick({ detector }: Mutant): boolean {
+  return detector === 'raft';
 }
 
 /** Returns the git hash of the committed src/. @throws KeyvalError KV_USAGE outside a git clone */
@@ -38,25 +27,16 @@ export function readSourceHash(): string {
 }
 
 /**
- * Shuffles the mutants by `sourceHash`, and returns the first ones that fit into `SLICE_SECONDS`. The mutants of test
- * files have recorded times, so they are the majority and run first, starting with the shortest. A slice can then pass
- * even if none of its simulations finishes.
+ * Shuffles the mutants by `sourceHash`, and returns the first ones. The quick mutants are the majority and run first, so
+ * a slice can pass even if none of the others finishes.
  */
 export function chooseSlice(mutants: readonly Mutant[], sourceHash: string): Mutant[] {
-  const usesRealTime = realTimeDetector(ROOT);
   const rankOf = ({ breaks }: Mutant): number => hash('sha256', sourceHash + breaks, 'buffer').readUIntBE(0, 6);
-  const [tested, simulated]: [Mutant[], Mutant[]] = [[], []];
-  let secondsLeft = SLICE_SECONDS;
-  for (const mutant of mutants.toSorted((one, other) => rankOf(one) - rankOf(other))) {
-    // The detector also runs on the unmodified source.
-    const seconds = 2 * estimateSeconds(mutant);
-    if (seconds > secondsLeft) continue;
-    if (isTest(mutant.detector) ? usesRealTime(mutant.detector) : simulated.length === SIMULATIONS_MAX) continue;
-    (isTest(mutant.detector) ? tested : simulated).push(mutant);
-    secondsLeft -= seconds;
-  }
-  tested.sort((one, other) => estimateSeconds(one) - estimateSeconds(other));
-  return [...tested, ...simulated.slice(0, Math.max(0, tested.length - 1))];
+  const shuffled = mutants.toSorted((one, other) => rankOf(one) - rankOf(other));
+  return [
+    ...shuffled.filter(isQuick).slice(0, CLUSTER_MUTANTS + 1),
+    ...shuffled.filter((mutant) => !isQuick(mutant)).slice(0, CLUSTER_MUTANTS),
+  ];
 }
 
 /**
@@ -80,7 +60,6 @@ export async function huntSlice(
       try {
         const { detectedBy } = await hunt(scratch, baseline, mutant, limits);
         if (detectedBy === null) throw new Error(`${mutant.detector} does not detect it`);
-        if (isTest(mutant.detector)) await baseline.mustPass(mutant.detector);
         print(`  ✔ ${title}`);
       } catch (error) {
         const isLate = error === signal.reason;

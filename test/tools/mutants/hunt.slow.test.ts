@@ -1,4 +1,4 @@
-/** Simulations and tests detect the faults that mutants introduce. */
+/** Simulations detect the faults that mutants introduce. */
 import test from 'ava';
 import { Baseline, type Hunted, hunt } from '../../../tools/mutants/hunt.ts';
 import { type Mutant, readMutants } from '../../../tools/mutants/mutant.ts';
@@ -23,13 +23,6 @@ test('the cluster simulation detects an injected bug (mutant)', async (t) => {
 
 test('the Raft simulation detects an injected bug (mutant)', async (t) => {
   t.regex((await tryOut(find('a node votes for a candidate with any log'))).detectedBy ?? '', /leader completeness/);
-});
-
-test('a test file detects a mutant, and the result names the failed test', async (t) => {
-  const mutant = { ...find('half of the voters count as a majority'), detector: 'test/raft/quorum.test.ts' };
-  const { detectedBy, seeds } = await tryOut(mutant);
-  t.regex(detectedBy ?? '', /^majorityOf returns/);
-  t.is(seeds, 0);
 });
 
 test('a mutant that changes no code is not reported as detected', async (t) => {

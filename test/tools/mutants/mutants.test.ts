@@ -38,10 +38,6 @@ test('a mutant patch whose file or lines do not match is reported with the reaso
   t.regex(message('') ?? '', /src\/a\.ts contains its - lines 0 times instead of once/);
   const twice = 'const one = two(3, 4); return one;'.repeat(2);
   t.regex(message(twice) ?? '', /src\/a\.ts contains its - lines 2 times instead of once/);
-  t.regex(
-    unfit([{ ...mutant, detector: 'test/gone.test.ts', edits: [] }])[0] ?? '',
-    /there is no test\/gone\.test\.ts/,
-  );
 });
 
 test('a mutant patch is rejected if its added lines import a file that does not exist', (t) => {
@@ -60,6 +56,7 @@ test('parseMutants rejects a malformed patch', (t) => {
   for (const text of [
     TEXT.replace('R5: something: the', 'the'),
     TEXT.replace('60', 'many'),
+    TEXT.replace('simulate', 'test/raft/quorum.test.ts'),
     TEXT.slice(0, TEXT.indexOf('src/a.ts')),
     TEXT.replace('- three();', '+ four();'),
     TEXT.replace('- three();', ' three();'),

@@ -1,13 +1,11 @@
 /** Tests the choice and the verdict of the mutants that CI runs. */
 import test from 'ava';
 import { type Tally, tallyMutants } from '../../../tools/ci/tally.ts';
-import { isTest } from '../../../tools/mutants/hunt.ts';
 import { type Mutant, readMutants } from '../../../tools/mutants/mutant.ts';
-import { chooseSlice, estimateSeconds, huntSlice, SLICE_SECONDS } from '../../../tools/mutants/slice.ts';
+import { chooseSlice, huntSlice, isQuick } from '../../../tools/mutants/slice.ts';
 
 const mutants = readMutants();
 const majority = mutants.find(({ breaks }) => breaks === 'half of the voters count as a majority') as Mutant;
-const detected = { ...majority, detector: 'test/raft/quorum.test.ts' };
 
 async function tally(
   slice: readonly Mutant[],
@@ -23,28 +21,18 @@ async function tally(
   return tallyMutants(lines.join('\n'), hasPassed ? 0 : 1);
 }
 
-test('the source hash determines the slice, which fits its time budget', (t) => {
+test('the source hash determines the slice', (t) => {
   const slice = chooseSlice(mutants, 'a');
   t.deepEqual(chooseSlice(mutants.toReversed(), 'a'), slice);
   t.notDeepEqual(chooseSlice(mutants, 'b'), slice);
-  t.true(slice.reduce((sum, mutant) => sum + 2 * estimateSeconds(mutant), 0) <= SLICE_SECONDS);
-});
-
-test('a slice has no mutant whose test uses real time', (t) => {
-  t.deepEqual(chooseSlice([{ ...majority, detector: 'test/server/start-node.test.ts' }], 'a'), []);
 });
 
 test('a surviving mutant fails the slice', async (t) => {
-  t.like(await tally([detected, { ...detected, edits: [] }], new AbortController().signal), { passed: 1, failed: 1 });
+  t.like(await tally([majority, { ...majority, edits: [] }], new AbortController().signal), { passed: 1, failed: 1 });
 });
 
-test('the first majority of every slice has recorded times, and needs at most two thirds of the budget', (t) => {
-  for (let sourceHash = 0; sourceHash < 50; sourceHash += 1) {
-    const slice = chooseSlice(mutants, `${sourceHash}`);
-    const needed = slice.slice(0, Math.floor(slice.length / 2) + 1);
-    t.true(needed.length > 0 && needed.every(({ detector }) => isTest(detector)));
-    t.true(needed.reduce((sum, mutant) => sum + 2 * estimateSeconds(mutant), 0) <= (SLICE_SECONDS * 2) / 3);
-  }
+test('a slice starts with a majority of quick mutants', (t) => {
+  t.deepEqual(chooseSlice(mutants, 'a').map(isQuick), [true, true, true, false, false]);
 });
 
 test('at the time limit, running and queued mutants are listed as unfinished, and fail a slice without results', async (t) => {
@@ -61,7 +49,7 @@ for (const [finished, length, failed] of [
 ] as const) {
   test(`a slice ${failed ? 'fails' : 'passes'} if ${finished} of ${length} mutants finish in time`, async (t) => {
     const limit = new AbortController();
-    const slice = Array.from({ length }, () => detected);
+    const slice = Array.from({ length }, () => majority);
     const result = await tally(slice, limit.signal, (lines) => lines.length === finished && limit.abort());
     t.like(result, { passed: finished, failed });
   });
