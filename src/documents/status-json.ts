@@ -20,7 +20,6 @@ export const WARNING_SEVERITIES = {
   'zone-missing': 'warning',
   'memory-high': 'warning',
   'memory-lacking': 'warning',
-  'memory-blocks-upgrade': 'warning',
   'disk-low': 'warning',
   'store-lag': 'warning',
   'store-rejects-rows': 'warning',

@@ -50,7 +50,7 @@ export const POSTGRES_PARAMETERS = {
   gssdelegation: 'PGGSSDELEGATION',
   krbsrvname: 'PGKRBSRVNAME',
   replication: null,
-  // The remaining parameters are extensions of the `pg` package, which earlier releases of keyval accepted.
+  // The remaining parameters are extensions of the `pg` package.
   ssl: null,
   uselibpqcompat: null,
   statement_timeout: null,
@@ -68,10 +68,7 @@ export function isPostgresParameter(name: string): name is PostgresParameter {
 export interface PostgresUrl {
   /** All parts of the URL under libpq's names. `host` and `port` are comma-separated lists. */
   readonly parameters: ReadonlyMap<PostgresParameter, string>;
-  /**
-   * Warnings about parts of the URL that are ignored, or that earlier releases interpreted differently. They never
-   * contain a secret.
-   */
+  /** Warnings about parts of the URL that are ignored. They never contain a secret. */
   readonly warnings: readonly string[];
 }
 
@@ -117,10 +114,6 @@ export function parsePostgresUrl(text: string): PostgresUrl | null {
       continue;
     }
     followsPassword ||= name.endsWith('password');
-    if (name === 'dbname' && decode(value) !== decode(path))
-      warnings.push('dbname selects the database, but keyval 0.1.0 ignored it; name the database in the path instead');
-    if (name !== 'options' && value.includes('+'))
-      warnings.push(`a + in ${name} is a plus sign, but keyval 0.1.0 read it as a space; write %2B or %20`);
     set(name, name === 'options' ? value.replaceAll(ENCODED_SPACE, ' ') : value);
   }
   return { parameters, warnings };
@@ -140,7 +133,7 @@ function splitAt(text: string, separator: string): [before: string, after: strin
   return index < 0 ? [text, ''] : [text.slice(0, index), text.slice(index + 1)];
 }
 
-/** Decodes percent escapes. Unlike libpq, it tolerates a stray %, as earlier releases of keyval did. */
+/** Decodes percent escapes. Unlike libpq, it tolerates a stray %. */
 function decode(text: string): string {
   try {
     return decodeURIComponent(text);

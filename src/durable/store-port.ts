@@ -141,8 +141,8 @@ export interface Batch {
   /** One entry per partition, in ascending order of partition number. */
   readonly parts: readonly BatchPart[];
   /**
-   * True if clients are waiting for the batch and the cluster version allows a local store to use a journal (S34). A
-   * store that merges by size may use one in any case.
+   * True if clients are waiting for the batch, which lets a local store use a journal (S34). A store that merges by
+   * size may use one in any case.
    */
   readonly mayJournal?: boolean;
   /** How long a local store under heavy load may leave the rows in its change log (S38). The default is 0. */

@@ -18,7 +18,7 @@ import type { Parameters } from './parameters.ts';
 const DELIMITER_BYTES_MAX = 16;
 /** The number of keys in the first read. Later reads adapt to the number of rows that the previous one produced. */
 const FIRST_READ_KEYS = 16;
-/** A page ends early after this long. Nodes before protocol version 5 cannot seek, and scan all keys for each read. */
+/** A page ends early after this long, because each folder may take another read. */
 const PAGE_MS_MAX = 3000;
 
 /**

@@ -104,8 +104,8 @@ async function listLocks(call: Call): Promise<void> {
   const limit = query.integer('limit', LOCKS_LISTED_MAX) ?? LOCKS_DEFAULT_LIMIT;
   const read = async (): Promise<LockListDocument> => {
     const list = await listingAdmin(call).locks({ prefix, search, limit });
-    const { locks, matching, truncated, unsearched = 0 } = list;
-    return { locks: locks.map(lockDocument), matching, truncated, unsearched, ...missingNodes(list) };
+    const { locks, matching, truncated } = list;
+    return { locks: locks.map(lockDocument), matching, truncated, unsearched: 0, ...missingNodes(list) };
   };
   const id = `list ${limit} ${prefix.toString('base64')} ${search}`;
   const scan = () => clients.runScan(call.caller, read);

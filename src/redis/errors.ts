@@ -2,7 +2,7 @@
 
 import { isUnavailable } from '../client/requests/error-classification.ts';
 import { type Code, KeyvalError } from '../errors.ts';
-import { isQuotaText, withClause } from '../protocol/error-texts.ts';
+import { isQuotaText } from '../protocol/error-texts.ts';
 import { bytesOfText, type Reply, ReplyError, RestrictionError, TooLargeError } from './reply.ts';
 
 export { RestrictionError, TooLargeError };
@@ -62,18 +62,12 @@ const PREFIXES: Partial<Record<Code, string>> = {
   KV_FENCED: 'FENCED',
 };
 
-/**
- * Returns the reply for an error, or null if the error is a bug.
- * @param holds the clause that names the holds of the cluster version, for the errors that a higher version may prevent
- */
-export function replyOfError(error: unknown, holds = ''): ReplyError | null {
+/** Returns the reply for an error, or null if the error is a bug. */
+export function replyOfError(error: unknown): ReplyError | null {
   if (error instanceof ReplyError) return error;
   if (!(error instanceof KeyvalError)) return null;
   const { code, outcome, cause } = error;
-  const clause =
-    code === 'KV_TOO_LARGE' && holds !== '' ? `; a higher cluster version raises some limits${holds}` : holds;
-  const isBlocked = code === 'KV_VERSION' || code === 'KV_TOO_LARGE';
-  const problem = bytesOfText(isBlocked ? withClause(error.message, clause) : error.message);
+  const problem = bytesOfText(error.message);
   if (outcome === 'unknown') return new OutageError(true, problem);
   if (error instanceof LimitError) return new TooLargeError(problem, error.logReason);
   if (code === 'KV_TOO_LARGE') return new TooLargeError(problem);

@@ -3,7 +3,6 @@ import { isLoopback } from '../base/address.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
 import { DATABASE_PREFIXES } from '../base/redis-databases.ts';
 import { Shares } from '../base/shares.ts';
-import { BULK_TRANSACTIONS_VERSION } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { Clients } from '../gateway/clients.ts';
 import { SUPERUSER } from '../node/access/access.ts';
@@ -117,7 +116,7 @@ export class RedisGateway {
 
   /** Returns the reply for an error, and logs an error that is a bug. */
   readonly toReply = (error: unknown): ReplyError => {
-    const reply = replyOfError(error, this.node.context.blockingHolds(BULK_TRANSACTIONS_VERSION));
+    const reply = replyOfError(error);
     if (reply !== null) return reply;
     this.node.context.log.write('error', 'Redis command failed', { stack: `${(error as Error).stack}` });
     return new OutageError(

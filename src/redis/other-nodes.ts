@@ -35,7 +35,7 @@ export class OtherNodes {
     return clusterMap?.members.find((member) => member?.address === settings.address)?.slot ?? 0;
   }
 
-  /** Returns what the member in `slot` has found, or null if it has nothing, is down or too old, or does not reply. */
+  /** Returns what the member in `slot` has found, or null if it has nothing, is down or does not reply. */
   async queryOne(slot: number, query: RedisQuery): Promise<unknown> {
     const member = this.#members().find((other) => other.slot === slot);
     return member === undefined ? null : this.#query(member, query, false);
@@ -48,24 +48,25 @@ export class OtherNodes {
 
   /**
    * Returns what a member has found, or null if it has nothing or stops running meanwhile.
-   * @throws KeyvalError KV_VERSION if it is too old for the query, or KV_UNREACHABLE if it stays up without replying.
+   * @throws KeyvalError KV_UNREACHABLE if it stays up without replying.
    */
   async queryOrFail(address: string, query: RedisQuery, command: string): Promise<unknown> {
     const { clock, timers } = this.#context.ports;
     const deadlineMs = clock.monotonicMs() + QUERY_ONE_MS + queryAllowanceMs(this.#context.peers);
-    const problem = `${command} needs a reply from every running node, but ${address}`;
     let request: Promise<unknown> | null = null;
     while (this.running().includes(address)) {
       const leftMs = deadlineMs - clock.monotonicMs();
       if (leftMs <= 0 || this.#context.stopping)
-        throw new KeyvalError('KV_UNREACHABLE', `${problem} has sent none; try again, or check \`keyval status\``);
+        throw new KeyvalError(
+          'KV_UNREACHABLE',
+          `${command} needs a reply from every running node, but ${address} has sent none; try again, or check \`keyval status\``,
+        );
       try {
         request ??= this.#request(address, query, leftMs, false);
         const found = await withTimeout(request, { timers, ms: CHECK_MS });
         if (found !== undefined) return found;
       } catch (error) {
         if (!(error instanceof KeyvalError)) throw error;
-        if (error.code === 'KV_BAD_REQUEST') throw new KeyvalError('KV_VERSION', `${problem} is too old; upgrade it`);
         request = null;
         await delay(timers, CHECK_MS);
       }

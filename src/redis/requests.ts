@@ -8,7 +8,7 @@ import { KeyvalError } from '../errors.ts';
 import { SUPERUSER } from '../node/access/access.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Sample } from '../node/connection/traffic-sampler.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
+import { ATOMIC_OPERATIONS_MAX, BULK_LIMITS } from '../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { turnEnd } from '../waiting.ts';
 import { auditUnit } from './audit.ts';
@@ -124,7 +124,7 @@ export function submitCall(call: Call): void {
 export function unitOf(call: Call, onEnded: (outcome: Outcome) => void): Unit {
   const { connection, keys } = call;
   const slot = keys.length > 1 ? sharedSlot(connection, keys, false) : slotOfCall(call);
-  const unique = keys.length > 1 ? uniqueKeys(connection, keys) : keys;
+  const unique = keys.length > 1 ? uniqueKeys(keys) : keys;
   const unit = new Unit(slot, effectOf(call), [call], unique, onEnded);
   if (connection.watched !== null) unit.observed = observedBy(connection, unit);
   if (connection.gateway.node.context.audit.hasPrefixes) auditUnit(connection, unit);
@@ -253,7 +253,7 @@ function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
     }
     if (effect !== 'read') lastWrite = effect;
     const slot = call.keys.length > 1 ? sharedSlot(call.connection, call.keys, false) : slotOfCall(call);
-    const keys = call.keys.length > 1 ? uniqueKeys(call.connection, call.keys) : call.keys;
+    const keys = call.keys.length > 1 ? uniqueKeys(call.keys) : call.keys;
     let group = open.get(slot);
     const added = keys.filter((key) => !group?.keys.has(key));
     if (group === undefined || group.keys.size + added.length > groupKeysMaxOf(call)) {
@@ -272,15 +272,15 @@ function* splitBySlot(calls: readonly Call[]): Steps<Group[]> {
  * Returns the maximum number of keys in one group of a command's calls. Larger groups conflict more often, so database
  * 0 has them only for MGET, whose values must show one state.
  */
-function groupKeysMaxOf({ connection: { gateway }, prefix, command }: Call): number {
-  return prefix === '' && command.name !== 'get' ? ATOMIC_OPERATIONS_MAX : gateway.transactions.limits.operations;
+function groupKeysMaxOf({ prefix, command }: Call): number {
+  return prefix === '' && command.name !== 'get' ? ATOMIC_OPERATIONS_MAX : BULK_LIMITS.operations;
 }
 
 function atomicGroup(connection: Connection, { calls, watched, fence, couldBeSplit }: Request): Group {
   const named = [...(watched?.keys() ?? []), ...(fence ? [fence.key] : []), ...calls.flatMap(({ keys }) => keys)];
   const slotOfChannel = calls.length === 0 ? '' : slotOfCall(calls[0] as Call);
   const slot = named.length === 0 ? slotOfChannel : sharedSlot(connection, named, couldBeSplit);
-  return { slot, indexes: [...calls.keys()], keys: new Set(uniqueKeys(connection, named)) };
+  return { slot, indexes: [...calls.keys()], keys: new Set(uniqueKeys(named)) };
 }
 
 /** Returns the hash tag of a key, or the key if it has none. A cluster with one partition has only one slot. */
@@ -326,10 +326,9 @@ function crossSlotError(first: string, other: string, couldBeSplit: boolean): Re
 }
 
 /** @throws KeyvalError KV_TOO_LARGE if there are too many keys for a transaction. */
-function uniqueKeys({ gateway }: Connection, keys: readonly string[]): string[] {
-  const { limits } = gateway.transactions;
+function uniqueKeys(keys: readonly string[]): string[] {
   const unique = [...new Set(keys)];
-  if (unique.length > limits.operations) throw tooManyError(`${unique.length} keys`, limits);
+  if (unique.length > BULK_LIMITS.operations) throw tooManyError(`${unique.length} keys`, BULK_LIMITS);
   return unique;
 }
 

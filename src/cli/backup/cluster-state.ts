@@ -5,7 +5,6 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import type { VersionHold } from '../../base/version-hold.ts';
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemTimers } from '../../io/process/clock.ts';
@@ -15,8 +14,6 @@ import type { BytesClient } from '../shared/connection.ts';
 
 export interface ClusterState {
   readonly id: string;
-  readonly clusterVersion: number;
-  readonly holds?: readonly VersionHold[];
   readonly members: readonly MemberFacts[];
   /** The partitions, indexed by partition number. */
   readonly partitions: readonly PartitionFacts[];
@@ -43,8 +40,6 @@ async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
   const node = admin.at(newest.endpoint);
   return {
     id: newest.id,
-    clusterVersion: newest.clusterVersion ?? 1,
-    ...(newest.holds && { holds: newest.holds }),
     members: (await node.members()).members,
     partitions: await node.partitions(),
   };

@@ -3,9 +3,7 @@
  * whose export fails is exported again (S26).
  */
 import { highU32, lowU32 } from '../../base/bytes.ts';
-import { PACKED_EXPORT_VERSION } from '../../base/versions.ts';
-import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
-import { parseRows } from '../../bulk/ndjson-rows.ts';
+import { WireRowReader } from '../../base/wire-rows.ts';
 import { type ExportedPage, type ExportOptions, exportPartition } from '../../client/bulk/export.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -30,9 +28,7 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
   using lossWatch = new DataLossWatch(client, limits, cluster);
   const writer = await beginBackup(job, cluster.id, client.partitions);
   const pagesOf = (partition: number, options: ExportOptions): AsyncIterable<ExportedPage> =>
-    cluster.clusterVersion >= PACKED_EXPORT_VERSION
-      ? exportPartition(client.dispatcher, partition, options, deadlineOf, ExportFlag.packed)
-      : packed(client.exportPartition(partition, options));
+    exportPartition(client.dispatcher, partition, options, deadlineOf, ExportFlag.packed);
   if (!(await new ExportRun({ ...job, pagesOf, target: new BackupTarget(writer, output) }).run())) return false;
   await lossWatch.check('the backup was aborted because keys might be missing; run it again');
   writer.finish();
@@ -41,23 +37,6 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
 
 function deadlineOf({ timeoutMs = KEEP_TIMEOUT_MS }: ExportOptions): number {
   return systemClock.monotonicMs() + timeoutMs;
-}
-
-/** Converts the NDJSON pages of a cluster below version 5 to packed rows. */
-async function* packed(pages: AsyncIterable<ExportedPage>): AsyncGenerator<ExportedPage> {
-  for await (const page of pages) {
-    const { rows, errors } = parseRows(page.text);
-    if (errors[0] !== undefined) throw invalidRowError(page.partition, errors[0].message);
-    const writer = new WireRowWriter(page.text.length);
-    // The copy clears the revision fields, in which the parser stores other values.
-    for (const row = new WireRowReader(rows); row.next(); )
-      writer.append(rows, row.keyStart, row.keyEnd, row.valueEnd, row.ttlMs);
-    yield { ...page, text: writer.take() };
-  }
-}
-
-function invalidRowError(partition: number, problem: string): KeyvalError {
-  return new KeyvalError('KV_INTERNAL', `partition ${partition}: the node sent an invalid row: ${problem}`);
 }
 
 /** Writes pages of packed rows (base/wire-rows.ts) to a backup. */
@@ -81,7 +60,11 @@ export class BackupTarget implements PageTarget {
     const row = new WireRowReader(rows);
     let count = 0;
     while (row.next()) count += 1;
-    if (!row.isAtEnd) throw invalidRowError(partition, 'it is truncated or has an empty key');
+    if (!row.isAtEnd)
+      throw new KeyvalError(
+        'KV_INTERNAL',
+        `partition ${partition}: the node sent an invalid row: it is truncated or has an empty key`,
+      );
     this.#writer.rows(rows, count);
     return this.#output.drain();
   }

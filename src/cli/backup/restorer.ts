@@ -85,8 +85,7 @@ export class Restorer {
   }
 
   get #isFull(): boolean {
-    const rowsMax = this.#batches.isSupported ? IN_FLIGHT_ROWS_MAX : BATCH_ROWS_MAX;
-    return this.#rowsInFlight >= rowsMax || this.#bytesInFlight >= IN_FLIGHT_BYTES_MAX;
+    return this.#rowsInFlight >= IN_FLIGHT_ROWS_MAX || this.#bytesInFlight >= IN_FLIGHT_BYTES_MAX;
   }
 
   #batchesOf({ bytes, hasTtls }: BackupRows): Batch[] {

@@ -4,8 +4,6 @@
  * decrease. The guard asks the cluster to raise its epochs, which form the high bits of a revision. If the cluster
  * cannot do that, the guard only checks that they are already high enough (S26).
  */
-import { holdAdvice } from '../../base/version-hold.ts';
-import { RAISED_EPOCHS_VERSION } from '../../base/versions.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
 import { KeyvalError } from '../../errors.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
@@ -19,8 +17,6 @@ export interface GuardOptions extends LoaderOptions {
   readonly note: (line: string) => void;
 }
 
-const OLD_CLUSTER = `raising them requires cluster version ${RAISED_EPOCHS_VERSION}, so upgrade all nodes first`;
-
 export class RevisionGuard {
   readonly #client: Pick<BytesClient, 'admin'>;
   readonly #cluster: ClusterState;
@@ -31,14 +27,12 @@ export class RevisionGuard {
   #lowEpochText: string | null = null;
   #raisedTo = 0;
   /** The reason why the cluster cannot raise its epochs, or null if none is known. */
-  #raiseFailure: string | null;
+  #raiseFailure: string | null = null;
 
   constructor(client: Pick<BytesClient, 'admin'>, cluster: ClusterState, options: GuardOptions) {
     this.#client = client;
     this.#cluster = cluster;
     this.#options = options;
-    const isOld = cluster.clusterVersion < RAISED_EPOCHS_VERSION;
-    this.#raiseFailure = isOld ? OLD_CLUSTER + holdAdvice(cluster.holds ?? [], RAISED_EPOCHS_VERSION) : null;
   }
 
   /** Registers a partition of the backup. */

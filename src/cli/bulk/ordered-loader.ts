@@ -3,7 +3,7 @@
  * rows of a LOAD request in no particular order, so this loader parses the lines itself. The rows of a batch are
  * applied in order (R26), and the batches of a partition are written one after another.
  *
- * If the cluster rejects a batch, for example because it is older than version 5, the chunk is written again row by
+ * If the cluster rejects a batch, for example because one of its keys is forbidden, the chunk is written again row by
  * row.
  */
 import { WireRowReader } from '../../base/wire-rows.ts';
@@ -43,7 +43,7 @@ export class OrderedLoader {
    */
   async load({ text, firstLine, long }: LineChunk): Promise<ChunkOutcome> {
     const parsed = parseRows(text, firstLine, Number.POSITIVE_INFINITY);
-    const canBatch = this.#batches.isSupported && !long && this.#client.partitions > 0;
+    const canBatch = !long && this.#client.partitions > 0;
     if (canBatch && (await this.#writeBatches(parsed.rows))) return { rows: parsed.count, failures: parsed.errors };
     return putEachRow(this.#client, this.#options, parsed, LINE_ERROR_CODES);
   }

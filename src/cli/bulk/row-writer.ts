@@ -12,13 +12,7 @@ import type { BytesClient } from '../shared/connection.ts';
 import { Attempts, type LoaderOptions, type RequestOptions } from './attempts.ts';
 
 /** The errors that reject an entire batch although some or all of its rows may be accepted one by one. */
-const BATCH_ERROR_CODES: readonly Code[] = [
-  'KV_VERSION',
-  'KV_FORBIDDEN',
-  'KV_OUT_OF_MEMORY',
-  'KV_BAD_REQUEST',
-  'KV_FENCED',
-];
+const BATCH_ERROR_CODES: readonly Code[] = ['KV_FORBIDDEN', 'KV_OUT_OF_MEMORY', 'KV_BAD_REQUEST', 'KV_FENCED'];
 
 export interface Row {
   readonly key: Uint8Array;
@@ -37,8 +31,6 @@ export interface RowTask {
 }
 
 export class BatchSender {
-  /** False once the cluster has turned out to be older than version 5. */
-  isSupported = true;
   readonly #client: BytesClient;
   readonly #mode: number;
 
@@ -59,12 +51,10 @@ export class BatchSender {
    * @throws KeyvalError for any other failure.
    */
   async send(rows: Uint8Array, timeoutMs: number, signal?: AbortSignal): Promise<PutCounts | null> {
-    if (!this.isSupported) return null;
     try {
       return await putRows(this.#client.dispatcher, rows, this.#mode, timeoutMs, signal);
     } catch (error) {
       if (!(error instanceof KeyvalError) || !BATCH_ERROR_CODES.includes(error.code)) throw error;
-      if (error.code === 'KV_VERSION') this.isSupported = false;
       return null;
     }
   }

@@ -77,9 +77,7 @@ export function connectionsText(found: readonly NodeConnections[]): string {
 }
 
 /** Explains which of a node's connections are not listed. */
-function gapsOf({ endpoint, connections: list, omitted, error }: NodeConnections): string[] {
+function gapsOf({ endpoint, omitted, error }: NodeConnections): string[] {
   if (error !== null) return [`${endpoint} is down: ${error.code}: ${error.message}`];
-  if (list.some(({ protocol }) => protocol === undefined))
-    return [`${endpoint} runs an older release, which lists only the 100 native connections that use the most memory`];
   return omitted ? [`${endpoint} omits ${counted(omitted, 'connection')} with less traffic and memory`] : [];
 }

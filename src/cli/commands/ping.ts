@@ -12,7 +12,7 @@ interface Pong {
   readonly roundTripMs: number | null;
   /**
    * The address of the commander (Raft leader) according to this node, or null if the node has none. Undefined if the
-   * node is down or too old to report it.
+   * node is down.
    */
   readonly commander?: string | null;
   readonly error: { readonly code: string; readonly message: string } | null;

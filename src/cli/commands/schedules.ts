@@ -57,8 +57,7 @@ function selectAction(values: Values): Action | undefined {
   if (other !== undefined) throw usage(`--${action} cannot be combined with --${other}; use one command for each`);
   if (action !== 'run' && values.isGiven('occurrence')) throw usage('--occurrence requires --run NAME');
   if (values.isGiven('force') && !values.isGiven('occurrence')) throw usage('--force requires --occurrence TIME');
-  // Scripts for version 0.3.0 may pass options that --remove ignores.
-  if (action === undefined || action === 'remove') return action;
+  if (action === undefined) return action;
   for (const name of [action, 'occurrence']) values.rejectRepeated(name, 'use one command for each');
   const filter = ['prefix', 'limit'].find((name) => values.isGiven(name));
   if (filter !== undefined) throw usage(`--${filter} applies to the listing and cannot be combined with --${action}`);
@@ -90,9 +89,7 @@ async function showHistory(name: string, values: Values, format: Format): Promis
 async function pause(name: string, values: Values, format: Format): Promise<void> {
   await withClient(values, (client) => client.admin().pauseSchedule(name));
   await printResult(format, { name, paused: true }, `paused ${formatKey(name)}`);
-  note(
-    'a run in progress continues, a manual run that has not started is cancelled, and clients of version 0.3.0 ignore the pause',
-  );
+  note('a run in progress continues, and a manual run that has not started is cancelled');
 }
 
 async function resume(name: string, values: Values, format: Format): Promise<void> {
@@ -121,7 +118,7 @@ async function requestRun(name: string, values: Values, format: Format): Promise
     `requested a run of ${formatKey(name)} for ${formatTime(manual.scheduledAtMs)}`,
   );
   note(
-    `one of the schedule's processes (with keyval 0.4.0 or newer) starts it when no other run is in progress; see: ${commandFor('history', name)}`,
+    `one of the schedule's processes starts it when no other run is in progress; see: ${commandFor('history', name)}`,
   );
 }
 

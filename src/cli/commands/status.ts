@@ -192,7 +192,6 @@ function memoryText({ memory }: NodeFacts): string {
  * timed.
  */
 function workersOf({ endpoint, workers }: UpNode): string {
-  if (workers === undefined) return `${endpoint}: runs an older version without worker threads`;
   const { threads, threadsMax, tasks, failed, refused, inline, queued, queueMs, runMs } = workers;
   if (threadsMax === 0) return `${endpoint}: no worker threads; ${counted(inline, 'bulk task')} on the main thread`;
   const failures = [failed > 0 ? `, ${failed} failed` : '', refused > 0 ? `, ${refused} rejected` : ''].join('');

@@ -66,7 +66,7 @@ export function incompleteLines(found: LockList): string[] {
   if (cut === 0) return missingLines(found);
   return [
     ...(found.silentPartitions === 0 ? errorLines(found) : missingLines(found)),
-    `the graph is incomplete and may miss cycles: only the first holders and waiters of ${counted(cut, 'lock')} could be read, because the primary is an older release, failed, or the lock changed too quickly`,
+    `the graph is incomplete and may miss cycles: only the first holders and waiters of ${counted(cut, 'lock')} could be read, because the primary failed or the lock changed too quickly`,
   ];
 }
 

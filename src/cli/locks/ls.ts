@@ -1,5 +1,4 @@
 /** `keyval locks ls` lists the locks that are currently held anywhere in the cluster. */
-import { counted } from '../../base/counted.ts';
 import type { LockInfo, LockList } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
@@ -43,7 +42,7 @@ export const lsAction: Action = {
       lines,
       text: search && lines.length === 0 ? 'no lock matches the search' : lsText(found.locks),
     });
-    const missing = [...missingLines(found), ...unsearchedNotes(found)];
+    const missing = missingLines(found);
     for (const line of [...truncationNotes(found), ...missing]) note(line);
     return missing.length === 0 ? ExitCode.ok : ExitCode.error;
   },
@@ -60,13 +59,6 @@ export function lsText(locks: readonly LockInfo[]): string {
 
 export function truncationNotes({ locks, matching }: LockList): string[] {
   return matching > locks.length ? [`${locks.length} of ${matching} locks; --limit shows more`] : [];
-}
-
-function unsearchedNotes({ unsearched = 0 }: LockList): string[] {
-  if (unsearched === 0) return [];
-  return [
-    `the search is incomplete: nodes of an older release did not list all details of ${counted(unsearched, 'lock')}; upgrade them or use --prefix`,
-  ];
 }
 
 function rowsOf(lock: LockInfo): string[][] {

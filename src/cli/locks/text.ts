@@ -114,6 +114,5 @@ export function errorLines({ errors }: Pick<LockList, 'errors'>): string[] {
 }
 
 export function missingDocument(list: LockList): Document {
-  const { matching, truncated, unsearched } = list;
-  return { matching, truncated, ...missingNodes(list), ...(unsearched !== undefined && { unsearched }) };
+  return { matching: list.matching, truncated: list.truncated, ...missingNodes(list) };
 }

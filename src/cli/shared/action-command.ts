@@ -22,8 +22,6 @@ export interface ActionContext {
 
 export interface Action {
   readonly name: string;
-  /** A previous name of the action, which is still accepted so that existing scripts work. */
-  readonly previousName?: string;
   /** The usage line for `--help`, including operands and options. */
   readonly synopsis: string;
   readonly summary: string;
@@ -77,7 +75,7 @@ export function selectAction<A extends ActionDefinition>(
 }
 
 function actionOf<A extends ActionDefinition>({ actions }: ActionCommand<A>, name: string): A {
-  const action = actions.find((one) => one.name === name || one.previousName === name);
+  const action = actions.find((one) => one.name === name);
   if (action !== undefined) return action;
   const names = actions.map((one) => one.name);
   const near = nearest(name, names);

@@ -4,7 +4,6 @@
  */
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import { normalizeSecret } from '../../base/secret.ts';
-import { GOSSIP_VERSION } from '../../base/versions.ts';
 import type { Connection } from '../../node/connection/connection.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { GossipService } from '../../node/requests/gossip-service.ts';
@@ -99,16 +98,13 @@ export class NodeMember implements GossipService {
     return { clock, timers, random, crypto, cipher, log, transport, send, resolve };
   }
 
-  /**
-   * Updates the gossip seeds to the cluster's nodes that support gossip. The version from a peer's login takes
-   * precedence, because during a rolling upgrade the cluster map still lists the old version for every node.
-   */
+  /** Updates the gossip seeds to the cluster's other nodes. */
   #followMembers(gossip: Gossip): void {
     const { clusterMap, members } = this.#context;
     const wanted = new Set<string>();
     for (const member of clusterMap?.members ?? []) {
       const peer = member && members.anyPeerOf(member.slot);
-      if (peer && (peer.protocolVersion || member.protocolVersion) >= GOSSIP_VERSION) wanted.add(peer.name);
+      if (peer) wanted.add(peer.name);
     }
     for (const address of wanted) if (!this.#joined.has(address)) gossip.join(address);
     for (const address of this.#joined) if (!wanted.has(address)) gossip.unjoin(address);

@@ -24,7 +24,7 @@ import { Voter } from './voter.ts';
  *
  * `Vine()`, `node.vine` and `kv.vine` all have these methods. `kv.vine` forwards calls to a node, so its `get`, `keys`
  * and `members` return promises (`IsRemote` is true), and calls can also fail with KV_UNREACHABLE if no node replies,
- * KV_FORBIDDEN if the user lacks permission, KV_VERSION if all nodes are too old, or KV_USAGE if all have gossip off.
+ * KV_FORBIDDEN if the user lacks permission, or KV_USAGE if all nodes have gossip off.
  *
  * @example
  * ```ts

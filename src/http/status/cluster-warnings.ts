@@ -3,10 +3,7 @@
  * follow from the cluster map and the nodes' reports, and each says what is wrong and what to do.
  */
 
-import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
-import { holdOf } from '../../base/version-hold.ts';
-import { HOLD_VERSION } from '../../base/versions.ts';
 import {
   criticalZoneText,
   EXCESS_WRITES_FIX,
@@ -49,7 +46,6 @@ const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
   'memory-full': FREE_MEMORY,
   'memory-lacking':
     'The cluster moves these partitions to a node that has the memory. If the warning stays, no node has: add a node, raise `--max-memory` or delete keys.',
-  'memory-blocks-upgrade': 'Delete keys until the node uses less than 90 % of its limit, then continue the upgrade.',
   'memory-rejections': 'If the number keeps growing, delete keys or raise `--max-memory`.',
 };
 
@@ -67,12 +63,11 @@ export interface ClusterReports {
 
 /** Returns the warnings, the most severe first. */
 export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
-  const { nodes, unixMs } = reports;
+  const { summary, nodes, unixMs } = reports;
   // The advice for a cluster that cannot load its keys would harm the original of a clone.
   const isClone = ({ address, clones, partitions }: UpNode): boolean =>
     partitions.serving === 0 && clones?.some((one) => one.address === address) === true;
   if (nodes.length > 0 && nodes.every(isClone)) return cloneWarnings(nodes);
-  const summary = withHolds(reports.summary, nodes);
   return sortBySeverity([
     ...nodes.flatMap(lockWarnings),
     ...quotaWarnings(nodes),
@@ -99,7 +94,7 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
       .map(([code, message, action]) => warning(code, null, message, action)),
     ...cloneWarnings(nodes),
     ...(summary === null ? [] : holdWarnings(summary, nodes)),
-    ...setupWarnings({ ...reports, summary }),
+    ...setupWarnings(reports),
   ]);
 }
 
@@ -293,24 +288,9 @@ function cloneWarnings(nodes: readonly UpNode[]): WarningDocument[] {
   });
 }
 
-/** Returns the summary with the holds of the reporting nodes, which a summary from a node of 0.4.0 or older lacks. */
-function withHolds(summary: ClusterSummary | null, nodes: readonly UpNode[]): ClusterSummary | null {
-  const holds = nodes
-    .filter(({ protocol }) => protocol >= HOLD_VERSION)
-    .map(({ address, incarnation }) => ({ address, version: holdOf(incarnation) }))
-    .filter(({ version }) => Number.isFinite(version));
-  return summary && { holds, ...summary };
-}
-
-function holdWarnings({ holds = [], clusterVersion = 1 }: ClusterSummary, nodes: readonly UpNode[]): WarningDocument[] {
+function holdWarnings({ holds = [], clusterVersion }: ClusterSummary, nodes: readonly UpNode[]): WarningDocument[] {
   const remove = 'restart these nodes one at a time without the option (KEYVAL_HOLD_VERSION)';
-  // The summary's holds come from nodes that support at least HOLD_VERSION, even if they are down.
-  const isUpgradeHeld =
-    clusterVersion <
-    largestOf(
-      nodes.map(({ protocol }) => protocol),
-      HOLD_VERSION,
-    );
+  const isUpgradeHeld = nodes.some(({ protocol }) => protocol > clusterVersion);
   const action = isUpgradeHeld
     ? `You can still return to a release with protocol version ${clusterVersion}. To make the upgrade final, ${remove}.`
     : `The nodes can no longer return to a release with a lower protocol version. To let the next upgrade finish by itself, ${remove}.`;

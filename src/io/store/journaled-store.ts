@@ -219,7 +219,7 @@ export class JournaledStore extends StoreProxy {
 
   #warnIfUnmerged(part: string, reason: string | null): void {
     if (reason === null) return;
-    const advice = 'start and stop the node again before you read its tables with SQL or with an older release';
+    const advice = 'start and stop the node again before you read its tables with SQL';
     this.#warn(`the ${part} of ${this.name} was not merged (${reason}); ${advice}`, 'store is held up');
   }
 

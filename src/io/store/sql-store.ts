@@ -40,7 +40,7 @@ const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
   ON CONFLICT (partition) DO UPDATE SET writer_epoch = excluded.writer_epoch, writer = excluded.writer
   WHERE keyval_partitions.writer_epoch < excluded.writer_epoch`;
 
-/** The SQLite table that lists the members that hold a cluster's data (S29). Older versions of keyval ignore it. */
+/** The SQLite table that lists the members that hold a cluster's data (S29). */
 const ROSTERS = 'keyval_rosters';
 const CREATE_ROSTERS = `CREATE TABLE IF NOT EXISTS ${ROSTERS} (cluster text NOT NULL, roster text NOT NULL, PRIMARY KEY (cluster)) STRICT`;
 

@@ -1,5 +1,7 @@
 /** MULTI blocks and WATCH. */
+
 import { tooManyError } from '../../client/transactions/operations.ts';
+import { BULK_LIMITS } from '../../protocol/atomic-codec.ts';
 import type { Connection } from '../connection.ts';
 import { AdmissionError, notInBlockError, RestrictionError, TooLargeError } from '../errors.ts';
 import type { Watched } from '../execution/overlay.ts';
@@ -158,9 +160,8 @@ function watch(connection: Connection, args: Args): undefined | Reply {
   for (const key of named) checkKey(connection.user, READ, key);
   const watched = connection.watched ?? new Map<string, Watched | null>();
   const keys = [...new Set(named)].filter((key) => !watched.has(key));
-  const { limits } = connection.gateway.transactions;
-  if (watched.size + keys.length > limits.operations)
-    throw tooManyError(`${watched.size + keys.length} watched keys`, limits);
+  if (watched.size + keys.length > BULK_LIMITS.operations)
+    throw tooManyError(`${watched.size + keys.length} watched keys`, BULK_LIMITS);
   if (keys.length === 0) return OK;
   connection.watched = watched;
   for (const key of keys) watched.set(key, null);

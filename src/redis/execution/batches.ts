@@ -5,8 +5,8 @@ import type { Unit } from './unit.ts';
 
 const BATCH_UNITS_MAX = 256;
 /**
- * The maximum number of keys in a batch. It is half of the limit that every cluster version accepts, so that a batch's
- * writes and messages together rarely exceed that limit.
+ * The maximum number of keys in a batch. It is half of the size of a small transaction, so that a batch's writes and
+ * messages together rarely exceed that size.
  */
 const BATCH_KEYS_MAX: number = ATOMIC_OPERATIONS_MAX / 2;
 

@@ -55,8 +55,7 @@ export class Executor implements Runner {
       const { connection, reply } = calls[0] as Call;
       return (await connection.withLargeValue(reply, unit.awaitedBytes, run))[0] as Outcome;
     } catch (error) {
-      if (!(error instanceof KeyvalError) || (error.code !== 'KV_TOO_LARGE' && error.code !== 'KV_VERSION'))
-        throw error;
+      if (!(error instanceof KeyvalError) || error.code !== 'KV_TOO_LARGE') throw error;
       if (!isAtomic && calls.length > 1) return this.#runInParts(unit);
       const call = calls[0] as Call;
       const isPlain =

@@ -7,12 +7,11 @@ import type { Codec } from '../../client/input/codecs.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import { sendCustomRead } from '../../client/requests/requester.ts';
 import { putStreamed } from '../../client/requests/streamed-values.ts';
-import { ABSENT, Attempt } from '../../client/transactions/attempt.ts';
+import { Attempt } from '../../client/transactions/attempt.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { BUFFERED_BYTES_MAX, type Clients } from '../../gateway/clients.ts';
 import { storedValue, tryReadSync } from '../../gateway/local-reads.ts';
 import type { Node } from '../../node/node.ts';
-import { type AtomicLimits, allowsLargeValues, atomicLimitsAt } from '../../protocol/atomic-codec.ts';
 import { OmitFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Call } from '../commands/command.ts';
@@ -74,22 +73,14 @@ export class NativeKeys {
     return this.#node.context.ports.clock.unixMs();
   }
 
-  get limits(): AtomicLimits {
-    return atomicLimitsAt(this.#node.context.clusterMap?.settings.clusterVersion ?? 0);
-  }
-
-  /** Reads a key with only the first bytes of its value (Y3). A cluster without collections needs none. */
+  /** Reads a key with only the first bytes of its value (Y3). */
   async readHeader(key: string): Promise<Overlay> {
-    const { limits, unixMs } = this;
-    if (!allowsLargeValues(limits)) {
-      const { revision, size } = (await this.outline(key)) ?? ABSENT;
-      return new Overlay({ entryOf: () => ({ ...ABSENT, revision, size }) }, unixMs, limits);
-    }
+    const { unixMs } = this;
     const parts = this.client.transactionParts();
     parts.valueLimitOf = () => 0;
     const attempt = new Attempt(parts, null);
     await attempt.readEntries([key]);
-    return new Overlay(attempt, unixMs, limits);
+    return new Overlay(attempt, unixMs);
   }
 
   /** Returns a key's string if this node can serve it immediately, and undefined otherwise. */
@@ -141,7 +132,7 @@ export class NativeKeys {
 
   /** `ttlMs` is 0 for a key that does not expire. */
   put(key: string, value: string, ttlMs: number): Promise<Reply> {
-    return this.#put(key, storedOf(key, value, this), ttlMs === 0 ? undefined : { ttlMs }).then(toOk);
+    return this.#put(key, storedOf(value), ttlMs === 0 ? undefined : { ttlMs }).then(toOk);
   }
 
   #put(key: string, value: string, options: { ttlMs?: number; ifRevision?: bigint } | undefined): Promise<bigint> {
@@ -153,7 +144,7 @@ export class NativeKeys {
 
   /** Writes a key unless it exists, and returns whether it was written. */
   async create(key: string, text: string, ttlMs: number): Promise<boolean> {
-    const value = storedOf(key, text, this);
+    const value = storedOf(text);
     if (value.length > BUFFERED_BYTES_MAX) return (await this.commit(key, { value, ttlMs }, 0n)) !== null;
     return (await this.client.cas(keyOf(key), 0n, value, ttlMs === 0 ? undefined : { ttlMs })).ok;
   }

@@ -7,12 +7,12 @@ import { COLLECTION_BYTES_MAX, type CollectionType, type ValueType } from '../..
 import { ABSENT, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { nameOf, plainStep, type Step } from '../../client/transactions/operations.ts';
 import { KeyvalError } from '../../errors.ts';
-import { AtomicKind, type AtomicLimits } from '../../protocol/atomic-codec.ts';
+import { AtomicKind, BULK_LIMITS } from '../../protocol/atomic-codec.ts';
 import { encodePatch, PATCH_KEEPS_TTL } from '../../protocol/patch-codec.ts';
 import { LimitError, WrongTypeError } from '../errors.ts';
 import { latin1Of } from '../reply.ts';
 import { Collection } from './collection.ts';
-import { malformedError, markedTypeOf, packedOf, requireTypes, storedOf, stringStartOf } from './stored-values.ts';
+import { malformedError, markedTypeOf, packedOf, storedOf, stringStartOf } from './stored-values.ts';
 
 /** The size from which a value's text is cached. Decoding a shorter value again costs less. */
 const CACHED_TEXT_BYTES_MIN = 256;
@@ -61,7 +61,7 @@ export class Overlay {
   /** The size of the largest collection that the current command has saved. */
   largestSavedBytes = 0;
   readonly #snapshot: { entryOf(key: string): ReadEntry };
-  readonly limits: AtomicLimits;
+  readonly #valueBytesMax: number;
   readonly #decoded: Map<string, string> = new Map();
   /**
    * The open collections, each with the number of savepoints when it was opened. One that was opened before the latest
@@ -72,10 +72,14 @@ export class Overlay {
   readonly #replaced: [string, Change | undefined][] = [];
   #savepoints = 0;
 
-  constructor(snapshot: { entryOf(key: string): ReadEntry }, unixMs: number, limits: AtomicLimits) {
+  constructor(
+    snapshot: { entryOf(key: string): ReadEntry },
+    unixMs: number,
+    valueBytesMax: number = BULK_LIMITS.valueBytes,
+  ) {
     this.#snapshot = snapshot;
     this.unixMs = unixMs;
-    this.limits = limits;
+    this.#valueBytesMax = valueBytesMax;
   }
 
   #read(key: string, usesTtl = false): ReadEntry {
@@ -112,7 +116,7 @@ export class Overlay {
     return written === undefined ? this.#read(key).size : sizeOfValue(written);
   }
 
-  /** Returns the type in the header of an existing key's value. Before version 7, an omitted value has no header. */
+  /** Returns the type in the header of an existing key's value. */
   #markedTypeOf(key: string): ValueType | null {
     const written = this.changes.get(key)?.value;
     return written instanceof Collection ? written.type : markedTypeOf(key, written ?? this.#read(key).value);
@@ -168,10 +172,9 @@ export class Overlay {
 
   /**
    * Returns a key's collection, which is empty if the key does not exist. The caller must `save` it after any edit.
-   * @throws ReplyError if the key has another type or is malformed, or KeyvalError KV_VERSION (Y5).
+   * @throws ReplyError if the key has another type or is malformed.
    */
   open(key: string, type: CollectionType): Collection {
-    requireTypes(key, 'a collection', this.limits);
     if ((this.typeOf(key) ?? type) !== type) throw new WrongTypeError();
     const opened = this.#opened.get(key);
     let collection = opened?.collection;
@@ -227,14 +230,14 @@ export class Overlay {
 
   /** @throws KeyvalError KV_TOO_LARGE if a value of this size exceeds the limit for transactions. */
   requireFit(key: string, bytes: number): void {
-    if (bytes <= this.limits.valueBytes) return;
-    const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.limits.valueBytes}; use a plain GET or SET`;
+    if (bytes <= this.#valueBytesMax) return;
+    const text = `the value of ${nameOf({ key })} has ${bytes} bytes, but this command, script or MULTI block handles at most ${this.#valueBytesMax}; use a plain GET or SET`;
     throw new LimitError('value', text);
   }
 
   /** Writes a string over a value of any type. */
   set(key: string, value: string, ttlMs: number, isAbsolute = false): void {
-    this.#setStored(key, storedOf(key, value, this), ttlMs);
+    this.#setStored(key, storedOf(value), ttlMs);
     if (isAbsolute) this.expire(key, ttlMs, true);
   }
 
@@ -278,16 +281,16 @@ export class Overlay {
 
   /** @throws KeyvalError KV_TOO_LARGE if the message exceeds the limits of a transaction. */
   publish(channel: string, text: string): void {
-    if (text.length > this.limits.valueBytes)
+    if (text.length > this.#valueBytesMax)
       throw new LimitError(
         'message',
-        `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${this.limits.valueBytes}; store it in a key and publish the key's name`,
+        `the message for ${nameOf({ key: channel })} has ${text.length} bytes, but the limit is ${this.#valueBytesMax}; store it in a key and publish the key's name`,
       );
     this.writtenBytes += text.length;
-    if (this.messages.push({ channel, text }) > this.limits.operations)
+    if (this.messages.push({ channel, text }) > BULK_LIMITS.operations)
       throw new KeyvalError(
         'KV_TOO_LARGE',
-        `a script or MULTI block may publish at most ${this.limits.operations} messages`,
+        `a script or MULTI block may publish at most ${BULK_LIMITS.operations} messages`,
       );
   }
 

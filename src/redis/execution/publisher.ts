@@ -7,7 +7,7 @@ import { ATOMIC_BYTES_MAX, ATOMIC_LIMITS } from '../../protocol/atomic-codec.ts'
 import type { NativeKeys } from './native-keys.ts';
 import { type Message, stepOfMessage } from './overlay.ts';
 
-/** The size of the messages in one request. It is half of what every cluster version accepts, to allow for headers. */
+/** The size of the messages in one request. It is well below the limit of a transaction, to allow for headers. */
 const REQUEST_BYTES_MAX: number = ATOMIC_BYTES_MAX / 2;
 const WARN_AGAIN_MS = 60_000;
 

@@ -105,7 +105,7 @@ export class ReplicaRuns {
   }
 
   async #runOn(source: ReplicaSource, units: readonly Unit[]): Promise<Outcome[] | null> {
-    const run = new Run(source, this.#node.context.ports.clock, this.#keys.limits);
+    const run = new Run(source, this.#node.context.ports.clock);
     this.#pacer.charge(() => run.execute(units));
     if (run.changes.size === 0) return null;
     for (const usesTtl of run.used.values()) if (usesTtl) return null;

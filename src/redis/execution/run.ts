@@ -3,12 +3,7 @@ import { writeU48 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import { ABSENT, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
-import {
-  ATOMIC_BYTES_MAX,
-  ATOMIC_OPERATIONS_MAX,
-  type AtomicLimits,
-  operationsIn,
-} from '../../protocol/atomic-codec.ts';
+import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX, BULK_LIMITS, operationsIn } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { type Call, usesValues } from '../commands/command.ts';
 import { LimitError } from '../errors.ts';
@@ -70,8 +65,8 @@ export class Run extends Overlay {
   #replies: Reply[] = [];
   #resume: (() => Reply) | null = null;
 
-  constructor(source: Source, clock: Clock, limits: AtomicLimits) {
-    super(source, clock.unixMs(), limits);
+  constructor(source: Source, clock: Clock) {
+    super(source, clock.unixMs());
     this.source = source;
     this.#clock = clock;
     this.#startMs = clock.monotonicMs();
@@ -103,7 +98,7 @@ export class Run extends Overlay {
     const { size } = this.#unread.add(key);
     if (size >= UNREAD_KEYS_MAX) {
       const readCount = this.source.keys.length;
-      const isNearLimit = readCount + size + SPARE_KEYS >= this.limits.operations;
+      const isNearLimit = readCount + size + SPARE_KEYS >= BULK_LIMITS.operations;
       if (readCount < UNREAD_KEYS_MAX || (isNearLimit && !this.source.covers(key, false))) this.abandon();
     }
     if (needsValue || size < UNREAD_KEYS_MAX) this.source.guess?.(key, needsValue);
@@ -193,8 +188,7 @@ export class Run extends Overlay {
       revisable?.has(key) === true && (source.entryOf(key).deadlineMs as number) <= committedAtMs;
     const entryOf = (key: string): ReadEntry => (hasExpired(key) ? ABSENT : source.entryOf(key));
     for (const [call, replies, at] of this.#revisableCalls ?? [])
-      if (call.keys.some(hasExpired))
-        replies[at] = executeCall(call, new Overlay({ entryOf }, this.unixMs, this.limits));
+      if (call.keys.some(hasExpired)) replies[at] = executeCall(call, new Overlay({ entryOf }, this.unixMs));
   }
 
   /** Undoes what the units have recorded outside the overlay. */

@@ -3,7 +3,7 @@
 import { hasMark } from '../../base/packed.ts';
 import { ABSENT, type Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ATOMIC_VALUE_BYTES_MAX, type AtomicLimits, VALUE_PREFIX_BYTES } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_VALUE_BYTES_MAX, BULK_LIMITS, VALUE_PREFIX_BYTES } from '../../protocol/atomic-codec.ts';
 import { usesValues, type ValueUse } from '../commands/command.ts';
 import { latin1Of } from '../reply.ts';
 import type { LargeValues } from './large-values.ts';
@@ -32,7 +32,6 @@ export class Snapshot implements Source {
   /** The total size of the values that the units may use. */
   bytes = 0;
   readonly #large: LargeValues;
-  readonly #limits: AtomicLimits;
   #attempt: Attempt | null = null;
   /** The keys whose values the units may use, unlike those that they only overwrite, delete or test. */
   #valueKeys: ReadonlySet<string> = new Set();
@@ -53,9 +52,8 @@ export class Snapshot implements Source {
   #units: readonly Unit[] = [];
   #listings: ScriptListings | null = null;
 
-  constructor(large: LargeValues, limits: AtomicLimits) {
+  constructor(large: LargeValues) {
     this.#large = large;
-    this.#limits = limits;
   }
 
   entryOf(key: string): ReadEntry {
@@ -91,7 +89,7 @@ export class Snapshot implements Source {
   /** Returns the size above which a read omits the key's value. It does not change while a request is in flight. */
   valueLimitOf(key: string): number {
     if (!this.#valueKeys.has(key)) return this.#otherValueLimit;
-    return this.#unfetched?.has(key) ? this.#limits.valueBytes : ATOMIC_VALUE_BYTES_MAX;
+    return this.#unfetched?.has(key) ? BULK_LIMITS.valueBytes : ATOMIC_VALUE_BYTES_MAX;
   }
 
   /**
@@ -183,7 +181,7 @@ export class Snapshot implements Source {
 
   /** Returns the size of a value that is large or was omitted, and 0 for other values and those above the limit. */
   #largeBytesOf({ size, value }: ReadEntry): number {
-    return size > Math.min(value.length, ATOMIC_VALUE_BYTES_MAX) && size <= this.#limits.valueBytes ? size : 0;
+    return size > Math.min(value.length, ATOMIC_VALUE_BYTES_MAX) && size <= BULK_LIMITS.valueBytes ? size : 0;
   }
 
   async #readLargeValues(attempt: Attempt, all: readonly Unit[]): Promise<readonly Unit[]> {

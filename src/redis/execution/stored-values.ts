@@ -9,10 +9,7 @@ import {
   type ValueType,
   wrapString,
 } from '../../base/packed.ts';
-import { COLLECTIONS_VERSION } from '../../base/versions.ts';
 import { nameOf } from '../../client/transactions/operations.ts';
-import { KeyvalError } from '../../errors.ts';
-import { type AtomicLimits, allowsLargeValues } from '../../protocol/atomic-codec.ts';
 import { WrongTypeError } from '../errors.ts';
 import { bytesOfText, latin1Of, ReplyError } from '../reply.ts';
 
@@ -62,16 +59,7 @@ export function stringOf(key: string, stored: string): string {
   return hasMark(stored) ? stored.slice(stringStartOf(markedTypeOf(key, stored))) : stored;
 }
 
-/** Returns the value that stores a string. An older gateway would return a wrapper as part of the string. */
-export function storedOf(key: string, text: string, source: { readonly limits: AtomicLimits }): string {
-  if (!hasMark(text)) return text;
-  requireTypes(key, 'a string that starts with the mark of a collection', source.limits);
-  return wrapString(text);
-}
-
-/** @throws KeyvalError KV_VERSION if the limits are those of a cluster version without collections (Y5). */
-export function requireTypes(key: string, subject: string, limits: AtomicLimits): void {
-  if (allowsLargeValues(limits)) return;
-  const problem = `${nameOf({ key })} cannot hold ${subject} before cluster version ${COLLECTIONS_VERSION}`;
-  throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes`);
+/** Returns the value that stores a string. A string that starts with the mark of a collection is wrapped. */
+export function storedOf(text: string): string {
+  return hasMark(text) ? wrapString(text) : text;
 }

@@ -1,13 +1,12 @@
 /** Runs units on an overlay and commits their effects, again after each conflict (X2). */
 import { RELAY_PREFIX } from '../../base/redis-databases.ts';
-import { EXPIRY_CHECKS_VERSION } from '../../base/versions.ts';
 import { ABSENT, type Attempt, type ReadEntry } from '../../client/transactions/attempt.ts';
 import { type Step, tagOf } from '../../client/transactions/operations.ts';
 import { repeat, type TransactionParts } from '../../client/transactions/run.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { Node } from '../../node/node.ts';
-import { type AtomicLimits, allowsLargeValues, BULK_LIMITS, isBulk } from '../../protocol/atomic-codec.ts';
+import { BULK_LIMITS, isBulk } from '../../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM } from '../../protocol/opcode.ts';
 import { delay } from '../../waiting.ts';
@@ -66,10 +65,6 @@ export class Transactions {
     this.#replicaRuns = new ReplicaRuns(node, keys, this.#pacer, this.#large);
   }
 
-  get limits(): AtomicLimits {
-    return this.#keys.limits;
-  }
-
   /** Reads the revisions and deadlines of keys in one slot, for WATCH. */
   watch(keys: readonly string[]): Promise<Watched[]> {
     const parts = this.#partsFor(null, () => 0);
@@ -115,7 +110,7 @@ export class Transactions {
       entryOf: (name: string) => this.#predictions.entryOf(name),
       covers: (name: string) => name === key,
     };
-    const run = new Run(source, this.#context.ports.clock, this.limits);
+    const run = new Run(source, this.#context.ports.clock);
     for (const unit of units) unit.scripts = null;
     this.#pacer.charge(() => run.execute(units));
     const change = run.isDiscarded ? null : run.plainChangeOf(key);
@@ -129,8 +124,8 @@ export class Transactions {
   #partsFor(fence: Unit['fence'], valueLimitOf: (key: string) => number): TransactionParts<string> {
     const parts = this.#keys.client.transactionParts(fence ? { fence } : undefined);
     parts.limits = BULK_LIMITS;
-    parts.allowsExpiry = (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= EXPIRY_CHECKS_VERSION;
-    if (allowsLargeValues(this.limits)) parts.valueLimitOf = valueLimitOf;
+    parts.allowsExpiry = true;
+    parts.valueLimitOf = valueLimitOf;
     return parts;
   }
 
@@ -158,13 +153,13 @@ export class Transactions {
    *   read.
    */
   async #readAndRun(units: readonly Unit[], keys: readonly string[]): Promise<Outcome[]> {
-    const snapshot = new Snapshot(this.#large, this.limits);
+    const snapshot = new Snapshot(this.#large);
     const parts = this.#partsFor((units[0] as Unit).fence, (key) => snapshot.valueLimitOf(key));
     let latest: Run | undefined;
     let hasMetExpiry = false;
     const startRun = (): Run => {
-      latest = new Run(snapshot, this.#context.ports.clock, this.limits);
-      latest.revises = hasMetExpiry && parts.allowsExpiry === true;
+      latest = new Run(snapshot, this.#context.ports.clock);
+      latest.revises = hasMetExpiry;
       return latest;
     };
     const { send } = parts;
@@ -342,8 +337,7 @@ export class Transactions {
         found === null || found.bytes === null
           ? ABSENT
           : { ...ABSENT, revision: found.revision, ttlMs: NO_TTL, value: found.bytes, size: found.bytes.length };
-      const limits = { ...this.limits, valueBytes: VALUE_BYTES_MAX };
-      const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, limits);
+      const overlay = new Overlay({ entryOf: () => entry }, this.#keys.unixMs, VALUE_BYTES_MAX);
       const reply = this.#pacer.charge(() => executeCall(call, overlay));
       if (overlay.changes.size === 0 && overlay.used.get(key) !== true) return reply;
       const change = overlay.plainChangeOf(key);

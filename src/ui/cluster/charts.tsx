@@ -2,8 +2,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type uPlot from 'uplot';
-import type { NodeDocument } from '../../documents/status-json.ts';
-import { counted, formatCount, formatDuration, formatTime } from '../shared/format.ts';
+import { formatCount, formatDuration, formatTime } from '../shared/format.ts';
 import { Card } from '../shared/page.tsx';
 import type { Sample } from './history.ts';
 import { type ChartSpec, createPlot, HEIGHT, plotData } from './plot.ts';
@@ -49,13 +48,7 @@ const CHARTS: readonly ChartSpec[] = [
   },
 ];
 
-interface ChartsProps {
-  readonly samples: readonly Sample[];
-  readonly nodes: readonly NodeDocument[];
-}
-
-export function Charts({ samples, nodes }: ChartsProps): VNode {
-  const older = nodes.filter(({ report }) => report?.counters === null).length;
+export function Charts({ samples }: { readonly samples: readonly Sample[] }): VNode {
   return (
     <>
       <div class="charts">
@@ -63,10 +56,7 @@ export function Charts({ samples, nodes }: ChartsProps): VNode {
           <Chart key={spec.title} spec={spec} samples={samples} />
         ))}
       </div>
-      <p class="hint">
-        The charts cover all nodes for up to five minutes, while this page is visible.
-        {older > 0 && ` Requests and wait times exclude ${counted(older, 'node')} of an older release.`}
-      </p>
+      <p class="hint">The charts cover all nodes for up to five minutes, while this page is visible.</p>
     </>
   );
 }

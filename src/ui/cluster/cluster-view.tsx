@@ -42,7 +42,7 @@ export function ClusterView({ route }: { readonly route: Route }): VNode {
             </Card>
           )}
           <PartitionMap status={status} route={route} />
-          <Charts samples={samples} nodes={status.nodes} />
+          <Charts samples={samples} />
         </>
       )}
     </Page>

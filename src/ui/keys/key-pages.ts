@@ -1,8 +1,8 @@
 /** Loads one page of the key browser, and the cursors of the pages before and after it. */
 import type { FolderRow, KeyDetails } from '../../documents/key-json.ts';
-import { type Api, ApiError } from '../shared/api.ts';
+import type { Api } from '../shared/api.ts';
 import { bytesToText, keyOf, textToBytes } from '../shared/bytes.ts';
-import { parseQuery, type Query, withQuery } from '../shared/query.ts';
+import { parseQuery, withQuery } from '../shared/query.ts';
 import { DELIMITERS } from './key-text.ts';
 
 const PAGE_ROWS = 50;
@@ -41,13 +41,8 @@ export function cursorOf(query: ReadonlyMap<string, string>): Cursor {
 
 export async function loadPage(api: Api, listing: Listing, cursor: Cursor, signal: AbortSignal): Promise<KeyPage> {
   const { prefix, flat } = listing;
-  const list = (folders: Query): Promise<Response> =>
-    api.request(withQuery('kv', { prefix, ...folders, details: true, limit: PAGE_ROWS, ...cursor }), { signal });
-  const response = await list({ delimiters: !flat && DELIMITERS }).catch((error) => {
-    // During an upgrade, a proxy may pass the request to a node of an older release, which accepts only one delimiter.
-    if (flat || !(error instanceof ApiError) || error.code !== 'KV_USAGE') throw error;
-    return list({ delimiter: '/' });
-  });
+  const query = { prefix, delimiters: !flat && DELIMITERS, details: true, limit: PAGE_ROWS, ...cursor };
+  const response = await api.request(withQuery('kv', query), { signal });
   const rows = ((await response.json()) as (KeyDetails | FolderRow)[]).map(toRow);
   const link = /^<(.*)>/.exec(response.headers.get('Link') ?? '')?.[1];
   const onward = link === undefined ? null : cursorOf(parseQuery(link).query);

@@ -5,7 +5,7 @@ import { useEffect, useRef, useState } from 'preact/hooks';
 import type { LockDocument, LockListDocument } from '../../documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
-import { Badge, Empty, Live, Notice, Table, UserText } from '../shared/page.tsx';
+import { Badge, Empty, Live, Table, UserText } from '../shared/page.tsx';
 import { useDocument } from '../shared/poll.ts';
 import { type Query, withQuery } from '../shared/query.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
@@ -78,16 +78,10 @@ function SearchField({ search, onSearch }: { readonly search: string; onSearch(t
 }
 
 function Listing({ list, search }: { readonly list: LockListDocument; readonly search: string }): VNode {
-  const { locks, matching, unsearched } = list;
+  const { locks, matching } = list;
   return (
     <>
       <MissingNotice missing={list} />
-      {unsearched > 0 && (
-        <Notice tone="warning">
-          <strong>The search is incomplete:</strong> nodes of an older release did not list all details of{' '}
-          {counted(unsearched, 'lock')}. Upgrade them to search everything.
-        </Notice>
-      )}
       {locks.length === 0 ? (
         <NoLocks search={search} isComplete={!list.truncated} />
       ) : (

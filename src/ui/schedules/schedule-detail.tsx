@@ -20,7 +20,7 @@ const ACTIONS = {
     label: 'Pause',
     title: 'Pause this schedule?',
     effect:
-      'No occurrence or retry starts until you resume it, and a manual run that has not started is cancelled. A run in progress continues. Clients of version 0.3.0 ignore the pause.',
+      'No occurrence or retry starts until you resume it, and a manual run that has not started is cancelled. A run in progress continues.',
   },
   withdraw: {
     path: 'schedules/pause',
@@ -114,8 +114,8 @@ function Summary({ schedule, onAction }: PartProps): VNode {
       <Properties class="facts" values={values} />
       {manual?.result === 'requested' && (
         <Notice tone="info">
-          A run for {formatDate(manual.scheduledAtMs)} is requested. One of the schedule's processes (with keyval 0.4.0
-          or newer) starts it when no other run is in progress.
+          A run for {formatDate(manual.scheduledAtMs)} is requested. One of the schedule's processes starts it when no
+          other run is in progress.
         </Notice>
       )}
       {onAction && (

@@ -1,31 +1,20 @@
 /** Checks the cluster that receives an import from Redis. */
 
 import { DATABASE_PREFIXES } from '../../../base/redis-databases.ts';
-import { holdAdvice } from '../../../base/version-hold.ts';
-import { COLLECTIONS_VERSION } from '../../../base/versions.ts';
 import { KeyvalError } from '../../../errors.ts';
-import { clusterStateOf } from '../../backup/cluster-state.ts';
 import type { LoaderOptions } from '../../bulk/attempts.ts';
 import type { BytesClient } from '../../shared/connection.ts';
 
 /** The keys before and after those of the numbered databases. */
 const DATABASE_0_RANGES = [{ to: 'redis/{db' }, { from: 'redis/{dc' }] as const;
 
-/**
- * Warns if the database has keys already.
- * @throws KeyvalError KV_VERSION if a node could take collections for strings (Y5).
- */
+/** Warns if the database has keys already. */
 export async function checkTarget(
   client: BytesClient,
   database: number,
   options: LoaderOptions,
   warn: (text: string) => void,
 ): Promise<void> {
-  const { clusterVersion, holds = [] } = await clusterStateOf(client, options);
-  if (clusterVersion < COLLECTIONS_VERSION) {
-    const problem = `an import from Redis requires cluster version ${COLLECTIONS_VERSION}, but the cluster is at version ${clusterVersion}`;
-    throw new KeyvalError('KV_VERSION', `${problem}; upgrade all nodes first${holdAdvice(holds, COLLECTIONS_VERSION)}`);
-  }
   const name = `keyval's database ${database}`;
   try {
     if (await hasKeys(client, database, options))

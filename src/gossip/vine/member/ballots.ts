@@ -77,7 +77,7 @@ export function winningBallots(ballots: readonly Ballot[]): Ballot[] {
   const [first] = byName.values();
   if (first === undefined) return [];
   const counted = [...byName.values()].slice(0, first.total);
-  // Older members count only identical votes. Such a quorum takes precedence, so that all nominate the same voter.
+  // A quorum of identical votes takes precedence. Every member must apply this order to nominate the same voter.
   const quorumBy = (keyOf: (choice: string) => string): Ballot[] | undefined =>
     [...Map.groupBy(counted, ({ choice }) => keyOf(choice)).values()].find(({ length }) => length >= first.min);
   return quorumBy((choice) => choice) ?? quorumBy(canonicalChoice) ?? [];

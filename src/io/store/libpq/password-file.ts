@@ -3,8 +3,7 @@ import { statSync } from 'node:fs';
 import { invalidSetting, readSettingFile } from './parameters.ts';
 
 const FIELD = String.raw`((?:\\.|[^:\\])*)`;
-// An unescaped colon is accepted as part of the password. libpq would end the password there, but earlier releases of
-// keyval did not.
+// An unescaped colon is accepted as part of the password, although libpq would end the password there.
 const LINE = new RegExp(`^${FIELD}:${FIELD}:${FIELD}:${FIELD}:(.+)`);
 
 export interface Login {

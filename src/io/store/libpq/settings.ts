@@ -156,19 +156,15 @@ function serversOf(parameters: Parameters): Server[] {
       isDefaultSocket,
     });
     if (address !== '' || host !== '') return [server(address || host)];
-    // Without a host, psql uses the Unix socket, but earlier releases of keyval used localhost. Try both.
+    // Without a host, psql uses the Unix socket, but the `pg` package uses localhost. Try both.
     const folder = existsSync(PACKAGED_SOCKET_FOLDER) ? PACKAGED_SOCKET_FOLDER : '/tmp';
     return [server(folder, true), server('localhost')];
   });
 }
 
-function defaultUser({ env, warnings }: Parameters): string {
+function defaultUser({ env }: Parameters): string {
   const user = currentAccount()?.username ?? env.USER;
   if (!user) throw invalidSetting('the account of this process has no name; put a user in the URL, or set PGUSER');
-  if (env.USER && env.USER !== user)
-    warnings.push(
-      `the user is ${user}, the account of this process, but keyval 0.1.0 used $USER (${env.USER}); put the user in the URL`,
-    );
   return user;
 }
 

@@ -23,14 +23,6 @@ const MODE_OF_SSL = {
   'no-verify': 'no-verify',
 } as const;
 
-/** The levels of security that a connection can be guaranteed to have, from weakest to strongest. */
-const Protection = { none: 0, encryption: 1, authority: 2, hostName: 3 } as const;
-const SHORTCOMINGS = [
-  'may be unencrypted',
-  "does not verify the server's certificate",
-  "does not verify the host name in the server's certificate",
-];
-
 export interface TlsSettings {
   /** Whether each attempt to connect to a host uses TLS, in order. */
   readonly attempts: readonly boolean[];
@@ -87,7 +79,8 @@ export function resolveTls(parameters: Parameters, usesTcp: boolean): TlsSetting
   const key = parameters.get('sslkey') ?? parameters.userFile('.postgresql/postgresql.key', 'postgresql.key') ?? '';
   const crlFolder = verifies === 'nothing' ? undefined : parameters.get('sslcrldir');
   const hasCrl = verifies !== 'nothing' && (crlFolder === undefined || parameters.get('sslcrl') !== undefined);
-  const settings: TlsSettings = {
+  if (cert !== undefined) warnIfKeyIsExposed(parameters, key);
+  return {
     attempts,
     negotiation,
     verifies,
@@ -98,12 +91,9 @@ export function resolveTls(parameters: Parameters, usesTcp: boolean): TlsSetting
     minVersion: parameters.choice('ssl_min_protocol_version', VERSIONS),
     maxVersion: parameters.choice('ssl_max_protocol_version', VERSIONS),
   };
-  if (usesTcp) warnIfWeaker(parameters, mode, settings);
-  if (cert !== undefined) warnIfKeyIsExposed(parameters, key);
-  return settings;
 }
 
-/** Warns about a key file that libpq would reject for its mode. It is no error, because keyval 0.1.0 accepted it. */
+/** Warns about a key file that other users can access. libpq would reject such a file, but keyval uses it. */
 function warnIfKeyIsExposed({ warnings }: Parameters, path: string): void {
   const stats = process.platform === 'win32' ? null : attempt(() => statSync(path));
   if (stats?.isFile() && (stats.mode & (stats.uid === 0 ? 0o037 : 0o077)) !== 0)
@@ -119,41 +109,6 @@ function modeOf(parameters: Parameters): Mode | undefined {
     if (parameters.inUrl.get('requiressl') === '1') return 'require';
   }
   return parameters.choice('sslmode', MODES) ?? (parameters.get('requiressl') === '1' ? 'require' : undefined);
-}
-
-function warnIfWeaker(parameters: Parameters, mode: Mode, { attempts, verifies }: TlsSettings): void {
-  const encrypted = {
-    nothing: Protection.encryption,
-    authority: Protection.authority,
-    'host name': Protection.hostName,
-  };
-  const current = attempts.includes(false) ? Protection.none : encrypted[verifies];
-  const released = releasedProtection(parameters);
-  if (current >= released) return;
-  const before = released === Protection.encryption ? 'required TLS' : 'verified the server';
-  parameters.warnings.push(
-    `with sslmode=${mode} the connection ${SHORTCOMINGS[current]}, as in psql, but keyval 0.1.0 ${before} with these settings; set sslmode=verify-full to verify the server`,
-  );
-}
-
-/**
- * Returns the security level that the same settings had in keyval 0.1.0, which let the `pg` package interpret the URL.
- */
-function releasedProtection({ inUrl, env }: Parameters): number {
-  const mode = inUrl.get('sslmode');
-  if (mode === 'disable') return Protection.none;
-  if (inUrl.get('uselibpqcompat') === 'true') {
-    if (mode === 'prefer' || (mode === 'require' && !inUrl.has('sslrootcert'))) return Protection.encryption;
-    if (mode === 'require' || mode === 'verify-ca') return Protection.authority;
-  }
-  if (mode === 'no-verify') return Protection.encryption;
-  if (mode !== undefined || inUrl.has('sslrootcert') || inUrl.has('sslcert') || inUrl.has('sslkey'))
-    return Protection.hostName;
-  // The `ssl` parameter means the same as in keyval 0.1.0, so it never needs a warning.
-  if (inUrl.has('ssl')) return Protection.none;
-  if (inUrl.get('sslnegotiation') === 'direct') return Protection.hostName;
-  if (env.PGSSLMODE === 'no-verify') return Protection.encryption;
-  return /^(?:prefer|require|verify-ca|verify-full)$/.test(env.PGSSLMODE ?? '') ? Protection.hostName : Protection.none;
 }
 
 /**
