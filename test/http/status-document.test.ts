@@ -5,6 +5,7 @@ import type { StatusDocument } from '../../src/documents/status-json.ts';
 import { statusDocument } from '../../src/http/status/status-document.ts';
 import type { SurveyedMember } from '../../src/http/status/survey.ts';
 import type { ClusterSummary } from '../../src/protocol/cluster-facts.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import type { StoreFacts } from '../../src/protocol/node-facts.ts';
 import { description, fits } from '../helpers/http.ts';
 
@@ -39,7 +40,7 @@ function memberOf(address: string, changes: Changes = {}): SurveyedMember {
       endpoint: address,
       version: '1.0.0',
       incarnation: '1',
-      protocol: 5,
+      protocol: PROTOCOL_VERSION,
       uptimeMs: 1,
       keys: 0,
       locks: 0,
@@ -58,7 +59,14 @@ function memberOf(address: string, changes: Changes = {}): SurveyedMember {
 
 function statusOf(changes: Changes): StatusDocument {
   const summary: ClusterSummary = {
-    ...{ id: '1', name: 'test', foundedAtMs: 0, bookVersion: 1, voters: ['a', 'b', 'c'], clusterVersion: 5 },
+    ...{
+      id: '1',
+      name: 'test',
+      foundedAtMs: 0,
+      bookVersion: 1,
+      voters: ['a', 'b', 'c'],
+      clusterVersion: PROTOCOL_VERSION,
+    },
     ...{ partitions: PARTITIONS, canLose: 2, goesOnWithout: 1 },
     members: { total: 3, up: 3, down: 0, leaving: 0, witnesses: 0 },
     settings: { replicas: 3, min: 2, maxLeaseMs: 1, onLoss: 'stop' },
@@ -85,11 +93,7 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
     'memory-full memory-rejections',
     { facts: { memory: { ...MEMORY, state: 'full', rejectedRequests: 1 } } },
   ],
-  [
-    'degraded',
-    'memory-blocks-upgrade upgrade-in-progress',
-    { facts: { protocol: 4, memory: MEMORY }, summary: { clusterVersion: 4 } },
-  ],
+  ['degraded', 'upgrade-in-progress', { facts: { protocol: PROTOCOL_VERSION + 1 } }],
   ['critical', 'store-failing', { facts: { store: { ...STORE, failure: 'the disk is full' } } }],
   ['degraded', 'store-lag', { facts: { store: { ...STORE, lagMs: 60_000 } } }],
   ['degraded', 'store-unused', { facts: { store: { ...STORE, mode: 'off' } } }],

@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import test from 'ava';
 import { COLLECTION_BYTES_MAX, headerOf } from '../../src/base/packed.ts';
 import { upNodes } from '../../src/client/admin/health.ts';
-import { defaultSettings } from '../../src/node/settings.ts';
 import { METRIC_KINDS } from '../../src/protocol/operation-row.ts';
 import { bytesOfText, formatDouble } from '../../src/redis/reply.ts';
 import { connect } from '../helpers/connect.ts';
@@ -113,28 +112,6 @@ test.serial('Y4: a native copy is a collection, and a forged one gives errors an
   await kv.put('copy', (await kv.get('h')) as Uint8Array);
   t.is(await client.call('HGET', 'copy', 'a'), '\xfe');
 });
-
-scenario(
-  'Y5: before cluster version 7, collections and marked strings are rejected',
-  { clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own: { ...defaultSettings.own, protocolVersion: 6 } } },
-  async (t, c) => {
-    const client = await new SimGateway(c).connect();
-    for (const reply of await inTurn(
-      client,
-      'HSET k a b',
-      `SET k ${MARKED}`,
-      `SETNX k ${MARKED}`,
-      `APPEND k ${MARKED}`,
-    ))
-      t.regex(`${reply}`, /^-ERR .* before cluster version 7; upgrade/);
-    t.deepEqual(await inTurn(client, 'TYPE k', `SET k ${LARGE}`, 'TYPE k', 'STRLEN k'), [
-      '+none',
-      '+OK',
-      '+string',
-      LARGE.length,
-    ]);
-  },
-);
 
 scenario('Y9: a node warns from half of the limit, and a unit that exceeds it has no effect', {}, async (t, c) => {
   const client = await new SimGateway(c, c.primary).connect();

@@ -124,12 +124,8 @@ async function browseColons({ t, page, client }: Scene): Promise<void> {
   await link(page, 'user:').click();
   await link(page, '7/').and(page.locator('.folder')).waitFor();
   t.deepEqual(await names(page), ['7/']);
-
-  // A node of an older release rejects the parameter for several delimiters.
-  await page.route(/delimiters=/, (route) => route.fulfill({ status: 400, json: { code: 'KV_USAGE', message: '' } }));
   await link(page, 'All keys').click();
-  await link(page, 'user:7/').waitFor();
-  await page.unrouteAll();
+  await link(page, 'user:').and(page.locator('.folder')).waitFor();
   await client.delete('user:7/cart:open');
 }
 

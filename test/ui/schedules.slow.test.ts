@@ -70,7 +70,7 @@ needs('chromium')(
     t.deepEqual(await accessibilityProblems(page), []);
     t.false(await scrollsSideways(page));
 
-    await confirm('Pause', /0\.3\.0 ignore the pause/);
+    await confirm('Pause', /A run in progress continues/);
     await page.getByText('Paused since').waitFor();
     await confirm('Run now', /for the current time.*does not repeat the failed/s);
     await confirm('Withdraw request', /is cancelled/);

@@ -23,7 +23,7 @@ test('S26: a backup fails with KV_RESTARTED if every replica of a partition rest
 function stateAfter(starts: readonly number[]): ClusterState {
   const members = starts.map((count, node) => ({ address: `node${node}`, incarnation: `${node}.${count}` }));
   const partitions = [{ partition: 0, inSync: members.map(({ address }) => address), eligible: [], lost: null }];
-  return { id: 'id', clusterVersion: 5, members, partitions } as unknown as ClusterState;
+  return { id: 'id', members, partitions } as unknown as ClusterState;
 }
 
 /** Lets a watch observe the cluster after each step, and then checks for data loss. */

@@ -8,13 +8,12 @@ import { KeyvalError } from '../../../src/errors.ts';
 const CLOCK = 100;
 
 interface Setup {
-  readonly clusterVersion?: number;
   readonly isForbidden?: boolean;
   readonly acceptsLowerRevisions?: boolean;
 }
 
 /** A guard for cluster `own`, whose only partition is in epoch 50. */
-function guarded({ clusterVersion = 5, isForbidden = false, acceptsLowerRevisions = false }: Setup = {}) {
+function guarded({ isForbidden = false, acceptsLowerRevisions = false }: Setup = {}) {
   const requests: number[] = [];
   const notes: string[] = [];
   const raiseEpochs = async (above: number): Promise<number> => {
@@ -23,7 +22,7 @@ function guarded({ clusterVersion = 5, isForbidden = false, acceptsLowerRevision
     return Math.max(above, CLOCK) + 1;
   };
   const client = { admin: () => ({ raiseEpochs }) } as unknown as BytesClient;
-  const cluster = { id: 'own', clusterVersion, partitions: [{ partition: 0, epoch: 50 }] } as unknown as ClusterState;
+  const cluster = { id: 'own', partitions: [{ partition: 0, epoch: 50 }] } as unknown as ClusterState;
   const limits = { timeoutMs: 1000, retryForMs: 0, signal: new AbortController().signal };
   const guard = new RevisionGuard(client, cluster, {
     ...limits,
@@ -49,17 +48,10 @@ test('S26: restoring a backup into the cluster that it came from advances the re
   t.deepEqual(requests, [51]);
 });
 
-test("S26: a restore fails if the cluster's revisions must be raised above the backup's, but its protocol version does not support that", async (t) => {
-  const { restore, requests, notes } = guarded({ clusterVersion: 4 });
-  await restore('other', 49);
-  await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /epoch 50.*requires cluster version 5/ });
-  t.deepEqual([requests, notes], [[], []]);
-  await t.notThrowsAsync(guarded({ clusterVersion: 4, acceptsLowerRevisions: true }).restore('other', 50));
-});
-
 test("S26: a restore fails if the cluster's revisions must be raised above the backup's, but the user lacks the admin permission to do so", async (t) => {
   const { restore, notes } = guarded({ isForbidden: true });
   for (const epoch of [48, 49]) await restore('other', epoch);
   t.is(notes.length, 1);
-  await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /no admin right/ });
+  await t.throwsAsync(restore('other', 50), { code: 'KV_STORE', message: /epoch 50.*no admin right/ });
+  await t.notThrowsAsync(guarded({ isForbidden: true, acceptsLowerRevisions: true }).restore('other', 50));
 });

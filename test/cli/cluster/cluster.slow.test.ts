@@ -213,7 +213,7 @@ test('cluster recover picks the node with the most up-to-date Raft log', async (
   };
   const answers = `${first.address}, ${all[2].address} are still reachable; permanently stop every other member of the cluster first`;
   t.like(await admin.recover(chosen, true), { obstacle: answers, isBegun: false });
-  const refused = await keyval(t, addresses.join(), ['cluster', 'reform', chosen, '--yes']);
+  const refused = await keyval(t, addresses.join(), ['cluster', 'recover', chosen, '--yes']);
   t.deepEqual(
     [refused.code, refused.stderr],
     [5, `keyval: KV_NO_QUORUM: the cluster cannot be recovered by force: ${answers}\n`],
@@ -273,15 +273,15 @@ test('cluster settings shows and changes settings, and accepts their names in an
 
 test('cluster status during an upgrade names the node that still runs the old protocol version', async (t) => {
   const addresses = hosts(21_916);
-  const clusterMap = mapOf({ addresses });
-  const all = await nodes(t, addresses, { ...clusterMap, settings: { ...clusterMap.settings, clusterVersion: 1 } });
-  (all[1] as MapNode).protocolVersion = 1;
+  const all = await nodes(t, addresses, mapOf({ addresses }));
+  for (const node of all) if (node !== all[1]) node.protocolVersion = PROTOCOL_VERSION + 1;
   const admin = await adminOf(t, addresses);
   t.regex(
     statusText(await admin.views()),
-    new RegExp(`uses protocol version 1 until 127.0.0.2:21916 is upgraded,\\s+then ${PROTOCOL_VERSION}`),
+    new RegExp(
+      `uses protocol version ${PROTOCOL_VERSION} until 127.0.0.2:21916 is upgraded,\\s+then ${PROTOCOL_VERSION + 1}`,
+    ),
   );
-  await t.throwsAsync(admin.changeSettings({ min: 1 }), { code: 'KV_VERSION' });
 });
 
 const mistakes: readonly (readonly [readonly string[], string])[] = [
@@ -322,7 +322,16 @@ for (const [args, message] of mistakes) {
 }
 
 const facts = {
-  ...{ address: '', id: '1', incarnation: '1', version: '0', protocol: 1, pid: 1, uptimeMs: 1000, cpuMicros: 1 },
+  ...{
+    address: '',
+    id: '1',
+    incarnation: '1',
+    version: '0',
+    protocol: PROTOCOL_VERSION,
+    pid: 1,
+    uptimeMs: 1000,
+    cpuMicros: 1,
+  },
   memory: { usedBytes: 1, maxBytes: 0, residentBytes: 1 },
   workers: { threads: 0, threadsMax: 0, tasks: 0, failed: 0, inline: 0, queued: 0, refused: 0 },
   ...{ keptIn: 'memory', keys: 0, locks: 0, waiters: 0, sessions: 0, connections: 1, connectionBytes: 0 },

@@ -56,15 +56,9 @@ test('only an admin lists clients, and sees the user, name and protocol of each 
   t.is(new Set(ids).size, ids.length);
 });
 
-test('`keyval connections` says how many connections a node omits, and which nodes are older', async (t) => {
+test('`keyval connections` says how many connections a node omits', async (t) => {
   const { address } = await readyNode(t);
   await using kv = await connect(address);
   for (let at = 0; at < 110; at += 1) await (await redisClient(t, address)).call('PING');
-  const found = await kv.connections();
-  t.regex(connectionsText(found), / omits 11 connections /);
-  const connections = found.flatMap((node) => node.connections).map(({ protocol, framesPerSecond, ...old }) => old);
-  t.regex(
-    connectionsText([{ endpoint: 'old', connections, error: null }]),
-    / native +- .*\n\nold runs an older release/,
-  );
+  t.regex(connectionsText(await kv.connections()), / omits 11 connections /);
 });

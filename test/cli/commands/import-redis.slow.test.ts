@@ -7,8 +7,6 @@ import { headerOf, pack } from '../../../src/base/packed.ts';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
 import { RedisServer } from '../../../tools/redis.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
-import { mapOf } from '../../helpers/cluster-maps.ts';
-import { MapNode } from '../../helpers/map-node.ts';
 import { needs } from '../../helpers/needs.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { type Ended, keyval, servingNode, startKeyval } from '../../helpers/processes.ts';
@@ -141,12 +139,8 @@ withRedis('rediss:// verifies the server, and logs in with a certificate and a p
   t.regex(stdout, /^imported 1 row/, stderr);
 });
 
-withRedis('an import fails if the target is too old or full', async (t) => {
+withRedis('an import fails if the target is full', async (t) => {
   const { redis, url } = await startRedis(t);
-  const address = `127.0.0.1:${await reservePort()}`;
-  const map = mapOf({ addresses: [address], partitions: 1 });
-  await MapNode.on(t, address, { ...map, settings: { ...map.settings, clusterVersion: 6 } });
-  t.regex((await keyval(t, address, ['import', url])).stderr, /^keyval: KV_VERSION: .*at version 6; upgrade/);
   for (let index = 0; index < 250; index += 1) await redis.setrange(`k${index}`, 100_000, 'x');
   const small = await servingNode(t, ['--max-memory', '16M', '--partitions', '1']);
   const { code, stderr } = await keyval(t, small.address, ['import', url, '--retry-for', '0']);

@@ -38,7 +38,7 @@ test('the command that the listing prints repeats the exact failed occurrence of
   const run = (...args: string[]) => keyval(t, address, ['schedules', ...args]);
   const name = "-anna's $HOME";
   await storeFailedSchedule(kv, name, 'Error: no reply');
-  t.regex((await run(`--pause=${name}`)).stderr, /0\.3\.0 ignore the pause/);
+  t.regex((await run(`--pause=${name}`)).stderr, /a run in progress continues/);
   const listing = await run();
   t.is(listing.code, 0);
   t.regex(listing.stdout, /2024-03-01T02:30:00\.250Z +failed +- +failed, paused +- +Error: no reply/);
@@ -70,6 +70,7 @@ test('the command that the listing prints repeats the exact failed occurrence of
 test('schedules rejects conflicting options, and a time that is invalid or has no zone', async (t) => {
   const { address } = await server.node();
   for (const [line, message] of [
+    ['--remove x --prefix x', /--prefix applies to the listing/],
     ['--pause x --remove x', /--pause cannot be combined with --remove/],
     ['--pause x --pause y', /only once/],
     ['--pause x --prefix y', /--prefix applies to the listing/],

@@ -54,10 +54,10 @@ onLinux('keyval status reports an open-file limit that is too low for --max-conn
     /open-file limit of \S+ allows only 1\d\d connections, but --max-connections is 10000\.\nRaise `ulimit -n`/,
   );
   const nodes = status.nodes.map((node) => {
-    const { lowFileLimit: _, ...older } = node as UpNode;
-    return older;
+    const { lowFileLimit: _, ...facts } = node as UpNode;
+    return facts;
   });
-  t.notRegex(statusText({ ...status, nodes }), /ulimit/, 'a node of an older release does not report its limit');
+  t.notRegex(statusText({ ...status, nodes }), /ulimit/, 'a node that reports no low limit causes no warning');
 });
 
 onLinux(

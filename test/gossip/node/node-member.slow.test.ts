@@ -26,19 +26,6 @@ gossiping(
 );
 
 gossiping(
-  'when only two of three nodes are upgraded to a release with gossip, those two form a gossip group and serve gossip requests',
-  { isUpgraded: true },
-  async (t, cluster, gossip) => {
-    const [first, second] = cluster.seats as [Seat, Seat];
-    await t.throwsAsync(cluster.client.vine.get('k'), { code: 'KV_VERSION', message: /does not support gossip/ });
-    await cluster.roll(null, [first, second]);
-    t.deepEqual([...gossip.at(first).member.joined], [second.address]);
-    await cluster.client.vine.set('k', 1, { n: 2, w: 2 });
-    t.deepEqual([gossip.get(first, 'k'), gossip.get(second, 'k')], [1, 1]);
-  },
-);
-
-gossiping(
   'a node receives the gossiped keys when it joins the cluster, and leaves the gossip group when removed',
   {},
   async (t, cluster, gossip) => {

@@ -1,6 +1,5 @@
 /** X3 in the simulator: expiry fails no bulk delete or read, and never lets a unit write on an outdated read. */
 import { mock } from 'node:test';
-import { VERSION_8 } from '../../../src/base/versions.ts';
 import { Attempt } from '../../../src/client/transactions/attempt.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import type { Argument, RespClient, Value } from '../../../tools/resp-client.ts';
@@ -292,14 +291,3 @@ scenario('a bulk delete of expiring keys survives a failover during its commit',
   t.is(typeof (await redis.call('DEL', ...KEYS)), 'number');
   t.deepEqual(await redis.call('KEYS', 'entry:*'), []);
 });
-
-scenario(
-  'at cluster version 8, a delete is repeated if its key expires',
-  { isUpgraded: true, upgradedFrom: VERSION_8, hold: 'bootstrap' },
-  async (t, c) => {
-    const { gateway, redis } = await open(c);
-    await redis.pipeline(['SET', 'k', 1, 'PX', 200], ['SET', 'other', 1]);
-    void gateway.duringCommit(() => c.sleep(400));
-    t.is(await redis.call('DEL', 'k', 'other'), 1);
-  },
-);

@@ -1,5 +1,3 @@
-/** The order of a connection's commands while some or all partitions do not serve, on a simulated cluster. */
-import { defaultSettings } from '../../../src/node/settings.ts';
 import type { RedisSettings } from '../../../src/redis/gateway.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { runLoops } from '../../../tools/load.ts';
@@ -128,23 +126,6 @@ scenario(
     t.deepEqual(replies, [['me!', null, '1', '\xff\0'], -1, null]);
     const ttl = Number(await after.call('TTL', 'lock'));
     t.true(ttl > 500 && ttl <= 600, `${ttl}`);
-  },
-);
-
-const VERSION_5 = { ...defaultSettings, own: { ...defaultSettings.own, protocolVersion: 5 } };
-
-scenario(
-  'before all nodes are upgraded, plain commands work and scripts ask for the upgrade',
-  { clusterMap: VERSION_5 },
-  async (t, c) => {
-    const redis = await new SimGateway(c).connect();
-    const lines = ['SET n 1 NX', 'INCR n', 'EXPIRE n 100', 'TTL n', 'MGET n none', 'DEL n none'];
-    for (const send of [inTurn, pipelined])
-      t.deepEqual(await send(redis, ...lines), ['+OK', 2, 1, 100, ['2', null], 1]);
-    const script = await redis.call('EVAL', "return redis.call('incr', KEYS[1])", 1, 'n');
-    t.regex(`${script}`, /^-ERR .* is too old to support this request; upgrade every node first/);
-    t.is((await pipelined(redis, 'MULTI', 'INCR n', 'INCR n', 'EXEC')).at(-1), script);
-    t.is(await redis.call('GET', 'n'), null);
   },
 );
 

@@ -3,14 +3,14 @@ import { mock } from 'node:test';
 import test from 'ava';
 import { type CollectionType, type Element, Packed, pack } from '../../../src/base/packed.ts';
 import { ABSENT } from '../../../src/client/transactions/attempt.ts';
-import { ATOMIC_LIMITS, AtomicKind, TTL_BYTES } from '../../../src/protocol/atomic-codec.ts';
+import { AtomicKind, TTL_BYTES } from '../../../src/protocol/atomic-codec.ts';
 import { buildPatched, hasValidParts } from '../../../src/protocol/patch-codec.ts';
 import { type Change, Overlay, stepOfChange } from '../../../src/redis/execution/overlay.ts';
 
 import fc from '../../helpers/fast-check.ts';
 
 function overlayOf(value: Uint8Array): Overlay {
-  return new Overlay({ entryOf: () => ({ ...ABSENT, revision: 1n, value, size: value.length }) }, 0, ATOMIC_LIMITS);
+  return new Overlay({ entryOf: () => ({ ...ABSENT, revision: 1n, value, size: value.length }) }, 0);
 }
 
 /** Returns the value that the overlay's commit builds from `old`, or null if it deletes the key. */

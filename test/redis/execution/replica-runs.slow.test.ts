@@ -1,5 +1,3 @@
-/** X25: pipelines of GETs and SETs that run on the gateway's replica, on a simulated cluster. */
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { METRIC_KINDS } from '../../../src/protocol/operation-row.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
@@ -75,14 +73,9 @@ scenario('only the GETs before a SET reply while the store stalls', { store: LOC
   await written;
 });
 
-const atVersion = (protocolVersion: number): Setup => ({
-  clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own: { ...defaultSettings.own, protocolVersion } },
-});
 const CONDITIONS: Record<string, Setup> = {
   'a fast network': {},
   'a round trip of 10 ms': ROUND_TRIP_10_MS,
-  'cluster version 5': atVersion(5),
-  'cluster version 7': atVersion(7),
 };
 
 for (const [condition, setup] of Object.entries(CONDITIONS))
@@ -99,8 +92,7 @@ for (const [condition, setup] of Object.entries(CONDITIONS))
         const model = new Map<string, string>();
         for (let round = 0, count = 0; round < 20; round += 1) {
           if (round === 6)
-            // Version 5 rejects most batches before their commit.
-            gateway.beforeSending(condition === 'cluster version 5' ? PREFIX : 'ATOM', () => {
+            gateway.beforeSending('ATOM', () => {
               void c.sleep((below(50) / 10) * c.sim.settings.network.quality.delayMs).then(() => c.kill([c.primary]));
               return 0;
             });

@@ -1,5 +1,3 @@
-/** PUBSUB on a simulated cluster. */
-import { KeyvalError } from '../../../src/errors.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { RespClient } from '../../../tools/resp-client.ts';
 import { nodeOf } from '../../node/support/coordination.ts';
@@ -83,15 +81,11 @@ for (const fault of ['killed', 'stopped', 'cut off']) {
   });
 }
 
-scenario('PUBSUB waits for a slow node, and fails if a running node stays silent or is too old', {}, async (t, c) => {
+scenario('PUBSUB waits for a slow node, and fails if a running node stays silent', {}, async (t, c) => {
   const { client, gateway, far } = await setUp(c);
   await pipelined(client, ...ALL);
   void c.sleep(2000).then(gateway.cutOff([far]));
   t.deepEqual(await client.call('PUBSUB', 'NUMSUB', 'news'), ['news', 2]);
-  nodeOf(far).onRedisQuery = () => {
-    throw new KeyvalError('KV_BAD_REQUEST', 'an unknown command');
-  };
-  for (const reply of await pipelined(client, ...ALL)) t.regex(`${reply}`, RegExp(`^-ERR .*${far.address} is too old`));
   gateway.cutOff();
   for (const reply of await pipelined(client, ...ALL)) t.regex(`${reply}`, /^-CLUSTERDOWN .* n\d:7001 has sent none/);
 });

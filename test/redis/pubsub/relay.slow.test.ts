@@ -1,6 +1,5 @@
 /** The messages from numbered databases, on a simulated cluster. */
 import { RELAY_PREFIX } from '../../../src/base/redis-databases.ts';
-import { VERSION_6 } from '../../../src/base/versions.ts';
 import { decodeMap, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import { partitionOf } from '../../../src/gateway/local-reads.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -90,26 +89,5 @@ scenario(
     gateway.cutOff();
     const replies = await pipelined(publisher, 'MULTI', 'PUBLISH a 1', 'PUBLISH b 2', 'EXEC', 'SET a 1');
     t.deepEqual(codesOf(replies.slice(-2)), ['-AMBIGUOUS', '-CLUSTERDOWN']);
-  },
-);
-
-scenario(
-  'below cluster version 7, PUBLISH in a numbered database fails, and its block has no effect',
-  {},
-  async (t, c) => {
-    const redis = await new SimGateway(c).connect();
-    for (const seat of c.seats) Object.assign(nodeOf(seat).clusterMap?.settings ?? {}, { clusterVersion: VERSION_6 });
-    const replies = await pipelined(
-      redis,
-      'SELECT 1',
-      'MULTI',
-      'INCR a',
-      'PUBLISH a 1',
-      'EXEC',
-      'PUBLISH a 1',
-      'GET a',
-    );
-    for (const reply of replies.slice(4, 6)) t.regex(`${reply}`, /^-ERR .*version 7; upgrade all nodes/);
-    t.is(replies[6], null);
   },
 );

@@ -35,7 +35,7 @@ export class SimMembers {
     this.#cluster = cluster;
     sim.startNode = (seat) => {
       startNode(seat);
-      if (seat.node?.protocolVersion !== 1) this.#attach(seat, seat.incarnation as NodeIncarnation);
+      this.#attach(seat, seat.incarnation as NodeIncarnation);
     };
   }
 
