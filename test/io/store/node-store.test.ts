@@ -53,12 +53,13 @@ test("S23: the printed configuration, its summary and its errors never contain t
   }
 });
 
-test('S23: the configuration check rejects an invalid PGSSLMODE and warns about one that skips verification', async (t) => {
-  const check = (PGSSLMODE: string) => configured({ KEYVAL_STORE: 'postgres://u@h/d', HOME: folderOf(t), PGSSLMODE });
+test('S23: the configuration check rejects an invalid PGSSLMODE and warns about an unknown URL parameter', async (t) => {
+  const check = (PGSSLMODE: string) =>
+    configured({ KEYVAL_STORE: 'postgres://u@h/d?schema=app', HOME: folderOf(t), PGSSLMODE });
   t.regex((await check('on')).problems.join(), /^--store postgres:\/\/u@h\/d: PGSSLMODE must be one of/);
   const { problems, warnings } = await check('require');
   t.deepEqual(problems, []);
-  t.regex(warnings.join(), /^--store: with sslmode=require the connection does not verify/);
+  t.regex(warnings.join(), /^--store: the parameter schema is unknown/);
 });
 
 test('a SQLite path in a configuration file is relative to the folder of that file', async (t) => {

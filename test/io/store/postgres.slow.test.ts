@@ -411,10 +411,10 @@ test("S23: a backup needs only the SELECT privilege, even if the tables' schema 
   await opened(t, site);
   const warnings: string[] = [];
   const { url } = await roleAfter(site, 'SELECT');
-  const reader = await openStoreReader(`${url}&sslmode=allow`, (message) => warnings.push(message));
+  const reader = await openStoreReader(`${url}&schema=app`, (message) => warnings.push(message));
   await reader.close();
   t.is(reader.cluster, USER.cluster);
-  t.regex(warnings.join(), /^with sslmode=allow the connection may be unencrypted/);
+  t.regex(warnings.join(), /^the parameter schema is unknown/);
 });
 
 test('S7: calls to a database that hangs time out, and close() still returns', async (t) => {

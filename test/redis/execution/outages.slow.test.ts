@@ -1,3 +1,4 @@
+/** The order of a connection's commands while some or all partitions do not serve, on a simulated cluster. */
 import type { RedisSettings } from '../../../src/redis/gateway.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { runLoops } from '../../../tools/load.ts';

@@ -1,3 +1,4 @@
+/** X25: pipelines of GETs and SETs that run on the gateway's replica, on a simulated cluster. */
 import { METRIC_KINDS } from '../../../src/protocol/operation-row.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
 import { nodeOf } from '../../node/support/coordination.ts';

@@ -1,3 +1,4 @@
+/** PUBSUB on a simulated cluster. */
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { RespClient } from '../../../tools/resp-client.ts';
 import { nodeOf } from '../../node/support/coordination.ts';

@@ -269,7 +269,7 @@ for (const [index, one] of AS_IN_PSQL.entries())
     await checkKeyval(t, one, env);
   });
 
-/** Forms that released versions accepted, and parameters that psql has only since version 16. */
+/** Forms that only the `pg` package accepts, and parameters that psql has only since version 16. */
 const WITHOUT_PSQL: readonly Case[] = [
   [`app@localhost:{port}/main?ssl=true&${CA}`, 'app main tls'],
   ['app@localhost:{port}/main?ssl=true', UNTRUSTED],

@@ -10,36 +10,30 @@ import { folderOf } from '../support/stores.ts';
 
 const BASE = 'postgres://u@db.test/d?';
 
-test('keyval warns about a PostgreSQL TLS setting, such as sslmode=require, that is less secure now than in earlier keyval releases', (t) => {
+test('sslmode decides whether TLS is required and what it verifies, and a weak mode causes no warning', (t) => {
   const HOME = folderOf(t);
   const root = `sslrootcert=${join(HOME, 'ca.crt')}`;
   writeFileSync(join(HOME, 'ca.crt'), '');
-  const cases: readonly (readonly [query: string, warning: RegExp, env?: NodeJS.ProcessEnv])[] = [
-    ['sslmode=allow', /may be unencrypted.*verified the server/],
-    ['sslmode=prefer', /may be unencrypted.*verified the server/],
-    [root, /sslmode=prefer .* may be unencrypted/],
-    [root, /sslmode=disable .* may be unencrypted/, { PGSSLMODE: 'disable' }],
-    ['sslmode=prefer&uselibpqcompat=true', /may be unencrypted.*required TLS/],
-    ['sslmode=require', /does not verify the server's certificate.*sslmode=verify-full/],
-    ['ssl=true&sslmode=require', /does not verify the server's certificate/],
-    ['', /does not verify the server's certificate/, { PGSSLMODE: 'require' }],
-    [`sslmode=require&${root}`, /does not verify the host name/],
-    [`sslmode=verify-ca&${root}`, /does not verify the host name/],
-    ...[
-      '',
-      'sslmode=disable',
-      'sslmode=verify-ca',
-      'sslmode=verify-full',
-      'sslmode=no-verify',
-      'ssl=true',
-      'sslrootcert=system',
-      'sslmode=require&uselibpqcompat=true',
-      `sslmode=verify-ca&${root}&uselibpqcompat=true`,
-      'sslmode=require&host=/run/db',
-    ].map((query) => [query, /^$/] as const),
+  const cases: readonly (readonly [query: string, attempts: boolean[], verifies: string, env?: NodeJS.ProcessEnv])[] = [
+    ['', [true, false], 'nothing'],
+    ['sslmode=disable', [false], 'nothing'],
+    ['sslmode=allow', [false, true], 'nothing'],
+    ['sslmode=prefer', [true, false], 'nothing'],
+    [root, [true, false], 'authority'],
+    [root, [false], 'nothing', { PGSSLMODE: 'disable' }],
+    ['sslmode=prefer&uselibpqcompat=true', [true, false], 'nothing'],
+    ['sslmode=require', [true], 'nothing'],
+    ['sslmode=no-verify', [true], 'nothing'],
+    ['ssl=true&sslmode=require', [true], 'nothing'],
+    ['', [true], 'nothing', { PGSSLMODE: 'require' }],
+    [`sslmode=require&${root}`, [true], 'authority'],
+    [`sslmode=verify-ca&${root}`, [true], 'authority'],
+    ['sslrootcert=system', [true], 'host name'],
   ];
-  for (const [query, warning, env] of cases)
-    t.regex(resolveSettings(BASE + query, { HOME, ...env }).warnings.join(), warning, query);
+  for (const [query, attempts, verifies, env] of cases) {
+    const { tls, warnings } = resolveSettings(BASE + query, { HOME, ...env });
+    t.deepEqual([tls.attempts, tls.verifies, warnings], [attempts, verifies, []], query);
+  }
 });
 
 test("sslmode=verify-ca and ssl=true also verify the server's host name if no root certificate is configured", (t) => {
@@ -52,7 +46,6 @@ test('an unsupported PostgreSQL URL parameter causes a warning, or an error if i
   const warningsOf = (query: string, env = {}) => resolveSettings(BASE + query, { HOME, ...env }).warnings.join();
   t.regex(warningsOf('schema=app'), /^the parameter schema is unknown/);
   t.regex(warningsOf('keepalives_count=3'), /^keepalives_count has no effect/);
-  t.regex(warningsOf('dbname=other'), /^dbname selects the database/);
   t.regex(warningsOf('', { PGSSLROOTCERT: join(HOME, 'missing') }), /^PGSSLROOTCERT has no effect/);
   t.is(warningsOf('gssencmode=disable&client_encoding=UTF8&sslsni=1'), '');
   t.throws(() => warningsOf('', { PGGSSENCMODE: 'require' }), { message: /^PGGSSENCMODE cannot be honoured/ });
