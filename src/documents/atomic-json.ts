@@ -3,6 +3,7 @@
  * `Client.atomic`. A key or value is text, or base64 under the field's name with the suffix `64`.
  */
 
+import * as v from 'valibot';
 import { describeValue } from '../base/option-table.ts';
 import type { AtomicOperation, AtomicResult } from '../client/transactions/operations.ts';
 import { KeyvalError, usage } from '../errors.ts';
@@ -16,20 +17,57 @@ export const ATOMIC_JSON_BYTES_MAX: number = 4 * 1024 * 1024;
 /** Bounds the time to parse a document. A valid operation has at most 22 tokens. */
 const TOKENS_MAX: number = 2 * ATOMIC_LIMITS.operations * 24;
 const EXAMPLE = '[{"put":"KEY","value":"TEXT"}]';
+const NOT_A_LIST = `a transaction must be a list of at least one operation, as in ${EXAMPLE} or {"operations":[...]}`;
 
-const INTEGER = 'signedDigits | integer';
-const TTL = 'digits | positive';
+const boolean = v.boolean(mustBe('true or false'));
+const ttlForms = [
+  v.pipe(
+    v.string(),
+    v.regex(/^[0-9]+$/),
+    v.check((ms) => /^[1-9]\d{0,14}$/.test(ms)),
+  ),
+  v.pipe(v.number(), v.gtValue(0), v.check<number>(Number.isFinite)),
+] as const;
+const ttlMessage = mustBe('a positive number of milliseconds');
+const ttlMs = v.message(v.pipe(v.union(ttlForms), v.transform(Number)), ttlMessage);
+/** Null removes the TTL. */
+const newTtlMs = v.pipe(
+  v.message(v.union([...ttlForms, v.null()]), ttlMessage),
+  v.transform((ms) => Number(ms ?? Number.POSITIVE_INFINITY)),
+);
+const int64 = integerBetween(-(2n ** 63n), 2n ** 63n - 1n);
+const valueFields = { value: textBytes('value'), value64: base64Bytes('value') };
+
 /** The fields of each kind of operation besides its key, which is text under the kind's name or base64 under NAME64. */
-export const OPERATION_FIELDS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
-  check: { 'revision?': INTEGER, 'value?': 'text', 'value64?': 'base64', 'exists?': 'flag' },
+const OPERATION_FIELDS: Readonly<Record<string, v.ObjectEntries>> = {
+  check: optional({ revision: integerBetween(0n, 2n ** 64n - 1n), ...valueFields, exists: boolean }),
   get: {},
-  put: { 'value?': 'text', 'value64?': 'base64', 'ttlMs?': TTL, 'keepTtl?': 'flag', 'ephemeral?': 'flag' },
+  put: optional({ ...valueFields, ttlMs, keepTtl: boolean, ephemeral: boolean }),
   delete: {},
-  expire: { ttlMs: `${TTL} | null` },
-  incr: { 'by?': INTEGER, 'min?': INTEGER, 'max?': INTEGER, 'ttlMs?': TTL },
-  publish: { 'value?': 'text', 'value64?': 'base64' },
+  expire: { ttlMs: newTtlMs },
+  incr: optional({ by: int64, min: int64, max: int64, ttlMs }),
+  publish: optional(valueFields),
 };
-const KEY_FIELDS: readonly string[] = Object.keys(OPERATION_FIELDS).flatMap((kind) => [kind, `${kind}64`]);
+/** The schema of an operation, by the name of the field that has its key. */
+const VARIANTS = new Map<string, v.GenericSchema>(
+  Object.keys(OPERATION_FIELDS).flatMap((kind) => [
+    [kind, operationSchema(kind, { [kind]: textBytes(kind) })],
+    [`${kind}64`, operationSchema(kind, { [`${kind}64`]: base64Bytes(kind) })],
+  ]),
+);
+const KEY_FIELDS: readonly string[] = [...VARIANTS.keys()];
+
+const Operation = v.union([...VARIANTS.values()]);
+const operations = v.pipe(
+  v.array(v.lazy(variantOf), NOT_A_LIST),
+  v.minLength(1, NOT_A_LIST),
+  v.metadata({ maxItems: 2 * ATOMIC_LIMITS.operations }),
+);
+const envelope = v.strictObject({ operations }, ({ expected, input }) =>
+  expected === 'never' ? `unknown field ${describe(input)}; a transaction has only the field operations` : NOT_A_LIST,
+);
+
+export const TRANSACTION_SCHEMAS: v.ObjectEntries = { Transaction: v.union([operations, envelope]), Operation };
 
 export const ATOMIC_SHAPES = {
   Committed: { revision: 'digits', sum: 'signedDigits | null', values: 'value[]' },
@@ -46,14 +84,16 @@ type Committed = DocumentOf<typeof ATOMIC_SHAPES, 'Committed'>;
  * @throws KeyvalError KV_USAGE or KV_TOO_LARGE, with the index of the operation if only one is at fault.
  */
 export function parseAtomicJson(input: Uint8Array | string): AtomicOperation<Uint8Array>[] {
-  return listOf(parseDocument(input)).map((operation, index) => {
-    try {
-      return operationOf(operation);
-    } catch (error) {
-      if (!(error instanceof KeyvalError)) throw error;
-      throw new KeyvalError(error.code, `operation ${index}: ${error.message}`, { index });
-    }
+  const document = parseDocument(input);
+  const result = v.safeParse(envelope, Array.isArray(document) ? { operations: document } : document, {
+    abortEarly: true,
   });
+  if (result.success) return result.output.operations as AtomicOperation<Uint8Array>[];
+  const [{ message, path }] = result.issues;
+  const [, operation, field] = path ?? [];
+  if (operation?.type !== 'array') throw usage(message);
+  const subject = field?.origin === 'value' ? `${field.key} ` : '';
+  throw new KeyvalError('KV_USAGE', `operation ${operation.key}: ${subject}${message}`, { index: operation.key });
 }
 
 export function atomicResultToJson({ revision, sum, values }: AtomicResult<Uint8Array>): Committed {
@@ -92,92 +132,98 @@ function decode(bytes: Uint8Array): string {
   }
 }
 
-function listOf(document: unknown): unknown[] {
-  const list = isObject(document) ? document.operations : document;
-  if (!Array.isArray(list) || list.length === 0)
-    throw usage(`a transaction must be a list of at least one operation, as in ${EXAMPLE} or {"operations":[...]}`);
-  const unknown = isObject(document) ? Object.keys(document).find((name) => name !== 'operations') : undefined;
-  if (unknown !== undefined)
-    throw usage(`unknown field ${describeValue(unknown)}; a transaction has only the field operations`);
-  return list;
+/**
+ * Selects the schema of an operation by its key field. A union would try every variant, and could not say which field
+ * is invalid. The conversion to JSON Schema passes `undefined`, which no JSON document contains.
+ */
+function variantOf(given: unknown): v.GenericSchema {
+  if (given === undefined) return Operation;
+  if (typeof given !== 'object' || given === null || Array.isArray(given))
+    return v.never(`expected an object, got ${describe(given)}`);
+  const found = KEY_FIELDS.filter((name) => name in given);
+  if (found.length === 1) return VARIANTS.get(found[0] as string) as v.GenericSchema;
+  const kinds = 'check, get, put, delete, expire, incr and publish';
+  return v.never(`expected exactly one of the fields ${kinds}, got ${found.join(' and ') || 'none'}`);
 }
 
-function operationOf(given: unknown): AtomicOperation<Uint8Array> {
-  if (!isObject(given)) throw usage(`expected an object, got ${describe(given)}`);
-  const keyFields = KEY_FIELDS.filter((name) => name in given);
-  const [keyField] = keyFields;
-  if (keyField === undefined || keyFields.length > 1) {
-    const found = keyFields.join(' and ') || 'none';
-    throw usage(`expected exactly one of the fields check, get, put, delete, expire, incr and publish, got ${found}`);
-  }
-  const kind = withoutSuffix(keyField);
-  const known = Object.keys(OPERATION_FIELDS[kind] as object).map((name) => name.replace('?', ''));
-  const operation: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(given)) {
-    if (name !== keyField && !known.includes(name))
-      throw usage(`unknown field ${describeValue(name)}; ${kind} accepts ${known.join(', ') || 'no other fields'}`);
-    if (withoutSuffix(name) in operation) throw usage('specify value or value64, not both');
-    const removesTtl = kind === 'expire' && name === 'ttlMs' && value === null;
-    operation[withoutSuffix(name)] = removesTtl ? Number.POSITIVE_INFINITY : fieldOf(name, value);
-  }
-  if ((kind === 'put' || kind === 'publish') && operation.value === undefined)
-    throw usage(`${kind} requires the field value or value64`);
-  if (kind === 'expire' && operation.ttlMs === undefined)
-    throw usage('expire requires the field ttlMs; pass null to remove the TTL');
-  return operation as unknown as AtomicOperation<Uint8Array>;
+/** Returns the schema of one kind of operation. In its output, no field's name has the suffix `64`. */
+function operationSchema(kind: string, key: v.ObjectEntries): v.GenericSchema {
+  const fields = OPERATION_FIELDS[kind] as v.ObjectEntries;
+  const needsValue = kind === 'put' || kind === 'publish';
+  return v.pipe(
+    // Besides the key, only the ttlMs of an expire can be missing.
+    v.strictObject({ ...key, ...fields }, ({ expected, input }) =>
+      expected === 'never'
+        ? `unknown field ${describe(input)}; ${kind} accepts ${Object.keys(fields).join(', ') || 'no other fields'}`
+        : 'expire requires the field ttlMs; pass null to remove the TTL',
+    ),
+    v.check((given) => !(given.value && given.value64), 'specify value or value64, not both'),
+    v.check(
+      (given) => !needsValue || 'value' in given || 'value64' in given,
+      `${kind} requires the field value or value64`,
+    ),
+    v.transform((given) => {
+      const operation: Record<string, unknown> = {};
+      for (const name in given) operation[name.endsWith('64') ? name.slice(0, -2) : name] = given[name];
+      return operation;
+    }),
+  );
 }
 
-function fieldOf(name: string, value: unknown): unknown {
-  switch (name) {
-    case 'exists':
-    case 'keepTtl':
-    case 'ephemeral':
-      if (typeof value === 'boolean') return value;
-      throw usage(`${name} must be true or false, got ${describe(value)}`);
-    case 'ttlMs':
-      if (typeof value === 'string' && /^[1-9]\d{0,14}$/.test(value)) return Number(value);
-      if (typeof value === 'number' && value > 0 && Number.isFinite(value)) return value;
-      throw usage(`ttlMs must be a positive number of milliseconds, got ${describe(value)}`);
-    case 'revision':
-      return integerOf(name, value, 0n, 2n ** 64n - 1n);
-    case 'by':
-    case 'min':
-    case 'max':
-      return integerOf(name, value, -(2n ** 63n), 2n ** 63n - 1n);
-    default:
-      return bytesOf(name, value);
-  }
+function optional(fields: Readonly<Record<string, v.GenericSchema>>): v.ObjectEntries {
+  return v.partial(v.object(fields)).entries;
 }
 
-function integerOf(name: string, value: unknown, min: bigint, max: bigint): bigint {
-  const isInteger =
-    typeof value === 'string' ? /^-?\d{1,20}$/.test(value) : typeof value === 'bigint' || Number.isSafeInteger(value);
-  const integer = isInteger ? BigInt(value as string | number | bigint) : null;
-  if (integer !== null && integer >= min && integer <= max) return integer;
-  throw usage(`${name} must be an integer from ${min} to ${max}, in decimal digits, got ${describe(value)}`);
+/** Returns the schema of an integer in a string or a JSON number. The parser returns a large number as a bigint. */
+function integerBetween(min: bigint, max: bigint): v.GenericSchema {
+  const quoted = v.pipe(
+    v.string(),
+    v.regex(/^-?[0-9]+$/),
+    v.check((decimal) => !/\d{21}/.test(decimal)),
+  );
+  const exact = v.pipe(
+    v.any(),
+    v.check((given) => typeof given === 'bigint' || Number.isSafeInteger(given)),
+    v.metadata({ type: 'integer' }),
+  );
+  return v.message(
+    v.pipe(v.union([quoted, exact]), v.toBigint(), v.minValue(min), v.maxValue(max)),
+    mustBe(`an integer from ${min} to ${max}, in decimal digits`),
+  );
 }
 
-function bytesOf(name: string, value: unknown): Uint8Array {
-  if (typeof value !== 'string') throw usage(`${name} must be a string, got ${describe(value)}`);
-  if (!name.endsWith('64')) {
-    if (value.isWellFormed()) return Buffer.from(value);
-    throw usage(`${name} contains an unpaired surrogate; pass binary data in base64, as ${name}64`);
-  }
-  // Buffer.from skips invalid characters, so the result is compared with the input. `base64` wraps its output in lines.
-  const digits = value.replaceAll(/[\r\n]/g, '');
-  const bytes = Buffer.from(digits, 'base64');
-  const encoded = bytes.toString('base64');
-  const standard = digits.replaceAll('-', '+').replaceAll('_', '/');
-  if (standard === encoded || standard === encoded.replace(/={1,2}$/, '')) return bytes;
-  throw usage(`${name} is not valid base64; pass text as ${withoutSuffix(name)}`);
+function textBytes(name: string): v.GenericSchema {
+  return v.pipe(
+    v.string(mustBe('a string')),
+    v.check(
+      (given) => given.isWellFormed(),
+      `contains an unpaired surrogate; pass binary data in base64, as ${name}64`,
+    ),
+    v.transform((given) => Buffer.from(given)),
+  );
 }
 
-function withoutSuffix(name: string): string {
-  return name.replace(/64$/, '');
+/** Unlike `v.base64`, this schema accepts the URL-safe alphabet, missing padding, and the line breaks of `base64`. */
+function base64Bytes(name: string): v.GenericSchema {
+  return v.pipe(
+    v.string(mustBe('a string')),
+    v.metadata({ contentEncoding: 'base64' }),
+    v.rawTransform(({ dataset: { value }, addIssue }) => {
+      // Buffer.from skips invalid characters, so the result is compared with the input.
+      const unwrapped = value.replaceAll(/[\r\n]/g, '');
+      const bytes = Buffer.from(unwrapped, 'base64');
+      const encoded = bytes.toString('base64');
+      const standard = unwrapped.replaceAll('-', '+').replaceAll('_', '/');
+      if (standard !== encoded && standard !== encoded.replace(/={1,2}$/, ''))
+        addIssue({ message: `is not valid base64, got ${describe(value)}; pass text as ${name}` });
+      return bytes;
+    }),
+  );
 }
 
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
+/** Returns the message for an invalid field. `parseAtomicJson` puts the field's name before it. */
+function mustBe(expected: string): (issue: v.BaseIssue<unknown>) => string {
+  return ({ input }) => `must be ${expected}, got ${describe(input)}`;
 }
 
 function describe(value: unknown): string {

@@ -1,7 +1,8 @@
 /** Generates the OpenAPI 3.1 document of the HTTP API from the route table and the shapes in documents/. */
 
+import { type ConversionConfig, toJsonSchemaDefs } from '@valibot/to-json-schema';
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
-import { ATOMIC_SHAPES, OPERATION_FIELDS } from '../documents/atomic-json.ts';
+import { ATOMIC_SHAPES, TRANSACTION_SCHEMAS } from '../documents/atomic-json.ts';
 import { ERROR_SHAPES } from '../documents/error-json.ts';
 import { KEY_DETAIL_SHAPES, KEY_SHAPES } from '../documents/key-json.ts';
 import { LIMIT_SHAPES } from '../documents/limit-json.ts';
@@ -14,7 +15,6 @@ import { TOP_SHAPES } from '../documents/top-json.ts';
 import { USAGE_SHAPES } from '../documents/usage-json.ts';
 import { WATCH_SHAPES } from '../documents/watch-json.ts';
 import { codes } from '../errors.ts';
-import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
 
 export interface RouteDescription {
@@ -158,6 +158,19 @@ const statusDescriptions: Readonly<Record<string, string>> = {
 
 const COMMON_ERRORS = { 400: 'Error', 401: 'Error', 403: 'Error', 429: 'Error', 503: 'Error', 504: 'Error' };
 
+/**
+ * The published schemas describe what a client sends, before any transformation. They leave custom checks and unknown
+ * fields to the node. Their unions are `oneOf`, which rejects an operation that has two keys.
+ */
+const CONVERSION: ConversionConfig = {
+  target: 'draft-2020-12',
+  typeMode: 'input',
+  ignoreActions: ['check'],
+  overrideRef: ({ referenceId }) => `#/components/schemas/${referenceId}`,
+  overrideSchema: ({ jsonSchema: { anyOf, additionalProperties: _, ...rest }, errors }) =>
+    errors ? undefined : { ...rest, ...(anyOf && { oneOf: anyOf }) },
+};
+
 export function openApi(
   routes: ReadonlyMap<string, Readonly<Record<string, RouteDescription>>>,
   version: string,
@@ -194,17 +207,9 @@ export function openApi(
 }
 
 function schemas(): object {
-  const items = { $ref: '#/components/schemas/Operation' };
-  const operations = { type: 'array', minItems: 1, maxItems: 2 * ATOMIC_LIMITS.operations, items };
   return {
     ...componentsOf({ ...ERROR_SHAPES, code: Object.keys(codes) }),
-    Transaction: { oneOf: [operations, { type: 'object', required: ['operations'], properties: { operations } }] },
-    Operation: {
-      oneOf: Object.entries(OPERATION_FIELDS).flatMap(([kind, fields]) => [
-        schemaOf({ [kind]: 'text', ...fields }),
-        schemaOf({ [`${kind}64`]: 'base64', ...fields }),
-      ]),
-    },
+    ...toJsonSchemaDefs(TRANSACTION_SCHEMAS, CONVERSION),
     ...componentsOf(ATOMIC_SHAPES),
     ...componentsOf(WATCH_SHAPES),
     ...componentsOf(KEY_SHAPES),

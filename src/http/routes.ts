@@ -13,7 +13,7 @@ import { getHistory, postRollback } from './history.ts';
 import { limitRoute } from './limits.ts';
 import { lockAdminRoutes } from './lock-admin.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
-import { openApi, type RouteDescription } from './openapi.ts';
+import type { RouteDescription } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { sendBytes, sendJson } from './responses.ts';
@@ -374,6 +374,7 @@ async function metrics(call: Call): Promise<void> {
   sendBytes(call.exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(text));
 }
 
-function describe({ exchange, node }: Call): void {
+async function describe({ exchange, node }: Call): Promise<void> {
+  const { openApi } = await import('./openapi.ts');
   sendJson(exchange, 200, openApi(routes, node.context.settings.version));
 }

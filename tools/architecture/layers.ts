@@ -67,6 +67,7 @@ export const layers: readonly Layer[] = [
     may: ['documents/', 'json/', 'base/', 'protocol/', 'errors.ts'],
     mayTypes: ['client/'],
     builtins: 'pure',
+    packages: true,
   },
   { files: 'json/', may: ['json/', 'base/'], packages: true },
   { files: 'gossip/core/', may: ['gossip/core/', 'base/', 'errors.ts'] },
