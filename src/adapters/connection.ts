@@ -38,9 +38,9 @@ export class Connection {
       this.#target = systemSettings<string>(String(target), Object.fromEntries(given));
       return;
     }
-    // `instanceof` would reject a client from another copy of the package, which may also be an older release.
+    // `instanceof` would reject a client from another copy of the package.
     const client = target as Partial<Client> | null | undefined;
-    if (typeof client?.text?.atomic !== 'function') {
+    if (typeof client?.adapterView !== 'function') {
       const expected = "a client from await connect() or a URL such as 'keyval://db1,db2,db3'";
       const isNamespace = typeof client?.namespace === 'function' && 'prefix' in client;
       const actual = isNamespace ? 'a namespace; pass the client with the prefix option' : describeValue(target);
@@ -50,7 +50,7 @@ export class Connection {
       const text = `${adapter}: the option ${given[0]?.[0]} requires a URL instead of a client; pass it to connect()`;
       throw usage(text);
     }
-    this.#target = client.adapterView?.() ?? client.text;
+    this.#target = client.adapterView();
   }
 
   /**

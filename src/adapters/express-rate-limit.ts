@@ -86,8 +86,7 @@ export class KeyvalRateLimitStore {
     const counter = this.#keys.keyOf(key);
     const totalHits = Number(await kv.incr(counter, 1, { ttlMs }));
     // The reply to an increment has no TTL. If the counter is gone by now, its window has just ended.
-    // A client of release 0.1.0 has only `getEntry`.
-    const entry = await (kv.getEntryUnordered?.(counter) ?? kv.getEntry(counter));
+    const entry = await kv.getEntryUnordered(counter);
     return { totalHits, resetTime: resetTimeOf(entry === null ? 0 : entry.ttlMs) };
   }
 

@@ -10,7 +10,6 @@ import { describeValue } from '../base/option-table.ts';
 import type { TextView } from '../client/client.ts';
 import { TTL_MS_MAX } from '../client/input/codecs.ts';
 import { rejectOversizedKey, requireWellFormed } from '../client/input/key-buffer.ts';
-import { forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { decodeValue, encodeValue } from './stored-values.ts';
@@ -170,12 +169,7 @@ export class KeySpace {
       // A counter cannot store its name, so the value is read only if the key has too little of the name.
       return head === start ? kv.delete(key) : deleteIfNameStarts(kv, key, start);
     };
-    if (typeof kv.sweep === 'function') return void (await kv.sweep(prefix, (key) => remove(key.toString())));
-    // A client of release 0.1.0 orders no calls, and its `getAndDelete` cannot spare a key.
-    await forEachInBatches(kv.scan({ prefix, values: false }), async ({ key }) => {
-      if (head === start || (await this.findName(kv, key))?.startsWith(start))
-        await remove(key).catch(skipEphemeralKey);
-    });
+    await kv.sweep(prefix, (key) => remove(key.toString()));
   }
 }
 

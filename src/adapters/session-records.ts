@@ -174,8 +174,7 @@ export class SessionRecords {
 
   async *#idsToClear(): AsyncGenerator<string, void> {
     const kv = await this.#connection.open();
-    // The client may be from an older release.
-    kv.dispatcher?.announcements?.add('delete-prefix', this.#keys.prefix);
+    kv.dispatcher.announcements.add('delete-prefix', this.#keys.prefix);
     yield* this.#keys.names(kv);
   }
 

@@ -461,8 +461,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /**
    * Atomically adds `by` (default 1) to a key that holds a signed 64-bit integer as decimal text, and returns the new
    * value. A missing key counts as 0. The `ttlMs` option applies only if this call creates the key.
-   * @throws KeyvalError KV_NOT_INTEGER if the value is not an integer or the result would overflow, or KV_VERSION if
-   *   `ttlMs` is given and a node is too old to support it.
+   * @throws KeyvalError KV_NOT_INTEGER if the value is not an integer or the result would overflow.
    * @example
    * ```ts
    * const calls = await kv.incr('calls:ada', 1, { ttlMs: 60_000 }); // 1n
@@ -486,8 +485,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /**
    * Sets a key to expire `ttlMs` milliseconds from now, or removes its TTL if `ttlMs` is Infinity. The value and
    * revision do not change. Returns true if the key exists.
-   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
-   *   longer held, or KV_VERSION if a node is too old to support this call.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, or KV_FENCED if the lock in `fence` is no
+   *   longer held.
    * @example
    * ```ts
    * await kv.expire('session:42', 30_000);
@@ -502,8 +501,8 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
   /**
    * Returns true if the key exists, without changing its value or TTL. Pass `ifRevision` or `fence` to check that the
    * condition still holds.
-   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
-   *   longer held, or KV_VERSION if a node is too old to support this call.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, or KV_FENCED if the lock in `fence` is no
+   *   longer held.
    * @example
    * ```ts
    * const exists = await kv.touch('session:42');
@@ -664,7 +663,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * Sends a message to the current subscribers of a channel, and returns its revision. The message is replicated but
    * not stored, and a retry after a failover never publishes it twice. Channels are separate from keys.
    * @throws KeyvalError KV_TOO_LARGE if the message exceeds 1 MiB; KV_FORBIDDEN unless the user may write the channel's
-   *   name; KV_FENCED; KV_VERSION if the cluster has an old member; KV_AMBIGUOUS if it may have been published.
+   *   name; KV_FENCED; KV_AMBIGUOUS if it may have been published.
    * @example
    * ```ts
    * await kv.publish('news', 'version 2 is out');
@@ -685,7 +684,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * message that is published, once and in order per channel, even across a failover, or else it yields a `gap`.
    * @throws KeyvalError KV_USAGE if an option or the cursor is invalid; KV_FORBIDDEN if the user may not read the channel
    *   or prefix; KV_NO_QUORUM if a partition is unavailable; KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take
-   *   another subscription; KV_VERSION if the cluster has an old member.
+   *   another subscription.
    * @example
    * ```ts
    * await using chat = await kv.subscribe({ prefix: 'chat/' });
@@ -829,8 +828,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * changes until it is closed.
    * @throws KeyvalError KV_FORBIDDEN if the user may not read the prefix; KV_NO_QUORUM if a partition is unavailable;
    *   KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take another watch; KV_LAGGING if the keys change faster than
-   *   the client can download them; KV_DEADLINE if the download exceeds `options.timeoutMs`; KV_VERSION if the cluster
-   *   has an old member.
+   *   the client can download them; KV_DEADLINE if the download exceeds `options.timeoutMs`.
    * @example
    * ```ts
    * await using services = await kv.mirror('svc/api/');
@@ -1204,8 +1202,7 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    * `body` fails because the cluster is unavailable.
    * @throws KeyvalError KV_ABORTED if the signal aborts; KV_LOCK_BUSY if `waitMs` elapses; KV_CONFLICT if `name` is a
    *   persistent key; KV_OUT_OF_MEMORY if `waitMs` elapses while the memory reserves are exhausted; KV_FORBIDDEN or
-   *   KV_CLOSED; KV_VERSION if the cluster has an old member. Any
-   *   other error that `body` throws while it is leading is rethrown.
+   *   KV_CLOSED. Any other error that `body` throws while it is leading is rethrown.
    * @example
    * ```ts
    * const shop = kv.namespace('{shop}/');

@@ -1,10 +1,8 @@
 /** The cluster administration API. Any node can answer its queries from its own copy of the cluster map. */
 
 import { pushAll } from '../../base/arrays.ts';
-import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
 import { findPolicyError, type Policy, type PolicyChange } from '../../base/policies.ts';
-import { MERGE_BY_SIZE_VERSION, POLICIES_VERSION, STORE_MERGE_VERSION } from '../../base/versions.ts';
 import { KeyvalError, usage, withCaller } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -285,9 +283,8 @@ export class ClusterAdmin {
 
   /**
    * Changes cluster-wide settings and resolves when they are in effect. Settings that `change` omits keep their values.
-   * @throws KeyvalError KV_USAGE if a setting is invalid; KV_VERSION if a member is too old to support it; KV_AMBIGUOUS
-   *   if the change was proposed but not confirmed before the timeout; KV_OUT_OF_MEMORY if more replicas would fill a
-   *   node, unless `force` is set.
+   * @throws KeyvalError KV_USAGE if a setting is invalid; KV_AMBIGUOUS if the change was proposed but not confirmed
+   *   before the timeout; KV_OUT_OF_MEMORY if more replicas would fill a node, unless `force` is set.
    * @example
    * ```ts
    * await kv.admin().changeSettings({ replicas: 3 });
@@ -299,45 +296,16 @@ export class ClusterAdmin {
     const { replicas = 0 } = change;
     if (Number.isInteger(replicas) && replicas > 1 && !options.force)
       requireCapacity(await this.memoryInfo(), { replicas });
-    const isBySize = change.storeMergeMs === 'size';
-    const needed = isBySize ? MERGE_BY_SIZE_VERSION : STORE_MERGE_VERSION;
-    const { ttlDowntime, eviction, storeMergeMs, slowNodes } = await this.#proposeAndWait(
-      { command: 'settings', ...change },
-      'the settings were',
-    ).catch(async (error: KeyvalError) => {
-      // A node that is too old for one of these values rejects the request as malformed.
-      if (error.code !== 'KV_BAD_REQUEST' || !(isBySize || change.eviction === 'lru')) throw error;
-      const setting = isBySize ? 'store-merge=size' : 'eviction=lru';
-      const version =
-        (await this.#request<StatusAnswer>(this.#anyLink(), { command: 'status' })).cluster?.clusterVersion ?? 1;
-      if (version >= needed) throw error;
-      const text = `${setting} requires cluster version ${needed}, but the cluster is at version ${version}; upgrade all nodes first`;
-      throw new KeyvalError('KV_VERSION', text);
-    });
-    if (ttlDowntime !== change.ttlDowntime) {
-      throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
-    }
-    if (storeMergeMs !== change.storeMergeMs) {
-      throw new KeyvalError('KV_VERSION', `store-merge requires cluster version ${needed}; upgrade all nodes first`);
-    }
-    if (slowNodes !== change.slowNodes) {
-      throw new KeyvalError('KV_VERSION', 'slow-nodes requires cluster version 7; upgrade all nodes first');
-    }
-    if (eviction !== change.eviction) {
-      throw new KeyvalError(
-        'KV_VERSION',
-        `eviction=${change.eviction} requires cluster version ${versionOfEviction(change.eviction ?? 'none')}; upgrade all nodes first`,
-      );
-    }
+    await this.#proposeAndWait({ command: 'settings', ...change }, 'the settings were');
   }
 
   /**
    * Starts removing the member at `address`. Its partitions are first copied to other members, and then it leaves the
    * cluster map. The call resolves when the cluster has recorded the request; {@link ClusterAdmin.members} shows the
    * progress.
-   * @throws KeyvalError KV_USAGE if the member cannot be removed; KV_VERSION if a member is too old to support
-   *   removals; KV_AMBIGUOUS if the removal was proposed but not confirmed before the timeout; KV_OUT_OF_MEMORY if the
-   *   member is running and the others would stay full without it, unless `force` is set.
+   * @throws KeyvalError KV_USAGE if the member cannot be removed; KV_AMBIGUOUS if the removal was proposed but not
+   *   confirmed before the timeout; KV_OUT_OF_MEMORY if the member is running and the others would stay full without
+   *   it, unless `force` is set.
    * @example
    * ```ts
    * await kv.admin().removeMember('10.0.0.3:6234', { to: '10.0.0.4:6234' });
@@ -391,21 +359,14 @@ export class ClusterAdmin {
 
   /** @internal Works like `policies`, but queries only the cluster map. */
   async policiesWithoutUse(): Promise<readonly Policy[]> {
-    try {
-      return (await this.#requestMap<PoliciesAnswer>({ command: 'policies' })).answer.policies;
-    } catch (error) {
-      // A cluster with a member that does not know the request has no policies.
-      if (error instanceof KeyvalError && error.code === 'KV_BAD_REQUEST') return [];
-      throw error;
-    }
+    return (await this.#requestMap<PoliciesAnswer>({ command: 'policies' })).answer.policies;
   }
 
   /**
    * Changes the policy of a prefix, and resolves when the nodes that reply have applied it. Fields that `change` omits
    * keep their values. It needs the `admin` permission for all keys, and also `read` to measure the use of a quota.
-   * @throws KeyvalError KV_USAGE if the policy is invalid; KV_VERSION if a member is too old to support policies;
-   *   KV_OUT_OF_MEMORY if a quota would be below its current use, unless `force` is set; KV_AMBIGUOUS if the change
-   *   was proposed but not confirmed before the timeout.
+   * @throws KeyvalError KV_USAGE if the policy is invalid; KV_OUT_OF_MEMORY if a quota would be below its current use,
+   *   unless `force` is set; KV_AMBIGUOUS if the change was proposed but not confirmed before the timeout.
    * @example
    * ```ts
    * const { warnings } = await kv.admin().setPolicy('{shop}/', { quotaBytes: 2 ** 30 });
@@ -419,10 +380,7 @@ export class ClusterAdmin {
     if (invalid !== null) throw usage(invalid);
     const request = { command: 'policy', prefix, ...change } as const;
     const trial = { ...request, isTrial: true };
-    await this.#request(await this.#workingLink(), trial).catch((error: KeyvalError) => {
-      const text = `policies require cluster version ${POLICIES_VERSION}; upgrade every node first (see keyval cluster status)`;
-      throw error.code === 'KV_BAD_REQUEST' ? new KeyvalError('KV_VERSION', text) : error;
-    });
+    await this.#request(await this.#workingLink(), trial);
     const [before, nodes] = await Promise.all([this.policiesWithoutUse(), this.#upNodes()]);
     if (change.quotaBytes !== undefined && !options.force)
       await requireQuotaAboveUse(prefix, change.quotaBytes, before, nodes, (start) => this.#sizeOf(start));
@@ -448,8 +406,8 @@ export class ClusterAdmin {
   /**
    * Makes the cluster load every partition that currently has no primary from the durable store. The call resolves when
    * the cluster has recorded the request.
-   * @throws KeyvalError KV_USAGE if the cluster has no store; KV_VERSION if a member is too old to support this;
-   *   KV_AMBIGUOUS if the load was proposed but not confirmed before the timeout.
+   * @throws KeyvalError KV_USAGE if the cluster has no store; KV_AMBIGUOUS if the load was proposed but not confirmed
+   *   before the timeout.
    * @example
    * ```ts
    * await kv.admin().loadFromStore();
@@ -464,7 +422,7 @@ export class ClusterAdmin {
    * @internal Raises the epoch of every partition above `above` and above a node's wall clock, and returns the new lowest epoch.
    * Resolves once every primary has applied the change, so that each later write gets a revision in that epoch or a
    * higher one.
-   * @throws KeyvalError KV_USAGE if `above` is far ahead of the clock; KV_FORBIDDEN, KV_VERSION, KV_AMBIGUOUS
+   * @throws KeyvalError KV_USAGE if `above` is far ahead of the clock; KV_FORBIDDEN, KV_AMBIGUOUS
    */
   async raiseEpochs(above: number): Promise<number> {
     const command = 'raise-epochs';
@@ -481,12 +439,12 @@ export class ClusterAdmin {
     return epoch;
   }
 
-  async #proposeAndWait(request: ClusterRequest, what: string, bounds?: Bounds): Promise<SettingsAnswer> {
+  async #proposeAndWait(request: ClusterRequest, what: string, bounds?: Bounds): Promise<void> {
     const { ports } = this.#dispatcher;
     const { deadlineMs } = bounds ?? this.#bounds();
     for (;;) {
       const answer = await this.#request<SettingsAnswer>(await this.#workingLink(), request, bounds);
-      if (answer.isDone) return answer;
+      if (answer.isDone) return;
       if (ports.clock.monotonicMs() > deadlineMs) {
         throw new KeyvalError(
           'KV_AMBIGUOUS',
@@ -520,11 +478,6 @@ export class ClusterAdmin {
     if (obstacle === null) return answer;
     if (isTrial) return { ...answer, obstacle };
     throw new KeyvalError('KV_NO_QUORUM', `the cluster cannot be recovered by force: ${obstacle}`);
-  }
-
-  /** An alias of {@link ClusterAdmin.recover}, kept for compatibility. */
-  reform(endpoint: string, isTrial: boolean): Promise<RecoveryAnswer> {
-    return this.recover(endpoint, isTrial);
   }
 
   async #obstacleToRecovery(link: NodeLink): Promise<string | null> {
@@ -587,7 +540,7 @@ export class ClusterAdmin {
 
   /**
    * Stops a schedule from starting occurrences and retries, and cancels a manual run that has not started. A run that
-   * has started continues. Clients of version 0.3.0 ignore the pause.
+   * has started continues.
    * @throws KeyvalError KV_NOT_FOUND if there is no such schedule; the errors of `put`.
    * @example
    * ```ts

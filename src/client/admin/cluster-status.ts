@@ -57,26 +57,23 @@ export interface NodeFacts {
   readonly cpuMicros: number;
   /** The node's memory usage and limit. */
   readonly memory: MemoryFacts;
-  /**
-   * `store` if the node persists its keys in the cluster's durable store, and `memory` if it does not. A node before
-   * protocol version 5 always reports `memory`.
-   */
+  /** `store` if the node persists its keys in the cluster's durable store, and `memory` if it does not. */
   readonly keptIn: 'memory' | 'store';
   /** The status of the durable store. Absent if the node has no store. */
   readonly store?: StoreFacts;
   /** Up to 100 of the node's hot (frequently read) keys. Absent if there are none. */
   readonly hot?: readonly HotKeyFacts[];
-  /** Up to five of the node's stuck locks. Absent if there are none, and on nodes before protocol version 7. */
+  /** Up to five of the node's stuck locks. Absent if there are none. */
   readonly stuckLocks?: readonly StuckLockFacts[];
   /** The options in which this node differs from other nodes, although they must agree. Absent if there are none. */
   readonly mismatches?: readonly OptionMismatch[];
   /** The status of the gossip protocol. Absent if gossip is off or the node has not joined a cluster yet. */
   readonly gossip?: GossipFacts;
-  /** Counters of requests and lock waits since the node started. Nodes before protocol version 5 omit them. */
+  /** Counters of requests and lock waits since the node started. */
   readonly counters?: CounterFacts;
-  /** The expiry of the node's TLS certificate. Absent without TLS, and on nodes before protocol version 5. */
+  /** The expiry of the node's TLS certificate. Absent without TLS. */
   readonly certificate?: CertificateFacts;
-  /** Present if the node's open-file limit is too low. Nodes before protocol version 6 omit it. */
+  /** Present if the node's open-file limit is too low. */
   readonly lowFileLimit?: FileLimitFacts;
   /** The number of Redis commands that the node has rejected for their hash tags or size. Absent if there are none. */
   readonly redisRejections?: number;
@@ -84,31 +81,28 @@ export interface NodeFacts {
   readonly hasLargeCollection?: boolean;
   /**
    * The five largest Redis collections above three quarters of their size limit, of which this node is the primary.
-   * Absent if there are none, and on nodes before 0.5.0.
+   * Absent if there are none.
    */
   readonly nearlyFullCollections?: readonly CollectionFacts[];
   /** The use of the quotas whose prefixes the user may read. Absent if there are none. */
   readonly quotas?: readonly QuotaFacts[];
-  /**
-   * The free space on the node's disks, except those where it is unknown. Absent if that leaves none, and on nodes
-   * before protocol version 7.
-   */
+  /** The free space on the node's disks, except those where it is unknown. Absent if that leaves none. */
   readonly disks?: readonly DiskFacts[];
-  /** Present if the node's state directory was deleted or replaced. Nodes before protocol version 8 omit it. */
+  /** Present if the node's state directory was deleted or replaced. */
   readonly isStateDirectoryMissing?: boolean;
   /** The clones that the node has rejected in the last hour, or the node itself if it is one. It is absent if empty. */
   readonly clones?: readonly CloneFacts[];
-  /** Present on the commander while replicas are moving, temporary or unevenly placed. Nodes before 0.5.0 omit it. */
+  /** Present on the commander while replicas are moving, temporary or unevenly placed. */
   readonly placement?: PlacementFacts;
   /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;
   /** The number of keys in the partitions of which this node is the primary. */
   readonly keys: number;
-  /** The number of keys in this node's memory, as a primary or as a backup. Nodes before protocol version 5 omit it. */
+  /** The number of keys in this node's memory, as a primary or as a backup. */
   readonly heldKeys?: number;
-  /** How many of `keys` are ephemeral. Nodes before protocol version 5 omit it. */
+  /** How many of `keys` are ephemeral. */
   readonly ephemeralKeys?: number;
-  /** The node's load from watches. Nodes before protocol version 5 omit it. */
+  /** The node's load from watches. */
   readonly watches?: {
     /** The number of polls that are waiting for a change. A watch has at most one on each node. */
     readonly polls: number;
@@ -123,7 +117,7 @@ export interface NodeFacts {
   readonly waiters: number;
   /** The number of client sessions in the partitions of which this node is the primary. */
   readonly sessions: number;
-  /** The number of connected clients. Older nodes omit it. */
+  /** The number of connected clients. */
   readonly clients?: number;
   /** The number of client connections. A client that holds locks has a second connection for its renewal thread. */
   readonly connections: number;
@@ -175,7 +169,7 @@ export interface NodeConnections {
    * not reply.
    */
   readonly connections: readonly ConnectionFacts[];
-  /** The number of further connections. Absent if there are none, or if the node is too old to count them. */
+  /** The number of further connections. Absent if there are none. */
   readonly omitted?: number;
   /** The reason why the node did not reply, or null if it replied. */
   readonly error: { readonly code: string; readonly message: string } | null;

@@ -8,7 +8,6 @@ import { counted } from '../../base/counted.ts';
 import { COLLECTION_BYTES_MAX } from '../../base/packed.ts';
 import { printable } from '../../base/printable.ts';
 import { DATABASE_PREFIXES, databasePrefixOf } from '../../base/redis-databases.ts';
-import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster, SickMember } from '../../protocol/cluster-facts.ts';
 import { ARENA_NAME, isCatchingUp, parseObstacle } from '../../protocol/error-texts.ts';
 import type { OptionMismatch, StuckLockFacts } from '../../protocol/node-facts.ts';
@@ -16,11 +15,6 @@ import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
 export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
 export const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
-/**
- * Nodes with a protocol version below SNAPSHOT_MEMORY_VERSION do not send snapshots while their memory use is above
- * this fraction of `--max-memory`.
- */
-const LEGACY_SNAPSHOT_MEMORY_FRACTION = 0.9;
 
 export interface MemoryProblem {
   readonly code: 'memory-high' | 'memory-full' | 'memory-blocks-upgrade' | 'memory-lacking' | 'memory-rejections';
@@ -209,7 +203,7 @@ export function excessWritesText({ endpoint, store }: UpNode): string | null {
   return `the store of ${endpoint} recently wrote ${factor} times the size of its changes, at a rate of ${gigabytesPerDay} GB a day`;
 }
 
-export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryProblem[] {
+export function memoryProblems({ endpoint, memory }: UpNode): MemoryProblem[] {
   const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
   const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;
   const limit = memory.arenaShare === undefined ? '--max-memory' : ARENA_NAME;
@@ -218,11 +212,6 @@ export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryPr
   const add = (code: MemoryProblem['code'], text: string): void => void problems.push({ code, text });
   if (state === 'high') add('memory-high', `${uses}; writes are rejected at the limit`);
   if (state === 'full') add('memory-full', `${uses} and is full`);
-  if (protocol < SNAPSHOT_MEMORY_VERSION && share > LEGACY_SNAPSHOT_MEMORY_FRACTION)
-    add(
-      'memory-blocks-upgrade',
-      `${uses}; above 90 % its version cannot copy data to a restarted node, so delete keys before a rolling upgrade`,
-    );
   if (partitionsWithoutMemory > 0)
     add('memory-lacking', `${endpoint} has no memory for ${partitionsWithoutMemory} of its partitions`);
   if (rejectedRequests > 0)

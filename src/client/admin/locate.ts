@@ -1,7 +1,4 @@
-/**
- * Finds the nodes that store a key. It uses the `partitions` admin request, which all node versions support and any
- * user may send.
- */
+/** Finds the nodes that store a key. It uses the `partitions` admin request, which any user may send. */
 import { KeyvalError } from '../../errors.ts';
 import type { PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
 import { type Key, scratchKey } from '../input/key-buffer.ts';

@@ -29,7 +29,7 @@ import { type FullLockModeName, modeName } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { type Bounds, NO_PARTITION, nodesOf, requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { fetchFullLists, isTruncated, mergeListings, type SearchedPage, searchPage } from './lock-pages.ts';
+import { fetchFullLists, isTruncated, mergeListings } from './lock-pages.ts';
 
 /** A lock record from a node's reply, with the numeric lock mode replaced by its name and the token fields removed. */
 type Named<T extends OwnerFacts | LossFacts> = Omit<T, 'mode' | 'token' | 'holds'> & {
@@ -245,29 +245,23 @@ export class LockAdmin {
     const unlisted = Math.max(0, this.#dispatcher.router.partitions - partitions);
     // Partitions that were skipped to stay within the budget are not silent.
     const silentPartitions = budget.isExceeded && errors.length === 0 ? 0 : unlisted;
-    const unsearched = answers.flat().reduce((sum, page) => sum + (page.unsearched ?? 0), 0);
     return {
       locks: parseReply(() => locks.map(decodeLock)),
       matching,
-      truncated: silentPartitions > 0 || unsearched > 0 || budget.isExceeded,
+      truncated: silentPartitions > 0 || budget.isExceeded,
       silentPartitions,
-      ...(what.search !== undefined && { unsearched }),
       errors,
     };
   }
 
-  async #listNode(link: NodeLink, limit: number, what: Selection, budget: Budget): Promise<SearchedPage[]> {
-    const { search } = what;
-    const pages: SearchedPage[] = [];
+  async #listNode(link: NodeLink, limit: number, what: Selection, budget: Budget): Promise<LocksAnswer[]> {
+    const pages: LocksAnswer[] = [];
     let attempts = 1;
     for (let from: LocksCursor | null = START; from !== null; ) {
       try {
         const answer: LocksAnswer = await this.#request({ command: 'locks', from, limit, ...what }, NO_PARTITION, link);
         if (answer.next !== null && !isAfter(answer.next, from)) throw protocolError();
-        // An older node ignores the search, so fetch as many of its locks as possible and search them here.
-        if (search !== undefined && answer.searched !== true && limit < LOCKS_LISTED_MAX)
-          return this.#listNode(link, LOCKS_LISTED_MAX, what, budget);
-        pages.push(search === undefined ? answer : parseReply(() => searchPage(answer, search)));
+        pages.push(answer);
         from = answer.next;
         budget.owners -= parseReply(() => answer.locks.reduce((sum, lock) => sum + ownersIn(lock), 0));
         if (from !== null && budget.owners <= 0) {

@@ -1,7 +1,4 @@
-/**
- * Completes the lock listings of the nodes (L14): merges them, fetches the holders and waiters that they left out, and
- * searches them on behalf of old nodes.
- */
+/** Completes the lock listings of the nodes (L14): merges them, and fetches the holders and waiters that they omit. */
 import type {
   HolderFacts,
   LockFacts,
@@ -11,7 +8,6 @@ import type {
   OwnerFacts,
   WaiterFacts,
 } from '../../protocol/lock-facts.ts';
-import { LockSearch } from '../../protocol/lock-search.ts';
 import type { LockInfo } from './lock-admin.ts';
 
 /** Fetches one page of a lock's holders or waiters. Resolves with undefined if the node cannot provide the page. */
@@ -82,53 +78,17 @@ export function mergeListings(replies: readonly (readonly LocksAnswer[])[]): Mer
   const locks: LockFacts[] = [];
   const counted = new Set<number>();
   let matching = 0;
-  let partitions = 0;
   for (const pages of replies) {
     const own = new Set<number>();
-    for (const { locks: listed, walked, ...page } of pages) {
-      const shown = listed.filter(({ partition }) => !counted.has(partition));
-      for (const lock of shown) locks.push(lock);
-      if (walked === undefined) {
-        // Older nodes do not list the partitions that they covered, so infer those from the locks that they returned.
-        for (const { partition } of shown) own.add(partition);
-        matching += page.matching - (listed.length - shown.length);
-        partitions += page.partitions;
-        continue;
-      }
+    for (const { locks: listed, walked = [] } of pages) {
+      for (const lock of listed) if (!counted.has(lock.partition)) locks.push(lock);
       for (const [partition, count] of walked) {
         if (counted.has(partition)) continue;
         matching += count;
-        if (!own.has(partition)) partitions += 1;
         own.add(partition);
       }
     }
     for (const partition of own) counted.add(partition);
   }
-  return { locks, matching, partitions };
-}
-
-// Applies a search to the listing of a node that is too old to search its own locks (L14).
-
-export interface SearchedPage extends LocksAnswer {
-  /** The number of locks that may match, but whose key, holders or waiters the node did not list completely. */
-  readonly unsearched?: number;
-}
-
-/** Returns `page` with only the locks that match `text`. A page that its node has searched is returned unchanged. */
-export function searchPage(page: LocksAnswer, text: string): SearchedPage {
-  if (page.searched === true) return page;
-  const search = new LockSearch(text);
-  const locks: LockFacts[] = [];
-  const counts: Map<number, number> = new Map();
-  let unsearched = page.matching - page.locks.length;
-  for (const lock of page.locks) {
-    const key = 'key' in lock ? Buffer.from(lock.key) : Buffer.from(lock.key64, 'base64');
-    const owners = [...lock.holders, ...lock.waiters];
-    if (search.isInKey(key) || owners.some(({ name, label }) => search.isInText(name) || search.isInText(label))) {
-      locks.push(lock);
-      counts.set(lock.partition, (counts.get(lock.partition) ?? 0) + 1);
-    } else if (isTruncated(lock) || key.length < lock.keyBytes) unsearched += 1;
-  }
-  const walked = page.walked?.map(([partition]) => [partition, counts.get(partition) ?? 0] as const);
-  return { ...page, locks, matching: locks.length, unsearched, ...(walked && { walked }) };
+  return { locks, matching, partitions: counted.size };
 }

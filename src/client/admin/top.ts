@@ -1,7 +1,6 @@
 /** Samples the requests of all nodes concurrently, and adds up their counts. */
 import { onAbort } from '../../base/abort-listeners.ts';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
-import { TOP_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import {
   busiest,
@@ -86,9 +85,7 @@ async function sampleNode(
     return { node, code: 'KV_OVERLOADED', message: 'too many viewers are sampling its requests; try again' };
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
-    if (!link.up || link.version >= TOP_VERSION) return { node, code: error.code, message: error.message };
-    const message = `the node is too old: it has protocol version ${link.version}, but needs ${TOP_VERSION}; upgrade it`;
-    return { node, code: 'KV_VERSION', message };
+    return { node, code: error.code, message: error.message };
   } finally {
     unlisten?.();
   }

@@ -2,7 +2,6 @@
  * Collects the pages of the CLUS command `usage` from all primaries concurrently. A partition's cursor advances
  * together with the totals, so a new primary continues where the previous one stopped, and no key counts twice.
  */
-import { USAGE_VERSION } from '../../base/versions.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import {
@@ -22,6 +21,7 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import { partitionOfPrefix } from '../requests/key-span.ts';
 
 const RETRY_MS = 100;
+const NO_PRIMARY = { code: 'KV_NO_QUORUM', message: 'no primary is serving; see keyval status' } as const;
 
 export interface Usage {
   readonly prefix: Buffer;
@@ -71,14 +71,14 @@ export class UsageSurvey {
       const { version } = router;
       await Promise.all(this.#groupByPrimary().map(([link, own]) => link && this.#queryNode(link, own)));
       throwIfPartitionsChanged(router, partitions);
-      if (this.#groupByPrimary().every(([link]) => link !== null && isTooOld(link))) break;
+      if (this.#cursors.size === 0) break;
       if (this.#root.keys > countedBefore) bounds = this.#bounds();
       // A frozen primary uses up the timeout, but may have been replaced in the meantime.
       if (ports.clock.monotonicMs() >= bounds.deadlineMs && router.version === version) break;
       await delay(ports.timers, RETRY_MS);
     }
     const missing = this.#groupByPrimary().map(([link, own]) => {
-      const { code, message } = this.#explainGap(link);
+      const { code, message } = this.#errors.get(link) ?? NO_PRIMARY;
       return { node: link?.endpoint ?? null, partitions: own.length, code, message };
     });
     return { prefix: this.#prefix, root: this.#root, largest: this.#largest, missing, hasPolicies: this.#hasPolicies };
@@ -88,20 +88,11 @@ export class UsageSurvey {
     return [...Map.groupBy(this.#cursors.keys(), (partition) => this.#dispatcher.router.linkOf(partition))];
   }
 
-  #explainGap(link: NodeLink | null): Pick<KeyvalError, 'code' | 'message'> {
-    if (link !== null && isTooOld(link))
-      return {
-        code: 'KV_VERSION',
-        message: `the node has protocol version ${link.version}, but usage requires ${USAGE_VERSION}; upgrade it`,
-      };
-    return this.#errors.get(link) ?? { code: 'KV_NO_QUORUM', message: 'no primary is serving; see keyval status' };
-  }
-
   async #queryNode(link: NodeLink, queue: number[]): Promise<void> {
     this.#errors.delete(link);
     try {
       if (!link.up && link.lastError !== null) return void this.#errors.set(link, link.lastError);
-      while (queue.length > 0 && !isTooOld(link)) {
+      while (queue.length > 0) {
         await this.#readPage(link, queue);
         // The HTTP gateway runs this loop inside a node, which must serve other requests between the pages.
         await turnEnd(this.#dispatcher.ports.timers);
@@ -138,8 +129,4 @@ export class UsageSurvey {
       if (!page.skipped.includes(partition)) cursors.delete(partition);
     if (page.from !== '') cursors.set(queue[0] as number, page.from);
   }
-}
-
-function isTooOld(link: NodeLink): boolean {
-  return link.up && link.version < USAGE_VERSION;
 }

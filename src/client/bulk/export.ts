@@ -140,8 +140,8 @@ function requestPage(
 }
 
 /**
- * Creates the error for a page that belongs to a different snapshot. Older nodes all number their exports from 1, so
- * after a failover the new primary can mistake the ID for one of its own exports.
+ * Creates the error for a page that belongs to a different snapshot. Each node numbers its exports from a random
+ * start, so after a failover the new primary can, rarely, mistake the ID for one of its own exports.
  */
 function primaryChangedError(partition: number): KeyvalError {
   const text = `the primary of partition ${partition} changed during the export; restart the export`;

@@ -22,7 +22,7 @@ import { Operation } from '../requests/operation.ts';
 
 /**
  * Writes `rows` (base/wire-rows.ts), whose keys must all belong to one partition. `mode` is a `PutMode`.
- * @throws KeyvalError the errors of `put`, or KV_VERSION below cluster version 5. An error applies to all rows.
+ * @throws KeyvalError the errors of `put`. An error applies to all rows.
  */
 export async function putRows(
   dispatcher: Dispatcher,

@@ -15,7 +15,7 @@ const PROBE_DELAY_MS = 1000;
 const PROBE_TIMEOUT_MS = 1000;
 
 export interface ClusterIdentity {
-  /** Empty if the node is too old to report it, or if it had no cluster at the login. */
+  /** Empty if the node had no cluster at the login. */
   readonly id: string;
   /** The addresses that the members advertise. */
   readonly members: readonly string[];

@@ -4,7 +4,6 @@
  */
 
 import type { Random } from '../../base/ports.ts';
-import { CONNECTION_RELAY_VERSION } from '../../base/versions.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
@@ -58,14 +57,11 @@ export class LinkSet {
    * Returns the endpoints that may be able to relay a connection to `target`. Endpoints that are currently connected
    * come first, starting at a random one, followed by the other endpoints passed to `connect`.
    *
-   * The address of a member that is down or too old to relay is omitted, unless `target` has no other route. In that
-   * case, the failure at that address is the error to report.
+   * The address of a member that is down is omitted, unless `target` has no other route. In that case, the failure at
+   * that address is the error to report.
    */
   gatewaysFor(target: NodeLink, random: Random): string[] {
-    const inUse = [...this].flatMap((link) => {
-      const isTooOld = link.dialled === link.endpoint && link.version < CONNECTION_RELAY_VERSION;
-      return link === target || isTooOld ? [] : (link.dialled ?? []);
-    });
+    const inUse = [...this].flatMap((link) => (link === target ? [] : (link.dialled ?? [])));
     const start = inUse.length > 1 ? random.u32() % inUse.length : 0;
     const dependsOnRelay = target.relayedBy !== null || target.routes.directEndpoints().length === 0;
     const isMemberAddress = (endpoint: string): boolean =>

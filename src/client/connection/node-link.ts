@@ -63,15 +63,12 @@ export class NodeLink implements ConnectionReader {
   lastError: KeyvalError | null = null;
   /** The incarnation of the node at the last login, or null before the first. */
   incarnation: string | null = null;
-  /** The highest protocol version that both the node and this client speak. */
-  version = 1;
+  /** The highest protocol version that both the node and this client speak, or 0 before the first login. */
+  version = 0;
   /** The node's cluster at the last login, even if this client then rejected it. Empty if it belonged to none yet. */
   clusterId = '';
-  /**
-   * The commander that the node reported at the last login. It is '' if the node knew no commander, and undefined if
-   * the node is too old to report one.
-   */
-  commanderAtLogin: string | undefined = undefined;
+  /** The commander that the node reported at the last login, or '' if it knew none. */
+  commanderAtLogin = '';
   /** The tickets for first writes (R31), and the monotonic time of the login that brought them. */
   tickets: Welcome['tickets'] = undefined;
   welcomedAtMs = 0;
@@ -200,11 +197,10 @@ export class NodeLink implements ConnectionReader {
    * Checks that a login reached the expected node.
    * @throws KeyvalError if the node belongs to another cluster or is not this link's node.
    */
-  #check({ endpoint, target }: Route, welcome: Welcome, isSeed = false): void {
+  #check({ endpoint }: Route, welcome: Welcome, isSeed = false): void {
     this.#owner.admit(endpoint, welcome, this.#owner.isGiven(endpoint) || endpoint === this.routes.directEndpoint);
     if (isSeed || welcome.address === '' || welcome.address === this.endpoint) return;
-    const advice = target === undefined ? '' : ', which is too old to relay; upgrade it';
-    throw new KeyvalError('KV_UNREACHABLE', `${endpoint} leads to the node ${welcome.address}${advice}`);
+    throw new KeyvalError('KV_UNREACHABLE', `${endpoint} leads to the node ${welcome.address}`);
   }
 
   #onConnected(connection: NodeConnection, welcome: Welcome): void {
@@ -243,7 +239,7 @@ export class NodeLink implements ConnectionReader {
     this.version = welcome.version;
     this.roundTripMs = connection.roundTripMs;
     this.clusterId = welcome.clusterId;
-    this.commanderAtLogin = welcome.commander;
+    this.commanderAtLogin = welcome.commander ?? '';
     this.#awaitsMembers = welcome.address !== this.endpoint && welcome.table.members.length === 0;
     this.relayedBy = welcome.relayedBy ?? null;
     this.routes.onLogin(connection.route.endpoint, this.relayedBy !== null);

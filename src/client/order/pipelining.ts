@@ -5,7 +5,6 @@
  * *logged*, which orders it in the same way (R30). Any other read waits for the earlier writes, and makes the later
  * ones wait. It is pipelined behind a read, and is repeated if that read may have been served after it.
  */
-import { FURTHER_PREDECESSORS_VERSION, LOGGED_READS_VERSION, PIPELINING_VERSION } from '../../base/versions.ts';
 import { LISTING_FLAG, OmitFlag, ReadsFlag } from '../../protocol/client-codec.ts';
 import { GETK, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
@@ -87,8 +86,7 @@ function mayPipeline(request: Operation, link: NodeLink | null, session: Session
       if (previous.isReadable && !previous.operation?.isLogged) return false;
     } else if (!mayFollow(request, previous, link, session)) return false;
   }
-  const furtherMax = link !== null && link.version >= FURTHER_PREDECESSORS_VERSION ? FURTHER_PREDECESSORS_MAX : 0;
-  return request.row.keys === null || predecessorsOf(request).length <= 1 + furtherMax;
+  return request.row.keys === null || predecessorsOf(request).length <= 1 + FURTHER_PREDECESSORS_MAX;
 }
 
 /**
@@ -96,7 +94,7 @@ function mayPipeline(request: Operation, link: NodeLink | null, session: Session
  * turn all reads of a hot key into log entries.
  */
 function shouldLog(read: Operation, link: NodeLink | null): boolean {
-  if (link === null || link.version < LOGGED_READS_VERSION || read.sink !== null || read.body !== null) return false;
+  if (link === null || read.sink !== null || read.body !== null) return false;
   if (read.opcode === GETK ? (read.flags & (OmitFlag.mask | LISTING_FLAG)) !== 0 : isTurnRead(read)) return false;
   if (read.keyUse?.pipelining === Pipelining.declined) return false;
   for (let use = read.keyUse; use !== null; use = use.sibling)
@@ -135,7 +133,7 @@ function mayFollow(request: Operation, previous: KeyUse, link: NodeLink | null, 
 
 /** Returns true if `earlier` is in flight with a sequence number that `request` can name as its predecessor. */
 export function canName(request: Operation, earlier: Operation, link: NodeLink | null, session: Session): boolean {
-  if (link === null || link.version < PIPELINING_VERSION || !isInFlight(earlier, link)) return false;
+  if (!isInFlight(earlier, link)) return false;
   const { partition } = request;
   return earlier.partition === partition && session.at(partition).is(earlier.attachEpoch, earlier.attachOperation);
 }

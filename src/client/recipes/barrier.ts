@@ -68,7 +68,7 @@ export class Barrier {
    * that aborts or crashes before the last one arrives does not count. If its group has already counted it when its signal
    * aborts or `waitMs` elapses, it passes with the group.
    * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_ABORTED if the signal aborts; KV_USAGE if others are waiting
-   *   with another count; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED; KV_VERSION if the cluster has an old member.
+   *   with another count; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED.
    * @example
    * ```ts
    * await kv.barrier('load-test/start', 5).wait({ signal: AbortSignal.timeout(60_000) });

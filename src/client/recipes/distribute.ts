@@ -27,7 +27,6 @@ import {
   type GroupKeys,
   Identity,
   idOf,
-  isCooperative,
   isFailuresKey,
   isNeeded,
   listMembers,
@@ -102,12 +101,7 @@ class Member<V, I extends string | number> {
   readonly #overdue: Set<I> = new Set();
   #items: Map<I, number> = new Map();
   #share: Set<number> = new Set();
-  #duties: Duties = {
-    assigned: new Map(),
-    withheld: new Set(),
-    failingEverywhere: new Set(),
-    sharedFailures: new Map(),
-  };
+  #duties: Duties = { assigned: new Map(), failingEverywhere: new Set(), sharedFailures: new Map() };
   /** An item that the stored share omits, so that the next plan gives it to a newcomer. */
   #offered: number | undefined;
   /** The members' current keys. */
@@ -207,7 +201,7 @@ class Member<V, I extends string | number> {
   #onListed(keys: GroupKeys): void {
     this.#state = keys;
     const isFirst = this.#awaited === null;
-    this.#awaited = new Set(isFirst ? listMembers(keys).filter(isCooperative) : []);
+    this.#awaited = new Set(isFirst ? listMembers(keys) : []);
     if (this.#awaited.size > 0 && !this.#call.signal.aborted) {
       const { leaseMs = this.#setup.core.settings.leaseMs } = this.#setup.options;
       const [{ timers }, { signal }, silent] = [this.#ports, this.#call, this.#awaited];
@@ -241,7 +235,7 @@ class Member<V, I extends string | number> {
       this.#snapshot = new Map(this.#state);
       this.#rebalance();
     } else if (isFailuresKey(key)) this.#rebalance();
-    else if (isNew && isCooperative(id) && !this.#state.has(ITEMS_PREFIX + id)) {
+    else if (isNew && !this.#state.has(ITEMS_PREFIX + id)) {
       this.#changes += 1;
       if (this.#awaited?.size === 0) this.#publishShare();
     }
@@ -250,9 +244,7 @@ class Member<V, I extends string | number> {
   readonly #announce: () => void = this.#coalesce(async () => {
     if (this.#awaited?.size !== 0) return;
     await this.#publish(ITEMS_PREFIX + this.#identity.id, () =>
-      [...this.#items].flatMap(([item, hash]) =>
-        this.#overdue.has(item) || this.#duties.withheld.has(hash) ? [] : hash,
-      ),
+      [...this.#items].flatMap(([item, hash]) => (this.#overdue.has(item) ? [] : hash)),
     );
   });
 
@@ -271,7 +263,7 @@ class Member<V, I extends string | number> {
   });
 
   readonly #runTrials: () => void = this.#coalesce(() =>
-    this.#failures.runTrials((hash) => this.#share.has(hash) || this.#duties.withheld.has(hash), this.#call.signal),
+    this.#failures.runTrials((hash) => this.#share.has(hash), this.#call.signal),
   );
 
   #publish(key: string, hashes: () => Iterable<number>): Promise<void> {
@@ -294,10 +286,8 @@ class Member<V, I extends string | number> {
       this.#call.signal.throwIfAborted();
     }
     if (this.#plannedFrom !== this.#snapshot) this.#replan();
-    const { withheld } = this.#duties;
     this.#duties = assignDuties(this.#state, this.#plan, this.#identity.id);
     this.#failures.onOthersChanged(this.#duties, this.#call.signal);
-    if (haveDifferentKeys(withheld, this.#duties.withheld)) this.#announce();
     const moved = new KeyvalError('KV_ABORTED', `${this.#setup.subject} no longer assigns the item to this caller`);
     const surplus = [...this.#workers].filter(([item]) => !this.#isAssigned(item));
     await this.#inSlices(surplus, ([, worker]) => worker.end(moved));

@@ -1,7 +1,6 @@
 /**
- * The rules of `distribute` that supplement the plan, which must remain that of version 0.3.0 (C48). A member that
- * follows them is called cooperative, and the end of its ID shows that. It announces its failing items as the share of
- * an ID without a list, which the plan ignores and the namespaces of 0.3.0 hide.
+ * The rules of `distribute` that supplement the plan, which every process must compute alike (C48). A member announces
+ * its failing items as the share of an ID without a list, which the plan ignores.
  */
 import { largestOf, pushAll } from '../../base/arrays.ts';
 import { finish } from '../../base/mix.ts';
@@ -9,7 +8,7 @@ import type { Random } from '../../base/ports.ts';
 import { KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { contentOf, hashesIn, hashOf, ITEMS_PREFIX, SHARE_PREFIX } from './distribution-plan.ts';
 
-const COOPERATIVE_SUFFIX = `00000001${KEEP_SUFFIX}`;
+const MEMBER_SUFFIX = `00000001${KEEP_SUFFIX}`;
 const FAILURES_SUFFIX = `00000002${KEEP_SUFFIX}`;
 /** The largest share that gives up an extra item. In a larger share, one item more or less is not worth a move. */
 const SMALL_SHARE_MAX = 4;
@@ -36,7 +35,7 @@ export class Identity implements Disposable {
     const [digit] = client.digits.splice(random.u32() % client.digits.length, 1);
     const bytes = Buffer.alloc(8);
     random.fill(bytes);
-    this.id = digit + bytes.toString('hex').slice(1) + COOPERATIVE_SUFFIX;
+    this.id = digit + bytes.toString('hex').slice(1) + MEMBER_SUFFIX;
   }
 
   get hasOtherGroups(): boolean {
@@ -48,12 +47,8 @@ export class Identity implements Disposable {
   }
 }
 
-export function isCooperative(id: string): boolean {
-  return id.endsWith(COOPERATIVE_SUFFIX);
-}
-
 export function failuresKeyOf(id: string): string {
-  return SHARE_PREFIX + id.slice(0, -COOPERATIVE_SUFFIX.length) + FAILURES_SUFFIX;
+  return SHARE_PREFIX + id.slice(0, -MEMBER_SUFFIX.length) + FAILURES_SUFFIX;
 }
 
 export function isFailuresKey(key: string): boolean {
@@ -103,8 +98,6 @@ export function findExtraItem(keys: GroupKeys, plan: Plan, self: string): number
 export interface Duties {
   /** The items to work on, each with the number of extra backoff delays that precede an attempt. */
   readonly assigned: Map<number, number>;
-  /** The items to omit from the list, because only members of 0.3.0 are left to try them. */
-  readonly withheld: Set<number>;
   /** The items that fail in every member that lists them. */
   readonly failingEverywhere: Set<number>;
   /**
@@ -122,7 +115,6 @@ export interface Duties {
 export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties {
   const duties: Duties = {
     assigned: new Map(plan.get(self)?.map((hash) => [hash, 0])),
-    withheld: new Set(),
     failingEverywhere: new Set(),
     sharedFailures: new Map(),
   };
@@ -147,13 +139,11 @@ export function assignDuties(keys: GroupKeys, plan: Plan, self: string): Duties 
       if (healthy.length === 0) duties.failingEverywhere.add(hash);
       if (owner === own && (isNoneHealthy || healthy.length === 0))
         duties.sharedFailures.set(hash, candidates.length - healthy.length);
-      const substitutes = healthy.filter(({ id }) => isCooperative(id));
-      if (own.failing.has(hash) && healthy.length > 0 && substitutes.length === 0) duties.withheld.add(hash);
       if (!owner.failing.has(hash) || !candidates.includes(own)) continue;
       // With rendezvous hashing, the choice does not depend on the other items.
-      const weights: number[] = substitutes.map(({ seed }): number => finish(seed ^ hash));
+      const weights: number[] = healthy.map(({ seed }): number => finish(seed ^ hash));
       if (healthy.length === 0) duties.assigned.set(hash, owner === own ? 0 : candidates.length - 2);
-      else if (substitutes[weights.indexOf(largestOf(weights, -Infinity))] !== own) duties.assigned.delete(hash);
+      else if (healthy[weights.indexOf(largestOf(weights, -Infinity))] !== own) duties.assigned.delete(hash);
       else duties.assigned.set(hash, Math.floor((candidates.length - healthy.length) / MOVES_PER_DELAY));
     }
   return duties;

@@ -96,8 +96,7 @@ export class Latch {
   /**
    * Counts the participant with this ID, and returns how many are still missing. An ID counts only once, so it is safe
    * to repeat the call after an error or a restart.
-   * @throws KeyvalError KV_USAGE if the latch is in use with another count; KV_VERSION if the cluster has an old member;
-   *   the errors of `Client.put`.
+   * @throws KeyvalError KV_USAGE if the latch is in use with another count; the errors of `Client.put`.
    * @example
    * ```ts
    * const missing = await kv.latch('import-42/loaded', 3).countDown('shard-1');
@@ -164,7 +163,7 @@ export class Latch {
   /**
    * Waits until the latch is open, also across outages. It needs only the `read` permission.
    * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_ABORTED if the signal aborts; KV_USAGE if the latch is in use
-   *   with another count; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED; KV_VERSION if the cluster has an old member.
+   *   with another count; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED.
    * @example
    * ```ts
    * await kv.latch('import-42/loaded', 3).wait({ waitMs: 60_000 });

@@ -2,6 +2,7 @@
  * Validates the arguments that recipes share, and derives their keys. A derived key has the form
  * `NAME/KIND/PART/.keep`, where PART has no slash, so the key identifies the name and the part unambiguously.
  */
+import { startsWith } from '../../base/bytes.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX, SCHEDULE_LABELS } from '../../base/protected-keys.ts';
 import { KeyvalError, usage } from '../../errors.ts';
@@ -110,14 +111,13 @@ const STATE_FORMS: Readonly<Record<StateName, StateForm>> = {
   memberShare: { kind: 'distribute', label: SHARE_PREFIX, id: MEMBER_ID, value: startsWithHash },
   period: { kind: 'once', label: '', id: /^\d+-\d+$/, value: /^(open|done)$/ },
   schedule: { kind: 'schedule', label: SCHEDULE_LABELS.state, id: EMPTY, value: SCHEDULE_JSON },
-  // The namespaces of version 0.3.0 hide keys with these endings, and no schedule's name leads to such a state key.
+  // These keys end like a state key, but no schedule's name leads to such a state key.
   scheduleControl: { kind: 'schedule', label: SCHEDULE_LABELS.control, id: EMPTY, value: /^\{"pausedAtMs":/ },
   scheduleHistory: { kind: 'schedule', label: 'schedule{history}/state', id: EMPTY, value: /^\{"runs":\[/ },
 };
 
 function startsWithHash(value: Buffer, part: string): boolean {
-  const hash = encodeHashes(part, []);
-  return hash.equals(value.subarray(0, hash.length));
+  return startsWith(value, encodeHashes(part, []));
 }
 
 /** Returns the prefix of a recipe's keys. Except for a rate limiter's, they are in the partition of the key `name`. */

@@ -29,7 +29,7 @@ export interface RateLimiterOptions {
   readonly limit: number;
   /** The length of a window in milliseconds. The fixed window of an ID starts with its first call. */
   readonly windowMs: number;
-  /** The default is 'fixed-window'. A token bucket requires cluster version 6. */
+  /** The default is 'fixed-window'. */
   readonly algorithm?: 'fixed-window' | 'token-bucket';
   /** The number of tokens in a full bucket, which is the largest burst. The default is `limit`. */
   readonly capacity?: number;
@@ -133,8 +133,8 @@ export class RateLimiter {
 
   /**
    * Counts a call for `id`, which may be any string, unless that would exceed the limit. It never waits for capacity.
-   * @throws KeyvalError KV_USAGE if `cost` is out of range; KV_BAD_KEY if the ID is too long for a key; KV_VERSION if the
-   *   cluster has an old member; the errors of `Client.incr`.
+   * @throws KeyvalError KV_USAGE if `cost` is out of range; KV_BAD_KEY if the ID is too long for a key; the errors of
+   *   `Client.incr`.
    * @example
    * ```ts
    * const { allowed, retryAfterMs } = await kv.rateLimiter('api', { limit: 100, windowMs: 1000 }).consume('10.0.0.7');
@@ -163,7 +163,7 @@ export class RateLimiter {
   /**
    * Consumes an estimated cost like `consume`, and returns a receipt with which `settle` corrects it. Settle every
    * receipt, because the cluster stores it until then, or until an hour after its window.
-   * @throws KeyvalError KV_VERSION below cluster version 9; the errors of `consume`.
+   * @throws KeyvalError the errors of `consume`.
    * @example
    * ```ts
    * const tokens = kv.rateLimiter('tokens', { limit: 100_000, windowMs: 60_000 });
@@ -237,8 +237,8 @@ export class RateLimiter {
   /**
    * Denies every call for `id` for the next `durationMs`, or until `reset`. It shortens neither an earlier block nor a
    * window that is used up. A token bucket refills during the block, and a fixed window starts anew after it.
-   * @throws KeyvalError KV_USAGE unless `durationMs` is a positive integer of at most ten years; KV_VERSION below cluster
-   *   version 6; the errors of `Client.incr`.
+   * @throws KeyvalError KV_USAGE unless `durationMs` is a positive integer of at most ten years; the errors of
+   *   `Client.incr`.
    * @example
    * ```ts
    * await kv.rateLimiter('logins', { limit: 5, windowMs: 60_000 }).block('ada', 3_600_000);
@@ -318,12 +318,8 @@ export class RateLimiter {
   async #send(key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<RateLimitResult> {
     try {
       return resultOf(await this.#view.rate(RATE, key, payload, span, options));
-    } catch (cause) {
-      const { code } = cause as KeyvalError;
-      if (code !== 'KV_VERSION') throw code === 'KV_NOT_INTEGER' ? foreignValueError(key) : cause;
-      const feature = `${span === 0 ? 'the token bucket' : 'block'} of the rate limiter ${formatKey(this.#fullName)}`;
-      const advice = "upgrade every node first (see 'keyval cluster status'), and remove any --hold-version";
-      throw new KeyvalError(code, `${feature} requires cluster version 6; ${advice}`, { cause });
+    } catch (error) {
+      throw (error as KeyvalError).code === 'KV_NOT_INTEGER' ? foreignValueError(key) : error;
     }
   }
 }

@@ -147,7 +147,7 @@ function abandoned(state: Started, nowMs: number, policy: Policy): Started {
 /** Returns when to retry a failure that the caller saw at `seenAtMs`, on the caller's clock. */
 function findRetryTime({ last, retries, retryAtMs }: Started, seenAtMs: number, policy: Policy): number {
   const ownMs = seenAtMs + retryDelayMs(policy, retries);
-  // Version 0.3.0 stores no time if more than two retries remain.
+  // A state that was stored by 0.3.0 has no time if more than two retries remain.
   if (retryAtMs === null) return ownMs;
   const isOtherClockAhead = seenAtMs + 1 < last.scheduledAtMs + (last.durationMs ?? 0);
   return isOtherClockAhead ? Math.min(retryAtMs, ownMs) : retryAtMs;

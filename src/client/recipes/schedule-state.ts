@@ -1,6 +1,6 @@
 /**
  * The keys of a schedule: its state, its control key, its history, and an empty index entry through which listings find
- * it without a scan. Version 0.3.0 discards unknown fields of the state, so everything newer is in the other keys.
+ * it without a scan.
  */
 import { KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from '../../base/protected-keys.ts';
 import { stateKey } from './names.ts';
@@ -31,10 +31,7 @@ export interface ScheduleState {
   readonly atMostOnce: boolean;
   /** How many more attempts the occurrence of `last` may have. */
   readonly retries: number;
-  /**
-   * The time of the next retry. While `last` is running, any time means that a shutdown has interrupted it. Versions
-   * 0.3.0 and 0.4.0 ignore that, and count such an attempt.
-   */
+  /** The time of the next retry. While `last` is running, any time means that a shutdown has interrupted it. */
   readonly retryAtMs: number | null;
   /** When a process found the watermark to be far in the future. Every run clears it. */
   readonly disputedAtMs: number | null;
@@ -50,9 +47,9 @@ export interface ManualRun extends Omit<ScheduleAttempt, 'result'> {
 
 /** One of the recent runs of a schedule. */
 export interface ScheduleHistoryEntry extends ScheduleAttempt {
-  /** The Unix time of the start in milliseconds, or null if a client of version 0.3.0 had the run. */
+  /** The Unix time of the start in milliseconds, or null if it was not recorded. */
   readonly startedAtMs: number | null;
-  /** The name of the client that had the run, or null for a client of version 0.3.0. */
+  /** The name of the client that had the run, or null if it was not recorded. */
   readonly process: string | null;
   /** True if an operator requested the run. */
   readonly manual: boolean;
@@ -103,7 +100,7 @@ export function isSameAttempt(one: AttemptId, other: AttemptId | null | undefine
   return one.scheduledAtMs === other?.scheduledAtMs && one.attempt === other.attempt;
 }
 
-/** @internal Adds the last attempt of a state to a history that lacks it, because a client of version 0.3.0 made it. */
+/** @internal Adds the last attempt of a state to a history that lacks it, as in a schedule that was stored by 0.3.0. */
 export function includeAttempt(runs: History['runs'], last: ScheduleAttempt | null): History['runs'] {
   if (last === null || runs.some((run) => isSameAttempt(run, last))) return runs;
   const newer = runs.findLastIndex((run) => run.manual && (run.startedAtMs ?? 0) >= last.scheduledAtMs);

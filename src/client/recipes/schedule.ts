@@ -286,10 +286,9 @@ class Scheduler {
     try {
       await view.put(this.#records.keys.index, '');
     } catch (error) {
-      // Nodes before version 7 reject the entry of a restricted user, until they are upgraded.
       const isRejected = !this.#isTemporary(error) && !call.signal.aborted;
       this.#indexAtMs = isRejected ? this.#ports.clock.monotonicMs() + 10 * MINUTE_MS : 0;
-      const text = `it runs, but listings omit it until upgraded nodes accept its index entry: ${errorText(error)}`;
+      const text = `it runs, but listings omit it until the cluster accepts its index entry: ${errorText(error)}`;
       if (isRejected && !this.#hasIndexFailed) this.#warn(new KeyvalError((error as KeyvalError).code, text));
       this.#hasIndexFailed ||= isRejected;
     }

@@ -110,8 +110,7 @@ export class Semaphore {
    * Waits for free permits, by default without a time limit, and returns them. The client renews their lease until you
    * release them.
    * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_ABORTED if the signal aborts; KV_USAGE if `permits` is out
-   *   of range, or if the semaphore is in use with another limit below cluster version 6; KV_VERSION if the cluster
-   *   has an old member.
+   *   of range.
    * @example
    * ```ts
    * await using permit = await kv.semaphore('gpu', 3).acquire({ permits: 2, waitMs: 5000 });

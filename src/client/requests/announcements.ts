@@ -2,7 +2,6 @@
  * Reports the client's actions to the audit trail. An announcement goes to the next node that replies, so it avoids a
  * dead node and leaves before its action ends. It has no reply, timer or retry, so nothing ever waits for it.
  */
-import { AUDIT_VERSION } from '../../base/versions.ts';
 import { type AnnouncedAction, type Announcement, shortenForAudit } from '../../protocol/announcement.ts';
 import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -23,10 +22,9 @@ export class Announcements {
     else last.omitted = (last.omitted ?? 0) + 1;
   }
 
-  /** Sends the announcements on the first link whose node understands them, or discards them if there is none. */
-  send(links: readonly NodeLink[]): void {
-    const link = links.find(({ up, version }) => up && version >= AUDIT_VERSION);
+  /** Sends the announcements on a link that is up. */
+  send(link: NodeLink): void {
     for (const announcement of this.unsent.splice(0))
-      link?.frames.write(CLUS, PUSH_MESSAGE_ID, Buffer.from(JSON.stringify(announcement)));
+      link.frames.write(CLUS, PUSH_MESSAGE_ID, Buffer.from(JSON.stringify(announcement)));
   }
 }

@@ -6,7 +6,6 @@
 import { concatBytes, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { CLOCK_DRIFT } from '../../base/clock-drift.ts';
 import type { Clock } from '../../base/ports.ts';
-import { TICKETS_VERSION } from '../../base/versions.ts';
 import { KeyvalError, reasonOf } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { NAME_BYTES_MAX } from '../../protocol/limits.ts';
@@ -80,7 +79,7 @@ export class Attacher {
     attachment.attaching = true;
     const { first, hasRequested } = attachment;
     attachment.hasRequested = true;
-    if (first !== null && (first.clusterId !== link.clusterId || link.version < TICKETS_VERSION)) first.ticket = null;
+    if (first !== null && first.clusterId !== link.clusterId) first.ticket = null;
     const { leaseMs } = this.#session;
     const attached = (reply: unknown): void => {
       const { epoch, operation } = splitRevision(reply as bigint);

@@ -243,7 +243,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   reply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    if (this.announcements.unsent.length > 0) this.announcements.send([link, ...this.#links]);
+    if (this.announcements.unsent.length > 0) this.announcements.send(link);
     this.#replies.take(link, operation, frame);
   }
 

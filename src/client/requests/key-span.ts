@@ -1,5 +1,6 @@
 /** Validates the prefix and bounds of a scan or range, and tracks the part of it that remains to be read. */
 import { compareKeys, keyAfter } from '../../base/byte-order.ts';
+import { startsWith } from '../../base/bytes.ts';
 import { partitionOfSlot, slotOfPrefix } from '../../base/hash-slot.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
@@ -37,7 +38,7 @@ export function spanOf(options: SpanOptions): KeySpan | null {
   // All keys between two bounds start with the bounds' common prefix, which may contain a hash tag or be one that the
   // user may read.
   const implied = from.subarray(0, Math.min(sharedLength(from, to), KEY_BYTES_MAX));
-  const isNarrower = sharedLength(implied, prefix) === prefix.length;
+  const isNarrower = startsWith(implied, prefix);
   return { prefix: isNarrower ? implied : prefix, from, to, reverse: options.reverse ?? false };
 }
 

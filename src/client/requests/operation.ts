@@ -6,16 +6,14 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { GROUP_FENCES_VERSION, LOCK_FLAGS_VERSION } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
-import { describeExcess, versionOfOperations } from '../../protocol/atomic-codec.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, GETK, LCKK, MGET } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
-import { lockFlagsOf, Payload } from '../../protocol/write.ts';
+import { Payload } from '../../protocol/write.ts';
 import type { CachedRead } from '../cache/cached-reads.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Outline } from '../connection/reply-decoders.ts';
@@ -187,23 +185,6 @@ export class Operation {
     this.deadlineMs = deadlineMs;
     this.resolve = resolve;
     this.reject = reject;
-  }
-
-  /** The oldest protocol version of a node that understands this request. */
-  get version(): number {
-    if (this.fence?.locks !== undefined) return GROUP_FENCES_VERSION;
-    if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
-      return LOCK_FLAGS_VERSION;
-    const { payload } = this;
-    if ((this.opcode === ATOM || this.opcode === MGET) && payload)
-      return versionOfOperations(payload, 0, payload.length);
-    return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
-  }
-
-  /** Returns the error message if this is a transaction that is too large for a node of `version`, or else null. */
-  excessAt(version: number): string | null {
-    const { opcode, payload } = this;
-    return (opcode === ATOM || opcode === MGET) && payload ? describeExcess(version, payload, 0, payload.length) : null;
   }
 
   /** The ID of the turn that a transaction's commit ends (C40), or 0. It is sent in place of a revision. */

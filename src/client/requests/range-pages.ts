@@ -10,7 +10,6 @@
  * of its own, whose requests are routed and retried like any other read.
  */
 import { readU16 } from '../../base/bytes.ts';
-import { RNGE } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/range-codec.ts';
 import { type Router, throwIfPartitionsChanged } from '../connection/router.ts';
 import { isInSpan, type KeySpan, orderOf, partitionOfPrefix, spanAfter } from './key-span.ts';
@@ -52,7 +51,6 @@ export class RangePages<V> {
   /**
    * Returns the next entries, or none at the end of the range. `wanted` is the number of entries that the caller still
    * needs, which limits how many are requested.
-   * @throws KeyvalError KV_VERSION if a primary does not support RNGE.
    */
   async next(wanted: number): Promise<PageEntry<V>[]> {
     const pageSize = Math.min(wanted, this.#reader.pageSize);
@@ -119,7 +117,7 @@ export class RangePages<V> {
 
   #request(span: KeySpan, partitions: readonly number[], entriesMax: number): Promise<Uint8Array> {
     const flags = this.#reader.flags | (span.reverse ? codec.RangeFlag.reverse : 0);
-    return this.#reader.request(RNGE, partitions[0] as number, codec.encodeRange(span, partitions, entriesMax, flags));
+    return this.#reader.request(partitions[0] as number, codec.encodeRange(span, partitions, entriesMax, flags));
   }
 
   /** Decodes a reply, and rejects one that would keep the range from making progress. */

@@ -201,7 +201,6 @@ export class Replies {
     link.pending.remove(operation);
     if (operation.row.callerRetries === 'if-rerouted') return this.#endings.reject(operation, error);
     const isStall = hasReason(error, 'store-stall');
-    if (operation.isLogged && error.code === 'KV_VERSION') return this.#onDeclined(link, operation);
     // Only the wait for the store can fail a read after it was logged.
     if (operation.isLogged && !isStall) operation.attempts -= 1;
     if (isStall && delaysRead(operation)) operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;

@@ -8,7 +8,6 @@ import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { GETK, GETL, LCKK, LOAD, MGTL } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
-import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import {
   beginWrite,
   fenceTail,
@@ -45,16 +44,14 @@ export class RequestEncoder {
     codec.writeGet(frames, opcode, messageId, this.#timeLeft(operation), flags, bytes, length);
   }
 
-  /** Encodes an MGET. Its turn is left out unless the node `supportsTurns`. */
-  multiGet(frames: FrameWriter, operation: Operation, supportsTurns: boolean): void {
+  multiGet(frames: FrameWriter, operation: Operation): void {
     const payload = operation.payload as Uint8Array;
-    const omitsTurn = !supportsTurns && (operation.flags & TurnFlag.named) !== 0;
     frames.begin(operation.opcode, operation.messageId);
     frames.u32(this.#timeLeft(operation));
-    frames.u8(omitsTurn ? operation.flags & ~TurnFlag.mask : operation.flags);
+    frames.u8(operation.flags);
     frames.u16(this.key.length);
     frames.bytes(this.key.bytes, 0, this.key.length);
-    frames.bytes(payload, 0, omitsTurn ? payload.length - TURN_BYTES : payload.length);
+    frames.bytes(payload, 0, payload.length);
     frames.end();
   }
 

@@ -1,4 +1,4 @@
-/** Decodes the entries of scan and range replies (SCND and RNGD). */
+/** Decodes the entries in the replies (RNGD) to a scan or a range. */
 import { readBigU64, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VALUE_NOT_INCLUDED } from '../../protocol/client-codec.ts';
@@ -32,11 +32,11 @@ export type PageEntry<V> = ScannedEntry<V> & { readonly large: boolean };
 
 /** Sends the requests of one scan or range. */
 export interface PageReader<V> {
-  /** The flags for the read consistency and for values, which are the same in SCAN and RNGE. */
+  /** The flags for the read consistency and for values. */
   readonly flags: number;
   readonly pageSize: number;
-  /** Sends a request to the primary of `partition` and returns the body of the reply. */
-  request(opcode: number, partition: number, body: Uint8Array): Promise<Uint8Array>;
+  /** Sends an RNGE request to the primary of `partition` and returns the body of the reply. */
+  request(partition: number, body: Uint8Array): Promise<Uint8Array>;
   /** Decodes `count` entries, starting at `body[start]`. */
   decode(body: Uint8Array, start: number, count: number): PageEntry<V>[];
 }

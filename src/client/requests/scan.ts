@@ -1,18 +1,15 @@
-/**
- * Implements `scan` and `range`. Both read the nodes' ordered indexes (range-pages.ts). If a primary is too old for
- * that, `scan` returns the remaining keys in no particular order, while `range` has to select each batch of keys from a
- * complete scan (unordered-scan.ts).
- */
+/** Implements `scan` and `range`. Both read the nodes' ordered indexes (range-pages.ts). */
 import { keyAfter } from '../../base/byte-order.ts';
 import { bytes, flag, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import { type KeyvalError, usage } from '../../errors.ts';
 import { isCachedRead, ReadsFlag, ScanFlag } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
+import { RNGE } from '../../protocol/opcode.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
+import type { Router } from '../connection/router.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type ReadOptions, readKinds, validateOptions } from '../input/request-options.ts';
 import { requestBody } from './body-request.ts';
-import type { Dispatcher } from './dispatcher.ts';
 import { type KeySpan, spanAfter, spanOf } from './key-span.ts';
 import { RangePages } from './range-pages.ts';
 import type { Requester } from './requester.ts';
@@ -24,7 +21,6 @@ import {
   type ScannedEntry,
   withoutValue,
 } from './scan-entries.ts';
-import { firstEntries, unorderedPages } from './unordered-scan.ts';
 
 /** The options of `scan`. `timeoutMs` applies to each page. */
 export interface ScanOptions extends ReadOptions {
@@ -77,13 +73,8 @@ export async function* listEntries<V>(
   let wanted = limit;
   // The pages grow with the number of omitted entries, so that a small limit does not take a page for each of them.
   let omitted = 0;
-  for await (const entries of pagesOf(
-    requester.core.dispatcher,
-    reader,
-    span,
-    method === 'range',
-    () => wanted + omitted,
-  )) {
+  const { router } = requester.core.dispatcher;
+  for await (const entries of pagesOf(router, reader, span, method === 'scan', () => wanted + omitted)) {
     const readAhead = createReadAhead(entries, includes, (entry) => fetchValue(requester, entry, largeRead));
     for (const [index, listed] of entries.entries()) {
       const entry = listed.large ? await fetchValue(requester, listed, largeRead) : listed;
@@ -124,41 +115,25 @@ function createReadAhead<V>(
   };
 }
 
-/** Yields the entries of a span in batches. It switches to SCAN wherever it meets a node that is too old for RNGE. */
+/**
+ * Yields the entries of a span in batches. A scan of several pages ends at the current greatest key. Otherwise it would
+ * never end while a writer appends keys faster than the caller consumes them.
+ */
 async function* pagesOf<V>(
-  dispatcher: Dispatcher,
+  router: Router,
   reader: PageReader<V>,
   span: KeySpan,
-  mustBeOrdered: boolean,
+  isScan: boolean,
   wanted: () => number,
 ): AsyncGenerator<readonly PageEntry<V>[]> {
-  let unread = span;
-  let pages: RangePages<V> | null = null;
-  for (let hasMore = true; hasMore; ) {
-    let entries: PageEntry<V>[];
-    try {
-      pages ??= new RangePages(dispatcher.router, reader, unread);
-      entries = await pages.next(wanted());
-      if (!mustBeOrdered && !pages.isDone && unread === span) {
-        // A scan of several pages ends at the current greatest key. Otherwise it would never end while a writer appends
-        // keys faster than the caller consumes them.
-        const [greatest] = await new RangePages(dispatcher.router, reader, { ...span, reverse: true }).next(1);
-        unread = { ...span, to: keyAfter((greatest ?? (entries.at(-1) as PageEntry<V>)).keyBytes) };
-        pages = null;
-      }
-    } catch (error) {
-      if ((error as KeyvalError).code !== 'KV_VERSION') throw error;
-      if (!mustBeOrdered) {
-        for await (const page of unorderedPages(dispatcher, reader, unread)) yield page.entries;
-        return;
-      }
-      ({ entries, hasMore } = await firstEntries(dispatcher, reader, unread, wanted()));
-      pages = null;
-    }
-    if (entries.length === 0) return;
-    unread = spanAfter(unread, (entries.at(-1) as PageEntry<V>).keyBytes);
-    yield entries;
+  let pages = new RangePages(router, reader, span);
+  let entries = await pages.next(wanted());
+  const last = entries.at(-1);
+  if (isScan && last !== undefined && !pages.isDone) {
+    const [greatest = last] = await new RangePages(router, reader, { ...span, reverse: true }).next(1);
+    pages = new RangePages(router, reader, spanAfter({ ...span, to: keyAfter(greatest.keyBytes) }, last.keyBytes));
   }
+  for (; entries.length > 0; entries = await pages.next(wanted())) yield entries;
 }
 
 function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlags: number): PageReader<V> {
@@ -172,8 +147,15 @@ function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlag
   return {
     flags: (readFlags & ReadsFlag.mask) | (values ? ScanFlag.values : 0),
     pageSize,
-    request: (opcode, partition, body) =>
-      requestBody(dispatcher, { opcode, partition, body, signal, failsFast, deadlineMs: requester.deadline(options) }),
+    request: (partition, body) =>
+      requestBody(dispatcher, {
+        opcode: RNGE,
+        partition,
+        body,
+        signal,
+        failsFast,
+        deadlineMs: requester.deadline(options),
+      }),
     decode: (body, start, count) => readEntries(body, start, count, codec, values),
   };
 }

@@ -7,17 +7,7 @@
 import { readI32, readU32 } from '../../base/bytes.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock } from '../../base/ports.ts';
-import {
-  BULK_TRANSACTIONS_VERSION,
-  COPIES_VERSION,
-  FAST_REJECTION_VERSION,
-  LOGGED_READS_VERSION,
-  TURN_ROUND_TRIP_VERSION,
-  TURNS_VERSION,
-} from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
-import { ReadsFlag } from '../../protocol/client-codec.ts';
-import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { roundTripFlags, TurnFlag } from '../../protocol/turn-codec.ts';
 import { PENDING_EPOCH, WriteFlag } from '../../protocol/write.ts';
@@ -127,13 +117,9 @@ export class Sender {
 
   #send(operation: Operation, link: NodeLink): void {
     if (!link.up) return this.#waitFor(operation, link);
-    if (link.version < PROTOCOL_VERSION && link.version < operation.version)
-      return this.#retries.failed(operation, tooOld(link));
-    const excess = link.version < BULK_TRANSACTIONS_VERSION ? operation.excessAt(link.version) : null;
-    if (excess !== null) return this.#retries.failed(operation, new KeyvalError('KV_TOO_LARGE', excess));
+    if (link.version < (operation.row.minVersion ?? 0)) return this.#retries.failed(operation, tooOld(operation, link));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
-    if (operation.opcode === op.ATOM && link.version < TURNS_VERSION) operation.turnId = 0;
     this.#sendWrite(operation, link);
   }
 
@@ -226,10 +212,7 @@ export class Sender {
       operation.chosenReplica = link;
       operation.sentAtMs = this.#encoder.nowMs;
     }
-    if (operation.cached !== null) {
-      operation.sentAtMs = operation.cached.askedMs;
-      if (link.version < COPIES_VERSION) operation.flags = ReadsFlag.lease;
-    }
+    if (operation.cached !== null) operation.sentAtMs = operation.cached.askedMs;
     this.#recordAttempt(operation, link);
     this.#encoder.get(link.frames, operation);
   }
@@ -243,9 +226,8 @@ export class Sender {
         'the session was lost before the reply arrived, and a repeated read could see later writes; read again';
       return this.#endings.reject(read, new KeyvalError('KV_UNREACHABLE', text, { cause: read.lastError }));
     }
-    // With an older primary, the cluster is too old to have logged an attempt.
-    if (!isCurrent || link.version < LOGGED_READS_VERSION) {
-      Object.assign(read, { isLogged: false, attempts: 0 }, isCurrent ? {} : { sequence: NO_SEQUENCE });
+    if (!isCurrent) {
+      Object.assign(read, { isLogged: false, attempts: 0, sequence: NO_SEQUENCE });
       return this.attempt(read);
     }
     if (read.sequence === NO_SEQUENCE) read.copyInput();
@@ -258,9 +240,8 @@ export class Sender {
     if (operation.isLogged) return this.#sendLoggedRead(operation, link);
     this.#recordAttempt(operation, link);
     operation.sentAtMs = this.#encoder.nowMs;
-    if ((operation.flags & TurnFlag.named) !== 0 && link.version >= TURN_ROUND_TRIP_VERSION)
-      operation.flags |= roundTripFlags(link.roundTripMs);
-    this.#encoder.multiGet(link.frames, operation, link.version >= TURNS_VERSION);
+    if ((operation.flags & TurnFlag.named) !== 0) operation.flags |= roundTripFlags(link.roundTripMs);
+    this.#encoder.multiGet(link.frames, operation);
   }
 
   #sendBody(operation: Operation, link: NodeLink): void {
@@ -343,7 +324,7 @@ export class Sender {
   #writeFrame(operation: Operation, link: NodeLink, lowestUnacknowledged: number, payload: Uint8Array | null): void {
     this.#recordAttempt(operation, link);
     this.#session.hasWritten = true;
-    if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
+    if (allowsFastRejection(operation)) operation.flags |= WriteFlag.onlyAttempt;
     else operation.flags &= ~WriteFlag.onlyAttempt;
     this.#encoder.write(link.frames, operation, lowestUnacknowledged, this.#order.predecessorsOf(operation), payload);
   }
@@ -464,14 +445,14 @@ function assignSequence(operation: Operation, attachment: Attachment): boolean {
  * After an attempt that got no reply, only a logged rejection is final, because that attempt may still arrive (R24). A
  * write that is pipelined with others needs a log entry too, so that its successor can be appended (R29).
  */
-function allowsFastRejection({ opcode, flags, span, unknown, keyUse }: Operation, link: NodeLink): boolean {
+function allowsFastRejection({ opcode, flags, span, unknown, keyUse }: Operation): boolean {
   const isConditional = opcode === op.LCKK ? span === 0 : (flags & WriteFlag.ifRevision) !== 0;
-  if (!isConditional || unknown || link.version < FAST_REJECTION_VERSION) return false;
+  if (!isConditional || unknown) return false;
   return keyUse === null || (keyUse.previous === null && keyUse.next === null);
 }
 
-function tooOld({ endpoint }: NodeLink): KeyvalError {
-  const text = `${endpoint} is too old to support this request; upgrade every node first (see 'keyval cluster status')`;
+function tooOld({ row }: Operation, { endpoint, version }: NodeLink): KeyvalError {
+  const text = `${row.feature} requires protocol version ${row.minVersion}, but ${endpoint} has version ${version}; upgrade every node first (see 'keyval cluster status')`;
   return new KeyvalError('KV_VERSION', text);
 }
 

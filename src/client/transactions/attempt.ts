@@ -6,7 +6,6 @@ import { readBigU64, readU16, readU32, readU48, writeU32 } from '../../base/byte
 import { hasReason, KeyvalError } from '../../errors.ts';
 import {
   ATOMIC_LIMITS,
-  ATOMIC_OPERATIONS_MAX,
   ATOMIC_VALUE_BYTES_MAX,
   AtomicKind,
   type AtomicLimits,
@@ -37,6 +36,9 @@ import {
   tagOf,
 } from './operations.ts';
 
+/** The number of operations up to which a request is filled with keys that the callback has not asked for. */
+const READ_AHEAD_OPERATIONS_MAX = 128;
+
 /** The turn to which a request belongs. */
 export interface RequestTurn {
   /** The turn's ID for ATOM, and its `TurnFlag` bits for MGET. */
@@ -47,7 +49,7 @@ export interface RequestTurn {
   readonly readsAhead?: boolean;
   /** The read-only call to which the MGET belongs. */
   readonly pageOf?: PagedRead;
-  /** Called if the ATOM is sent immediately, to a node that supports turns. */
+  /** Called if the ATOM is sent immediately. */
   readonly onSent?: () => void;
 }
 
@@ -61,11 +63,11 @@ export interface TransactionLink {
   endTurn(first: Step, payload: Uint8Array): void;
   /** Receives the total size of the values that an attempt has read or returns. It may throw to prevent the commit. */
   onRead?(bytes: number): void;
-  /** Returns the size above which `readEntries` omits a key's value, instead of 64 KiB. Requires cluster version 7. */
+  /** Returns the size above which `readEntries` omits a key's value, instead of 64 KiB. */
   valueLimitOf?(key: string): number;
   /** Replaces ATOMIC_LIMITS. A node accepts more only from an internal client. */
   limits?: AtomicLimits;
-  /** If true, keys from `readEntries` may expire during later reads (C44). It requires cluster version 9. */
+  /** If true, keys from `readEntries` may expire during later reads (C44). */
   allowsExpiry?: boolean;
 }
 
@@ -295,8 +297,7 @@ export class Attempt {
 
   /** Returns the keys of earlier attempts that fit into a request for `wanted` with this many other checks. */
   #keysToReadAhead(wanted: readonly string[], checks: number): readonly string[] {
-    // Reading ahead must not make the request too large for an older cluster.
-    const count = ATOMIC_OPERATIONS_MAX - this.#checks.size - checks - wanted.length;
+    const count = READ_AHEAD_OPERATIONS_MAX - this.#checks.size - checks - wanted.length;
     if (this.#contention === null || count <= 0) return NO_KEYS;
     const tag = this.#link.partitions() === 1 ? null : tagOf(wanted[0] as string);
     return this.#contention.readKeys

@@ -26,7 +26,7 @@ import {
 } from './operations.ts';
 import { RunState, Transaction } from './transaction.ts';
 
-/** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
+/** A transaction that still fails after a plain and a guarded turn also backs off. */
 const BACKOFF_FROM_ATTEMPT = 3;
 /**
  * The number of conflicts that a callback may cause itself on one key before the call fails. They count per key,

@@ -142,7 +142,7 @@ export class Transaction<V = string, Input = V> {
   /**
    * Returns the value, revision and remaining TTL of a key, or null if the key does not exist. It includes this
    * transaction's earlier writes. Unlike after `get`, the callback is also run again if only the key's TTL changes.
-   * @throws KeyvalError the same errors as {@link Transaction.get}; KV_VERSION if a node runs an older release.
+   * @throws KeyvalError the same errors as {@link Transaction.get}.
    * @example
    * ```ts
    * await kv.transaction(async (tx) => {

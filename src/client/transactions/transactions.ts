@@ -112,7 +112,6 @@ export class Transactions<V> {
         operation.turnId = turn?.field ?? 0;
       } else operation.flags = this.#requester.freshReadFlags | (turn?.field ?? 0);
       this.#requester.target.submit(operation, options?.signal);
-      // The sender clears the turn's ID for an older node.
       if (operation.attempts > 0 && operation.turnId !== 0) turn?.onSent?.();
     }) as Promise<Uint8Array>;
   }

@@ -1,5 +1,4 @@
 /** Sends a client's VINE requests to one node, from the initial hello until the client switches to another node. */
-import { GOSSIP_VERSION } from '../../base/versions.ts';
 import { hasTrait, KeyvalError } from '../../errors.ts';
 import { VINE } from '../../protocol/opcode.ts';
 import { encodeVine, type VineArguments, VineCommand, type VineReply } from '../../protocol/vine-codec.ts';
@@ -49,11 +48,6 @@ export class VineNode {
     const { link } = this;
     const { clock } = this.#dispatcher.ports;
     if (!link.up || link.incarnation !== this.#incarnation) throw this.#declined('is not connected');
-    if (link.version < GOSSIP_VERSION)
-      throw new KeyvalError(
-        'KV_VERSION',
-        `${link.endpoint} runs a version that does not support gossip; upgrade it to use kv.vine`,
-      );
     const replyDeadlineMs = clock.monotonicMs() + REPLY_TIMEOUT_MS;
     const bound = this.#aheadMs === null ? {} : { untilMs: Math.floor(replyDeadlineMs + this.#aheadMs) };
     this.#inFlight.add(stop);
@@ -118,8 +112,7 @@ export class NodeChoice {
 
   /**
    * Returns the current node, or finds one by trying each node at most once.
-   * @throws KeyvalError KV_UNREACHABLE if no node is available right now, KV_VERSION if all nodes are too old for
-   *   gossip, or KV_USAGE if all have gossip turned off.
+   * @throws KeyvalError KV_UNREACHABLE if no node is available right now, or KV_USAGE if all have gossip turned off.
    */
   node(): Promise<VineNode> {
     if (this.#chosen?.isFresh) return Promise.resolve(this.#chosen);

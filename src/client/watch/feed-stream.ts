@@ -102,9 +102,9 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
 
   /**
    * Returns an iterator that continues after the updates that have been read. Only one loop can read at a time.
-   * @throws KeyvalError KV_FORBIDDEN if the user may not read the range, also after the start; KV_ABORTED or KV_CLOSED;
-   *   KV_VERSION if the cluster has an old member. Before a watch's first `synced`, also KV_NO_QUORUM, KV_OVERLOADED,
-   *   KV_OUT_OF_MEMORY, KV_LAGGING or KV_DEADLINE. KV_USAGE if another loop is reading, or if the stream has ended.
+   * @throws KeyvalError KV_FORBIDDEN if the user may not read the range, also after the start; KV_ABORTED or KV_CLOSED.
+   *   Before a watch's first `synced`, also KV_NO_QUORUM, KV_OVERLOADED, KV_OUT_OF_MEMORY, KV_LAGGING or KV_DEADLINE.
+   *   KV_USAGE if another loop is reading, or if the stream has ended.
    */
   [Symbol.asyncIterator](): AsyncIterator<Update, void, undefined> & AsyncIterable<Update> {
     const { noun, method } = this.#words;

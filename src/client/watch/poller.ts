@@ -9,7 +9,6 @@
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import { NO_USER } from '../../base/shares.ts';
-import { FEED_OWNERS_VERSION } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { POLL, UNPL } from '../../protocol/opcode.ts';
 import * as wire from '../../protocol/poll-codec.ts';
@@ -224,17 +223,17 @@ export class Poller<V> {
     const operation = new Operation(POLL, '', null, this.#nowMs + waitMs + REPLY_MS, onEnd, onEnd);
     operation.link = route.link;
     operation.shape = Shape.raw;
-    operation.body = this.#encode(route.link as NodeLink, partitions, waitMs, purpose);
+    operation.body = this.#encode(partitions, waitMs, purpose);
     const poll: Poll = { route, partitions, operation, isConfirm, result: null };
     this.#activeAtMs = this.#nowMs;
     this.#parts.dispatcher.submit(operation);
     return poll;
   }
 
-  #encode(link: NodeLink, partitions: readonly number[], waitMs: number, purpose: Purpose): Uint8Array {
+  #encode(partitions: readonly number[], waitMs: number, purpose: Purpose): Uint8Array {
     const isConfirm = purpose !== 'wait';
     const { range, codec, readFlags, owner } = this.#parts;
-    const ownerFlag = owner !== NO_USER && link.version >= FEED_OWNERS_VERSION ? PollFlag.owner : 0;
+    const ownerFlag = owner === NO_USER ? 0 : PollFlag.owner;
     const kind = (codec === null ? 0 : PollFlag.values) | (range.isPrefix ? PollFlag.prefix : 0);
     const flags = readFlags | kind | (range.isChannel ? PollFlag.channel : 0) | (isConfirm ? PollFlag.confirm : 0);
     const body = wire.encodePoll(waitMs, flags | ownerFlag, this.cursor.cluster, range.bytes, partitions.length);

@@ -36,7 +36,7 @@ export class ScopeQuery {
 
   /**
    * Returns the holders and waiters of the scope.
-   * @throws KeyvalError KV_VERSION or KV_OVERLOADED if they cannot be read completely.
+   * @throws KeyvalError KV_OVERLOADED if they cannot be read completely.
    */
   async run(): Promise<WebLockSnapshot> {
     try {
@@ -67,8 +67,7 @@ export class ScopeQuery {
     for (let from: LocksCursor | null = { partition, slot: 0 }; from?.partition === partition; ) {
       const page: LocksAnswer | null = await this.#listPage(from);
       if (page === null) return null;
-      if (page.walked === undefined || page.matching > page.locks.length) throw this.#oldNodeError();
-      if (!page.walked.some(([walked]) => walked === partition)) return null;
+      if (!page.walked?.some(([walked]) => walked === partition)) return null;
       if (page.next?.partition === partition && !(page.next.slot > from.slot))
         throw new RangeError('the cursor did not advance');
       for (const lock of page.locks) locks.push(lock);
@@ -91,11 +90,10 @@ export class ScopeQuery {
   async #snapshotOf(locks: readonly LockFacts[]): Promise<WebLockSnapshot> {
     const snapshot: WebLockSnapshot = { held: [], pending: [] };
     for (const listed of locks) {
-      const key = 'key' in listed ? Buffer.from(listed.key) : Buffer.from(listed.key64, 'base64');
-      if (key.length < listed.keyBytes) throw this.#oldNodeError();
-      const name = 'key' in listed ? nameOfKey(this.#prefix, listed.key) : null;
+      if (!('key' in listed)) continue;
+      const name = nameOfKey(this.#prefix, listed.key);
       if (name === null) continue;
-      const lock = isTruncated(listed) ? await this.#readCompletely(key.toString()) : listed;
+      const lock = isTruncated(listed) ? await this.#readCompletely(listed.key) : listed;
       for (const holder of lock?.holders ?? []) snapshot.held.push(infoOf(name, holder));
       for (const waiter of lock?.waiters ?? []) snapshot.pending.push(infoOf(name, waiter));
     }
@@ -107,11 +105,10 @@ export class ScopeQuery {
     const query = { command: 'lock', name: { key } } as const;
     const { lock } = await this.#request<LockAnswer>(query);
     if (lock === null) return null;
-    const complete = await fetchFullLists(lock, async (wanted) => {
-      const { page } = await this.#request<{ page?: LockPage }>({ ...query, page: wanted });
-      if (page === undefined) throw this.#oldNodeError();
-      return page;
-    });
+    const complete = await fetchFullLists(
+      lock,
+      async (page) => (await this.#request<{ page?: LockPage }>({ ...query, page })).page,
+    );
     if (!isTruncated(complete)) return complete;
     throw this.#incomplete('KV_OVERLOADED', `the queue of ${formatKey(key)} changes too quickly; try again later`);
   }
@@ -124,11 +121,6 @@ export class ScopeQuery {
       deadlineMs: this.#dispatcher.ports.clock.monotonicMs() + this.#timeoutMs,
     });
     return JSON.parse(new TextDecoder().decode(reply)) as T;
-  }
-
-  #oldNodeError(): KeyvalError {
-    const advice = "upgrade every node first (see 'keyval cluster status')";
-    return this.#incomplete('KV_VERSION', `its primary is too old to list them all; ${advice}`);
   }
 
   #incomplete(code: KeyvalError['code'], reason: string): KeyvalError {

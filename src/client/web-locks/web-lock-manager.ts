@@ -49,7 +49,7 @@ export class WebLockManager {
   /**
    * Requests a lock with the given options, and returns the result of `callback` after the release.
    * @throws The signal's reason if it aborts before the callback is called. DOMException NotSupportedError if the
-   *   options conflict. KeyvalError KV_VERSION for `steal` if the cluster has an old member.
+   *   options conflict.
    * @example
    * ```ts
    * await kv.locks.request('report', { ifAvailable: true }, (lock) => console.log(lock ? 'granted' : 'busy'));
@@ -66,8 +66,8 @@ export class WebLockManager {
 
   /**
    * Returns all holders and waiting requests of the scope. The result reflects this client's earlier calls.
-   * @throws KeyvalError KV_VERSION or KV_OVERLOADED if the result would be incomplete; KV_FORBIDDEN without the `lock`
-   *   permission for the scope.
+   * @throws KeyvalError KV_OVERLOADED if the result would be incomplete; KV_FORBIDDEN without the `lock` permission
+   *   for the scope.
    * @example
    * ```ts
    * const { held, pending } = await kv.locks.query();
