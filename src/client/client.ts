@@ -727,8 +727,6 @@ export class Client<V = string> extends EventEmitter<ClientEvents> implements As
    *
    * Entries are fetched in pages, which contain only committed data. A key that exists during the entire scan is
    * returned exactly once, even across a failover. Use `range` if the order matters.
-   * @throws KeyvalError KV_NO_QUORUM if the cluster has nodes older than protocol version 5 and a partition's primary
-   *   changes after about three million of its keys were read; restart the scan.
    * @example
    * ```ts
    * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);

@@ -19,16 +19,6 @@ for (const [name, create] of Object.entries(adapters)) {
     await Promise.all(calls);
     t.deepEqual(await Promise.all(['earlier', 'again', 'later'].map(store.has)), [false, true, true]);
   });
-
-  test(`the storage adapter for the ${name} library can write and clear() when it is given a keyval client of release 0.1.0`, async (t) => {
-    const kv = await server.client();
-    const text = Object.assign(kv.adapterView(), { sweep: undefined, getEntryUnordered: undefined });
-    const store = create({ text } as never, { prefix: `old-${name}` });
-    await store.write('a');
-    t.true(await store.has('a'));
-    await store.clear();
-    t.false(await store.has('a'));
-  });
 }
 
 for (const [version, Keyv] of [

@@ -114,7 +114,6 @@ const cases: Cases<Client> = {
     removeMember: (kv, o) => kv.admin(o).removeMember('127.0.0.1:1'),
     loadFromStore: (kv, o) => kv.admin(o).loadFromStore(),
     recover: (kv, o) => kv.admin(o).recover(kv.dispatcher.links[0]?.endpoint ?? '', true),
-    reform: (kv, o) => kv.admin(o).reform(kv.dispatcher.links[0]?.endpoint ?? '', true),
     locks: (kv, o) => kv.admin(o).locks(),
     waitedLocks: (kv, o) => kv.admin(o).waitedLocks(),
     schedules: (kv, o) => kv.admin(o).schedules(),

@@ -15,10 +15,6 @@ function piece(walked: readonly [number, number][], next: LocksAnswer['next'] = 
   return { locks, matching, partitions: walked.length, walked, next };
 }
 
-function released({ walked: _, ...rest }: LocksAnswer): LocksAnswer {
-  return rest;
-}
-
 const partitionsOf = (answers: LocksAnswer[][]): unknown[] => {
   const { locks, matching, partitions } = mergeListings(answers);
   return [locks.map(({ partition }) => partition), matching, partitions];
@@ -42,28 +38,4 @@ test("when the client merges the lists of locks from all nodes, it counts each p
   );
   // Partition 1 moved between the two queries, so neither node reports it.
   t.deepEqual(partitionsOf([[piece([[0, 3]])], [piece([[2, 1]])]]), [[0, 2], 4, 2]);
-});
-
-test('when the client merges the lists of locks from nodes on an old release, it counts a partition once even if two nodes report it', (t) => {
-  const first = released(
-    piece([
-      [0, 1],
-      [1, 0],
-    ]),
-  );
-  t.deepEqual(
-    partitionsOf([
-      [first],
-      [
-        released(
-          piece([
-            [0, 1],
-            [2, 1],
-          ]),
-        ),
-      ],
-    ]),
-    [[0, 2], 2, 4],
-  );
-  t.deepEqual(partitionsOf([[piece([[0, 1]])], [first]]), [[0], 1, 3]);
 });

@@ -1,8 +1,4 @@
-/** Counting keys by prefix on a simulated cluster. All times are simulated. */
-import { VERSION_7 } from '../../../src/base/versions.ts';
-import { usageText } from '../../../src/cli/commands/usage.ts';
 import { type UsageDocument, usageDocument } from '../../../src/documents/usage-json.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { forEachItem } from '../../../tools/load.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
 import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
@@ -63,13 +59,4 @@ scenario('usage continues on the successor of a frozen primary', {}, async (t, c
   process?.pause();
   t.like(await count(c), { complete: true, total: { keys: 1 } });
   t.not(c.primary.address, address);
-});
-
-const own = { ...defaultSettings.own, protocolVersion: VERSION_7 };
-
-scenario('usage names a primary that is too old', { clusterMap: { ...defaultSettings, own } }, async (t, c) => {
-  await c.client.put('a', '');
-  const found = await count(c);
-  t.false(found.complete);
-  t.true(usageText(found).startsWith(`Incomplete: could not count 1 partition of ${c.primary.address}: KV_VERSION`));
 });

@@ -1,5 +1,4 @@
 /** Tests on a simulated cluster that the nodes check every lock of a group that fences a write. */
-import { VERSION_6 } from '../../../src/base/versions.ts';
 import type { WriteOptions } from '../../../src/client/input/request-options.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
@@ -64,14 +63,10 @@ scenario('a user needs the permission for every lock of a fence', { secret: Buff
   await t.throwsAsync(kv.put('a', '', { fence: await c.client.lock(KEYS) }), { code: 'KV_FORBIDDEN' });
 });
 
-scenario('a fence of several locks has at most 65,535 bytes and needs cluster version 7', {}, async (t, c) => {
+scenario('a fence of several locks has at most 65,535 bytes', {}, async (t, c) => {
   const put = async (...keys: string[]): Promise<bigint> => c.client.put('k', '', { fence: await c.client.lock(keys) });
   await put('a', 'a'.repeat(65_514));
   await t.throwsAsync(put('b', 'b'.repeat(65_515)), { code: 'KV_TOO_LARGE', message: /65536 bytes/ });
-  for (const seat of c.seats) Object.assign(nodeOf(seat).clusterMap?.settings ?? {}, { clusterVersion: VERSION_6 });
-  await t.throwsAsync(put('c', 'd'), { code: 'KV_VERSION', message: /several locks requires cluster version 7/ });
-  for (const link of c.client.dispatcher.links) link.version = VERSION_6;
-  await t.throwsAsync(put('e', 'f'), { code: 'KV_VERSION', message: /too old/ });
   await put('g');
 });
 

@@ -327,21 +327,17 @@ scenario(
   },
 );
 
-scenario(
-  'calls stay in order at each step of a rolling upgrade, and are pipelined after it',
-  { isUpgraded: true },
-  async (t, c) => {
-    const { client } = c.sim.addClient();
-    for (const seat of c.seats) {
-      await alternate(t, c, client, 30, 0);
-      await c.roll(null, [seat]);
-      await handOver(c, seat);
-    }
-    await c.sleep(5000);
-    lengthenLinks(c);
-    t.true(Math.max(...(await alternate(t, c, client, 30, 0))) < 3 * ROUND_TRIP_MS);
-  },
-);
+scenario('calls stay in order at each step of a rolling restart, and are pipelined after it', {}, async (t, c) => {
+  const { client } = c.sim.addClient();
+  for (const seat of c.seats) {
+    await alternate(t, c, client, 30, 0);
+    await c.roll(null, [seat]);
+    await handOver(c, seat);
+  }
+  await c.sleep(5000);
+  lengthenLinks(c);
+  t.true(Math.max(...(await alternate(t, c, client, 30, 0))) < 3 * ROUND_TRIP_MS);
+});
 
 scenario('a guarded transaction sees an earlier write that is repeated behind a declined read', {}, async (t, c) => {
   const [kv, other] = [c.client, c.sim.addClient().client];

@@ -10,8 +10,8 @@ import { WRITE_FLAGS, WRITE_LOWEST_UNANSWERED, WriteFlag } from '../../../src/pr
 import { number } from '../../../tools/fuzz/world/frames.ts';
 import { A, type Asked, ClientWorld, NOTHING_THERE, TIMEOUT_MS } from '../support/world.ts';
 
-async function attached(version = 6): Promise<ClientWorld> {
-  const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, null, version);
+async function attached(): Promise<ClientWorld> {
+  const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'key');
   return world;
 }
@@ -40,15 +40,6 @@ test('each pipelined write tells the node which earlier write to the same key it
   const world = await attached();
   for (const key of ['key', 'other', 'key', Buffer.from('key')]) ignore(world.client.put(key, 'value'));
   t.deepEqual((await sent(world)).map(distanceOf), [0, 0, 2, 1]);
-});
-
-test('writes to one key are sent one at a time to a node older than protocol version 6', async (t) => {
-  const world = await attached(5);
-  for (const key of ['key', 'key', 'other']) ignore(world.client.put(key, 'value'));
-  const first = await sent(world);
-  t.deepEqual(first.map(distanceOf), [0, 0]);
-  await world.end(A).done(first[0] as Asked, 1n);
-  t.deepEqual((await sent(world)).map(distanceOf), [0]);
 });
 
 test('a read waits for an earlier write to the same key unless it allows stale data', async (t) => {

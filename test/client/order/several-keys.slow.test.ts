@@ -1,9 +1,7 @@
 /** Bursts of requests with several keys, and thus several predecessors, must agree with a sequential model (R29, R30). */
 import type { ExecutionContext } from 'ava';
-import { VERSION_6, VERSION_7 } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
@@ -99,16 +97,12 @@ for (let seed = 1; seed <= SEEDS; seed += 1) {
     await checkBursts(t, c, from, 'KV_OUT_OF_MEMORY');
   });
 
-  const own = { ...defaultSettings.own, protocolVersion: VERSION_6 };
-  const clusterMap = { ...defaultSettings, own };
-  scenario(title('during a rolling upgrade'), { seed, viaBalancer: seed % 2 === 0, clusterMap }, async (t, c) => {
+  scenario(title('during a rolling restart'), { seed, viaBalancer: seed % 2 === 0 }, async (t, c) => {
     const from = c.sim.addClient();
     for (const seat of c.seats) {
       await checkBursts(t, c, from);
-      own.protocolVersion = VERSION_7;
       await Promise.all([checkBursts(t, c, from), c.roll(null, [seat])]);
       await Promise.all([checkBursts(t, c, from), handOver(c, seat)]);
     }
-    t.is(c.map.settings.clusterVersion, VERSION_7);
   });
 }

@@ -1,4 +1,4 @@
-/** The recipes on a simulated cluster, with failing nodes and clients, a full node, a restricted user and an old member. */
+/** The recipes on a simulated cluster, with failing nodes and clients, a full node and a restricted user. */
 import { once } from 'node:events';
 import type { Client } from '../../../src/client/client.ts';
 import type { BarrierWaitOptions } from '../../../src/client/recipes/barrier.ts';
@@ -429,21 +429,5 @@ scenario(
       client.oncePer('lock/a', YEAR, () => t.fail()),
       { code: 'KV_FORBIDDEN' },
     );
-  },
-);
-
-scenario(
-  'while a node runs an old release, coordination primitives such as barriers fail with KV_VERSION, but once-per-period jobs still work',
-  { isUpgraded: true },
-  async (t, c) => {
-    const { client } = c.sim.addClient();
-    const [old] = c.backups;
-    await c.roll(
-      null,
-      c.seats.filter((seat) => seat !== old),
-    );
-    const { oncePer: _, ...calls } = callsOf(client, 'old', () => t.fail());
-    for (const [name, call] of Object.entries(calls)) await t.throwsAsync(call, { code: 'KV_VERSION' }, name);
-    t.true(await client.oncePer('old', YEAR, () => undefined));
   },
 );

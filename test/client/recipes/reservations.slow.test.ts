@@ -1,8 +1,6 @@
-/** C27: reservations in rate limiters on a simulated cluster, with failovers, a store, a full node and old members. */
-import { VERSION_8, VERSION_9 } from '../../../src/base/versions.ts';
+/** C27: reservations in rate limiters on a simulated cluster, with failovers, a store and a full node. */
 import { bucketKey, counterKey } from '../../../src/client/recipes/names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { beforeSending, handOver, rebuild, replicaVerdicts } from '../../node/support/coordination.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
@@ -227,42 +225,6 @@ scenario(
     await pass(c, 2100);
     await reserve(limiter, 10);
     t.deepEqual(await limiter.settle(small, 0), { settled: true, remaining: 0 });
-  },
-);
-
-const upgrading = { ...defaultSettings.own, protocolVersion: VERSION_8 };
-
-scenario(
-  'reserve() is rejected until all nodes support version 9',
-  { clusterMap: { ...defaultSettings, own: upgrading } },
-  async (t, c) => {
-    const { client } = c.sim.addClient({ timeoutMs: 20_000 });
-    client.on('warning', () => undefined);
-    const expectVersion8 = async (): Promise<void> => {
-      await t.throwsAsync(perSecond(client).reserve('a'), { code: 'KV_VERSION', message: /upgrade (all|every) node/ });
-      t.like(await perSecond(client).consume('a', { cost: 10 }), { allowed: true });
-      await perSecond(client).reset('a');
-    };
-    await expectVersion8();
-    upgrading.protocolVersion = VERSION_9;
-    const [old, upgraded] = c.backups;
-    await c.roll(null, [c.primary, upgraded]);
-    await handOver(c, upgraded);
-    await expectVersion8();
-    await c.roll(null, [old]);
-    await c.until(() => c.map.settings.clusterVersion === VERSION_9);
-    await c.sleep(1000);
-    t.like(await perSecond(client).reserve('a'), { allowed: true, remaining: 9 });
-  },
-);
-
-const held = { ...defaultSettings.own, holdVersion: VERSION_8 };
-
-scenario(
-  'the error of reserve() names a hold at version 8',
-  { clusterMap: { ...defaultSettings, own: held } },
-  async (t, c) => {
-    await t.throwsAsync(perSecond(c.client).reserve('a'), { code: 'KV_VERSION', message: /version 9.*--hold-version/ });
   },
 );
 

@@ -1,9 +1,7 @@
-/** C27: rate limiters on a simulated cluster, with failovers, a store, a full node, users and old members. */
-import { VERSION_5, VERSION_6, VERSION_7 } from '../../../src/base/versions.ts';
+/** C27: rate limiters on a simulated cluster, with failovers, a store, a full node and users. */
 import { bucketKey } from '../../../src/client/recipes/names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import { beforeSending, handOver, nodeOf, rebuild, replicaVerdicts } from '../../node/support/coordination.ts';
@@ -250,38 +248,6 @@ scenario(
   },
 );
 
-const own = { ...defaultSettings.own, protocolVersion: VERSION_5 };
-const VERSION_5_NODES = { clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own } };
-
-scenario(
-  "until all nodes support protocol version 6, token buckets, a rate limiter's block() and changing a semaphore's limit are rejected",
-  VERSION_5_NODES,
-  async (t, c) => {
-    const { client } = c.sim.addClient({ timeoutMs: 20_000 });
-    client.on('warning', () => undefined);
-    await client.semaphore('gpu', 1).acquire();
-    const expectVersion5 = async (): Promise<void> => {
-      const tooOld = { code: 'KV_VERSION', message: /of the rate limiter 'own\/rate' requires cluster version 6/ };
-      await t.throwsAsync(hourly(client).consume('a'), tooOld);
-      await t.throwsAsync(hourly(client, 'fixed-window').block('a', 1000), tooOld);
-      await t.throwsAsync(client.semaphore('gpu', 2).acquire(), { code: 'KV_USAGE', message: /limit of 1/ });
-      t.true((await hourly(client, 'fixed-window').consume('a')).allowed);
-    };
-    await expectVersion5();
-    own.protocolVersion = VERSION_6;
-    const [old, upgraded] = c.backups;
-    await c.roll(null, [c.primary, upgraded]);
-    await handOver(c, upgraded);
-    await expectVersion5();
-    await c.roll(null, [old]);
-    await c.until(() => c.map.settings.clusterVersion === VERSION_6);
-    await c.sleep(1000);
-    t.like(await hourly(client).consume('a'), { allowed: true, remaining: 2 });
-    t.like(await hourly(client, 'fixed-window').peek('a'), { remaining: 1 });
-    t.like(await client.semaphore('gpu', 2).acquire(), { slots: [{ index: 1 }] });
-  },
-);
-
 function perSecond(client: Client, capacity: number): RateLimiter {
   return client.rateLimiter('own/rate', { algorithm: 'token-bucket', limit: 1, windowMs: 1000, capacity });
 }
@@ -311,21 +277,11 @@ scenario('after a block, a raised rate applies from its first call even if that 
   t.true((await perSecond(c.client, 3).consume('a')).allowed);
 });
 
-const upgrading = { ...defaultSettings.own, protocolVersion: VERSION_6 };
-
 scenario(
-  'a bucket stores its rate only when all nodes support version 7',
-  { clusterMap: { ...defaultSettings, own: upgrading } },
+  'a bucket that was stored without its rate is read, and gains the rate with its next call',
+  {},
   async (t, c) => {
-    upgrading.protocolVersion = VERSION_7;
-    const [old, upgraded] = c.backups;
-    await c.roll(null, [c.primary, upgraded]);
-    await handOver(c, upgraded);
-    for (const id of ['a', 'b']) await hourly(c.client).consume(id);
-    t.is(await c.client.get(bucketKey('own/rate', 'a')), '0 0 1200000');
-    await c.roll(null, [old]);
-    await c.until(() => c.map.settings.clusterVersion === VERSION_7);
-    await c.sleep(1000);
+    for (const id of ['a', 'b']) await c.client.put(bucketKey('own/rate', id), '0 0 1200000', { ttlMs: 1_200_000 });
     t.like(await hourly(c.client).consume('a'), { remaining: 1 });
     t.like(await perSecond(c.client, 10).consume('a'), { remaining: 7 });
     t.like(await perSecond(c.client, 10).consume('b'), { retryAfterMs: 1000 }, 'an unknown rate leaves no debt');

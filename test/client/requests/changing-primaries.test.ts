@@ -1,21 +1,10 @@
 /** The client follows primaries that change: redirects, pushes of the table, and writes that are sent again (R16, R22, R24). */
 import test from 'ava';
 import { codes, KeyvalError } from '../../../src/errors.ts';
-import { SCAN_CURSOR, VALUE_NOT_INCLUDED } from '../../../src/protocol/client-codec.ts';
+import { VALUE_NOT_INCLUDED } from '../../../src/protocol/client-codec.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
-import {
-  A,
-  type Asked,
-  ATTACHMENT,
-  B,
-  C,
-  ClientWorld,
-  NONE,
-  NOTHING_THERE,
-  TIMEOUT_MS,
-  writeIn,
-} from '../support/world.ts';
+import { A, ATTACHMENT, B, C, ClientWorld, NONE, NOTHING_THERE, TIMEOUT_MS, writeIn } from '../support/world.ts';
 
 /** These tables have one partition, which holds every key. */
 const primaryA = { version: 1, primaries: [0] };
@@ -85,43 +74,15 @@ test('in-flight reads and scans are resent to the new primary', async (t) => {
       .end(A)
       .asked()
       .map(({ opcode }) => opcode),
-    ['GETK', 'SCAN'],
+    ['GETK', 'RNGE'],
   );
   await world.end(C).push(primaryB);
   const [getAgain, scanAgain] = world.end(B).asked();
-  t.deepEqual([getAgain?.opcode, scanAgain?.opcode], ['GETK', 'SCAN']);
+  t.deepEqual([getAgain?.opcode, scanAgain?.opcode], ['GETK', 'RNGE']);
   await world.end(B).say(op.GOTK, getAgain?.messageId ?? 0, 1, number(8, 5n), number(6, 0), 'value');
-  await world.end(B).say(op.SCND, scanAgain?.messageId ?? 0, number(2, 0), number(8, 1n), number(4, 0), number(4, 0));
+  await world.end(B).say(op.RNGD, scanAgain?.messageId ?? 0, ...lastPage());
   t.is(await get, 'value');
   t.true((await page).done);
-});
-
-test('after a failover, a scan reads the partition again from the start but returns no key twice', async (t) => {
-  const world = await ClientWorld.connected(primaryA);
-  const found: string[] = [];
-  const scan = (async () => {
-    for await (const { key } of world.client.scan({ values: false })) found.push(key);
-  })();
-  await world.rest();
-  const first = world.end(A).only();
-  await world.end(A).say(op.SCND, first.messageId, ...page({ epoch: 1, cursor: 70, keys: ['a', 'b'] }));
-  const second = world.end(A).only();
-  t.is(cursorIn(second), 70);
-  await world.end(C).push(primaryB);
-  // A node of the first release accepts a cursor from any other node.
-  const foreign = world.end(B).only();
-  t.is(cursorIn(foreign), 70);
-  await world.end(B).say(op.SCND, foreign.messageId, ...page({ epoch: 2, cursor: 0, keys: ['b'] }));
-  const anew = world.end(B).only();
-  t.is(cursorIn(anew), 0);
-  await world.end(B).say(op.SCND, anew.messageId, ...page({ epoch: 2, cursor: 3, keys: ['c', 'a', 'd'] }));
-  // A newer node rejects a cursor that it did not issue.
-  await world.end(B).fail(world.end(B).only(), codes.KV_NOT_FOUND.wire);
-  const last = world.end(B).only();
-  t.is(cursorIn(last), 0);
-  await world.end(B).say(op.SCND, last.messageId, ...page({ epoch: 3, cursor: 0, keys: ['e', 'd', 'c', 'b', 'a'] }));
-  await scan;
-  t.deepEqual(found, ['a', 'b', 'c', 'd', 'e']);
 });
 
 test('a scan started before the client has connected waits for the routing table', async (t) => {
@@ -129,7 +90,8 @@ test('a scan started before the client has connected waits for the routing table
   const first = world.client.scan({ values: false })[Symbol.asyncIterator]().next();
   await world.rest();
   await world.end(A).welcome(primaryA);
-  await world.end(A).say(op.SCND, world.end(A).only().messageId, ...page({ epoch: 1, cursor: 0, keys: ['a'] }));
+  await world.end(A).say(op.RNGD, world.end(A).only().messageId, ...lastPage()); // The client learns the partitions.
+  await world.end(A).say(op.RNGD, world.end(A).only().messageId, ...lastPage('a'));
   t.is((await first).value?.key, 'a');
 });
 
@@ -173,19 +135,9 @@ test('a lock listing restarts if its cursor is rejected after a failover', async
   t.deepEqual([locks.map((lock) => lock.key), matching, truncated, errors], [['a'], 1, false, []]);
 });
 
-function cursorIn({ opcode, body }: Asked): number {
-  return opcode === 'SCAN' ? body.readUInt32BE(SCAN_CURSOR) : -1;
-}
-
-interface PageParts {
-  readonly epoch: number;
-  readonly cursor: number;
-  readonly keys: readonly string[];
-}
-
-/** Returns the body of an SCND reply without values. */
-function page({ epoch, cursor, keys }: PageParts): (Uint8Array | string)[] {
-  const head = [number(2, 0), number(4, epoch), number(4, 1), number(4, cursor), number(4, keys.length)];
+/** Returns the body of an RNGD reply without values, after which no key follows. */
+function lastPage(...keys: string[]): (Uint8Array | string)[] {
+  const head = [number(1, 0), number(2, keys.length), number(2, 0)];
   const entries = keys.flatMap((key) => [
     number(2, key.length),
     number(4, VALUE_NOT_INCLUDED),
@@ -260,11 +212,11 @@ test('a pending request is not resent when only another partition gets a new pri
   const world = await ClientWorld.connected({ version: 1, primaries: [0, 0] });
   const page = world.client.scan()[Symbol.asyncIterator]().next();
   await world.rest();
-  const asked = world.end(A).only(); // This request scans partition 0.
+  const asked = world.end(A).only(); // This request is routed by partition 0.
   await world.end(C).push({ version: 2, primaries: [NONE, 1] });
-  await world.end(A).say(op.SCND, asked.messageId, number(2, 0), number(8, 1n), number(4, 0), number(4, 0));
-  t.is(world.end(B).only().opcode, 'SCAN', 'the scan continues with partition 1');
-  void page.catch(() => undefined);
+  t.deepEqual([...world.end(A).asked(), ...world.end(B).asked()], []);
+  await world.end(A).say(op.RNGD, asked.messageId, ...lastPage());
+  t.true((await page).done);
 });
 
 test('R24: closing the client during a failover that does not end fails an in-flight write with KV_AMBIGUOUS', async (t) => {

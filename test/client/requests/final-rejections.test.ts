@@ -1,6 +1,5 @@
 /** R24: the client reports "not done" only when no earlier attempt can still take effect. */
 import test from 'ava';
-import { VERSION_5 } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { leavesWriteInDoubt } from '../../../src/client/requests/error-classification.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
@@ -11,10 +10,10 @@ import { A, type Asked, ClientWorld } from '../support/world.ts';
 
 const table = { version: 1, primaries: [0], members: [A] };
 
-async function attachedWorld(version = VERSION_5): Promise<ClientWorld> {
+async function attachedWorld(): Promise<ClientWorld> {
   const world = new ClientWorld([A]);
   await world.rest();
-  await world.end(A).welcome(table, 'c1', version);
+  await world.end(A).welcome(table);
   await world.attach(A, 'key');
   return world;
 }
@@ -33,7 +32,7 @@ async function nextWrite(world: ClientWorld): Promise<Asked> {
 async function reconnect(world: ClientWorld): Promise<void> {
   await world.end(A).break();
   await world.pass(500);
-  await world.end(A).welcome(table, 'c1', VERSION_5);
+  await world.end(A).welcome(table);
 }
 
 function isOnlyAttempt({ body }: Asked): boolean {
@@ -59,12 +58,6 @@ for (const [name, call] of Object.entries(conditionalCalls)) {
     t.false(isOnlyAttempt(third), 'the second attempt may still arrive');
     await world.end(A).fail(third, codes.KV_OVERLOADED.wire);
     t.false(isOnlyAttempt(await nextWrite(world)), 'the second attempt may still arrive');
-  });
-
-  test(`the client never flags a ${name} request as having no duplicate in flight if the node is too old to know that flag`, async (t) => {
-    const world = await attachedWorld(VERSION_5 - 1);
-    call(world.client).catch(() => undefined);
-    t.false(isOnlyAttempt(await nextWrite(world)));
   });
 }
 

@@ -4,6 +4,7 @@
  */
 import test, { type ExecutionContext } from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { bytes, frame, number } from '../../../tools/fuzz/world/frames.ts';
 import { A, ClientWorld } from '../support/world.ts';
@@ -19,8 +20,8 @@ interface TableParts {
 function welcome({ partitions = 2, self = 0, primary = 0 }: TableParts = {}): Uint8Array {
   const primaries = Array.from({ length: partitions }, () => number(2, primary));
   const table = bytes(number(4, 1), number(2, partitions), number(2, self), number(2, 1), 14, A, ...primaries);
-  const node = bytes(number(6, 7), 2, 'c1', 14, A);
-  return frame(op.WLCM, 0, number(2, 1), new Uint8Array(8).fill(1), new Uint8Array(32), table, node);
+  const node = bytes(number(6, 7), 2, 'c1', 14, A, 0, number(4, 0));
+  return frame(op.WLCM, 0, number(2, PROTOCOL_VERSION), new Uint8Array(8).fill(1), new Uint8Array(32), table, node);
 }
 
 /** A client that is logged in. */
@@ -58,7 +59,7 @@ test('scan() fails with KV_BAD_FRAME if a page has fewer entries than its header
   const first = entries.next();
   first.catch(() => undefined);
   await world.rest();
-  await say(world, frame(op.SCND, 1, number(2, 0), number(8, 1), number(4, 0), number(4, 0xffff_ffff)));
+  await say(world, frame(op.RNGD, 1, 0, number(2, 0xffff), number(2, 0)));
   t.is((await errorOf(t, world, first)).code, 'KV_BAD_FRAME');
 });
 

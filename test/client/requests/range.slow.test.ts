@@ -32,19 +32,12 @@ const CASES: readonly (readonly [RangeOptions, string[]])[] = [
   [{ to: '' }, []],
 ];
 
-for (const isUpgraded of [false, true]) {
-  const nodes = isUpgraded ? 'nodes without RNGE' : 'current nodes';
-  scenario(
-    `range() honours its bounds, direction and limit on ${nodes}`,
-    { ...PARTITIONS, isUpgraded },
-    async (t, c) => {
-      await fill(c.client);
-      for (const [options, keys] of CASES)
-        t.deepEqual(await keysOf(c.client.range(options)), keys, JSON.stringify(options));
-      t.deepEqual((await keysOf(c.client.scan({ prefix: 'k', pageSize: 3 }))).sort(), KEYS);
-    },
-  );
-}
+scenario('range() honours its bounds, direction and limit', PARTITIONS, async (t, c) => {
+  await fill(c.client);
+  for (const [options, keys] of CASES)
+    t.deepEqual(await keysOf(c.client.range(options)), keys, JSON.stringify(options));
+  t.deepEqual((await keysOf(c.client.scan({ prefix: 'k', pageSize: 3 }))).sort(), KEYS);
+});
 
 scenario('a range returns the same entries as a scan, including large values', PARTITIONS, async (t, c) => {
   const large = 'x'.repeat(100_000);
@@ -109,16 +102,11 @@ scenario(
   },
 );
 
-scenario(
-  'range() continues through a rolling upgrade of the nodes',
-  { ...PARTITIONS, isUpgraded: true },
-  async (t, c) => {
-    // The fallback returns about 2 MiB at a time, so these values need a second pass.
-    for (const key of KEYS) await c.client.put(key, 'x'.repeat(50_000));
-    t.deepEqual(await keysOf(c.client.range({ reverse: true })), KEYS.toReversed());
-    t.deepEqual(await listAround(c.client, {}, () => c.roll(null)), KEYS);
-  },
-);
+scenario('range() continues through a rolling restart of the nodes', PARTITIONS, async (t, c) => {
+  for (const key of KEYS) await c.client.put(key, 'x'.repeat(50_000));
+  t.deepEqual(await keysOf(c.client.range({ reverse: true })), KEYS.toReversed());
+  t.deepEqual(await listAround(c.client, {}, () => c.roll(null)), KEYS);
+});
 
 scenario('R23: a range returns no expired key from any partition', PARTITIONS, async (t, c) => {
   const isSecondHalf = async (key: string): Promise<boolean> => (await c.client.locate(key)).partition >= 4;

@@ -12,6 +12,7 @@ import { type ConnectOptions, clientSettings } from '../../../src/client/input/o
 import type { RenewalHost } from '../../../src/client/renewal/work.ts';
 import { codes } from '../../../src/errors.ts';
 import { systemCrypto } from '../../../src/io/process/random.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { RecordingChannel } from '../../../tools/fuzz/world/channel.ts';
 import { bytes, frame, number, readStream } from '../../../tools/fuzz/world/frames.ts';
@@ -84,10 +85,10 @@ export class NodeEnd {
   }
 
   /** Consumes the client's HELO and accepts the login. */
-  async welcome(table: TableParts, clusterId = 'c1', version = 1): Promise<void> {
+  async welcome(table: TableParts, clusterId = 'c1'): Promise<void> {
     this.asked();
-    const node = bytes(number(6, 7), text8(clusterId), text8(this.#endpoint));
-    const head = bytes(number(2, version), new Uint8Array(8).fill(1), new Uint8Array(32));
+    const node = bytes(number(6, 7), text8(clusterId), text8(this.#endpoint), text8(''), number(4, 0));
+    const head = bytes(number(2, PROTOCOL_VERSION), new Uint8Array(8).fill(1), new Uint8Array(32));
     await this.say(op.WLCM, 0, head, tableBody(table), node);
   }
 
@@ -191,13 +192,11 @@ export class ClientWorld {
     table: TableParts,
     options: ConnectOptions = {},
     renewal: RenewalHost | null = null,
-    version = 1,
   ): Promise<ClientWorld> {
     const world = new ClientWorld([A], options, renewal);
     await world.rest();
-    await world.end(A).welcome(table, undefined, version);
-    for (const [self, endpoint] of [B, C].entries())
-      await world.end(endpoint).welcome({ ...table, self: self + 1 }, undefined, version);
+    await world.end(A).welcome(table);
+    for (const [self, endpoint] of [B, C].entries()) await world.end(endpoint).welcome({ ...table, self: self + 1 });
     return world;
   }
 

@@ -1,5 +1,4 @@
 /** Transactions with 10,000 keys or 4 MiB of values, on a simulated cluster with a round trip of 10 ms. */
-import { VERSION_7 } from '../../../src/base/versions.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { commitBulk } from '../../../tools/simulate/worlds/bulk-transactions.ts';
 import { ROUND_TRIP_10_MS } from '../../node/support/conditions.ts';
@@ -80,20 +79,15 @@ scenario(
   },
 );
 
-scenario(
-  'a watcher of version 7 receives a bulk write and a bulk deletion as one update each',
-  ROUND_TRIP_10_MS,
-  async (t, c) => {
-    const updates = c.sim.addClient().client.watch({ prefix: 'k' })[Symbol.asyncIterator]();
-    while ((await updates.next()).value?.type !== 'synced');
-    for (const connection of nodeOf(c.primary).connections) if (connection.peer < 0) connection.version = VERSION_7;
-    for (const operations of [WRITE, DELETE]) {
-      await commitBulk(internalClient(c.sim), operations);
-      const { value } = await updates.next();
-      t.is(value?.type === 'changes' && value.events.length, KEYS.length);
-    }
-  },
-);
+scenario('a watcher receives a bulk write and a bulk deletion as one update each', ROUND_TRIP_10_MS, async (t, c) => {
+  const updates = c.sim.addClient().client.watch({ prefix: 'k' })[Symbol.asyncIterator]();
+  while ((await updates.next()).value?.type !== 'synced');
+  for (const operations of [WRITE, DELETE]) {
+    await commitBulk(internalClient(c.sim), operations);
+    const { value } = await updates.next();
+    t.is(value?.type === 'changes' && value.events.length, KEYS.length);
+  }
+});
 
 scenario('a subscriber receives all messages of a transaction that publishes 6 MiB', ROUND_TRIP_10_MS, async (t, c) => {
   const messages = (await c.sim.addClient().client.subscribe({ channel: 'news' }))[Symbol.asyncIterator]();
@@ -101,22 +95,3 @@ scenario('a subscriber receives all messages of a transaction that publishes 6 M
   await commitBulk(internalClient(c.sim), sent);
   for (const { value } of sent) t.like((await messages.next()).value, { value });
 });
-
-scenario(
-  'the limits of version 7 apply until the last node is upgraded',
-  { ...ROUND_TRIP_10_MS, isUpgraded: true, upgradedFrom: VERSION_7 },
-  async (t, c) => {
-    for (const seat of c.seats) {
-      for (const [operations, message] of [
-        [puts(4097, 0), /4097 writes, but the limit is 4096 below cluster version 8/],
-        [puts(4, MIB), /the limit is 1835008 below cluster version 8/],
-      ] as const)
-        await t.throwsAsync(commitBulk(internalClient(c.sim), operations), { code: 'KV_TOO_LARGE', message });
-      await c.stop([seat]);
-      await c.start([seat]);
-    }
-    await c.until(() => c.seats.every((seat) => nodeOf(seat).clusterMap?.settings.clusterVersion !== VERSION_7));
-    await commitBulk(internalClient(c.sim), puts(4, MIB));
-    t.deepEqual(await replicaVerdicts(c), ['same']);
-  },
-);

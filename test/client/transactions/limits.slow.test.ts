@@ -1,7 +1,6 @@
-/** The largest transactions and messages on a simulated cluster, with stores, failovers and older versions. */
-import { VERSION_6 } from '../../../src/base/versions.ts';
+/** The largest transactions and messages on a simulated cluster, with stores and failovers. */
 import { Attempt } from '../../../src/client/transactions/attempt.ts';
-import { nodeOf, replicaVerdicts } from '../../node/support/coordination.ts';
+import { replicaVerdicts } from '../../node/support/coordination.ts';
 import { EVERY_STORE, scenario } from '../../node/support/stored-cluster.ts';
 
 const KEYS = Array.from({ length: 4096 }, (_, index) => `k${index}`);
@@ -45,32 +44,12 @@ scenario('tx.getEntry reads a value of 1 MiB, and a change of its TTL is a confl
   t.true((await client.get('b')) === LARGEST);
 });
 
-scenario('below cluster version 7, a large transaction fails with an error that names the limit', {}, async (t, c) => {
-  const puts = (count: number, bytes: number) => KEYS.slice(0, count).map((put) => ({ put, value: 'x'.repeat(bytes) }));
-  const settings = c.seats.map((seat) => nodeOf(seat).clusterMap?.settings as { clusterVersion: number });
-  for (const one of settings) one.clusterVersion = VERSION_6;
-  for (const [operations, message] of [
-    [puts(129, 1), /129 writes, but the limit is 128 below cluster version 7/],
-    [KEYS.map((get) => ({ get })), /4096 reads and checks, but the limit is 128/],
-    [puts(1, 65_537), /the limit is 65536/],
-    [[{ publish: 'news', value: LARGEST }], /the limit is 65536/],
-    [puts(16, 65_536), /the limit is 1048576/],
-  ] as const)
-    await t.throwsAsync(c.client.atomic(operations), { code: 'KV_TOO_LARGE', message });
-  t.is(await c.client.get('k0'), null);
-  for (const operations of [puts(128, 1), puts(15, 65_536)]) await t.notThrowsAsync(c.client.atomic(operations));
-});
-
-scenario('a message of 1 MiB reaches a subscriber, and is a gap for one with protocol version 6', {}, async (t, c) => {
-  const subscribe = async () => (await c.sim.addClient().client.subscribe({ channel: 'news' }))[Symbol.asyncIterator]();
-  const older = await subscribe();
-  for (const connection of nodeOf(c.primary).connections) if (connection.peer < 0) connection.version = VERSION_6;
-  const current = await subscribe();
-  await c.client.publish('news', LARGEST);
-  t.like((await current.next()).value, { value: LARGEST });
-  t.like((await older.next()).value, { type: 'gap', reason: 'lagged' });
-  await c.client.publish('news', 'small');
-  for (const updates of [current, older]) t.like((await updates.next()).value, { value: 'small' });
+scenario('a message of 1 MiB reaches a subscriber', {}, async (t, c) => {
+  const updates = (await c.sim.addClient().client.subscribe({ channel: 'news' }))[Symbol.asyncIterator]();
+  for (const value of [LARGEST, 'small']) {
+    await c.client.publish('news', value);
+    t.like((await updates.next()).value, { value });
+  }
 });
 
 scenario(

@@ -1,6 +1,5 @@
-/** The TTL operations of transactions (C44) with durable stores, failovers, watches, caches and older nodes. */
-import { VERSION_5 } from '../../../src/base/versions.ts';
-import { nodeOf, replicaVerdicts, synced } from '../../node/support/coordination.ts';
+/** The TTL operations of transactions (C44) with durable stores, failovers, watches and caches. */
+import { replicaVerdicts, synced } from '../../node/support/coordination.ts';
 import { nearClient } from '../../node/support/readers.ts';
 import { EVERY_STORE, scenario, THROUGH } from '../../node/support/stored-cluster.ts';
 
@@ -52,22 +51,6 @@ scenario('a TTL that was read before a failover still passes its check on every 
   });
   t.is(runs, 1);
   t.deepEqual(await replicaVerdicts(c), ['same']);
-});
-
-scenario('below cluster version 6, only the transactions that use TTL operations fail', {}, async (t, c) => {
-  const kv = c.client;
-  await kv.put('a', '1');
-  const settings = c.seats.map((seat) => nodeOf(seat).clusterMap?.settings as { clusterVersion: number });
-  for (const one of settings) one.clusterVersion = VERSION_5;
-  const tooOld = { code: 'KV_VERSION', message: /changes a TTL requires cluster version 6/ };
-  await t.throwsAsync(kv.atomic([{ expire: 'a', ttlMs: HOUR }]), tooOld);
-  await t.throwsAsync(kv.atomic([{ put: 'a', value: '', keepTtl: true }]), tooOld);
-  await t.throwsAsync(
-    kv.transaction((tx) => tx.getEntry('a')),
-    tooOld,
-  );
-  await kv.transaction(async (tx) => tx.put('a', `${await tx.get('a')}2`, { ttlMs: HOUR }));
-  t.is(await kv.get('a'), '12');
 });
 
 scenario('a new TTL reaches cached copies, and a watch reports only the expiry that follows', {}, async (t, c) => {

@@ -1,7 +1,6 @@
 /** A malformed reply to a poll or a transaction makes the call fail with KV_BAD_FRAME. */
 import test from 'ava';
 import type { KeyvalError } from '../../../src/errors.ts';
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { bytes, number } from '../../../tools/fuzz/world/frames.ts';
 import { A, ATTACHMENT, ClientWorld, TIMEOUT_MS } from '../support/world.ts';
@@ -16,7 +15,7 @@ async function outcomeOf(
 ): Promise<string> {
   const world = new ClientWorld([A]);
   await world.rest();
-  await world.end(A).welcome({ version: 1, primaries: [0], members: [A] }, 'c1', PROTOCOL_VERSION);
+  await world.end(A).welcome({ version: 1, primaries: [0], members: [A] });
   let outcome = 'pending';
   call(world.client).then(
     () => (outcome = 'done'),

@@ -1,4 +1,4 @@
-/** C29: `query` with a scripted node that is old, changes its role or sends malformed replies. */
+/** C29: `query` with a scripted node that omits waiters, changes its role or sends malformed replies. */
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { codes } from '../../../src/errors.ts';
@@ -30,22 +30,12 @@ async function queryWith(...replies: unknown[]): Promise<WebLockSnapshot> {
   return result;
 }
 
-test("query() fetches a lock's waiters separately if an old-version node omits them from the lock list", async (t) => {
+test("query() fetches a lock's waiters separately if the node omits them from the lock list", async (t) => {
   t.deepEqual(await queryWith(page([WAITED]), { lock: { ...WAITED, waiters: [OWNER] } }), {
     held: [INFO],
     pending: [INFO],
   });
   t.deepEqual(await queryWith(page([WAITED]), { lock: null }), { held: [], pending: [] });
-});
-
-test('query() fails with KV_VERSION if a node on an old release truncates the result', async (t) => {
-  for (const replies of [
-    [page([LOCK], { matching: 1001 })],
-    [page([{ ...LOCK, keyBytes: 2000 }])],
-    [page([LOCK], { walked: undefined })],
-    [page([WAITED]), { lock: WAITED }, { lock: WAITED }],
-  ])
-    await t.throwsAsync(queryWith(...replies), { code: 'KV_VERSION', message: /upgrade every node/ });
 });
 
 test('query() fails with KV_OVERLOADED if the node keeps restarting the paged list of waiters', async (t) => {

@@ -1,4 +1,4 @@
-/** C29: Web Locks on a simulated cluster with failovers, outages, restarts, a restricted user and an old member. */
+/** C29: Web Locks on a simulated cluster with failovers, outages, restarts and a restricted user. */
 import type { Client } from '../../../src/client/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
@@ -161,30 +161,3 @@ scenario(
     for (const { result } of readers) await t.throwsAsync(result, ABORT_ERROR);
   },
 );
-
-for (const role of ['the primary', 'a backup']) {
-  scenario(
-    `while ${role} still runs an old release, Web Locks work, but a forced takeover with \`steal\` fails with KV_VERSION`,
-    { isUpgraded: true },
-    async (t, c) => {
-      const [old] = c.backups;
-      const others = c.seats.filter((seat) => seat !== old);
-      await c.roll(null, others);
-      await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
-      await c.sleep(1000);
-      const { locks } = c.client;
-      t.deepEqual(await orderOfGrants(c.client), numbers(40));
-      const [holder, waiter] = [hold(locks, 'a'), hold(locks, 'a', { mode: 'shared' })];
-      await t.throwsAsync(
-        locks.request('a', { steal: true }, () => t.fail()),
-        { code: 'KV_VERSION' },
-      );
-      t.deepEqual(await modesOf(locks, 'a'), { held: ['exclusive'], pending: ['shared'] });
-      await c.roll(null, [old]);
-      await c.sleep(3000);
-      await locks.request('a', { steal: true }, () => undefined);
-      await t.throwsAsync(holder.result, ABORT_ERROR);
-      await waiter.release();
-    },
-  );
-}

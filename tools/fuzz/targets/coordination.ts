@@ -4,7 +4,7 @@
  * whatever its message ID. The call must end with a result or a KeyvalError, at the latest when the client is closed.
  */
 import type { Client } from '../../../src/client/client.ts';
-import { FRAME_LENGTH_MAX, PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
+import { FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { A, ATTACHMENT, ClientWorld } from '../../../test/client/support/world.ts';
 import { STATELESS, type Target } from '../target.ts';
@@ -69,7 +69,7 @@ async function run(input: Uint8Array): Promise<void> {
   const world = new ClientWorld([A], OPTIONS);
   await world.rest();
   const node = world.end(A);
-  await node.welcome({ version: 1, primaries: [0], members: [A] }, 'c1', PROTOCOL_VERSION);
+  await node.welcome({ version: 1, primaries: [0], members: [A] });
   const call = calls[(input[0] ?? 0) % calls.length] as (typeof calls)[number];
   const requests = new Requests();
   requests.add('call', call(world.client));
