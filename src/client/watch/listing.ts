@@ -1,7 +1,7 @@
 /** Lists the existing keys of a watch after a reset, one page at a time (C14, C15). */
 import { readBigU64, readU32 } from '../../base/bytes.ts';
 import { GOT_EPOCH, GOT_VALUE, GotFlag, LISTING_FLAG, OmitFlag, ScanFlag } from '../../protocol/client-codec.ts';
-import { GETK } from '../../protocol/opcode.ts';
+import { GETK, RNGE } from '../../protocol/opcode.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
 import { keyText } from '../input/key-buffer.ts';
@@ -90,8 +90,8 @@ export class Listing<V> {
     return {
       flags: readFlags | (codec === null ? 0 : ScanFlag.values),
       pageSize: this.#pageSize,
-      request: (opcode, partition, body) =>
-        requestBody(dispatcher, { opcode, partition, body, signal: this.#signal, deadlineMs: this.#deadlineMs }),
+      request: (partition, body) =>
+        requestBody(dispatcher, { opcode: RNGE, partition, body, signal: this.#signal, deadlineMs: this.#deadlineMs }),
       decode: (body, start, count) => readEntries(body, start, count, undecoded, codec !== null),
     };
   }

@@ -42,9 +42,9 @@ test('each pipelined write tells the node which earlier write to the same key it
   t.deepEqual((await sent(world)).map(distanceOf), [0, 0, 2, 1]);
 });
 
-test('a read waits for an earlier write to the same key unless it allows stale data', async (t) => {
+test('a read waits for an earlier conditional write to the same key unless it allows stale data', async (t) => {
   const world = await attached();
-  ignore(world.client.put('{tag}a', 'value'));
+  ignore(world.client.put('{tag}a', 'value', { ifAbsent: true }));
   ignore(world.client.get('{tag}a'));
   ignore(world.client.get('{tag}b'));
   const requests = await sent(world);
@@ -53,7 +53,7 @@ test('a read waits for an earlier write to the same key unless it allows stale d
   const { order } = world.client.dispatcher;
   await world.end(A).done(requests[0] as Asked, 1n);
   t.true((await sent(world))[0]?.body.includes('{tag}a'));
-  ignore(world.client.put('{tag}c', 'value'));
+  ignore(world.client.put('{tag}c', 'value', { ifAbsent: true }));
   ignore(world.client.get('{tag}c', { reads: 'stale' }));
   t.is(order.allUnblocked(), null);
 });
@@ -121,44 +121,46 @@ test('a queued write delays a lock request with the same hash tag by less than h
 });
 
 test('a lock release waits for earlier writes with the same hash tag as long as those keep completing', async (t) => {
-  const world = await attached(5);
+  const world = await attached();
   const locking = world.client.lock('{tag}', { fetch: false });
   await world.end(A).say(op.LKDK, ((await sent(world))[0] as Asked).messageId, number(8, 9n), NOTHING_THERE);
   const lock = await locking;
-  for (let write = 0; write < 10; write += 1) ignore(world.client.put('{tag}a', 'value', { fence: lock }));
+  for (let write = 0; write < 10; write += 1) ignore(world.client.put(`{tag}${write}`, 'value', { fence: lock }));
   ignore(lock.release());
-  for (let write = 0; write < 10; write += 1) {
+  const writes = await sent(world);
+  t.deepEqual(opcodesOf(writes), Array(10).fill('PUTK'));
+  for (const write of writes.slice(0, -1)) {
     await world.pass(50);
-    const requests = await sent(world, 50);
-    t.deepEqual(opcodesOf(requests), ['PUTK']);
-    await world.end(A).done(requests[0] as Asked, 1n);
+    t.deepEqual(await sent(world, 50), []);
+    await world.end(A).done(write, 1n);
   }
+  await world.end(A).done(writes.at(-1) as Asked, 1n);
   t.deepEqual(opcodesOf(await sent(world)), ['ULKK']);
 });
 
 test('a queued write times out with KV_DEADLINE, not with the error of an earlier write', async (t) => {
-  const world = await attached(5);
+  const world = await attached();
   for (const value of ['1', '2']) ignore(world.client.put('key', value));
-  const last = t.throwsAsync(world.client.put('key', '3', { timeoutMs: 1000 }), { code: 'KV_DEADLINE' });
+  const large = 'x'.repeat(100_000); // A large value is not pipelined.
+  const last = t.throwsAsync(world.client.put('key', large, { timeoutMs: 1000 }), { code: 'KV_DEADLINE' });
   await world.end(A).fail((await sent(world))[0] as Asked, codes.KV_OVERLOADED.wire);
   await world.end(A).done((await sent(world, 200))[0] as Asked, 1n);
   for (let step = 0; step < 20; step += 1) await world.pass(50);
   await last;
 });
 
-for (const version of [5, 6])
-  test(`on process exit, all queued writes are sent in order to a node with protocol version ${version}`, async (t) => {
-    const world = await attached(version);
-    ignore(world.client.getAndDelete('key'));
-    ignore(world.client.put('key', 'first'));
-    ignore(world.client.get('key'));
-    ignore(world.client.put('key', 'second'));
-    ignore(world.client.delete('key'));
-    world.client.dispatcher.order.flushWrites();
-    const requests = await sent(world);
-    t.deepEqual(opcodesOf(requests), ['GETK', 'PUTK', 'PUTK', 'DELK']);
-    t.true(requests[1]?.body.includes('first'));
-  });
+test('on process exit, all queued writes are sent in order', async (t) => {
+  const world = await attached();
+  ignore(world.client.getAndDelete('key'));
+  ignore(world.client.put('key', 'first'));
+  ignore(world.client.get('key'));
+  ignore(world.client.put('key', 'second'));
+  ignore(world.client.delete('key'));
+  world.client.dispatcher.order.flushWrites();
+  const requests = await sent(world);
+  t.deepEqual(opcodesOf(requests), ['GETK', 'PUTK', 'PUTK', 'DELK']);
+  t.true(requests[1]?.body.includes('first'));
+});
 
 test('the client that a node uses to serve HTTP API requests sends concurrent calls for one key immediately instead of queueing them', async (t) => {
   const world = await attached();
@@ -200,7 +202,7 @@ test('a release names its fenced write, and is repeated behind it if the node mu
 });
 
 test('a digest is pipelined as a read only behind a write that certainly stores a small value', async (t) => {
-  const world = await attached(7);
+  const world = await attached();
   ignore(world.client.put('small', 'value'));
   ignore(world.client.cas('unknown', 1n, 'value'));
   for (const key of ['small', 'unknown']) ignore(world.client.digest(key));

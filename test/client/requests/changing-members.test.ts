@@ -132,12 +132,13 @@ test('the client adopts an older routing table if a node keeps reporting it, as 
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   for (const endpoint of [A, B, C]) await world.end(endpoint).break();
   await world.pass(1000);
-  await world.end(B).welcome({ version: 3, primaries: [1] }, 'c1');
+  const node = world.end(B); // Later connections to B ask it to relay.
+  await node.welcome({ version: 3, primaries: [1] }, 'c1');
   await world.pass(ROLLBACK_AFTER_MS);
-  world.end(B).asked();
+  node.asked();
   void world.client.get('key').catch(() => undefined);
   await world.rest();
-  t.is(world.end(B).only().opcode, 'GETK');
+  t.is(node.only().opcode, 'GETK');
 });
 
 test('the client adopts other routes with its current version, as a restored cluster can produce', async (t) => {
@@ -152,7 +153,8 @@ test('the client reverts to an older routing table only if no connected node has
   const world = await ClientWorld.connected({ version: 900, primaries: [0] });
   await world.end(B).break();
   await world.pass(1000);
-  await world.end(B).welcome({ version: 3, primaries: [1] }, 'c1');
+  const node = world.end(B); // Later connections to B ask it to relay.
+  await node.welcome({ version: 3, primaries: [1] }, 'c1');
   await world.pass(ROLLBACK_AFTER_MS);
   t.is(world.end(A).only().opcode, 'PING');
   void world.client.get('key').catch(() => undefined);
@@ -160,10 +162,10 @@ test('the client reverts to an older routing table only if no connected node has
   t.is(world.end(A).only().opcode, 'GETK');
   for (const endpoint of [A, C]) await world.end(endpoint).break();
   await world.pass(ROLLBACK_AFTER_MS);
-  world.end(B).asked();
+  node.asked();
   void world.client.get('key').catch(() => undefined);
   await world.rest();
-  t.is(world.end(B).only().opcode, 'GETK');
+  t.is(node.only().opcode, 'GETK');
 });
 
 test('the client reverts to an older routing table if the nodes with the newer one ignore its probe', async (t) => {

@@ -4,6 +4,7 @@ import type { Client } from '../../../src/client/client.ts';
 import { leavesWriteInDoubt } from '../../../src/client/requests/error-classification.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
 import { type Code, codes, KeyvalError } from '../../../src/errors.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { WRITE_FLAGS, WriteFlag } from '../../../src/protocol/write.ts';
 import { A, type Asked, ClientWorld } from '../support/world.ts';
@@ -87,4 +88,16 @@ test("when a write is retried after getting no reply, only errors about the key'
     'KV_NOT_HELD',
     'KV_NOT_INTEGER',
   ]);
+});
+
+test("a request fails with KV_VERSION, and is not sent, if its operation's minVersion is above the node's", async (t) => {
+  const world = await attachedWorld();
+  const request = new Promise((resolve, reject) => {
+    const put = new Operation(op.PUTK, 'key', Uint8Array.of(1), Number.POSITIVE_INFINITY, resolve, reject);
+    world.client.dispatcher.submit(Object.assign(put, { row: { ...put.row, minVersion: PROTOCOL_VERSION + 1 } }));
+  });
+  const message = /^put requires protocol version \d+, but 127.0.0.1:6234 has version \d+; upgrade every node first/;
+  await t.throwsAsync(request, { code: 'KV_VERSION', message });
+  await world.rest();
+  t.deepEqual(world.end(A).asked(), []);
 });

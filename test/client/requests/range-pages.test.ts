@@ -54,7 +54,7 @@ class Cluster {
     const reader = {
       flags: 0,
       pageSize,
-      request: async (_opcode: number, _partition: number, body: Uint8Array) => this.#serve(body),
+      request: async (_partition: number, body: Uint8Array) => this.#serve(body),
       decode: (body: Uint8Array, start: number, count: number) => {
         this.entriesSent += count;
         return readEntries(body, start, count, stringCodec, false);

@@ -75,15 +75,12 @@ test('a polled change has one line, the same change later has another, and a tri
   );
 });
 
-test('a client sends no announcement to an old node, and reports how many it has dropped', (t) => {
+test('a client reports how many announcements it has dropped', (t) => {
   const { trail, lines } = createTrail();
   const write = (_: number, __: number, body: Buffer): boolean => auditAnnouncement(trail, ann, JSON.parse(`${body}`));
-  const old = { up: true, version: 7, frames: { write: () => t.fail() } } as unknown as NodeLink;
   const announcements = new Announcements();
-  announcements.add('import', 'file');
-  announcements.send([old]);
   for (let count = 0; count < 1005; count += 1) announcements.add('delete-prefix', 'p/');
-  announcements.send([old, { up: true, version: 8, frames: { write } } as unknown as NodeLink]);
+  announcements.send({ frames: { write } } as unknown as NodeLink);
   trail.endWindow();
   t.deepEqual(lines.slice(1000), [{ user: 'ann', action: 'lines-dropped', target: 'reported', lines: 5 }]);
 });
