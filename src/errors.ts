@@ -531,11 +531,8 @@ export type ErrorReason =
   | { readonly kind: 'operation'; readonly problem: string }
   /** The endpoint is an HTTP server, or accepted a connection but did not complete the WebSocket handshake. */
   | { readonly kind: 'http-server' }
-  /**
-   * The node at `original` has this node's identity (H37). `isServing` is null if the peer is too old to report whether
-   * that node serves.
-   */
-  | { readonly kind: 'same-identity'; readonly original: string; readonly isServing: boolean | null }
+  /** The node at `original` has this node's identity (H37). It is not serving while it starts or stops. */
+  | { readonly kind: 'same-identity'; readonly original: string; readonly isServing: boolean }
   /** The state directory is marked as a clone (H37). */
   | { readonly kind: 'clone' }
   /** An operator has removed this node from the cluster (H12). */

@@ -2,13 +2,14 @@
  * The effects of setting a sick member aside (H29). The member loses its primary roles immediately. It keeps following
  * its partitions, but is in an in-sync set only while the partition needs it.
  */
-import { SECOND_REPLICA_VERSION } from '../base/versions.ts';
+
 import type { MapPartition } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
 import type { SicknessCommand } from './commands.ts';
 import { choosePrimary, primaryEpoch } from './election.ts';
 import { isUpDataMember, type Membership, memberIn, severityOf, wantedMin } from './electorate.ts';
 import { findMember } from './membership-changes.ts';
+import { SECOND_REPLICA_VERSION } from './versions.ts';
 import { addsSecondZone } from './zones.ts';
 
 /**

@@ -4,17 +4,12 @@
  * seconds, so fencing tokens keep increasing even if the cluster is bootstrapped again.
  */
 
+import { smallestOf } from '../base/arrays.ts';
 import { assert } from '../base/assert.ts';
 import { DEFER_MS_DEFAULT } from '../base/merge-delay.ts';
 import { origins } from '../base/origins.ts';
-import {
-  DOWNTIME_VERSION,
-  HEALING_VERSION,
-  SETTINGS_VERSION,
-  SICK_MEMBERS_VERSION,
-  STORE_MERGE_VERSION,
-} from '../base/versions.ts';
 import { usage } from '../errors.ts';
+import type { BootstrapSet } from '../protocol/control-codec.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
   type ClusterMap,
@@ -29,6 +24,13 @@ import { wantedMin } from './electorate.ts';
 import { placeInGroups } from './group-placement.ts';
 import { firstLeaseBounds } from './lease-bounds.ts';
 import { placeTargets } from './placement.ts';
+import {
+  DOWNTIME_VERSION,
+  HEALING_VERSION,
+  SETTINGS_VERSION,
+  SICK_MEMBERS_VERSION,
+  STORE_MERGE_VERSION,
+} from './versions.ts';
 
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
@@ -46,6 +48,31 @@ export interface Bootstrap
 
 /** The version of the first cluster map, and so the `joinedAt` of the processes that bootstrapped the cluster. */
 export const FIRST_VERSION = 1;
+
+/**
+ * Builds the first cluster map from the agreed bootstrap proposal. Every initial member computes the same map, possibly from a
+ * promise that an earlier release has stored.
+ */
+export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: BootstrapSet): ClusterMap {
+  const clusterVersion = smallestOf(founders.map(({ protocolVersion }) => protocolVersion));
+  const members = founders.map(({ nodeId: id, incarnation, address, zone, role, protocolVersion }) => ({
+    id,
+    incarnation,
+    address,
+    zone,
+    role,
+    protocolVersion: clusterVersion < SETTINGS_VERSION ? 1 : protocolVersion,
+  }));
+  // Cluster version 1 does not distinguish configured values from defaults.
+  const { isOnLossAsked, ...chosen } = settings;
+  const min = clusterVersion < SETTINGS_VERSION || founders.some(({ isMinAsked }) => isMinAsked) ? settings.min : 0;
+  const onLoss = clusterVersion < SETTINGS_VERSION || isOnLossAsked ? settings.onLoss : 'auto';
+  // A node with an earlier cluster in its state directory never bootstraps. So if all initial members have state
+  // directories, they were empty and the cluster is new.
+  const isNew =
+    settings.isNew || (clusterVersion >= SETTINGS_VERSION && founders.every(({ isVolatile }) => !isVolatile));
+  return bootstrapMap({ clusterId, foundedAtSeconds, ...chosen, min, onLoss, isNew, clusterVersion, members });
+}
 
 /**
  * Returns the first cluster map of a new cluster.

@@ -8,20 +8,6 @@
  */
 
 import {
-  DOWNTIME_VERSION,
-  GUARDED_UPGRADE_VERSION,
-  HEALING_VERSION,
-  LEASE_BOUNDS_VERSION,
-  MERGE_BY_SIZE_VERSION,
-  OPTIONAL_SETTINGS_VERSION,
-  POLICIES_VERSION,
-  PUBLISH_RELAY_VERSION,
-  SICK_MEMBERS_VERSION,
-  STANDBY_VERSION,
-  STORE_MERGE_VERSION,
-  STORE_VERSION,
-} from '../base/versions.ts';
-import {
   type ClusterMap,
   type LostPartition,
   type MapMember,
@@ -58,6 +44,20 @@ import {
   ZONE,
 } from './record-fields.ts';
 import { itemsOfStore, readStore } from './store-codec.ts';
+import {
+  DOWNTIME_VERSION,
+  GUARDED_UPGRADE_VERSION,
+  HEALING_VERSION,
+  LEASE_BOUNDS_VERSION,
+  MERGE_BY_SIZE_VERSION,
+  OPTIONAL_SETTINGS_VERSION,
+  POLICIES_VERSION,
+  PUBLISH_RELAY_VERSION,
+  SICK_MEMBERS_VERSION,
+  STANDBY_VERSION,
+  STORE_MERGE_VERSION,
+  STORE_VERSION,
+} from './versions.ts';
 
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 

@@ -3,10 +3,10 @@
  * immutable map, which shares its unchanged partitions with the previous map.
  */
 import { haveSameItems } from '../base/arrays.ts';
-import { HEALING_VERSION } from '../base/versions.ts';
 import type { ClusterMap, MapMember, MapPartition, MapSettings } from './cluster-map.ts';
 import { placeTargets, withTarget } from './placement.ts';
 import { settle } from './settle.ts';
+import { HEALING_VERSION } from './versions.ts';
 
 export class MapDraft {
   readonly before: ClusterMap;

@@ -8,7 +8,6 @@
 
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { decodeStoreMerge, encodeStoreMerge } from '../base/merge-delay.ts';
-import { GUARDED_UPGRADE_VERSION, HEALING_VERSION } from '../base/versions.ts';
 import { type MapSettings, NO_MEMBER, SICK_REASONS, SLOW_NODE_POLICIES } from './cluster-map.ts';
 import type { Command, InSyncCommand, PartitionCommand, PlaceCommand } from './commands.ts';
 import { isPartitionCommand, type MemberIncarnation, type PartitionVersion, versionNeededBy } from './commands.ts';
@@ -32,6 +31,7 @@ import {
   ZONE,
 } from './record-fields.ts';
 import { itemsOfStoreCommand, readStoreCommand } from './store-codec.ts';
+import { GUARDED_UPGRADE_VERSION, HEALING_VERSION } from './versions.ts';
 
 /** The kind under which an upgrade to version 9 or later is written. Earlier releases cannot decode it, and exit. */
 const GUARDED_UPGRADE = 'raise-version';

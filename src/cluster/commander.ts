@@ -7,8 +7,6 @@
  * commands.
  */
 
-import { versionOfEviction } from '../base/eviction-policy.ts';
-import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { Absences } from './absence.ts';
 import { MemoryTracker } from './capacity.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
@@ -142,24 +140,17 @@ export class Commander {
  */
 function ownSettings({ settings }: ClusterMap, { own }: Observation): Command[] {
   const { replaceAfterMs = null, eviction } = own;
-  if (
-    eviction !== undefined &&
-    settings.eviction === undefined &&
-    settings.clusterVersion >= versionOfEviction(eviction)
-  )
+  if (eviction !== undefined && settings.eviction === undefined)
     return [{ kind: 'settings', min: null, onLoss: null, primaries: null, eviction }];
-  if (replaceAfterMs === null || settings.replaceAfterMs !== 0 || settings.clusterVersion < HEALING_VERSION) return [];
+  if (replaceAfterMs === null || settings.replaceAfterMs !== 0) return [];
   return [{ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs }];
 }
 
-/**
- * Returns the policy for lost partitions. Below cluster version 2, the commander's own `--on-loss` option takes
- * precedence.
- */
-function lossPolicy(clusterMap: ClusterMap, { own, mayShareStore }: Observation): LossPolicy | 'load' {
+/** Returns the policy for lost partitions. */
+function lossPolicy(clusterMap: ClusterMap, { mayShareStore }: Observation): LossPolicy | 'load' {
   // An empty restart would delete the rows of the other cluster.
   if (mayShareStore && clusterMap.store?.kind === 'shared') return 'stop';
-  return (clusterMap.settings.clusterVersion < SETTINGS_VERSION ? own.onLoss : null) ?? lossPolicyOf(clusterMap);
+  return lossPolicyOf(clusterMap);
 }
 
 /** Returns a key that identifies repeated proposals of the same change, regardless of their timestamps. */

@@ -4,13 +4,19 @@
  * on a partition includes the partition version that its proposer saw (R1).
  */
 
-import { type EvictionPolicy, versionOfEviction } from '../base/eviction-policy.ts';
+import type { EvictionPolicy } from '../base/eviction-policy.ts';
 import type { StoreMerge } from '../base/merge-delay.ts';
+import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-map.ts';
+import type { LeaseBoundsCommand } from './lease-bounds.ts';
+import { isStoreCommand, type StoreCommand } from './map-store.ts';
+import type { PolicyCommand } from './policy-changes.ts';
 import {
   COMMAND_BATCHES_VERSION,
   DOWNTIME_VERSION,
+  EVICTION_VERSION,
   HEALING_VERSION,
   LEASE_BOUNDS_VERSION,
+  LRU_EVICTION_VERSION,
   MERGE_BY_SIZE_VERSION,
   POLICIES_VERSION,
   PUBLISH_RELAY_VERSION,
@@ -20,11 +26,7 @@ import {
   STANDBY_VERSION,
   STORE_MERGE_VERSION,
   STORE_VERSION,
-} from '../base/versions.ts';
-import type { MapSettings, NodeId, SickReason, SlowNodePolicy } from './cluster-map.ts';
-import type { LeaseBoundsCommand } from './lease-bounds.ts';
-import { isStoreCommand, type StoreCommand } from './map-store.ts';
-import type { PolicyCommand } from './policy-changes.ts';
+} from './versions.ts';
 
 /** Names one incarnation of a member. */
 export interface MemberIncarnation {
@@ -266,7 +268,7 @@ export function versionNeededBy(command: Command): number {
       if (command.usesRelay) return PUBLISH_RELAY_VERSION;
       if (command.storeMergeMs === 'size') return MERGE_BY_SIZE_VERSION;
       if (command.storeMergeMs !== undefined) return STORE_MERGE_VERSION;
-      if (command.eviction !== undefined) return versionOfEviction(command.eviction);
+      if (command.eviction !== undefined) return command.eviction === 'lru' ? LRU_EVICTION_VERSION : EVICTION_VERSION;
       if (command.countsDowntime !== undefined) return DOWNTIME_VERSION;
       return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null
         ? SETTINGS_VERSION

@@ -3,9 +3,9 @@
  * *electorate*), and the number of replicas that a commit requires.
  */
 
-import { SETTINGS_VERSION } from '../base/versions.ts';
 import type { ClusterMap, LossPolicy, MapMember, MapPartition, NodeId } from './cluster-map.ts';
 import { NO_MEMBER, SICK_REASONS } from './cluster-map.ts';
+import { SETTINGS_VERSION } from './versions.ts';
 
 /** The members and settings of a cluster map, without the partitions. */
 export type Membership = Pick<ClusterMap, 'members' | 'settings'>;

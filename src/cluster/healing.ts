@@ -15,7 +15,6 @@
  * assignments. The partitions with the fewest live replicas go first (H4).
  */
 
-import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
 import { MemoryTracker } from './capacity.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
@@ -68,7 +67,6 @@ export class Healing {
     withoutStore: readonly number[] = [],
     full: readonly number[] = [],
   ): RetargetCommand[] {
-    if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
     // After `replicas` was lowered, the pending placement chooses the replicas that remain.
     const drops = clusterMap.unplacedSince === 0 ? dropStandIns(clusterMap, unixMs, full) : [];

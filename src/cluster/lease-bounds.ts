@@ -4,7 +4,7 @@
  * still assume that they hold their locks. The primary raises the bound before it accepts a longer lease, and lowers it
  * when no lock needs it (node/locks/lease-gate.ts).
  */
-import { LEASE_BOUNDS_VERSION } from '../base/versions.ts';
+
 import {
   type Applied,
   type ClusterMap,
@@ -15,6 +15,7 @@ import {
 } from './cluster-map.ts';
 import type { JsonFields } from './json-fields.ts';
 import { EPOCH_MAX, PARTITIONS_MAX, WAIT_MS_MAX } from './record-fields.ts';
+import { LEASE_BOUNDS_VERSION } from './versions.ts';
 
 export interface LeaseBoundChange {
   readonly partition: number;

@@ -6,7 +6,6 @@
  * unchanged.
  */
 
-import { HEALING_VERSION } from '../base/versions.ts';
 import { NEVER_ABSENT, withHealthAt } from './absence.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
@@ -15,6 +14,7 @@ import { elect } from './election.ts';
 import { electorateOf, memberAt, memberIn, memberOf, recentFailures } from './electorate.ts';
 import { REMOVED_MAX } from './record-fields.ts';
 import { roleAtJoin } from './standby.ts';
+import { HEALING_VERSION } from './versions.ts';
 import { zonesIn } from './zones.ts';
 
 const FAILURES_RETAINED = 10;

@@ -2,7 +2,7 @@
  * Applies the commands that change a partition. Each command is conditional on the partition version that its proposer
  * saw (R1). The handlers return the updated partition, or a string with the reason for the rejection.
  */
-import { RAISED_EPOCHS_VERSION } from '../base/versions.ts';
+
 import { epochAtClock } from './clock-epochs.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
@@ -16,6 +16,7 @@ import type {
 } from './commands.ts';
 import { primaryEpoch } from './election.ts';
 import { electorateOf, isUpDataMember, memberIn, minOf, wantedMin } from './electorate.ts';
+import { RAISED_EPOCHS_VERSION } from './versions.ts';
 
 export type Changed = MapPartition | string;
 

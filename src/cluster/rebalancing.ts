@@ -5,7 +5,6 @@
  * There are two ways to rebalance. Regrouping (group-placement.ts) retains few copysets, but may move replicas among
  * all members. Single moves (imbalance.ts) copy the least, and respect each member's free memory.
  */
-import { HEALING_VERSION } from '../base/versions.ts';
 import type { Capacity, MemoryTracker } from './capacity.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { Command, PlaceCommand } from './commands.ts';
@@ -64,7 +63,6 @@ export class Rebalancing {
   /** Compares the assignments with a balanced placement if that is due, and returns the moves towards one. */
   #compare(clusterMap: ClusterMap, observation: Observation, tracker: MemoryTracker, quietMs: number): Command[] {
     const { nowMs } = observation;
-    if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const isAnyFull = observation.memory?.some((member) => member?.freeBytes === 0) === true;
     if (clusterMap === this.#balanced && !isAnyFull) return [];
     if (quietMs === 0) this.#checkAtMs = Math.min(this.#checkAtMs, nowMs + RECHECK_MS.min);
@@ -91,9 +89,9 @@ export class Rebalancing {
 
 /** Returns a text that changes whenever an operator or a joining node gives the placement different inputs. */
 function basisOf(clusterMap: ClusterMap): string {
-  const { replicas, primaries, clusterVersion } = clusterMap.settings;
+  const { replicas, primaries } = clusterMap.settings;
   const members = dataMembers(clusterMap).map(({ id, zone, drainTo }) => [id, zone, drainTo]);
-  return JSON.stringify([replicas, primaries, clusterVersion < HEALING_VERSION, members]);
+  return JSON.stringify([replicas, primaries, members]);
 }
 
 /** Returns true if a partition is assigned to fewer members than it could be. */

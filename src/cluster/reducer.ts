@@ -7,7 +7,7 @@
  * Otherwise the version advances even if the change is rejected, so a proposer knows that its proposal has been decided
  * as soon as the partition's version has advanced (R1, R17).
  */
-import { STORE_VERSION } from '../base/versions.ts';
+
 import { changeSickness } from './aside.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
@@ -22,6 +22,7 @@ import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
 import { settle } from './settle.ts';
 import { changeStore, withoutCopies } from './store-changes.ts';
+import { STORE_VERSION } from './versions.ts';
 
 export function applyCommand(before: ClusterMap, command: Command): Applied {
   const { clusterMap, refused } = change(before, command);

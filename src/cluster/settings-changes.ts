@@ -2,12 +2,12 @@
  * Applies the commands that change cluster-wide settings: the cluster version and the options that an operator can set.
  */
 
-import { HEALING_VERSION, SETTINGS_VERSION, ZONED_UPGRADE_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, DEFAULT_PRIMARIES, type MapMember, type MapSettings } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type { SettingsCommand, UpgradeCommand } from './commands.ts';
 import { dataMembers, wantedMin } from './electorate.ts';
 import { canBeLeftOut } from './upgrade.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, ZONED_UPGRADE_VERSION } from './versions.ts';
 import { addsSecondZone } from './zones.ts';
 
 /**

@@ -8,9 +8,10 @@
  * - Once the partition has a primary and `min` in-sync replicas, the eligible set is cleared, because entries can now
  *   commit without those replicas (R8).
  */
-import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+
 import { type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isUpDataMember, type Membership, memberIn, wantedMin } from './electorate.ts';
+import { HEALING_VERSION, SETTINGS_VERSION } from './versions.ts';
 
 /**
  * Returns the partition with its `min`, in-sync set and eligible set brought up to date. Call it after every change,

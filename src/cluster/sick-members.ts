@@ -2,7 +2,6 @@
  * The commander's policy for sick members: when a member that is blamed (blame.ts) is set aside, when it only gets a
  * warning, and when it returns (H28, H30).
  */
-import { SICK_MEMBERS_VERSION } from '../base/versions.ts';
 import { type Blame, blame } from './blame.ts';
 import { type ClusterMap, type MapMember, SICK_REASONS, type SickReason } from './cluster-map.ts';
 import type { SicknessCommand } from './commands.ts';
@@ -42,8 +41,7 @@ export class SickMembers {
 
   commands(clusterMap: ClusterMap, observation: Observation): SicknessCommand[] {
     this.shouldStepDown = false;
-    const { clusterVersion, slowNodes } = clusterMap.settings;
-    if (clusterVersion < SICK_MEMBERS_VERSION) return [];
+    const { slowNodes } = clusterMap.settings;
     const { reports = [], self, nowMs, unixMs } = observation;
     const blames = blame(clusterMap, reports, self).filter(
       ({ reason }) => reason !== 'latency' || slowNodes !== 'ignore',

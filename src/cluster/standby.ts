@@ -6,11 +6,12 @@
  * A member that restarts retains its assignments regardless of its store, because a rolling restart is how the store is
  * changed or removed.
  */
-import { STANDBY_VERSION } from '../base/versions.ts';
+
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { JoinCommand } from './commands.ts';
 import { electorateOf, memberAt, memberOf } from './electorate.ts';
 import type { StoreChoice } from './map-store.ts';
+import { STANDBY_VERSION } from './versions.ts';
 
 /**
  * Returns the role in which a node joins. A node that replaces a member at the same address counts as a restart of that

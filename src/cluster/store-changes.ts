@@ -3,7 +3,6 @@
  * partitions, each change is applied or ignored independently.
  */
 import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
-import { ADOPTING_EPOCH_VERSION, FLOOR_TIME_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import { isUpDataMember, memberIn, minOf } from './electorate.ts';
 import {
@@ -22,6 +21,7 @@ import {
 import { restarted } from './partition-changes.ts';
 import { EPOCH_MAX } from './record-fields.ts';
 import { settle } from './settle.ts';
+import { ADOPTING_EPOCH_VERSION, FLOOR_TIME_VERSION } from './versions.ts';
 
 /** The new state of one partition, or null if it is unchanged. */
 type Changed = { readonly entry?: MapPartition; readonly stored?: StoredPartition } | null;

@@ -8,12 +8,11 @@
  */
 import { smallestOf } from '../base/arrays.ts';
 import { holdAdvice, holdOf, type VersionHold } from '../base/version-hold.ts';
-import { HEALING_VERSION, HOLD_VERSION } from '../base/versions.ts';
 import type { Absentee } from './absence.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { UpgradeCommand } from './commands.ts';
 import { allMembers, electorateOf, isAlive } from './electorate.ts';
-import type { Observation } from './failure-detector.ts';
+import type { Observation, OwnOptions } from './failure-detector.ts';
 import { REPLACE_AFTER_MS } from './healing.ts';
 
 /** The default of `--min` on version 1 nodes, before it is capped at the replication factor. */
@@ -33,22 +32,24 @@ export function upgradeOf(
       ? []
       : [{ ...nameOf(member), protocolVersion: versionOf(member, observation) }];
   });
-  const holds = own.protocolVersion < HOLD_VERSION ? [] : holdsOf(clusterMap).map(({ version }) => version);
+  const holds = holdsOf(clusterMap).map(({ version }) => version);
   const clusterVersion = smallestOf(
     [...members.map(({ protocolVersion }) => protocolVersion), ...holds],
     own.holdVersion,
   );
   if (clusterVersion <= settings.clusterVersion) return [];
+  return [{ ...upgradeTo(clusterVersion, members, clusterMap, own), ...(without.length > 0 && { without }) }];
+}
+
+/** Returns an `upgrade` command. The reducer uses its `min` and `onLoss` only for a map of version 1, which lacks them. */
+export function upgradeTo(
+  clusterVersion: number,
+  members: UpgradeCommand['members'],
+  { settings }: ClusterMap,
+  own: OwnOptions,
+): UpgradeCommand {
   const isDefault = own.min === null && settings.min === Math.min(DEFAULT_MIN, settings.replicas);
-  const command: UpgradeCommand = {
-    kind: 'upgrade',
-    clusterVersion,
-    members,
-    min: isDefault ? 0 : settings.min,
-    onLoss: own.onLoss ?? 'auto',
-  };
-  if (without.length === 0) return [command];
-  return clusterVersion < HEALING_VERSION ? [] : [{ ...command, without }];
+  return { kind: 'upgrade', clusterVersion, members, min: isDefault ? 0 : settings.min, onLoss: own.onLoss ?? 'auto' };
 }
 
 /** Returns the members that were started with `--hold-version`, including those that are down. */

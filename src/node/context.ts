@@ -6,10 +6,10 @@
 
 import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
-import { HOLD_VERSION } from '../base/versions.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import { blockingHolds } from '../cluster/upgrade.ts';
 import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
+import { PROTOCOL_VERSION_OLDEST } from '../protocol/limits.ts';
 import { FeedBudget, feedBytesFor } from '../state/feeds/feed-budget.ts';
 import { AcceptedSecretLog } from './access/accepted-secret-log.ts';
 import { Access } from './access/access.ts';
@@ -98,8 +98,6 @@ export class NodeContext {
   #tickedAtMs: number;
   /** True from the start of a shutdown, during which the node first hands over its partitions. */
   isStopRequested = false;
-  /** True once a peer has rejected `versionForPeers`, which shows that the cluster version is above this node's hold. */
-  isBeyondHold = false;
   /** True while the node is shutting down and accepts no new work. */
   stopping = false;
   #table: RoutingTable | null = null;
@@ -181,17 +179,6 @@ export class NodeContext {
     return this.#table;
   }
 
-  /**
-   * The protocol version that this node offers to a node that may not know holds. A commander of such a release could
-   * raise the cluster version above a hold of 7 or less, so this node then presents itself as an older one (H36).
-   */
-  get versionForPeers(): number {
-    const { protocolVersion, holdVersion } = this.settings.own;
-    if (holdVersion === undefined || this.isBeyondHold) return protocolVersion;
-    const limit = Math.max(holdVersion, this.control.clusterMap?.settings.clusterVersion ?? 1);
-    return limit < HOLD_VERSION - 1 ? Math.min(limit, protocolVersion) : protocolVersion;
-  }
-
   /** Returns a clause that names the holds that block a feature of the version `needed`, or '' if there are none. */
   blockingHolds(needed: number): string {
     return blockingHolds(this.clusterMap, needed);
@@ -216,7 +203,7 @@ export function identityOf(
   const { address, members, partitions, replicas, cluster, zone, isWitness, maxLeaseMs, onLoss, isNew, own } = settings;
   const role = isWitness ? 'witness' : 'data';
   const configured = { partitions, replicas, min: settings.minInSync, maxLeaseMs, onLoss, isNew, own };
-  const clusterVersion = clusterMap?.settings.clusterVersion ?? 1;
+  const clusterVersion = clusterMap?.settings.clusterVersion ?? PROTOCOL_VERSION_OLDEST;
   return {
     address,
     nodeId,

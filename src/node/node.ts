@@ -12,7 +12,7 @@ import type { Command } from '../cluster/commands.ts';
 import type { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
-import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
+import { LOGIN_TIMEOUT_MS, PROTOCOL_VERSION_OLDEST } from '../protocol/limits.ts';
 import type { CounterFacts, PlacementFacts } from '../protocol/node-facts.ts';
 import { delay } from '../waiting.ts';
 import type { User } from './access/user.ts';
@@ -85,7 +85,9 @@ export class Node implements ControlHost, PeerHost {
   constructor(settings: NodeSettings, ports: NodePorts) {
     const incarnation = new Uint8Array(INCARNATION_BYTES);
     ports.random.fill(incarnation);
-    markHold(incarnation, settings.own.holdVersion);
+    const { holdVersion } = settings.own;
+    // A hold of an unsupported version would make the other nodes exit (H38).
+    markHold(incarnation, holdVersion && Math.max(holdVersion, PROTOCOL_VERSION_OLDEST));
     const control = new ControlPlane(ports, ports.disk, identityOf(settings, incarnation, null), this);
     const context = new NodeContext(settings, ports, incarnation, control);
     this.context = context;

@@ -56,7 +56,7 @@ export interface BootstrapSettings {
   readonly isOnLossAsked: boolean;
   /** True if no previous cluster existed, so the cluster can grant locks without waiting for old leases to expire. */
   readonly isNew: boolean;
-  /** The new cluster's `store-merge` setting. It is present only if all initial members support version 7. */
+  /** The new cluster's `store-merge` setting. It is absent if no initial member has chosen one. */
   readonly storeMergeMs?: StoreMerge;
 }
 
@@ -73,7 +73,7 @@ export interface Founder {
   readonly mayVote: boolean;
   /** True if the node was started with an explicit `--min`. */
   readonly isMinAsked: boolean;
-  /** The node's `--store-merge`. Only JOIN carries it, since version 7. */
+  /** The node's `--store-merge`. Only JOIN carries it. */
   readonly storeMergeMs?: StoreMerge;
   /** The newest protocol version that the node supports, from 1 to 16. */
   readonly protocolVersion: number;

@@ -19,7 +19,6 @@ const REPEATED_CODE = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 const UNKNOWN_FIELD = /^there is no member '(.*)'/s;
 const CATCHING_UP = /^\d+ partitions? assigned to this node /;
 const OLD_PEER = ' supports only protocol version ';
-const SAME_NODE_ID = /^\S+ and (\S+) have the same node id: /;
 const ORIGINAL_STATE = /; the node at (\S+) is (serving|starting or stopping)$/;
 const MEMORY_ADVICE = '; delete keys or raise the limit';
 const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
@@ -97,9 +96,9 @@ export function oldPeerText(address: string, version: number, clusterVersion: nu
   return `${address}${OLD_PEER}${version}, but the cluster requires version ${clusterVersion}; upgrade that node`;
 }
 
-/** Returns true if `error` rejects the node at `address` for its protocol version. */
-export function rejectsVersionOf({ code, message }: KeyvalError, address: string): boolean {
-  return code === 'KV_VERSION' && message.startsWith(`${address}${OLD_PEER}`);
+/** Returns true if a node has rejected a login because the two releases have no protocol version in common. */
+export function lacksCommonVersion({ code, message }: KeyvalError): boolean {
+  return code === 'KV_VERSION' && !message.includes(OLD_PEER);
 }
 
 export function addressInUseText(address: string): string {
@@ -139,9 +138,9 @@ function parseNoQuorum(message: string): ErrorReason | undefined {
 }
 
 function parseSameIdentity(message: string): ErrorReason | undefined {
-  const [, original, state] = ORIGINAL_STATE.exec(message) ?? SAME_NODE_ID.exec(message) ?? [];
+  const [, original, state] = ORIGINAL_STATE.exec(message) ?? [];
   if (original === undefined) return undefined;
-  return { kind: 'same-identity', original, isServing: state === undefined ? null : state === 'serving' };
+  return { kind: 'same-identity', original, isServing: state === 'serving' };
 }
 
 function parseBadRequest(message: string): ErrorReason | undefined {

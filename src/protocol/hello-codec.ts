@@ -11,17 +11,15 @@
  *
  *   HELO   versionOldest u16 | version u16 | role u8 | flags u8 | nonce 16 bytes | cluster text8 | name text8 |
  *          from a client: owner 8 bytes (optional; the prefix of its session ids) | then, each only with its flag:
- *            user text8 | target text8 (from version 5) | onBehalfOf text8 (from version 5) |
- *            origin text8 (optional, after onBehalfOf)
+ *            user text8 | target text8 | onBehalfOf text8 and origin text8
  *          from a node: incarnation 8 bytes | address text8 | partitions u16 | replicas u8 | count u16 |
  *            address text8 × count | nodeId u48 | clusterId text8 ('' if none yet)
- *   CHAL   nonce 16 bytes | between nodes from version 2: version u16 | for a password login: salt 16 bytes
- *   PROV   proof 32 bytes | between nodes from version 2: address text8 (of the called node)
+ *   CHAL   nonce 16 bytes | between nodes: version u16 | for a password login: salt 16 bytes
+ *   PROV   proof 32 bytes | between nodes: address text8 (of the called node)
  *   WLCM   version u16 | incarnation 8 bytes | proof 32 bytes (zeros without a secret) | table |
  *          nodeId u48 | clusterId text8 ('' if none yet) | address text8 (of the sender) |
- *          from version 5: commander text8 ('' if unknown) | maxLeaseMs u32 (0 if unknown) |
- *          on a relayed connection, in any version: those two fields and relayedBy text8 |
- *          from version 7, optional: relayedBy ('' if direct) | count u16 |
+ *          commander text8 ('' if unknown) | maxLeaseMs u32 (0 if unknown) |
+ *          if relayed or with tickets: relayedBy text8 ('' if direct) | with tickets: count u16 |
  *          (partition u16 | epoch u32 | time u48) × count
  *   table  version u32 | partitions u16 | self u16 | count u16 | address text8 × count | primary u16 × partitions
  *
@@ -30,7 +28,6 @@
 
 import { haveSameItems } from '../base/arrays.ts';
 import { ByteReader } from '../base/byte-reader.ts';
-import { CONNECTION_RELAY_VERSION, TICKETS_VERSION, WELCOME_COMMANDER_VERSION } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
@@ -61,8 +58,6 @@ export const PROOF_BYTES = 32;
 export const NO_PROOF: Uint8Array = new Uint8Array(PROOF_BYTES);
 /** The offset of the proof in the body of the login reply (WLCM). */
 export const WELCOME_PROOF = 10;
-/** The first protocol version in which a node's login proof includes the address of the node that it connects to. */
-export const NAMING_VERSION = 2;
 export const INCARNATION_BYTES = 8;
 /** The length of the owner id, the prefix that all session ids of one client share. */
 export const OWNER_BYTES = 8;
@@ -88,7 +83,7 @@ export interface Hello {
   readonly target?: string;
   /** The user that a relaying node has authenticated, or '' if the relayed client has no user. */
   readonly onBehalfOf?: string;
-  /** The address of the relayed client. Requires `onBehalfOf`. Nodes before version 8 omit and ignore it. */
+  /** The address of the relayed client. It accompanies `onBehalfOf`. */
   readonly origin?: string;
   /** The identity of the calling node, or null if the caller is a client. */
   readonly peer: PeerHello | null;
@@ -109,8 +104,8 @@ export interface PeerHello {
 
 export interface Challenge {
   readonly nonce: Uint8Array;
-  /** The newest protocol version that both nodes support. At version 1, only the nonce is sent. */
-  readonly version: number;
+  /** The newest protocol version that both nodes support, or null in the challenge for a client. */
+  readonly version: number | null;
 }
 
 export interface Proof {
@@ -152,10 +147,10 @@ export interface Welcome {
   readonly nodeId: number;
   readonly clusterId: string;
   readonly address: string;
-  /** The address of the commander, or '' if the node knows of none. Absent on connections below version 5. */
-  readonly commander?: string;
-  /** The cluster's `--max-lease`, or 0 if the node belongs to no cluster yet. Absent on connections below version 5. */
-  readonly maxLeaseMs?: number;
+  /** The address of the commander, or '' if the node knows of none. */
+  readonly commander: string;
+  /** The cluster's `--max-lease`, or 0 if the node belongs to no cluster yet. */
+  readonly maxLeaseMs: number;
   /** The address of the node that relays this connection. Absent on a direct connection. */
   readonly relayedBy?: string;
   /** The ticket of each partition that accepts a pipelined first write (R31). */
@@ -171,6 +166,7 @@ const OPTIONAL_TEXTS = [
   ['user', HelloFlag.user],
   ['target', HelloFlag.target],
   ['onBehalfOf', HelloFlag.relayed],
+  ['origin', HelloFlag.relayed],
 ] as const;
 
 export function encodeHello(writer: FrameWriter, hello: Hello): void {
@@ -185,7 +181,6 @@ export function encodeHello(writer: FrameWriter, hello: Hello): void {
   writeText(writer, hello.name);
   if (hello.owner !== null) writer.bytes(hello.owner, 0, OWNER_BYTES);
   for (const [field] of OPTIONAL_TEXTS) if (hello[field] !== undefined) writeText(writer, hello[field]);
-  if (hello.origin !== undefined) writeText(writer, hello.origin);
   if (hello.peer !== null) encodePeer(writer, hello.peer);
 }
 
@@ -215,10 +210,8 @@ export function decodeHello(bytes: Uint8Array): Hello {
   const peer = role === Role.client ? null : decodePeer(reader);
   const owner = peer !== null || reader.isAtEnd ? null : reader.bytes(OWNER_BYTES);
   const hello = { versionOldest, version, role, flags, nonce, cluster, name, owner, peer };
-  // Callers older than version 5 were allowed to set flags that were undefined then, so those flags are ignored.
-  const known = owner === null ? 0 : flags & (version >= CONNECTION_RELAY_VERSION ? 0xff : HelloFlag.user);
+  const known = owner === null ? 0 : flags;
   const texts = OPTIONAL_TEXTS.flatMap(([field, flag]) => ((known & flag) === 0 ? [] : [[field, reader.text()]]));
-  if ((known & HelloFlag.relayed) !== 0 && !reader.isAtEnd) texts.push(['origin', reader.text()]);
   return { ...hello, ...Object.fromEntries(texts) };
 }
 
@@ -229,14 +222,14 @@ function decodePeer(reader: BodyReader): PeerHello {
     partitions: reader.u16(),
     replicas: reader.u8(),
     members: reader.texts(),
-    nodeId: reader.isAtEnd ? 0 : reader.u48(),
-    clusterId: reader.isAtEnd ? '' : reader.text(),
+    nodeId: reader.u48(),
+    clusterId: reader.text(),
   };
 }
 
 export function encodeChallenge(writer: FrameWriter, { nonce, version }: Challenge): void {
   writer.bytes(nonce, 0, NONCE_BYTES);
-  if (version >= NAMING_VERSION) writer.u16(version);
+  if (version !== null) writer.u16(version);
 }
 
 /**
@@ -246,9 +239,9 @@ export function encodeChallenge(writer: FrameWriter, { nonce, version }: Challen
 export function decodeChallenge(bytes: Uint8Array): Challenge {
   const reader = new BodyReader(bytes, 'CHAL');
   const nonce = reader.bytes(NONCE_BYTES);
-  if (reader.isAtEnd) return { nonce, version: 1 };
+  if (reader.isAtEnd) return { nonce, version: null };
   const version = reader.u16();
-  if (reader.isAtEnd && version >= NAMING_VERSION) return { nonce, version };
+  if (reader.isAtEnd) return { nonce, version };
   throw new KeyvalError('KV_BAD_FRAME', 'malformed CHAL frame during the login');
 }
 
@@ -280,21 +273,15 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
   writer.u48(welcome.nodeId);
   writeText(writer, welcome.clusterId);
   writeText(writer, welcome.address);
-  if (welcome.relayedBy !== undefined || welcome.tickets?.size) {
-    writeText(writer, welcome.commander ?? '');
-    writer.u32(welcome.maxLeaseMs ?? 0);
-    writeText(writer, welcome.relayedBy ?? '');
-    if (welcome.tickets?.size) writer.u16(welcome.tickets.size);
-    for (const [partition, ticket] of welcome.tickets ?? []) {
-      writer.u16(partition);
-      writer.u32(ticket.epoch);
-      writer.u48(ticket.timeMs);
-    }
-    return;
-  }
-  if (welcome.version < WELCOME_COMMANDER_VERSION || welcome.commander === undefined) return;
   writeText(writer, welcome.commander);
-  if (welcome.maxLeaseMs !== undefined) writer.u32(welcome.maxLeaseMs);
+  writer.u32(welcome.maxLeaseMs);
+  if (welcome.relayedBy !== undefined || welcome.tickets?.size) writeText(writer, welcome.relayedBy ?? '');
+  if (welcome.tickets?.size) writer.u16(welcome.tickets.size);
+  for (const [partition, ticket] of welcome.tickets ?? []) {
+    writer.u16(partition);
+    writer.u32(ticket.epoch);
+    writer.u48(ticket.timeMs);
+  }
 }
 
 /**
@@ -308,21 +295,17 @@ export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome 
     incarnation: reader.bytes(INCARNATION_BYTES),
     proof: reader.bytes(PROOF_BYTES),
     table: readTable(reader),
-    nodeId: reader.isAtEnd ? 0 : reader.u48(),
-    clusterId: reader.isAtEnd ? '' : reader.text(),
-    address: reader.isAtEnd ? '' : reader.text(),
+    nodeId: reader.u48(),
+    clusterId: reader.text(),
+    address: reader.text(),
+    commander: reader.text(),
+    maxLeaseMs: reader.u32(),
   };
-  const isOld = welcome.version < WELCOME_COMMANDER_VERSION;
-  if ((isOld && !mayBeRelayed) || reader.isAtEnd) return welcome;
-  const commander = reader.text();
-  const additions = reader.isAtEnd ? { commander } : { commander, maxLeaseMs: reader.u32() };
-  const mayHaveTickets = welcome.version >= TICKETS_VERSION;
-  const relayedBy = (mayBeRelayed || mayHaveTickets) && !reader.isAtEnd ? reader.text() : null;
-  const relay = mayBeRelayed && relayedBy !== null && (relayedBy !== '' || reader.isAtEnd) ? { relayedBy } : {};
+  const relayedBy = reader.isAtEnd ? '' : reader.text();
   const tickets = new Map<number, Ticket>();
-  for (let left = mayHaveTickets && !reader.isAtEnd ? reader.u16() : 0; left > 0; left -= 1)
+  for (let left = reader.isAtEnd ? 0 : reader.u16(); left > 0; left -= 1)
     tickets.set(reader.u16(), { epoch: reader.u32(), timeMs: reader.u48() });
-  return { ...welcome, ...(isOld ? {} : additions), ...relay, ...(tickets.size > 0 && { tickets }) };
+  return { ...welcome, ...(mayBeRelayed && relayedBy !== '' && { relayedBy }), ...(tickets.size > 0 && { tickets }) };
 }
 
 /** Caches encoded routing tables, because a node sends the same table to all its clients. */
@@ -390,7 +373,7 @@ class BodyReader extends ByteReader {
     throw new KeyvalError('KV_BAD_REQUEST', `malformed ${this.#what} frame: the body is truncated`);
   }
 
-  /** True if the entire body has been read. Decoders use this to detect optional fields that older versions omit. */
+  /** True if the entire body has been read. Decoders use this to detect optional fields. */
   get isAtEnd(): boolean {
     return this.remaining === 0;
   }

@@ -8,7 +8,7 @@
  * agree on: frames, partition log entries, and the commands and layout of the cluster map (`settings.clusterVersion`).
  */
 export const PROTOCOL_VERSION = 9;
-export const PROTOCOL_VERSION_OLDEST = 1;
+export const PROTOCOL_VERSION_OLDEST = 9;
 
 /** The size of the frame header: length u32, opcode u32 and message id u32. */
 export const FRAME_HEADER_BYTES = 12;

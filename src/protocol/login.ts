@@ -16,6 +16,7 @@ import type { FrameDecoder } from './frame-decoder.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import {
   decodeChallenge,
+  decodeHello,
   decodeProof,
   decodeWelcome,
   encodeChallenge,
@@ -39,8 +40,8 @@ export type HelloFields = Omit<Hello, 'versionOldest' | 'version' | 'nonce'> & {
   /** The newest protocol version that the caller offers. Defaults to PROTOCOL_VERSION. */
   readonly version?: number;
   /**
-   * For a node, the cluster version, which is the oldest protocol version that it accepts from a peer. It defaults to 1
-   * and is not sent.
+   * For a node, the cluster version, which is the oldest protocol version that it accepts from a peer. It defaults to
+   * PROTOCOL_VERSION_OLDEST and is not sent.
    */
   readonly clusterVersion?: number;
 };
@@ -56,7 +57,7 @@ export class Caller {
 
   /** `callee` is the advertised address of the node to log in to. Clients leave it empty. */
   constructor(fields: HelloFields, secret: Uint8Array | null, crypto: Crypto, random: Random, callee = '') {
-    const { clusterVersion = 1, version = PROTOCOL_VERSION, ...hello } = fields;
+    const { clusterVersion = PROTOCOL_VERSION_OLDEST, version = PROTOCOL_VERSION, ...hello } = fields;
     const nonce = new Uint8Array(NONCE_BYTES);
     random.fill(nonce);
     this.#crypto = crypto;
@@ -120,14 +121,14 @@ export class Caller {
   }
 
   /**
-   * Rejects a malformed or downgraded challenge. A version 1 proof includes no address, so an attacker could relay it
-   * to another node. A node therefore never sends such a proof once the cluster version is higher.
+   * Rejects a malformed or downgraded challenge. A client's proof includes no address, so an attacker could relay it to
+   * another node. A node therefore never sends such a proof.
    */
   #checkChallenge(challenge: Uint8Array): void {
-    if (this.#hello.peer !== null) {
-      checkPeerVersion(this.#callee, decodeChallenge(challenge).version, this.#clusterVersion);
-    } else if (!isPlain(challenge))
+    if (isPlain(challenge) !== (this.#hello.peer === null))
       throw new KeyvalError('KV_BAD_FRAME', 'malformed CHAL frame: the nonce has the wrong length');
+    const { version } = decodeChallenge(challenge);
+    if (version !== null) checkPeerVersion(this.#callee, version, this.#clusterVersion);
   }
 
   #welcome(body: Uint8Array): Welcome {
@@ -187,8 +188,8 @@ export class Callee {
   }
 
   /**
-   * Handles the caller's HELO. Returns true if no authentication is required, or false after sending a challenge. For a
-   * login between nodes, `version` is the newest protocol version that both support.
+   * Handles the caller's HELO. Returns true if no authentication is required, or false after sending a challenge.
+   * `version` is the newest protocol version that both sides support, which only the challenge for a node includes.
    */
   hello(body: Uint8Array, version: number, writer: FrameWriter): boolean {
     if (this.#secret === null) return true;
@@ -196,7 +197,7 @@ export class Callee {
     this.#random.fill(nonce);
     writer.begin(CHAL, 0);
     const from = writer.length;
-    encodeChallenge(writer, { nonce, version });
+    encodeChallenge(writer, { nonce, version: decodeHello(body).peer === null ? null : version });
     this.#handshake = { hello: body, challenge: writer.buffer.slice(from, writer.length), called: '' };
     writer.end();
     return false;

@@ -328,7 +328,7 @@ const EXPECT_MIN = 2;
 const HOT_COPY_MS_MIN = 50;
 const HOT_COPY_MS_MAX = 60_000;
 const CLUSTER_VERSION_MEANING =
-  "the protocol version that 'keyval cluster settings' shows, such as 8 for release 0.4.0";
+  "the protocol version that 'keyval cluster settings' shows, such as 9 for release 0.5.0";
 const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 

@@ -47,6 +47,12 @@ export const layers: readonly Layer[] = [
   { files: 'errors.ts', may: [] },
   { files: 'waiting.ts', may: ['base/', 'errors.ts'] },
   { files: 'base/', may: ['base/'] },
+  // cluster/ raises old maps to the oldest protocol version, and builds the first map from a bootstrap proposal.
+  {
+    files: 'cluster/',
+    may: ['cluster/', 'base/', 'errors.ts', 'protocol/limits.ts'],
+    mayTypes: ['protocol/control-codec.ts'],
+  },
   ...cores.map(
     (core): Layer => ({
       files: `${core}/`,

@@ -10,7 +10,7 @@ import type { PeerHello } from '../../protocol/hello-codec.ts';
 import { checkPeerVersion } from '../../protocol/login.ts';
 
 export interface PeerIdentity extends Omit<PeerHello, 'incarnation'> {
-  /** The protocol version that every member of the cluster supports, or 1 if there is no cluster yet. */
+  /** The protocol version that every member of the cluster supports, or the oldest one if there is no cluster yet. */
   readonly clusterVersion: number;
 }
 

@@ -3,13 +3,10 @@
  * node promises at most one set at a time. The functions here build a set, compare it with the node's own options,
  * decide when a promise is no longer binding, and derive the cluster's first state from the agreed set.
  */
-import { haveSameItems, smallestOf } from '../../base/arrays.ts';
+import { haveSameItems } from '../../base/arrays.ts';
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
 import { holdOf } from '../../base/version-hold.ts';
-import { BOOTSTRAP_MERGE_VERSION, SETTINGS_VERSION } from '../../base/versions.ts';
-import { bootstrapMap } from '../../cluster/bootstrap-map.ts';
-import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import {
   type BootstrapSet,
   type BootstrapSettings,
@@ -46,8 +43,7 @@ export function proposedSettings(
 ): BootstrapSettings {
   const options = [identity.own, ...founders.map(({ address }) => candidates.get(address))];
   const storeMergeMs = options.find((one) => one?.storeMergeMs !== undefined)?.storeMergeMs;
-  const isSupported = founders.every(({ protocolVersion }) => protocolVersion >= BOOTSTRAP_MERGE_VERSION);
-  return { ...settingsOf(identity), ...(isSupported && storeMergeMs !== undefined && { storeMergeMs }) };
+  return { ...settingsOf(identity), ...(storeMergeMs !== undefined && { storeMergeMs }) };
 }
 
 /** Describes this node for a bootstrap. It reports its hold as its version, which limits the first cluster version. */
@@ -171,26 +167,4 @@ export function firstConfiguration({ founders }: BootstrapSet): Configuration {
   const idsOf = (isVoter: boolean): number[] =>
     founders.filter((founder) => chosen.has(founder) === isVoter).map(({ nodeId }) => nodeId);
   return { voters: idsOf(true), learners: idsOf(false) };
-}
-
-/** Builds the first cluster map from the agreed bootstrap proposal. Every initial member computes the same map. */
-export function firstMap({ clusterId, foundedAtSeconds, settings, founders }: BootstrapSet): ClusterMap {
-  const clusterVersion = smallestOf(founders.map(({ protocolVersion }) => protocolVersion));
-  const members = founders.map(({ nodeId: id, incarnation, address, zone, role, protocolVersion }) => ({
-    id,
-    incarnation,
-    address,
-    zone,
-    role,
-    protocolVersion: clusterVersion < SETTINGS_VERSION ? 1 : protocolVersion,
-  }));
-  // Cluster version 1 does not distinguish configured values from defaults.
-  const { isOnLossAsked, ...chosen } = settings;
-  const min = clusterVersion < SETTINGS_VERSION || founders.some(({ isMinAsked }) => isMinAsked) ? settings.min : 0;
-  const onLoss = clusterVersion < SETTINGS_VERSION || isOnLossAsked ? settings.onLoss : 'auto';
-  // A node with an earlier cluster in its state directory never bootstraps. So if all initial members have state
-  // directories, they were empty and the cluster is new.
-  const isNew =
-    settings.isNew || (clusterVersion >= SETTINGS_VERSION && founders.every(({ isVolatile }) => !isVolatile));
-  return bootstrapMap({ clusterId, foundedAtSeconds, ...chosen, min, onLoss, isNew, clusterVersion, members });
 }

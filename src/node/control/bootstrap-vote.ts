@@ -5,7 +5,6 @@
  */
 
 import { ByteWriter } from '../../base/byte-writer.ts';
-import { HEALING_VERSION } from '../../base/versions.ts';
 import type { BootstrapSet, Founder } from '../../protocol/control-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { type Ballot, encodeVote, encodeVoteMessage, type Vote, type VoteMessage } from '../../protocol/vote-codec.ts';
@@ -186,8 +185,8 @@ export class BootstrapVote {
     const settings = settingsOf(identity);
     const isDecided = this.#vote.accepted?.set.clusterId === this.#decidedId;
     const message = { expected: identity.expect, isDecided, self, settings, vote: this.#vote };
-    for (const { address, clusterId, protocolVersion } of peers.all) {
-      if (clusterId !== '' || protocolVersion < HEALING_VERSION) continue;
+    for (const { address, clusterId } of peers.all) {
+      if (clusterId !== '') continue;
       this.#host.send(address, op.FNDV, (frames) => encodeVoteMessage(frames, message));
     }
   }

@@ -5,13 +5,13 @@
 
 import { haveSameItems } from '../../base/arrays.ts';
 import { assert } from '../../base/assert.ts';
-import { COMMAND_BATCHES_VERSION, GUARDED_UPGRADE_VERSION } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import { type Command, isPartitionCommand, type PartitionCommand } from '../../cluster/commands.ts';
 import { allMembers } from '../../cluster/electorate.ts';
 import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
+import { isTooOld } from '../../cluster/old-versions.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { KeyvalError } from '../../errors.ts';
 import { encodeFounder, type Founder, raftOpcodes } from '../../protocol/control-codec.ts';
@@ -149,6 +149,11 @@ export class ClusterMember {
     return this.#joining.hasJoined(this.clusterMap);
   }
 
+  /** True while the cluster map is below the oldest supported version, in which this node takes no part (H38). */
+  get isTooOld(): boolean {
+    return this.clusterMap !== null && isTooOld(this.clusterMap);
+  }
+
   /** Returns the address of a node, or '' if it is unknown. */
   addressOf(id: NodeId): string {
     const { self, peers } = this.#host;
@@ -185,7 +190,7 @@ export class ClusterMember {
 
   /** Appends a command to the log. A command for one partition waits until it can share an entry with others (H26). */
   #propose(command: Command): void {
-    if (isPartitionCommand(command) && (this.clusterMap?.settings.clusterVersion ?? 0) >= COMMAND_BATCHES_VERSION) {
+    if (isPartitionCommand(command)) {
       this.#queue.add(command);
       return this.#driver.wake();
     }
@@ -200,6 +205,7 @@ export class ClusterMember {
   #append(command: Command): void {
     // Even a rejected upgrade entry would stop the nodes of earlier releases, and prevent a rollback (H19).
     if (command.kind === 'upgrade' && !this.#willApply(command)) return;
+    if (command.kind !== 'upgrade' && this.isTooOld) return;
     const bytes = encodeCommand(command);
     // An entry that cannot be decoded would stop every member, and again after each restart.
     const result = decodeCommand(bytes) === null ? { refused: 'a field is out of range' } : this.#driver.propose(bytes);
@@ -276,7 +282,7 @@ export class ClusterMember {
     if (this.#driver.raft.isDiskStalled) this.transferLeadership();
     if (!checksMembership) return;
     this.#requestJoin();
-    if (this.#hasLeft) return;
+    if (this.#hasLeft || this.isTooOld) return;
     this.#updateConfiguration();
     this.#notifyRemovedNodes();
   }
@@ -298,7 +304,7 @@ export class ClusterMember {
       return waiting.for('a restart: this node was removed from the cluster map and must restart to rejoin');
     if (hasJoined) waiting.over();
     else waiting.for(this.#absenceText());
-    if (hasJoined && !this.#joining.wantsVote(this.configuration)) return;
+    if (this.isTooOld || (hasJoined && !this.#joining.wantsVote(this.configuration))) return;
     if (!this.#joining.isDue(ports.clock.monotonicMs(), hasJoined)) return;
     if (this.raft.role === 'leader') return this.#joinRequests.onRequest(joiner, this.clusterMap);
     const address = this.#joining.nextRecipient(keeper.clusterId, this.leaderAddress);
@@ -308,6 +314,8 @@ export class ClusterMember {
   #absenceText(): string {
     const { keeper, peers } = this.#host;
     const leader = this.leaderAddress;
+    if (leader !== '' && this.isTooOld)
+      return 'the cluster version to rise, for which every member must be connected or down';
     if (leader !== '') return `the commander ${leader} to add this node's current incarnation to the cluster map`;
     const absent = this.configuration.voters.filter((id) => id !== keeper.nodeId && peers.withNode(id) === null);
     const names = absent.map((id) => this.nameOf(id)).join(', ');
@@ -386,7 +394,7 @@ export class ClusterMember {
 
   /** Returns false if the cluster has risen to a version that this node does not know, even if it can decode the map. */
   #supports({ settings: { clusterVersion } }: ClusterMap): boolean {
-    return clusterVersion < GUARDED_UPGRADE_VERSION || clusterVersion <= this.#host.identity.own.protocolVersion;
+    return clusterVersion <= this.#host.identity.own.protocolVersion;
   }
 
   #logRejection(command: Command, why: string): void {

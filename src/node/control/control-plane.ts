@@ -8,17 +8,17 @@
  */
 
 import { grantorWaitMs } from '../../base/clock-drift.ts';
-import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { formatStoreMerge } from '../../base/merge-delay.ts';
 import { origins } from '../../base/origins.ts';
 import type { Disk } from '../../base/ports.ts';
-import { BOOTSTRAP_MERGE_VERSION, SETTINGS_VERSION } from '../../base/versions.ts';
+import { firstMap } from '../../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { decodeMap, encodeMap } from '../../cluster/cluster-map-codec.ts';
 import type { Command } from '../../cluster/commands.ts';
-import { blockingHolds } from '../../cluster/upgrade.ts';
+import { isTooOld, raiseOf } from '../../cluster/old-versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/control-codec.ts';
+import { lacksCommonVersion } from '../../protocol/error-texts.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
 import { decodeRaftMessage, type RaftMessageType } from '../../protocol/raft-codec.ts';
@@ -26,13 +26,14 @@ import { decodeVoteMessage } from '../../protocol/vote-codec.ts';
 import { noMembers } from '../../raft/configuration.ts';
 import type { Message, Snapshot } from '../../raft/messages.ts';
 import { Bootstrap } from './bootstrap.ts';
-import { firstConfiguration, firstMap, founderOf } from './bootstrap-set.ts';
+import { firstConfiguration, founderOf } from './bootstrap-set.ts';
 import { ClusterMember } from './cluster-member.ts';
 import { nextClusterId, obstacleToRecovery, readyOf, recoveredMap, recoveredState } from './forced-recovery.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, ControlStatus, PeerFacts } from './host.ts';
 import { LinkedPeers } from './linked-peers.ts';
 import { removalError } from './removal-notices.ts';
 import { type Opened, StateKeeper, stateError } from './state-keeper.ts';
+import { VersionFloor } from './version-floor.ts';
 import { Waiting } from './waiting.ts';
 
 /** The interval at which a node without a cluster resends its identity and options to its peers. */
@@ -64,6 +65,7 @@ export class ControlPlane {
   mayBeRestored = false;
   readonly #host: ControlHost;
   readonly #bootstrap: Bootstrap;
+  readonly #floor: VersionFloor;
   #member: ClusterMember | null = null;
   #opened: Opened | null = null;
   readonly #startedMs: number;
@@ -90,6 +92,7 @@ export class ControlPlane {
     this.self = founderOf({ identity, nodeId: this.keeper.nodeId, isVolatile: this.keeper.isVolatile });
     this.joiner = { ...this.self, protocolVersion: identity.own.protocolVersion };
     this.#bootstrap = new Bootstrap(this);
+    this.#floor = new VersionFloor(this.peers, identity.address);
     if (this.keeper.clusterId === '') return;
     const opened = this.keeper.open();
     this.#member = this.#open(opened);
@@ -125,6 +128,7 @@ export class ControlPlane {
    * @param checksMembership false to skip the search for changes of the Raft configuration on this tick
    */
   tick(checksMembership = true): void {
+    this.#enforceFloor();
     if (this.#isStopped) return;
     this.#consider();
     this.#introduce();
@@ -132,7 +136,30 @@ export class ControlPlane {
     this.#member?.tick(checksMembership);
   }
 
+  /**
+   * While the cluster map is missing or too old, fails beside a running node that needs an unsupported version, and
+   * otherwise proposes to raise the map's version (H38).
+   */
+  #enforceFloor(): void {
+    const { clusterMap } = this;
+    if (clusterMap !== null && !isTooOld(clusterMap)) return;
+    const raft = this.#member?.raft;
+    // The committed entries that are still to be applied may raise the version.
+    if (raft !== undefined && raft.applied < raft.commit) return;
+    const conflict = this.#floor.conflict(clusterMap);
+    if (conflict !== null) return this.failed(conflict);
+    if (clusterMap === null || raft === undefined || raft.commit < raft.lastIndex) return;
+    if (this.#floor.unchecked(clusterMap, raft.mayAct).length === 0)
+      this.propose(raiseOf(clusterMap, this.identity.own));
+  }
+
   // ── links ──
+
+  /** Handles a dial of this node that has failed, with the error if the node at `address` has rejected it. */
+  dialFailed(address: string, error: KeyvalError | null): void {
+    this.#floor.onDialFailed(address, error !== null && lacksCommonVersion(error));
+    this.#enforceFloor();
+  }
 
   /** Handles a new or re-established control connection to `address`. */
   linked(address: string, info: PeerFacts): void {
@@ -140,6 +167,7 @@ export class ControlPlane {
     const peer = this.peers.add(address, info);
     const { clusterId } = this.keeper;
     if (peer.nodeId === this.keeper.nodeId) return this.#onDuplicateNodeId(address);
+    this.#enforceFloor();
     if (clusterId !== '') this.#announce(address);
     if (clusterId !== '' && peer.clusterId !== '' && peer.clusterId !== clusterId) {
       const fields = { peer: address, theirs: peer.clusterId, ours: clusterId };
@@ -197,15 +225,11 @@ export class ControlPlane {
     const nowMs = ports.clock.monotonicMs();
     if (keeper.clusterId !== '' || nowMs - this.#introducedMs < INTRODUCE_AGAIN_MS) return;
     this.#introducedMs = nowMs;
-    for (const { address, clusterId, protocolVersion } of peers.all) {
+    for (const { address, clusterId } of peers.all) {
       if (clusterId !== this.#joiningClusterId) continue;
-      // While an older node bootstraps the cluster, it repeats its proposal forever if a member reports a higher
-      // protocol version than their connection uses. This node therefore reports at most that version.
-      const founder =
-        clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : this.joiner;
       this.send(address, op.JOIN, (frames) => {
-        codec.encodeFounder(frames, founder);
-        if (protocolVersion >= BOOTSTRAP_MERGE_VERSION) codec.writeStoreMerge(frames, this.identity.own.storeMergeMs);
+        codec.encodeFounder(frames, clusterId === '' ? self : this.joiner);
+        codec.writeStoreMerge(frames, this.identity.own.storeMergeMs);
       });
     }
   }
@@ -412,13 +436,12 @@ export class ControlPlane {
   }
 
   clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
-    if (before?.settings !== clusterMap.settings) this.#compareOptions(clusterMap);
+    if (before?.settings !== clusterMap.settings && !isTooOld(clusterMap)) this.#compareOptions(clusterMap);
     this.#host.clusterMapChanged(clusterMap, before);
   }
 
   /** Logs a warning for each command-line option that is ignored because it differs from the cluster's setting. */
-  #compareOptions(clusterMap: ClusterMap): void {
-    const { settings } = clusterMap;
+  #compareOptions({ settings }: ClusterMap): void {
     const { partitions, replicas, maxLeaseMs, own } = this.identity;
     const storeMerge = own.storeMergeMs === undefined ? null : formatStoreMerge(own.storeMergeMs);
     const options = [
@@ -426,7 +449,7 @@ export class ControlPlane {
       ['--replicas', replicas, settings.replicas],
       ['--max-lease', maxLeaseMs, settings.maxLeaseMs],
       ['--min', own.min, settings.min === 0 ? 'auto' : settings.min],
-      ['--on-loss', settings.clusterVersion < SETTINGS_VERSION ? null : own.onLoss, settings.onLoss],
+      ['--on-loss', own.onLoss, settings.onLoss],
       ['--replace-after', settings.replaceAfterMs === 0 ? null : (own.replaceAfterMs ?? null), settings.replaceAfterMs],
       ['--eviction', settings.eviction === undefined ? null : (own.eviction ?? null), settings.eviction],
       ['--store-merge', storeMerge, formatStoreMerge(settings.storeMergeMs)],
@@ -436,11 +459,6 @@ export class ControlPlane {
     if (own.holdVersion !== undefined && own.holdVersion < settings.clusterVersion) {
       const effect = `the cluster stays at version ${settings.clusterVersion}, because a hold cannot lower it`;
       this.ports.log.write('warn', 'hold is below the cluster version', { given: own.holdVersion, effect });
-    }
-    const needed = own.eviction === undefined ? 0 : versionOfEviction(own.eviction);
-    if (settings.eviction === undefined && settings.clusterVersion < needed) {
-      const reason = `it requires cluster version ${needed}, but the cluster is at version ${settings.clusterVersion}; upgrade all nodes${blockingHolds(clusterMap, needed)}`;
-      this.ports.log.write('warn', 'option not in effect', { option: '--eviction', given: own.eviction, reason });
     }
   }
 
@@ -493,9 +511,12 @@ export class ControlPlane {
     return this.#member?.isReplaying ?? false;
   }
 
-  /** True if this node is the Raft leader and a majority of the voters has confirmed its leadership. */
+  /**
+   * True if this node is the Raft leader, a majority of the voters has confirmed its leadership, and the cluster map has
+   * a supported version.
+   */
   get isCommander(): boolean {
-    return !this.#isStopped && (this.#member?.raft.mayAct ?? false);
+    return !this.#isStopped && this.#member?.raft.mayAct === true && !this.#member.isTooOld;
   }
 
   /** Like `isCommander`, but also true while the leader waits for a majority to confirm it after a process pause. */

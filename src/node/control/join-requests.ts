@@ -1,9 +1,9 @@
 /** Handles, on the Raft leader, the requests of nodes to join the cluster or to become voters. */
 
 import type { Clock, Log } from '../../base/ports.ts';
-import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
+import { isTooOld } from '../../cluster/old-versions.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import type { Founder } from '../../protocol/control-codec.ts';
 import type { NodeId } from '../../raft/messages.ts';
@@ -48,9 +48,10 @@ export class JoinRequests {
   }
 
   onRequest(
-    { nodeId: id, incarnation, address, zone, role, mayVote, ...founder }: Founder,
+    { nodeId: id, incarnation, address, zone, role, mayVote, protocolVersion }: Founder,
     clusterMap: ClusterMap | null,
   ): void {
+    if (clusterMap !== null && isTooOld(clusterMap)) return; // The node repeats its request after the raise (H38).
     const linked = this.#peers.at(address);
     const isOther = linked !== null && (linked.incarnation !== incarnation || linked.nodeId !== id);
     if (isOther || this.#previous.has(incarnation)) return; // The request is from a previous incarnation.
@@ -70,7 +71,7 @@ export class JoinRequests {
       zone,
       role,
       nowMs: Math.floor(this.#clock.unixMs()),
-      protocolVersion: (clusterMap?.settings.clusterVersion ?? 1) < SETTINGS_VERSION ? 1 : founder.protocolVersion,
+      protocolVersion,
     } as const;
     // Try the command locally first, so that repeated requests do not fill the Raft log with rejected entries.
     const why = clusterMap === null ? 'there is no cluster map yet' : (applyCommand(clusterMap, command).refused ?? '');

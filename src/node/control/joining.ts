@@ -7,6 +7,7 @@
  * the wrong cluster leaves no trace.
  */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { isTooOld } from '../../cluster/old-versions.ts';
 import type { Founder } from '../../protocol/control-codec.ts';
 import type { Configuration } from '../../raft/messages.ts';
 import type { LinkedPeers } from './linked-peers.ts';
@@ -32,10 +33,11 @@ export class Joining {
     this.#askedMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** Returns true if the cluster map lists this node's current incarnation. */
+  /** Returns true if the cluster map lists this node's current incarnation, and has a supported version (H38). */
   hasJoined(clusterMap: ClusterMap | null): boolean {
+    if (clusterMap === null || isTooOld(clusterMap)) return false;
     const { nodeId, incarnation, address } = this.#self;
-    const own = clusterMap?.members.find((member) => member?.id === nodeId);
+    const own = clusterMap.members.find((member) => member?.id === nodeId);
     const isTakenIn = own?.incarnation === incarnation && own.address === address;
     this.#hadJoined ||= isTakenIn;
     return isTakenIn;

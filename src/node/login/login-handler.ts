@@ -5,16 +5,11 @@
  * about itself or the cluster until the caller has authenticated. Users can log in only as clients, and their requests
  * pass through a permission check.
  */
+
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
-import {
-  AUDIT_VERSION,
-  BULK_TRANSACTIONS_VERSION,
-  CONNECTION_RELAY_VERSION,
-  HOLD_VERSION,
-  TICKETS_VERSION,
-} from '../../base/versions.ts';
+import { OLD_CALLER_ADVICE } from '../../cluster/old-versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Ticket, type Welcome } from '../../protocol/hello-codec.ts';
@@ -138,7 +133,8 @@ export class LoginHandler implements FrameHandler {
   #onHello(connection: Connection, body: Uint8Array): void {
     const { settings, ports, stopping, access } = this.#context;
     const hello = decodeHello(body);
-    checkTls(connection, hello);
+    const { tlsFault } = connection.channel;
+    if (tlsFault) throw new KeyvalError('KV_TLS', tlsFault);
     const { secret, address } = settings;
     if (stopping) {
       throw new KeyvalError(
@@ -151,16 +147,13 @@ export class LoginHandler implements FrameHandler {
       hello.user !== undefined && access.hasUsers
         ? new UserCallee(hello.user, connection.channel, access, ports.random)
         : new Callee(secret, ports.crypto, ports.random, settings.acceptSecret);
-    // From protocol version 2 on, a node's proof includes the address that it dialled. Clients use the version 1 proof.
-    const version = hello.peer === null ? 1 : this.#versionFor(hello);
     this.#pending.set(connection.id, { callee, hello, isProven: false });
-    if (callee.hello(body, version, connection.frames)) this.#welcome(connection, callee, hello);
+    if (callee.hello(body, this.#versionFor(hello), connection.frames)) this.#welcome(connection, callee, hello);
   }
 
   /** Returns the protocol version of the connection. */
-  #versionFor({ peer, version }: Hello): number {
-    const { settings, versionForPeers } = this.#context;
-    return Math.min(version, peer !== null && version < HOLD_VERSION ? versionForPeers : settings.own.protocolVersion);
+  #versionFor({ version }: Hello): number {
+    return Math.min(version, this.#context.settings.own.protocolVersion);
   }
 
   #welcome(connection: Connection, callee: Callee | UserCallee, hello: Hello): void {
@@ -186,10 +179,10 @@ export class LoginHandler implements FrameHandler {
     const { nodeId, clusterId, address } = identity;
     const version = this.#versionFor(hello);
     connection.version = version;
-    connection.decoder.acceptsLongFrames = connection.actor === null && version >= BULK_TRANSACTIONS_VERSION;
+    connection.decoder.acceptsLongFrames = connection.actor === null;
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
-    const tickets = connection.routes && version >= TICKETS_VERSION ? { tickets: issueTickets(this.#context) } : {};
+    const tickets = connection.routes ? { tickets: issueTickets(this.#context) } : {};
     callee.welcome(
       { version, incarnation, table, nodeId, clusterId, address, commander, maxLeaseMs, ...tickets },
       connection.frames,
@@ -209,13 +202,7 @@ export class LoginHandler implements FrameHandler {
 
   /** Returns whether the client asks to be relayed to another member. A relayed connection is never relayed again. */
   #wantsRelay({ target, onBehalfOf }: Hello): boolean {
-    const { address, own } = this.#context.settings;
-    return (
-      target !== undefined &&
-      target !== address &&
-      onBehalfOf === undefined &&
-      own.protocolVersion >= CONNECTION_RELAY_VERSION
-    );
+    return target !== undefined && target !== this.#context.settings.address && onBehalfOf === undefined;
   }
 
   #relay(client: Connection, callee: Callee | UserCallee, hello: Hello, user: User | null): void {
@@ -316,9 +303,8 @@ export class LoginHandler implements FrameHandler {
 const TICKETS_MAX = 256;
 
 /** Returns the tickets for first writes (R31). A follower that is catching up could not check one after a failover. */
-function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, Ticket> {
+function issueTickets({ primaries }: NodeContext): Map<number, Ticket> {
   const tickets = new Map<number, Ticket>();
-  if ((clusterMap?.settings.clusterVersion ?? 0) < TICKETS_VERSION) return tickets;
   for (const one of primaries) {
     if (one?.writable && one.primary.followers.every(({ mustHold }) => mustHold))
       tickets.set(one.id, { epoch: one.epoch, timeMs: one.logTimeMs() });
@@ -332,7 +318,7 @@ function issueTickets({ clusterMap, primaries }: NodeContext): Map<number, Ticke
  * in with the secret can be a node, so a user can neither hide from the trail nor claim another address.
  */
 function actorOf({ channel }: Connection, hello: Hello, user: User | null): Actor | null {
-  if (user === null && hello.version >= AUDIT_VERSION && (hello.flags & HelloFlag.internal) !== 0) return null;
+  if (user === null && (hello.flags & HelloFlag.internal) !== 0) return null;
   const address = (hello.user === undefined && hello.origin) || channel.remoteAddress;
   return { user, address, protocol: 'native', client: hello.name };
 }
@@ -348,19 +334,13 @@ function nameOf({ name }: Hello, user: User | null): string {
 function checkHello(hello: Hello, isOpen: boolean): void {
   if (hello.versionOldest > PROTOCOL_VERSION || hello.version < PROTOCOL_VERSION_OLDEST) {
     const own = isOpen ? `${PROTOCOL_VERSION_OLDEST} to ${PROTOCOL_VERSION}` : 'none of them';
+    const fix = hello.version < PROTOCOL_VERSION_OLDEST ? OLD_CALLER_ADVICE : 'upgrade this node';
     throw new KeyvalError(
       'KV_VERSION',
-      `the caller supports protocol versions ${hello.versionOldest} to ${hello.version}, but this node supports ${own}; upgrade the older one`,
+      `the caller supports protocol versions ${hello.versionOldest} to ${hello.version}, but this node supports ${own}; ${fix}`,
     );
   }
   if (hello.role > Role.liveness) throw new KeyvalError('KV_BAD_REQUEST', `HELO: unknown role ${hello.role}`);
-}
-
-/** The first protocol version that defines KV_TLS. Older callers would report that code as a bug. */
-const KV_TLS_SINCE = 4;
-
-function checkTls({ channel: { tlsFault } }: Connection, { version }: Hello): void {
-  if (tlsFault) throw new KeyvalError(version >= KV_TLS_SINCE ? 'KV_TLS' : 'KV_UNAUTHORIZED', tlsFault);
 }
 
 function checkCluster(hello: Hello, settings: NodeSettings): void {

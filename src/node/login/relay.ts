@@ -9,7 +9,6 @@
  * relay keeps no state about requests, so a failure looks to both ends like a broken connection.
  */
 import type { Channel } from '../../base/ports.ts';
-import { BULK_TRANSACTIONS_VERSION, CONNECTION_RELAY_VERSION } from '../../base/versions.ts';
 import { codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
@@ -113,13 +112,9 @@ export class Relay implements FrameHandler {
     try {
       const welcome = this.#caller.received(upstream.decoder, upstream.frames);
       if (welcome === null || client.closed || this.#hasFailed) return;
-      // An older node ignores the user's name and would grant every permission.
-      if (client.user !== null && welcome.version < CONNECTION_RELAY_VERSION)
-        throw new KeyvalError('KV_VERSION', 'this node is too old to accept a relayed user; upgrade it');
       client.loggedIn();
       client.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
-      const isInternal = client.user === null && (hello.flags & HelloFlag.internal) !== 0;
-      client.decoder.acceptsLongFrames = isInternal && welcome.version >= BULK_TRANSACTIONS_VERSION;
+      client.decoder.acceptsLongFrames = client.user === null && (hello.flags & HelloFlag.internal) !== 0;
       client.partner = upstream;
       upstream.partner = client;
       this.#request.sendWelcome({ ...welcome, relayedBy: this.#context.settings.address });

@@ -2,35 +2,25 @@
  * Keeps a node that was started from a copy of a state directory from replacing its original (H37). A starting node
  * watches for signs that its identity is serving elsewhere, and a member remembers the clones that it has rejected.
  */
-import { parseAddress } from '../../base/address.ts';
-import { holdOf } from '../../base/version-hold.ts';
-import { STOPPING_HEARTBEATS_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapMember, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers, memberOf } from '../../cluster/electorate.ts';
 import { isAdopting } from '../../cluster/map-store.ts';
 import { type KeyvalError, reasonOf } from '../../errors.ts';
 import type { CloneFacts } from '../../protocol/node-facts.ts';
-import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from './peer.ts';
-import { probeAddress } from './probe.ts';
 
 /** How long the original must serve beside a starting node. A shorter overlap is taken for a move. */
 const OVERLAP_MS = 10_000;
-/** The overlap for a predecessor that may be stopping. It exceeds the hand-overs and the final flush of a shutdown. */
-const DOUBTFUL_OVERLAP_MS = 40_000;
 /** The overlap starts again after this long without a sign of the original, because older signs may be outdated. */
 const GAP_MS = 5000;
 /** How long a member reports a clone after its last login. The clone exits, so the report must outlast it. */
 const REPORT_MS = 3_600_000;
 
 export class CloneGuard {
-  /** The node's connections, for probes. They are created after the context. */
-  connections: Connections | null = null;
   readonly #context: NodeContext;
   /** The member that had this node's ID in the cluster map before this process joined. */
   #predecessor: MapMember | null = null;
-  #isProbing = false;
   #hasJoined = false;
   #original = '';
   #firstSeenMs = 0;
@@ -56,12 +46,9 @@ export class CloneGuard {
   }
 
   /** Handles a peer's rejection of this node's login. */
-  onRejected(peer: Peer, error: KeyvalError): void {
+  onRejected(error: KeyvalError): void {
     const reason = reasonOf(error);
-    if (this.#hasJoined || reason?.kind !== 'same-identity') return;
-    // A release before 0.5.0 does not report whether the original is stopping, but a stopping node accepts no logins.
-    const isOriginal = reason.original === peer.name && peer.name === this.#predecessor?.address;
-    if (reason.isServing ?? isOriginal) this.#onOriginalSeen(reason.original, true);
+    if (!this.#hasJoined && reason?.kind === 'same-identity' && reason.isServing) this.#onOriginalSeen(reason.original);
   }
 
   /**
@@ -75,15 +62,13 @@ export class CloneGuard {
     if (clusterMap.partitions.some(({ primary }) => primary !== NO_MEMBER)) return;
     // A new cluster that waits to adopt the store of a running one is not a copy of it (S29).
     if (clusterMap.store?.partitions.every(isAdopting) !== false) return;
-    const { address, incarnation = '', protocolVersion = 0 } = this.#predecessor ?? {};
-    const marksStop = protocolVersion >= STOPPING_HEARTBEATS_VERSION || Number.isFinite(holdOf(incarnation));
+    const address = this.#predecessor?.address;
     const isMajority = 2 * addresses.length > dataMembers(clusterMap).length;
     const original = addresses.find((one) => one === address) ?? (isMajority ? addresses[0] : undefined);
-    if (original !== undefined) this.#onOriginalSeen(original, marksStop);
+    if (original !== undefined) this.#onOriginalSeen(original);
   }
 
-  /** @param isServing false if the original may be stopping, because its release does not report that */
-  #onOriginalSeen(original: string, isServing: boolean): void {
+  #onOriginalSeen(original: string): void {
     const { control, log, nowMs, isStopRequested } = this.#context;
     if (control.keeper.isVolatile || isStopRequested) return;
     if (!this.seesOriginal) {
@@ -93,22 +78,7 @@ export class CloneGuard {
     }
     this.#original = original;
     this.#lastSeenMs = nowMs;
-    const overlapMs = nowMs - this.#firstSeenMs;
-    if (overlapMs >= (isServing ? OVERLAP_MS : DOUBTFUL_OVERLAP_MS)) control.failAsClone(original);
-    else if (overlapMs >= OVERLAP_MS) void this.#probe(original);
-  }
-
-  /** Logs in at the original's address. A reply shows that it serves, because a stopping node has closed its port. */
-  async #probe(original: string): Promise<void> {
-    const { control, settings } = this.#context;
-    const address = parseAddress(original);
-    if (this.#isProbing || this.connections === null || address === null || original === settings.address) return;
-    this.#isProbing = true;
-    const reply = await probeAddress(address, this.#context, this.connections).catch(() => null);
-    this.#isProbing = false;
-    // The address may now lead to this very node, for example if it is a loopback address.
-    const isOriginal = reply?.address === original && reply.clusterId === control.clusterId;
-    if (isOriginal && this.seesOriginal) this.#onOriginalSeen(original, true);
+    if (nowMs - this.#firstSeenMs >= OVERLAP_MS) control.failAsClone(original);
   }
 
   // ---- on the members

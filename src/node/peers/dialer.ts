@@ -4,7 +4,6 @@
  */
 
 import { hasReason, KeyvalError } from '../../errors.ts';
-import { rejectsVersionOf } from '../../protocol/error-texts.ts';
 import type { Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS, PEER_CONNECT_TIMEOUT_MS } from '../../protocol/limits.ts';
 import { Caller, type HelloFields } from '../../protocol/login.ts';
@@ -28,6 +27,8 @@ export interface DialerHost {
    */
   linked(connection: Connection, welcome: Welcome): void;
   refused(error: KeyvalError): void;
+  /** Called when an attempt or its connection has ended, with the error if the login was rejected. */
+  ended?(rejection: KeyvalError | null): void;
 }
 
 export class Dialer implements FrameHandler {
@@ -39,6 +40,8 @@ export class Dialer implements FrameHandler {
   #caller: Caller | null = null;
   #connection: Connection | null = null;
   #stopped = false;
+  /** The rejection of the current attempt, if any. */
+  #rejection: KeyvalError | null = null;
   #loggedRejection = '';
 
   constructor(context: NodeContext, connections: Connections, peer: Peer, wanted: DialerHost) {
@@ -52,6 +55,7 @@ export class Dialer implements FrameHandler {
   async start(): Promise<void> {
     if (this.#stopped) return;
     if (this.#wanted.isThere()) return this.#scheduleRetry();
+    this.#rejection = null;
     try {
       await this.#context.ports.transport.connect(
         this.#peer.address,
@@ -61,7 +65,7 @@ export class Dialer implements FrameHandler {
     } catch (cause) {
       this.#peer.reason = `cannot connect: ${cause instanceof Error ? cause.message : String(cause)}`;
       if (cause instanceof KeyvalError && cause.code === 'KV_TLS') this.#onRejected(cause);
-      this.#scheduleRetry();
+      this.#onEnded();
     }
   }
 
@@ -92,12 +96,11 @@ export class Dialer implements FrameHandler {
   }
 
   #onRejected(error: KeyvalError): void {
+    this.#rejection = error;
     if (this.#loggedRejection !== error.message) {
       this.#loggedRejection = error.message;
-      const { log, settings } = this.#context;
-      // A clone logs an error only once it has marked itself (H37), and a hold that is too low only warns (H36).
-      const isTooLow = settings.own.holdVersion !== undefined && rejectsVersionOf(error, settings.address);
-      log.write(isTooLow || hasReason(error, 'same-identity') ? 'warn' : 'error', 'peer refuses', {
+      // A clone logs an error only once it has marked itself (H37).
+      this.#context.log.write(hasReason(error, 'same-identity') ? 'warn' : 'error', 'peer refuses', {
         peer: this.#peer.name,
         code: error.code,
         message: error.message,
@@ -115,6 +118,11 @@ export class Dialer implements FrameHandler {
   closed(connection: Connection): void {
     if (connection !== this.#connection) return;
     this.#connection = null;
+    this.#onEnded();
+  }
+
+  #onEnded(): void {
+    this.#wanted.ended?.(this.#rejection);
     this.#scheduleRetry();
   }
 

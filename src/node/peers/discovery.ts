@@ -12,6 +12,7 @@ import { isLoopback, parseAddress } from '../../base/address.ts';
 import type { JoinSource } from '../../base/join-source.ts';
 import type { Address } from '../../base/ports.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { KeyvalError } from '../../errors.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 import { CANDIDATES_MAX, type Candidate, Candidates } from './candidates.ts';
@@ -165,6 +166,7 @@ export class Discovery {
       return { ...reply, at };
     } catch (error) {
       this.#problems.set(at.text, (error as Error).message);
+      if (error instanceof KeyvalError && error.code === 'KV_VERSION') this.#context.control.dialFailed(at.text, error);
       return null;
     }
   }

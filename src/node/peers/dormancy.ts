@@ -8,7 +8,6 @@
  * A voter can become the commander at any time, and must then know how long each member has been silent. Heartbeats
  * therefore report silent peers, and a voter adopts the reported time if the peer does not reply to it either.
  */
-import { DORMANT_LINKS_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { areNeighbors } from '../../cluster/neighbors.ts';
 import type { NodeContext } from '../context.ts';
@@ -25,12 +24,10 @@ const REPLY_MS: number = 2.5 * HEARTBEAT_MS;
 /** A link stays awake for this long after a forwarded request, so that later ones are rejected if it has failed. */
 const FORWARDING_MS = 60_000;
 
-/** Returns true if the peer is a neighbor, or if the cluster map does not allow the link to be dormant. */
+/** Returns true if the peer is a neighbor, or if the cluster map does not list both nodes. */
 export function isAlwaysWatched({ clusterMap, members }: NodeContext, peer: Peer): boolean {
   if (clusterMap === null || members.self === NO_MEMBER || !peer.isNamed) return true;
-  return (
-    areNeighbors(clusterMap, members.self, peer.slot) || clusterMap.settings.clusterVersion < DORMANT_LINKS_VERSION
-  );
+  return areNeighbors(clusterMap, members.self, peer.slot);
 }
 
 /** Returns the silence that this node has observed itself and should report for the peer, or 0 if there is none. */

@@ -220,11 +220,11 @@ export class HealthReports {
     return report && nowMs - report.atMs < SILENCE_MS ? report.decode() : null;
   }
 
-  /** Describes the memory of the member in `slot`, or returns null if it has not announced that it reports it. */
+  /** Describes the memory of the member in `slot`, or returns null if its current process has not announced its limit yet. */
   memoryOf(slot: number, report: HealthReport | null): MemberMemory | null {
-    const { members, memory } = this.#context;
+    const { members, memory, agreement } = this.#context;
     const peer = members.peerOf(slot);
-    if (slot !== members.self && !peer?.supportsStandIns) return null;
+    if (slot !== members.self && (peer === null || !agreement.hasAnnounced(peer))) return null;
     const limitBytes = peer?.memoryLimitBytes ?? memory.limits.writes;
     const offeredBytes = memory.spareBytesWhenEmpty(
       limitBytes,

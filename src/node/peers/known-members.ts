@@ -6,11 +6,12 @@ import { hexOf } from '../../base/bytes.ts';
 import { isNeeded } from '../../cluster/aside.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
+import { isTooOld } from '../../cluster/old-versions.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from './peer.ts';
 
 export class KnownMembers {
-  /** This node's slot, or NO_MEMBER if the cluster map does not list its current incarnation. */
+  /** This node's slot, or NO_MEMBER if the cluster map does not list its current incarnation or is too old (H38). */
   self: number = NO_MEMBER;
   /** True if the last cluster map update changed this node's slot. */
   changedSelf = false;
@@ -30,7 +31,7 @@ export class KnownMembers {
   clusterMapChanged(clusterMap: ClusterMap, links: { to(name: string): Peer; forget(name: string): void }): void {
     const { control, settings } = this.#context;
     const own = memberOf(clusterMap, control.nodeId);
-    const self = own !== null && own.incarnation === this.#incarnation ? own.slot : NO_MEMBER;
+    const self = own !== null && own.incarnation === this.#incarnation && !isTooOld(clusterMap) ? own.slot : NO_MEMBER;
     this.changedSelf = self !== this.self;
     this.self = self;
     const gone = new Set(this.#bySlot.filter((peer) => peer !== null));

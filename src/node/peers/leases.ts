@@ -3,7 +3,6 @@
  * peer-lease.ts). It also invalidates all received leases when the local clock jumps.
  */
 
-import { LINK_HEALTH_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { INCARNATION_BYTES } from '../../protocol/hello-codec.ts';
 import { BEAT } from '../../protocol/opcode.ts';
@@ -50,11 +49,8 @@ export class Leases {
     const { incarnation, memory, members, clusterMap, nowMs } = this.#context;
     const { frames } = connection;
     const grants = peer.isNamed && members.self !== NO_MEMBER && peer.lease.heardSent > 0;
-    // A hold can lower the version of a link between two current nodes, whose commander still needs the sizes (H34).
-    const version = peer.supportsStandIns ? this.#context.settings.own.protocolVersion : peer.protocolVersion;
-    const hasHealth = version >= LINK_HEALTH_VERSION;
     const isLong = peer.roundTrips.currentMs > SLOW_LINK_MS;
-    const linkFlags = (hasHealth ? BeatFlag.health : 0) | (isLong ? BeatFlag.longLease : 0);
+    const linkFlags = BeatFlag.health | (isLong ? BeatFlag.longLease : 0);
     const stateFlags = (memory.full ? BeatFlag.memoryFull : 0) | (peer.vouches ? BeatFlag.vouches : 0);
     peer.sentOptional = !peer.isNeeded;
     peer.sentMemoryFull = memory.full;
@@ -65,8 +61,8 @@ export class Leases {
     frames.u48(Math.max(1, Math.floor(nowMs * 1000)));
     frames.u48(grants ? peer.lease.heardSent : 0);
     if (memory.pinnedBytes !== null) frames.u48(Math.min(Math.floor(memory.capacityBytes), CAPACITY_UNLIMITED));
-    else if (hasHealth) frames.u48(CAPACITY_UNLIMITED);
-    if (hasHealth) this.health.write(peer, frames);
+    else frames.u48(CAPACITY_UNLIMITED);
+    this.health.write(peer, frames);
     frames.end();
     if (!grants) return;
     peer.lease.heardSent = 0;

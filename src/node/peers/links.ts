@@ -5,10 +5,9 @@
  */
 import { parseAddress } from '../../base/address.ts';
 import { assert } from '../../base/assert.ts';
-import { BULK_KEEP_ALIVE_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
-import { addressInUseText, rejectsVersionOf, sameIdentityText } from '../../protocol/error-texts.ts';
+import { addressInUseText, sameIdentityText } from '../../protocol/error-texts.ts';
 import { type Hello, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import type { HelloFields } from '../../protocol/login.ts';
@@ -84,7 +83,6 @@ export class Links {
     this.#handler = handler;
     this.#liveness = new LivenessLinks(context, handler);
     this.#discovery = new Discovery(context, connections, this);
-    context.clones.connections = connections;
   }
 
   start(): void {
@@ -168,6 +166,7 @@ export class Links {
         isThere: () => (role === Role.bulk ? peer.bulk : peer.control) !== null,
         linked: (connection, welcome) => this.#onDialed(peer, connection, welcome, role),
         refused: (error) => this.#onRejected(peer, error),
+        ended: (rejection) => this.#context.control.dialFailed(peer.name, rejection),
       };
       return new Dialer(this.#context, this.#connections, peer, wanted);
     });
@@ -184,7 +183,7 @@ export class Links {
       name: settings.address,
       owner: null,
       peer: { incarnation, ...identity },
-      version: this.#context.versionForPeers,
+      version: settings.own.protocolVersion,
       clusterVersion: identity.clusterVersion,
     };
   }
@@ -268,7 +267,6 @@ export class Links {
     disconnect(peer);
     peer.incarnation = incarnation.slice();
     peer.stalledUntilMs = Number.NEGATIVE_INFINITY;
-    peer.supportsStandIns = false;
     peer.uploads.clear();
     peer.lease.restart();
     this.#context.members.checkIncarnation(peer);
@@ -319,8 +317,7 @@ export class Links {
   }
 
   #onRejected(peer: Peer, error: KeyvalError): void {
-    if (rejectsVersionOf(error, this.#context.settings.address)) this.#context.isBeyondHold = true;
-    this.#context.clones.onRejected(peer, error);
+    this.#context.clones.onRejected(error);
     if (peer.control === null) this.#setState(peer, 'refused', `${error.code}: ${error.message}`);
   }
 
@@ -334,8 +331,6 @@ export class Links {
       this.#onBulkLinkLost(peer);
     }
     if (peer.control === connection) {
-      // The bulk connection has been silent for as long, and without keep-alives nothing else would replace it.
-      if (peer.state === 'silent' && peer.protocolVersion < BULK_KEEP_ALIVE_VERSION) peer.bulk?.destroy();
       peer.control = null;
       peer.resetMapVersions();
       peer.lostAtMs = this.#context.nowMs;
@@ -374,25 +369,20 @@ export class Links {
       if (paused) peer.resetHeartbeatTimeout(nowMs, gapMs - HEARTBEAT_MS);
       this.#tickPeer(peer);
       if (paused || !peer.healthy || peer.roundTrips.stalls.bitsAt(nowMs) !== 0) peer.steadySinceMs = nowMs;
-      if (peer.protocolVersion >= BULK_KEEP_ALIVE_VERSION)
-        this.#checkBulk(peer, isKeepAliveDue || peer.wokeAtMs === nowMs);
+      this.#checkBulk(peer, isKeepAliveDue || peer.wokeAtMs === nowMs);
     }
     this.#liveness.tick(() => this.#hello(Role.liveness));
     this.#discovery.tick();
   }
 
   #tickPeer(peer: Peer): void {
-    const { nowMs, startedAtMs, settings, control, clusterMap, versionForPeers } = this.#context;
+    const { nowMs, startedAtMs, control } = this.#context;
     if (peer.control === null) {
-      // Only a node that dials learns why it is rejected, as a clone or for the version that it offers. The peer's own
-      // attempts would otherwise keep renewing `lostAtMs`.
-      const mayBeRejected = !control.isMember || versionForPeers < settings.own.protocolVersion;
-      if (nowMs - (mayBeRejected ? startedAtMs : peer.lostAtMs) > FALLBACK_DIAL_MS) this.#dial(peer);
+      // Only a node that dials learns why it is rejected, for example as a clone. The peer's own attempts would
+      // otherwise keep renewing `lostAtMs`.
+      if (nowMs - (control.isMember ? peer.lostAtMs : startedAtMs) > FALLBACK_DIAL_MS) this.#dial(peer);
       return;
     }
-    const isHeld = settings.own.holdVersion !== undefined;
-    // The hold has come too late, and the next login offers a higher version.
-    if (isHeld && peer.protocolVersion < (clusterMap?.settings.clusterVersion ?? 0)) return disconnect(peer);
     const silentMs = Math.round(nowMs - peer.silentSinceMs);
     if (silentMs > GIVE_UP_MS) return disconnect(peer);
     if (silentMs > PROBE_AFTER_MS && !this.#stopped && !this.#probed.has(peer)) void this.#replaceIfForgotten(peer);

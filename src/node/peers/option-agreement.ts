@@ -4,7 +4,6 @@
  */
 
 import { hexOf } from '../../base/bytes.ts';
-import { LINK_HEALTH_VERSION, OPTION_AGREEMENT_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { OptionMismatch } from '../../protocol/node-facts.ts';
@@ -44,10 +43,10 @@ export class OptionAgreement {
     this.#context = context;
   }
 
-  /** Sends this node's options to a peer, if the peer is connected and supports that. */
-  announceTo({ control, protocolVersion }: Peer): void {
-    if (control === null || protocolVersion < OPTION_AGREEMENT_VERSION) return;
-    const { access, incarnation, settings } = this.#context;
+  /** Sends this node's options to a peer, if the peer is connected. */
+  announceTo({ control }: Peer): void {
+    if (control === null) return;
+    const { access, incarnation } = this.#context;
     const heartbeat = this.#isBeating ? { heartbeat: 'yes' } : {};
     control.frames.begin(OPTS, 0);
     encodeOptions(control.frames, {
@@ -55,7 +54,8 @@ export class OptionAgreement {
       ...access.fingerprints(incarnation),
       ...heartbeat,
       'max-memory': `${this.#context.memory.limits.writes}`,
-      ...(settings.own.protocolVersion >= LINK_HEALTH_VERSION && { 'stand-ins': 'yes' }),
+      // Release 0.5.0 counts this node's reserve only if it is announced.
+      'stand-ins': 'yes',
     });
     control.frames.end();
   }
@@ -66,7 +66,6 @@ export class OptionAgreement {
     const { incarnation } = peer;
     if (options === null || incarnation === null) return false;
     peer.memoryLimitBytes = Number(options['max-memory'] ?? 0);
-    peer.supportsStandIns = options['stand-ins'] === 'yes';
     const logAtMs = this.#announcementOf(peer)?.logAtMs ?? new Map();
     const differing = this.#compare(options, incarnation);
     this.#announcements.set(peer, { incarnation, options, receivedAtMs: this.#context.nowMs, differing, logAtMs });
@@ -89,6 +88,11 @@ export class OptionAgreement {
       }
       this.#log(peer);
     }
+  }
+
+  /** Returns true if the peer's current incarnation has announced its options. */
+  hasAnnounced(peer: Peer): boolean {
+    return this.#announcementOf(peer) !== null;
   }
 
   /** Returns the latest announcement of the peer's current incarnation, if it is a member or may become one. */
@@ -160,11 +164,10 @@ export class OptionAgreement {
   get awaitsInitialMembers(): boolean {
     const { clusterMap, members, nowMs } = this.#context;
     if (clusterMap === null || nowMs >= this.#awaitsOptionsUntilMs) return false;
-    if (clusterMap.settings.clusterVersion < OPTION_AGREEMENT_VERSION) return false;
     return clusterMap.members.some((member) => {
       if (member?.role !== 'data' || member.joinedAt !== FIRST_VERSION || member.health !== 'up') return false;
       const peer = members.anyPeerOf(member.slot);
-      return peer !== null && this.#announcementOf(peer) === null;
+      return peer !== null && !this.hasAnnounced(peer);
     });
   }
 }

@@ -63,8 +63,6 @@ export class Peer {
   memoryFull = false;
   /** The peer's --max-memory, which is infinite without a limit, or 0 if the peer has not announced it. */
   memoryLimitBytes = 0;
-  /** True if the peer has announced that it holds stand-ins in its reserve, and always reports its sizes (H33). */
-  supportsStandIns = false;
   /** The memory that the peer would have free after evicting every evictable key, if it has reported that. */
   capacityBytes: number = Number.POSITIVE_INFINITY;
   /**

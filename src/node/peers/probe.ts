@@ -4,7 +4,6 @@
  * welcome message, and disconnects.
  */
 
-import { formatAddress } from '../../base/address.ts';
 import type { Address, Channel } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { Role, type Welcome } from '../../protocol/hello-codec.ts';
@@ -38,8 +37,7 @@ export async function probeAddress(
       try {
         const welcome = caller.received(connection.decoder, connection.frames);
         if (welcome === null) return;
-        const { nodeId, clusterId } = welcome;
-        resolve({ nodeId, clusterId, address: welcome.address || formatAddress(address) });
+        resolve(welcome);
       } catch (error) {
         if (!(error instanceof KeyvalError)) throw error;
         reject(error);

@@ -1,0 +1,53 @@
+/**
+ * Decides whether a node whose cluster map is missing or below the oldest supported version must exit, or may raise the
+ * version (H38). A raise would stop the running nodes of an older release, which may have the only copies of the keys.
+ */
+import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { allMembers } from '../../cluster/electorate.ts';
+import { oldHoldError, oldReleaseError } from '../../cluster/old-versions.ts';
+import type { KeyvalError } from '../../errors.ts';
+import type { LinkedPeers } from './linked-peers.ts';
+
+export class VersionFloor {
+  readonly #peers: LinkedPeers;
+  readonly #address: string;
+  /** For each address at which this node's last dial has failed, whether the node there was too old. */
+  readonly #failedDials: Map<string, boolean> = new Map();
+
+  /** @param address this node's own address */
+  constructor(peers: LinkedPeers, address: string) {
+    this.#peers = peers;
+    this.#address = address;
+  }
+
+  /** Records the failure of one of this node's own dials. Incoming logins do not count, because anybody can claim a version. */
+  onDialFailed(address: string, isTooOld: boolean): void {
+    this.#failedDials.set(address, isTooOld);
+  }
+
+  /**
+   * Returns the error with which this node must exit, or null if no running member is too old or holds an old version.
+   * Without a map, every peer counts as a member.
+   */
+  conflict(clusterMap: ClusterMap | null): KeyvalError | null {
+    const isMember = (address: string): boolean => clusterMap?.members.some((one) => one?.address === address) ?? true;
+    for (const [address, isTooOld] of this.#failedDials)
+      if (isTooOld && isMember(address) && this.#peers.at(address) === null) return oldReleaseError(address);
+    for (const { address, incarnation } of this.#peers.all) {
+      const error = oldHoldError(address, incarnation);
+      if (error !== null && isMember(address)) return error;
+    }
+    return null;
+  }
+
+  /**
+   * Returns the addresses of the members that may still run an older release. A member is cleared once it is connected
+   * or a dial has failed. A follower also needs the map to list it as down, because the leader may still reach it.
+   */
+  unchecked(clusterMap: ClusterMap, isLeader: boolean): string[] {
+    return allMembers(clusterMap)
+      .filter(({ address }) => address !== this.#address && this.#peers.at(address) === null)
+      .filter(({ address, health }) => this.#failedDials.get(address) !== false || !(isLeader || health === 'down'))
+      .map(({ address }) => address);
+  }
+}
