@@ -333,17 +333,6 @@ scenario(
   },
 );
 
-scenario('H33: a node of an earlier release gets no early stand-in', { ...LIMITED, replicas: 2 }, async (t, c) => {
-  const [, failed, older] = c.seats as [Seat, Seat, Seat];
-  for (const node of running(c))
-    for (const peer of node.context.peers) peer.supportsStandIns = peer.name !== older.address && node !== older.node;
-  c.kill([failed]);
-  await c.sleep(9000);
-  t.true(targetsOf(c).every(({ length }) => length === 2));
-  await c.sleep(5000);
-  t.true(c.map.partitions.every(({ isr }) => isr.length === 2));
-});
-
 for (const eviction of ['none', 'lru'] as const)
   for (const nodes of [5, 6])
     scenario(

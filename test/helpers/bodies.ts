@@ -59,7 +59,7 @@ export interface HelloParts {
 }
 
 export function hello(parts: HelloParts = {}): Buffer {
-  const { versionOldest = 1, version = 1, role = 0, flags = 0, nonce = Buffer.alloc(16, 7) } = parts;
+  const { versionOldest = 9, version = 9, role = 0, flags = 0, nonce = Buffer.alloc(16, 7) } = parts;
   const { cluster = 'keyval', name = 'raw', owner = null, peer = Buffer.alloc(0) } = parts;
   return Buffer.concat([
     u16(versionOldest),

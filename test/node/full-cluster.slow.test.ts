@@ -328,10 +328,10 @@ scenario('H6: a new node whose memory limit is too low for its share does not st
   c.kill([added]);
   added.memoryBytesMax = LIMIT / 2;
   void c.start([added]).catch(() => undefined);
-  // Older primaries do not announce their memory limit, and an older commander ignores that of the new node.
+  // The nodes act before they have received each other's memory limits.
   for (let ms = 0; ms < 3000; ms += 1) {
     for (const peer of added.node?.context.peers ?? []) peer.memoryLimitBytes = 0;
-    for (const { node } of c.seats) for (const peer of node?.context.peers ?? []) peer.supportsStandIns = false;
+    for (const { node } of c.seats) if (node !== null) node.context.agreement.hasAnnounced = () => false;
     await c.sleep(1);
   }
   await c.sleep(30_000);

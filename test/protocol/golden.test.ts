@@ -10,7 +10,6 @@ import { decodeCommand, decodeMap } from '../../src/cluster/cluster-map-codec.ts
 import { codes } from '../../src/errors.ts';
 import { PartitionBackup } from '../../src/node/partition/partition-backup.ts';
 import { PartitionReplica } from '../../src/node/partition/partition-replica.ts';
-import { PROTOCOL_VERSION_OLDEST } from '../../src/protocol/limits.ts';
 import * as opcodes from '../../src/protocol/opcode.ts';
 import { PEER_RECORDS } from '../../src/protocol/peer-codec.ts';
 import { PartitionState } from '../../src/state/partition-state.ts';
@@ -61,10 +60,6 @@ for (const { file, opcode, messageId, what, fields, isFormer = false } of manife
   });
 }
 
-test('protocol version 1 is still supported', (t) => {
-  t.is(PROTOCOL_VERSION_OLDEST, 1);
-});
-
 test('every opcode has a golden frame', (t) => {
   const known = Object.entries(opcodes).flatMap(([name, opcode]) => (typeof opcode === 'number' ? [name] : []));
   t.deepEqual([...new Set(manifest.map(({ opcode }) => opcode))].sort(), known.sort());
@@ -77,17 +72,17 @@ test('the manifests of the golden frames list exactly the .hex files that exist'
   t.deepEqual(files.sort(), manifest.map(({ file }) => file).sort());
 });
 
-test('the authentication proofs in the golden version 1 login frames are HMACs keyed with the shared secret', (t) => {
+test('the authentication proofs in the golden client login frames are HMACs keyed with the shared secret', (t) => {
   const proof = (side: string): string => {
     const hmac = createHmac('sha256', 'golden secret').update(side);
     return hmac.update(frameOf('v1/helo.hex').body).update(frameOf('v1/chal.hex').body).digest('hex');
   };
   const fields = (file: string): Fields => (manifest.find((golden) => golden.file === file) as Golden).fields;
   t.is(fields('v1/prov.hex').proof, proof('caller'));
-  for (const file of ['v1/wlcm.hex', 'v1/wlcm-member.hex']) t.is(fields(file).proof, proof('callee'));
+  t.is(fields('v9/wlcm.hex').proof, proof('callee'));
 });
 
-test("the authentication proofs in the golden version 2 node login are HMACs that cover the target's address", (t) => {
+test("the authentication proofs in the golden node login are HMACs that cover the target's address", (t) => {
   const proof = (side: string, ...parts: readonly Uint8Array[]): Uint8Array => {
     return createHmac('sha256', 'golden secret').update(side).update(Buffer.concat(parts)).digest();
   };
@@ -95,7 +90,7 @@ test("the authentication proofs in the golden version 2 node login are HMACs tha
   const called = proven.subarray(32);
   const ofCaller = proof('node caller', frameOf('v2/chal.hex').body, called, frameOf('v2/helo-member.hex').body);
   t.is(hex(proven.subarray(0, 32)), hex(ofCaller));
-  const { body } = frameOf('v2/wlcm.hex');
+  const { body } = frameOf('v9/wlcm-node.hex');
   t.is(hex(body.subarray(10, 42)), hex(proof('node callee', ofCaller, body.subarray(0, 10), body.subarray(42))));
 });
 
@@ -111,7 +106,7 @@ for (const { file, opcode, what } of manifest.filter(
 )) {
   test(`a node parses and replies to the golden ${opcode} request ${file}`, (t) => {
     const connection = new ScriptedNode({ partitions: 256 }).connect();
-    t.is(decodeOne(connection.send(bytesOf('v1/helo.hex'))).opcode, 'WLCM');
+    t.is(decodeOne(connection.send(bytesOf('v9/helo.hex'))).opcode, 'WLCM');
     if (file === 'v1/putk-uploaded.hex') connection.send(uploadedPieces());
     const replies = decodeChunks([connection.send(bytesOf(file))]);
     t.true(replies.length > 0, `the node replies to: ${what}`);

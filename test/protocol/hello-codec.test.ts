@@ -56,6 +56,8 @@ const anyWelcome: fc.Arbitrary<codec.Welcome> = fc.record({
   nodeId: u48,
   clusterId: text,
   address: text,
+  commander: text,
+  maxLeaseMs: u32,
 });
 
 test('a client or node greeting (HELO) survives an encode/decode round trip', (t) => {
@@ -91,19 +93,19 @@ test("a client's HELO is encoded as docs/internals/protocol.md specifies", (t) =
     peer: null,
   };
   const body = encodedBody((writer) => codec.encodeHello(writer, fields));
-  t.deepEqual(Buffer.from(body), hello({ version: 2, flags: 1, nonce, name: 'höst:1' }));
+  t.deepEqual(Buffer.from(body), hello({ versionOldest: 1, version: 2, flags: 1, nonce, name: 'höst:1' }));
 });
 
 test("a client's greeting (HELO) can carry a session ID prefix, and is rejected if the prefix is truncated", (t) => {
   const owner = Uint8Array.of(8, 7, 6, 5, 4, 3, 2, 1);
-  const parts = { versionOldest: 1, version: 1, role: 0, flags: 1, nonce, cluster: 'keyval', name: 'n', peer: null };
+  const parts = { versionOldest: 9, version: 9, role: 0, flags: 1, nonce, cluster: 'keyval', name: 'n', peer: null };
   const body = encodedBody((writer) => codec.encodeHello(writer, { ...parts, owner }));
   t.deepEqual(Buffer.from(body), hello({ flags: 1, nonce, name: 'n', owner }));
   t.deepEqual(codec.decodeHello(body).owner, owner);
   cutShort(t, () => codec.decodeHello(body.subarray(0, body.length - 1)));
 });
 
-const headOfNode = { versionOldest: 1, version: 1, flags: 0, nonce, cluster: 'keyval', name: 'n', owner: null };
+const headOfNode = { versionOldest: 9, version: 9, flags: 0, nonce, cluster: 'keyval', name: 'n', owner: null };
 
 test("a node's HELO is encoded as docs/internals/protocol.md specifies", (t) => {
   const peer = {
@@ -144,7 +146,9 @@ const helloOfPeer = { ...headOfNode, role: 1, peer };
 const helloBody = encodedBody((writer) => codec.encodeHello(writer, helloOfPeer));
 const table = { version: 1, partitions: 4, self: 0, members, primaries: Uint16Array.of(0, 1, 0, 1) };
 const welcome = {
-  version: 1,
+  version: 9,
+  commander: 'b:2',
+  maxLeaseMs: 5000,
   incarnation: new Uint8Array(8),
   proof: new Uint8Array(32),
   table,
@@ -153,22 +157,11 @@ const welcome = {
   address: 'a:1',
 };
 const welcomeBody = encodedBody((writer) => codec.encodeWelcome(writer, welcome));
-/** The body lengths that older nodes send. Later versions appended the remaining fields one at a time. */
-const helloEnds = [helloBody.length - 9, helloBody.length - 3];
-const welcomeEnds = [welcomeBody.length - 13, welcomeBody.length - 7, welcomeBody.length - 4];
 
 test('decoding a greeting (HELO) or login reply (WLCM) that ends inside a field fails with KV_BAD_REQUEST', (t) => {
-  for (let end = 0; end < helloBody.length; end += 1)
-    if (!helloEnds.includes(end)) cutShort(t, () => codec.decodeHello(helloBody.subarray(0, end)));
+  for (let end = 0; end < helloBody.length; end += 1) cutShort(t, () => codec.decodeHello(helloBody.subarray(0, end)));
   for (let end = 0; end < welcomeBody.length; end += 1)
-    if (!welcomeEnds.includes(end)) cutShort(t, () => codec.decodeWelcome(welcomeBody.subarray(0, end)));
-});
-
-test("when an older node omits the node ID and cluster ID from a greeting (HELO) or login reply (WLCM), they decode as 0 and ''", (t) => {
-  const former = codec.decodeHello(helloBody.subarray(0, helloEnds[0]));
-  t.deepEqual(former.peer, { ...peer, nodeId: 0, clusterId: '' });
-  const { nodeId, clusterId, address } = codec.decodeWelcome(welcomeBody.subarray(0, welcomeEnds[0]));
-  t.deepEqual([nodeId, clusterId, address], [0, '', '']);
+    cutShort(t, () => codec.decodeWelcome(welcomeBody.subarray(0, end)));
 });
 
 test('the HELO decoder ignores trailing bytes that a later version may append', (t) => {
@@ -214,51 +207,29 @@ test('the login decoders either decode random bytes or throw a KeyvalError', (t)
   t.pass();
 });
 
-test("the login reply (WLCM) includes the Raft leader's address in protocol version 5, but not in version 4", (t) => {
-  const encode = (fields: codec.Welcome): Buffer =>
-    Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
-  for (const commander of ['b:2', '']) {
-    const body = encode({ ...welcome, version: 5, commander });
-    t.deepEqual([...body.subarray(welcomeBody.length)], [commander.length, ...Buffer.from(commander)]);
-    t.is(codec.decodeWelcome(body).commander, commander);
-    t.deepEqual(encode({ ...welcome, version: 4, commander }), encode({ ...welcome, version: 4 }));
-  }
+test("the login reply (WLCM) ends with the commander's address and the maximum lease", (t) => {
+  t.is(Buffer.from(welcomeBody.subarray(-8)).toString('hex'), '03623a3200001388');
 });
 
-test("the login reply (WLCM) encodes the maximum lease duration in the field after the Raft leader's address", (t) => {
-  const fields = { ...welcome, version: 5, commander: '', maxLeaseMs: 5000 };
-  const body = Buffer.from(encodedBody((writer) => codec.encodeWelcome(writer, fields)));
-  t.is(body.subarray(welcomeBody.length).toString('hex'), '0000001388');
-  t.is(codec.decodeWelcome(body).maxLeaseMs, 5000);
-});
-
-test('a greeting (HELO) in protocol version 5, but not in version 4, can carry the fields that let one node proxy a client to another node', (t) => {
+test('a greeting (HELO) can carry the fields that let one node relay a client to another node', (t) => {
   fc.assert(
-    fc.property(anyHello, text, text, (fields, target, onBehalfOf) => {
-      const client = { ...fields, version: 5, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };
+    fc.property(anyHello, text, text, text, (fields, target, onBehalfOf, origin) => {
+      const client = { ...fields, role: codec.Role.client, peer: null, owner: new Uint8Array(8) };
       const roundTrip = (hello: codec.Hello) =>
         codec.decodeHello(encodedBody((writer) => codec.encodeHello(writer, hello)));
       t.like(roundTrip({ ...client, user: 'anna', target }), { user: 'anna', target, onBehalfOf: undefined });
-      t.like(roundTrip({ ...client, onBehalfOf }), { user: undefined, target: undefined, onBehalfOf });
-      t.like(roundTrip({ ...client, version: 4, flags: 0xfd }), { target: undefined, onBehalfOf: undefined });
+      const relayed = { onBehalfOf, origin };
+      t.like(roundTrip({ ...client, ...relayed }), { user: undefined, target: undefined, ...relayed });
     }),
   );
 });
 
-test('a login reply (WLCM) can carry the address of the node that proxied it, in protocol versions 4 and 5', (t) => {
+test('a login reply (WLCM) can carry the address of the node that relayed it', (t) => {
   fc.assert(
-    fc.property(anyWelcome, text, (fields, relayedBy) => {
-      for (const welcome of [
-        { ...fields, version: 4, relayedBy },
-        { ...fields, version: 5, commander: 'c', maxLeaseMs: 7, relayedBy },
-      ])
-        t.deepEqual(
-          codec.decodeWelcome(
-            encodedBody((writer) => codec.encodeWelcome(writer, welcome)),
-            true,
-          ),
-          welcome,
-        );
+    fc.property(anyWelcome, (fields) => {
+      const relayed = { ...fields, relayedBy: 'r:1' };
+      const body = encodedBody((writer) => codec.encodeWelcome(writer, relayed));
+      t.deepEqual(codec.decodeWelcome(body, true), relayed);
     }),
   );
 });

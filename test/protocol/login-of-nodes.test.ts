@@ -25,7 +25,7 @@ interface Choices {
 }
 
 /** Returns the calling side of a login to `callee`. */
-function calling(callee: string, { version = 2, clusterVersion = 2, secret = SECRET }: Choices = {}): Caller {
+function calling(callee: string, { version = 10, clusterVersion = 10, secret = SECRET }: Choices = {}): Caller {
   const identity = { address: ANNA, nodeId: 1, clusterId: 'c1', partitions: 1, replicas: 1, members: [ANNA] };
   const peer = { incarnation: new Uint8Array(8), ...identity };
   const fields = { role: Role.control, flags: 0, cluster: 'keyval', name: ANNA, owner: null, peer };
@@ -39,7 +39,7 @@ class Called {
   readonly #callee: Callee;
   #spoken = 0;
 
-  constructor(address: string, { version = 2, secret = SECRET }: Choices = {}) {
+  constructor(address: string, { version = 10, secret = SECRET }: Choices = {}) {
     this.#address = address;
     this.#version = version;
     this.#callee = new Callee(secret, systemCrypto, systemRandom);
@@ -59,7 +59,7 @@ class Called {
 
   welcome(): DecodedFrame {
     const said = { incarnation: new Uint8Array(8).fill(7), table: TABLE, nodeId: 2, clusterId: 'c1' };
-    const welcome = { ...said, version: this.#spoken, address: this.#address };
+    const welcome = { ...said, version: this.#spoken, address: this.#address, commander: '', maxLeaseMs: 0 };
     return decodeOne(encoded((writer) => this.#callee.welcome(welcome, writer)));
   }
 }
@@ -148,27 +148,26 @@ test('both nodes reject a login that an attacker redirects to another node or ba
   }
 });
 
-/** Downgrades a challenge to version 1, whose proof does not cover the called address. */
-function plain({ opcode, body }: DecodedFrame): Pick<DecodedFrame, 'opcode' | 'body'> {
-  return { opcode, body: body.subarray(0, 16) };
-}
-
-test('a node rejects a login whose handshake an attacker downgraded, even in a cluster on protocol version 1', (t) => {
-  const [caller, called] = [calling(BERTA, { clusterVersion: 1 }), new Called(CARLA)];
-  const proof = hear(caller, plain(called.hello(started(caller)) as DecodedFrame)) as DecodedFrame;
+test("a node sends no proof for a client's challenge, which would not cover the called address", (t) => {
+  const [caller, called] = [calling(BERTA), new Called(CARLA)];
+  const { opcode, body } = called.hello(started(caller)) as DecodedFrame;
   t.is(
-    codeOf(() => called.prove(proof)),
-    'KV_UNAUTHORIZED',
+    codeOf(() => hear(caller, { opcode, body: body.subarray(0, 16) })),
+    'KV_BAD_FRAME',
   );
 });
 
-test('in a cluster on protocol version 2, a connecting node rejects a version 1 challenge with KV_VERSION', (t) => {
-  const [caller, called] = [calling(BERTA), new Called(CARLA)];
-  const challenge = called.hello(started(caller)) as DecodedFrame;
-  t.is(
-    codeOf(() => hear(caller, plain(challenge))),
-    'KV_VERSION',
-  );
+test("a node rejects a client's proof in the login of another node", (t) => {
+  const called = new Called(CARLA);
+  const hello = started(calling(BERTA));
+  const challenge = called.hello(hello) as DecodedFrame;
+  for (const signed of [challenge.body, challenge.body.subarray(0, 16)]) {
+    const body = createHmac('sha256', SECRET).update('caller').update(hello.body).update(signed).digest();
+    t.is(
+      codeOf(() => called.prove({ ...hello, body })),
+      'KV_UNAUTHORIZED',
+    );
+  }
 });
 
 test('a connecting node rejects a login reply (WLCM) that was modified in transit', (t) => {
@@ -187,17 +186,17 @@ test('a connecting node rejects a login reply (WLCM) that was modified in transi
   }
 });
 
-test('nodes with protocol versions 1 and 2 can log in to each other until the cluster upgrades to version 2', (t) => {
-  t.is(login(calling(BERTA, { clusterVersion: 1 }), new Called(BERTA, { version: 1 })).version, 1);
-  t.is(login(calling(BERTA, { version: 1, clusterVersion: 1 }), new Called(BERTA)).version, 1);
+test('nodes with protocol versions 9 and 10 can log in to each other until the cluster upgrades to version 10', (t) => {
+  t.is(login(calling(BERTA, { clusterVersion: 9 }), new Called(BERTA, { version: 9 })).version, 9);
+  t.is(login(calling(BERTA, { version: 9, clusterVersion: 9 }), new Called(BERTA)).version, 9);
   t.is(
-    codeOf(() => login(calling(BERTA), new Called(BERTA, { version: 1 }))),
+    codeOf(() => login(calling(BERTA), new Called(BERTA, { version: 9 }))),
     'KV_VERSION',
   );
 });
 
-test('a node in a cluster on protocol version 2 rejects a version 1 peer with KV_VERSION, even without a secret', (t) => {
-  const [caller, called] = [calling(BERTA, { secret: null }), new Called(BERTA, { version: 1, secret: null })];
+test('a node in a cluster on protocol version 10 rejects a version 9 peer with KV_VERSION, even without a secret', (t) => {
+  const [caller, called] = [calling(BERTA, { secret: null }), new Called(BERTA, { version: 9, secret: null })];
   t.is(called.hello(started(caller)), null);
   t.is(
     codeOf(() => hear(caller, called.welcome())),

@@ -55,7 +55,7 @@ function hear(to: Caller, bytes: Uint8Array): Said & { readonly welcome: Welcome
 }
 
 function welcomeOf(to: Callee): Uint8Array {
-  const welcome = { version: 1, incarnation: new Uint8Array(8), table: TABLE, ...NODE };
+  const welcome = { version: 9, incarnation: new Uint8Array(8), table: TABLE, commander: '', maxLeaseMs: 0, ...NODE };
   return encoded((writer) => to.welcome(welcome, writer));
 }
 
@@ -95,7 +95,7 @@ test('a node without a secret accepts a login without a challenge', (t) => {
 
 test('the HELO frame carries the supported protocol versions, the cluster name and a nonce', (t) => {
   const hello = decodeHello(said((writer) => caller(null, 5).start(writer)).frame?.body as Uint8Array);
-  t.deepEqual(hello, { ...FIELDS, versionOldest: 1, version: PROTOCOL_VERSION, nonce: new Uint8Array(16).fill(5) });
+  t.deepEqual(hello, { ...FIELDS, versionOldest: 9, version: PROTOCOL_VERSION, nonce: new Uint8Array(16).fill(5) });
 });
 
 test('with a shared secret, the login succeeds after a challenge-response exchange', (t) => {

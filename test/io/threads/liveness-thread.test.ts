@@ -78,7 +78,16 @@ class Listener {
     } else if (frame.opcode === 'PROV') {
       const primaries = new Uint16Array(4);
       const table = { version: 1, partitions: 4, self: 0, members: ['127.0.0.1:2'], primaries };
-      const said = { version: 1, incarnation, table, nodeId: 1, clusterId: 'c1', address: '127.0.0.1:2' };
+      const said = {
+        version: 9,
+        incarnation,
+        table,
+        nodeId: 1,
+        clusterId: 'c1',
+        address: '127.0.0.1:2',
+        commander: '',
+        maxLeaseMs: 0,
+      };
       channel.write(encoded((writer) => callee.welcome(said, writer)));
     }
   }

@@ -1,6 +1,6 @@
 /** The first cluster map, which every initial member derives from the agreed bootstrap set. */
 import test from 'ava';
-import { firstMap } from '../../../src/node/control/bootstrap-set.ts';
+import { firstMap } from '../../../src/cluster/bootstrap-map.ts';
 import type { Founder } from '../../../src/protocol/control-codec.ts';
 import { peer, setOf } from './support/scripted-plane.ts';
 

@@ -42,7 +42,7 @@ class Bench {
     const link = this.scripted.connect();
     const nonce = new Uint8Array(16).fill(9);
     const body = encodedBody((writer) =>
-      encodeHello(writer, { ...helloOf(role, incarnation), versionOldest: 1, version: 1, nonce }),
+      encodeHello(writer, { ...helloOf(role, incarnation), versionOldest: 9, version: 9, nonce }),
     );
     return { link, said: saidBy(link.send(frame('HELO', 0, body))) };
   }

@@ -36,17 +36,17 @@ function peerOf(fields: Fields): login.PeerHello {
   };
 }
 
-/** In version 1, the body contains only the nonce. */
+/** For a client, the body contains only the nonce. */
 export const challenge: BodyCodec = {
   read: (body) => {
     const { nonce, version } = login.decodeChallenge(body);
-    return version === 1 ? { nonce: hex(nonce) } : { nonce: hex(nonce), version };
+    return version === null ? { nonce: hex(nonce) } : { nonce: hex(nonce), version };
   },
-  write: (writer, { nonce, version = 1 }) =>
-    login.encodeChallenge(writer, { nonce: unhex(nonce), version: version as number }),
+  write: (writer, { nonce, version = null }) =>
+    login.encodeChallenge(writer, { nonce: unhex(nonce), version: version as number | null }),
 };
 
-/** In version 1, the body contains only the proof. */
+/** From a client, the body contains only the proof. */
 export const proof: BodyCodec = {
   read: (body) => {
     const read = login.decodeProof(body) as login.Proof;
@@ -71,8 +71,8 @@ export const welcome: BodyCodec = {
       nodeId: numberOf(fields, 'nodeId'),
       clusterId: textOf(fields, 'clusterId'),
       address: textOf(fields, 'address'),
-      ...(fields.commander === undefined ? {} : { commander: textOf(fields, 'commander') }),
-      ...(fields.maxLeaseMs === undefined ? {} : { maxLeaseMs: numberOf(fields, 'maxLeaseMs') }),
+      commander: textOf(fields, 'commander'),
+      maxLeaseMs: numberOf(fields, 'maxLeaseMs'),
       ...(fields.tickets === undefined ? {} : { tickets: new Map(JSON.parse(textOf(fields, 'tickets'))) }),
     }),
 };
