@@ -110,8 +110,14 @@ export function bytesEqual(a: Uint8Array, aStart: number, b: Uint8Array, bStart:
   return true;
 }
 
+/** Returns true if `bytes` starts with `prefix`. */
 export function startsWith(bytes: ArrayLike<number>, prefix: Uint8Array | readonly number[]): boolean {
   return prefix.every((byte, at) => bytes[at] === byte);
+}
+
+/** Returns true if `bytes[start, end)` starts with `prefix`. It allocates nothing. */
+export function rangeStartsWith(bytes: Uint8Array, start: number, end: number, prefix: Uint8Array): boolean {
+  return end - start >= prefix.length && bytesEqual(prefix, 0, bytes, start, prefix.length);
 }
 
 /** Returns true if `bytes[start, end)` ends with `suffix`. */

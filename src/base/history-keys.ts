@@ -6,7 +6,7 @@
  *
  * The digits are hexadecimal and in lower case, so a key's records sort from the oldest to the newest.
  */
-import { bytesEqual, copyBytes, endsWith } from './bytes.ts';
+import { bytesEqual, copyBytes, endsWith, rangeStartsWith } from './bytes.ts';
 import { HISTORY_PREFIX, KEEP_SUFFIX, SCHEDULE_INDEX_PREFIX } from './protected-keys.ts';
 
 /** The length of the longest key that has a history. */
@@ -88,7 +88,7 @@ export function recordPrefixOf(key: Uint8Array): Uint8Array | null {
 
 /** Returns whether `bytes[start, end)` starts with the prefix of all records. */
 export function hasHistoryPrefix(bytes: Uint8Array, start: number, end: number): boolean {
-  return PREFIX.length <= end - start && bytesEqual(PREFIX, 0, bytes, start, PREFIX.length);
+  return rangeStartsWith(bytes, start, end, PREFIX);
 }
 
 /** Returns whether `name[start, end)` is the well-formed name of a record. Any other key is an ordinary one. */
@@ -130,8 +130,7 @@ export function parseRecordName(name: Uint8Array): RecordName | null {
 export function ownerNameAt(key: Uint8Array, start: number, end: number): number {
   if (key[start] !== DOT) return start;
   const at = isRecordName(key, start, end) ? start + PREFIX.length : start;
-  const { length } = SCHEDULE_INDEX;
-  return length <= end - at && bytesEqual(SCHEDULE_INDEX, 0, key, at, length) ? at + length : at;
+  return rangeStartsWith(key, at, end, SCHEDULE_INDEX) ? at + SCHEDULE_INDEX.length : at;
 }
 
 /** Writes a number of at most 48 bits as `count` digits. */

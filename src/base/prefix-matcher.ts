@@ -1,6 +1,6 @@
 /** Finds the longest of a few prefixes with which a key starts, by binary search and without allocating. */
 import { compareBytes } from './byte-order.ts';
-import { bytesEqual } from './bytes.ts';
+import { rangeStartsWith } from './bytes.ts';
 
 const NONE = -1;
 const utf8 = new TextEncoder();
@@ -31,7 +31,7 @@ export class PrefixMatcher {
     // Every prefix of the key is also a prefix of the last name that does not sort after the key.
     for (let index = low - 1; index !== NONE; index = this.#parents[index] as number) {
       const prefix = prefixes[index] as Uint8Array;
-      if (prefix.length <= end - start && bytesEqual(prefix, 0, key, start, prefix.length)) return index;
+      if (rangeStartsWith(key, start, end, prefix)) return index;
     }
     return NONE;
   }

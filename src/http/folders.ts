@@ -9,6 +9,7 @@
  * Seeking needs no index of folders and no frame of its own, but can cost one round trip per folder.
  */
 import { writePrefixEnd } from '../base/byte-order.ts';
+import { startsWith } from '../base/bytes.ts';
 import { type KeySpan, spanAfter } from '../client/requests/key-span.ts';
 import { usage } from '../errors.ts';
 import { type Call, yieldTurn } from './call.ts';
@@ -47,7 +48,7 @@ export class Folders {
   /** Returns the prefix of the folder that contains `key`, or null if the key is listed itself. */
   folderOf(key: Buffer): Buffer | null {
     const prefix = this.#call.key;
-    if (!prefix.equals(key.subarray(0, prefix.length))) return null;
+    if (!startsWith(key, prefix)) return null;
     let folder: Buffer | null = null;
     for (const delimiter of this.#delimiters) {
       const at: number = (folder ?? key).indexOf(delimiter, prefix.length);

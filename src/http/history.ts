@@ -1,4 +1,5 @@
 /** Serves `/history` and `/rollback`, which list, read and restore the previous values of a key. */
+import { startsWith } from '../base/bytes.ts';
 import { parseRecordName } from '../base/history-keys.ts';
 import { HISTORY_MAX } from '../base/policies.ts';
 import type { Client } from '../client/client.ts';
@@ -63,7 +64,7 @@ async function listVersions(call: Call): Promise<KeyVersion[]> {
 
 function isRecording({ node, key }: Call): boolean {
   const policies = node.context.clusterMap?.policies ?? [];
-  return policies.some(({ prefix, history }) => history !== undefined && key.indexOf(prefix) === 0);
+  return policies.some(({ prefix, history }) => history !== undefined && startsWith(key, Buffer.from(prefix)));
 }
 
 async function sendVersion(call: Call, revision: bigint): Promise<void> {

@@ -7,6 +7,7 @@
  */
 
 import { isUtf8 } from 'node:buffer';
+import { startsWith } from '../base/bytes.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { bytesField, type KeyJson, type ListingRow } from '../documents/key-json.ts';
 import { KeyvalError, usage } from '../errors.ts';
@@ -70,7 +71,7 @@ async function findPage(call: Call, member: Member): Promise<Page> {
   let count = 0;
   for (const { key } of [...member.values()]) {
     const bytes = Buffer.from(key);
-    if (!isReserved(key) && call.key.equals(bytes.subarray(0, call.key.length))) found.add(bytes);
+    if (!isReserved(key) && startsWith(bytes, call.key)) found.add(bytes);
     count += 1;
     if (count % KEYS_PER_TURN === 0) await yieldTurn(call);
   }

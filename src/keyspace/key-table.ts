@@ -16,7 +16,7 @@
  */
 
 import type { Arena } from '../base/arena.ts';
-import { bytesEqual, copyBytes, endsWith } from '../base/bytes.ts';
+import { copyBytes, endsWith, rangeStartsWith } from '../base/bytes.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
 import { NumberSet } from '../base/number-set.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
@@ -471,12 +471,10 @@ export class KeyTable {
   }
 
   #isProtected(slot: number): boolean {
-    const length = this.keyLength(slot);
     const chunk = this.keyChunk(slot);
     const start = this.keyOffset(slot);
-    if (length >= ELECTION_BYTES.length && bytesEqual(ELECTION_BYTES, 0, chunk, start, ELECTION_BYTES.length))
-      return true;
-    return endsWith(chunk, start, start + length, KEEP_BYTES);
+    const end = start + this.keyLength(slot);
+    return rangeStartsWith(chunk, start, end, ELECTION_BYTES) || endsWith(chunk, start, end, KEEP_BYTES);
   }
 
   #setEphemeral(slot: number, isEphemeral: boolean): void {

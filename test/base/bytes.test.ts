@@ -6,11 +6,13 @@ import {
   copyWords,
   hashBytes,
   hashView,
+  rangeStartsWith,
   readBigU64,
   readI32,
   readU16,
   readU32,
   readU48,
+  startsWith,
   viewOf,
   writeU16,
   writeU32,
@@ -155,4 +157,17 @@ test('copyWords copies exactly the given range, for every length and alignment',
       t.true(actual.equals(expected), `${length} bytes from offset ${start}`);
     }
   }
+});
+
+test('the prefix tests agree with those of strings, and ignore the bytes outside a range', (t) => {
+  const text = fc.stringMatching(/^[ab]{0,3}$/);
+  const agrees = (before: string, key: string, after: string, prefix: string): boolean => {
+    const [start, end] = [before.length, before.length + key.length];
+    const expected = key.startsWith(prefix);
+    return (
+      startsWith(Buffer.from(key), Buffer.from(prefix)) === expected &&
+      rangeStartsWith(Buffer.from(before + key + after), start, end, Buffer.from(prefix)) === expected
+    );
+  };
+  t.notThrows(() => fc.assert(fc.property(text, text, text, text, agrees)));
 });

@@ -93,7 +93,7 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
     'memory-full memory-rejections',
     { facts: { memory: { ...MEMORY, state: 'full', rejectedRequests: 1 } } },
   ],
-  ['degraded', 'upgrade-in-progress', { facts: { protocol: PROTOCOL_VERSION + 1 } }],
+  ['healthy', 'upgrade-in-progress', { facts: { protocol: PROTOCOL_VERSION + 1 } }],
   ['critical', 'store-failing', { facts: { store: { ...STORE, failure: 'the disk is full' } } }],
   ['degraded', 'store-lag', { facts: { store: { ...STORE, lagMs: 60_000 } } }],
   ['degraded', 'store-unused', { facts: { store: { ...STORE, mode: 'off' } } }],

@@ -5,7 +5,7 @@
  */
 
 import { compareRanks } from '../../base/arrays.ts';
-import { bytesEqual, copyBytes } from '../../base/bytes.ts';
+import { copyBytes, rangeStartsWith } from '../../base/bytes.ts';
 import { counted } from '../../base/counted.ts';
 import { compareRevisions } from '../../base/revision.ts';
 import { WireRowWriter } from '../../base/wire-rows.ts';
@@ -172,7 +172,7 @@ function writeRows(writer: BackupWriter, page: Uint8Array, prefix: Uint8Array, l
   const rows = new WireRowWriter(page.length);
   for (const row = new RowReader(page); row.next(); ) {
     const { keyStart, keyEnd, end, deadlineMs } = row;
-    if (keyEnd - keyStart < prefix.length || !bytesEqual(page, keyStart, prefix, 0, prefix.length)) continue;
+    if (!rangeStartsWith(page, keyStart, keyEnd, prefix)) continue;
     if (deadlineMs !== 0 && deadlineMs <= logMs) continue;
     const ttlMs = deadlineMs === 0 ? 0 : Math.ceil(deadlineMs - logMs);
     const at = rows.begin(keyEnd - keyStart, end - keyEnd, ttlMs, row.epoch, row.operation);

@@ -2,7 +2,7 @@
  * Drives a restore. A backup file is read twice, first only to validate it. A pipe can be read only once, so its blocks
  * are validated as they are restored (S26).
  */
-import { bytesEqual, copyBytes } from '../../base/bytes.ts';
+import { copyBytes, rangeStartsWith } from '../../base/bytes.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import { type BackupContents, type BackupRows, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
 import { KeyvalError, usage } from '../../errors.ts';
@@ -151,7 +151,7 @@ export function wantedRows(rows: BackupRows, { prefix, under }: RestoreJob): Bac
   let hasTtls = false;
   for (const row = new WireRowReader(bytes); row.next(); ) {
     const { keyStart, keyEnd, valueEnd, ttlMs } = row;
-    if (keyEnd - keyStart < prefix.length || !bytesEqual(bytes, keyStart, prefix, 0, prefix.length)) continue;
+    if (!rangeStartsWith(bytes, keyStart, keyEnd, prefix)) continue;
     const keyLength = under.length + keyEnd - keyStart;
     if (keyLength > KEY_BYTES_MAX) {
       const text = `key ${quoted(oneLine(row.key))} would have ${keyLength} bytes, more than ${KEY_BYTES_MAX}; shorten --under`;

@@ -11,6 +11,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { type Format, printResult, printResults } from '../shared/output.ts';
+import { quoteForShell } from '../shared/shell.ts';
 import { note } from '../shared/streams.ts';
 import { fittedTable, shortened, table } from '../shared/table.ts';
 import { exactTimeText, parseZonedTime } from '../shared/time.ts';
@@ -159,7 +160,7 @@ function adviceFor({ name, last, manual }: ScheduleInfo): string {
 function commandFor(action: Action, name: string): string {
   // Shells disagree about backslashes in single quotes.
   if (printable(name, 'exact') !== name) return `keyval schedules --${action} NAME`;
-  const word = /^[\w./:-]+$/.test(name) ? name : `'${name.replaceAll("'", "'\\''")}'`;
+  const word = /^[\w./:-]+$/.test(name) ? name : quoteForShell(name);
   return `keyval schedules --${action}${name.startsWith('-') ? '=' : ' '}${word}`;
 }
 

@@ -10,6 +10,7 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyOf } from '../shared/key.ts';
 import { oneLine, printReport } from '../shared/output.ts';
+import { quoteForShell } from '../shared/shell.ts';
 import { note } from '../shared/streams.ts';
 import { bytesText, joinParagraphs, table } from '../shared/table.ts';
 
@@ -87,10 +88,6 @@ function suggestNextStep({ prefixes: [first], other }: UsageDocument, delimiters
   const operand = isPlain ? quoteForShell(bytes.toString()) : `--base64-key ${bytes.toString('base64')}`;
   const option = delimiters === undefined ? '' : ` --delimiters=${quoteForShell(printable(delimiters))}`;
   return `To look inside a prefix: keyval usage ${operand}${option}`;
-}
-
-function quoteForShell(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 function decodeName(text: string | undefined, base64 = ''): Buffer {

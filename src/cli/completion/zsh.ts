@@ -3,6 +3,7 @@
  * directory on `$fpath`.
  */
 import type { Completes } from '../shared/command-line.ts';
+import { quoteForShell } from '../shared/shell.ts';
 import type { CompletedCommand, CompletedOption, CompletedProgram } from './model.ts';
 
 export function zshScript(programs: readonly CompletedProgram[]): string {
@@ -33,7 +34,7 @@ function programScript({ name, options, commands }: CompletedProgram): string {
   typeset -A opt_args
 ${shared}
   local -a commands=(
-${commands.map((one) => `    ${quoted(`${escaped(one.name)}:${escaped(one.summary)}`)}`).join('\n')}
+${commands.map((one) => `    ${quoteForShell(`${escaped(one.name)}:${escaped(one.summary)}`)}`).join('\n')}
   )
   _arguments -C $shared '1:command:->command' '*::operand:->operand' && return
   case $state in
@@ -53,7 +54,7 @@ function commandSpecs({ options, operands, takesCommand }: CompletedCommand): st
 
 function optionSpec({ name, describe, takesValue, completes }: CompletedOption): string {
   const value = takesValue ? `:value:${action(completes)}` : '';
-  return quoted(`--${name}${takesValue ? '=' : ''}[${escaped(describe)}]${value}`);
+  return quoteForShell(`--${name}${takesValue ? '=' : ''}[${escaped(describe)}]${value}`);
 }
 
 function action(completes: Completes): string {
@@ -63,8 +64,4 @@ function action(completes: Completes): string {
 
 function escaped(text: string): string {
   return text.replaceAll(/[\\[\]:]/g, (sign) => `\\${sign}`);
-}
-
-function quoted(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -1,0 +1,4 @@
+/** Quotes text as one word of a POSIX shell or zsh. */
+export function quoteForShell(text: string): string {
+  return `'${text.replaceAll("'", "'\\''")}'`;
+}
