@@ -33,7 +33,7 @@ const root = {
     'src/io/{store,threads}/worker.ts',
     'tools/bench/{*/*-bench,coordination/watchers,scale/holders,growth/growth,micro/micro}.ts',
     'tools/bench/{bench,busy-key,collections,crossover,dashboard,deadlocks,echo,eviction,fairness,healing,hot,http,install,keyval,longest-step,partition,peers,policies,redis,redis-import,relay,release,schedule-process,schedules,size,sizing,usage,wait-queues}.ts',
-    'tools/{ci,smoke,ci/missing-packages,compatibility/run,counts/run,mutants/seeds,package/wait-ready,upgrade/program}.ts',
+    'tools/{ci,smoke,ci/missing-packages,counts/run,mutants/seeds,package/wait-ready}.ts',
     'tools/test/{ava.config,batch,exit-watch,loop-delay,resolver,serial,stopwatch}.ts',
     'tools/transports/*.ts',
     'tools/launchers/systemd-checks.ts',

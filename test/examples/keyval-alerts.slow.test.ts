@@ -24,6 +24,11 @@ const TIMEOUT_MS = 300_000;
 const HOUR_MS = 3_600_000;
 const OUTAGES = 'Keyval(ClusterDown|NotScraped|NodeDown|NodeVanished)';
 
+/** Adds the alerts that the rules of the newest release raise from the current metrics. */
+function inBothReleases(alerts: readonly string[]): string[] {
+  return alerts.flatMap((alert) => [alert, `Released${alert}`]);
+}
+
 test('a total outage of one of two clusters is critical, whether its targets fail or vanish', async (t) => {
   t.timeout(TIMEOUT_MS);
   const options = { port: await reservePort(), partitions: 1 };
@@ -75,9 +80,8 @@ test('each backup job on a machine has its own alerts for empty, stopped and mis
   };
   const prometheus = await Prometheus.start(t, { node: [await startNodeExporter(t, metrics)] });
   const expectAlerts = (...alerts: string[]): Promise<void> =>
-    prometheus.expectAlerts('.*KeyvalBackup.*', 'metrics_file', alerts);
-  const inBothReleases = (alert: string): string[] => [alert, `Released${alert}`];
-  await expectAlerts(...inBothReleases('KeyvalBackupMissing warning'));
+    prometheus.expectAlerts('.*KeyvalBackup.*', 'metrics_file', inBothReleases(alerts));
+  await expectAlerts('KeyvalBackupMissing warning');
 
   // The backups of the cluster `locks` are always empty, and the third file is from release 0.4.0.
   await using kv = await connect(shop.address);
@@ -91,7 +95,7 @@ test('each backup job on a machine has its own alerts for empty, stopped and mis
   await expectAlerts();
 
   await backUp(shop, shopFile, 27);
-  await expectAlerts(...inBothReleases(`KeyvalBackupStale warning ${shopFile}`));
+  await expectAlerts(`KeyvalBackupStale warning ${shopFile}`);
   await kv.delete('order');
   await backUp(shop, shopFile);
   await expectAlerts(`KeyvalBackupEmpty warning ${shopFile}`);
@@ -124,7 +128,7 @@ test('a full quota raises its own alerts for any client, and none about the memo
   const { address } = await readyNode(t, { partitions: 1 });
   const [prometheus, redis] = [await Prometheus.start(t, { keyval: [address] }), await redisClient(t, address)];
   const expectAlerts = (...alerts: string[]): Promise<void> =>
-    prometheus.expectAlerts('.*Keyval.*(Quota|Memory|Redis|DoNotFit).*', 'prefix', alerts);
+    prometheus.expectAlerts('.*Keyval.*(Quota|Memory|Redis|DoNotFit).*', 'prefix', inBothReleases(alerts));
   await using kv = await connect(address);
   for (const prefix of ['shop/', '']) await kv.admin().setPolicy(prefix, { quotaBytes: MIB });
   await fillQuota(kv, 'shop/', 84);
@@ -207,15 +211,15 @@ test('the alerts and the status agree about the certificates of nodes, CAs and c
   const expectWarnings = async (codes: string[], alerts: string[]): Promise<void> => {
     t.deepEqual(await poll(readCodes, (found) => `${found}` === `${codes}`, POLLING), codes);
     const firing = alerts.map((alert) => `${alert} warning keyval`);
-    await prometheus.expectAlerts('.*Expires', 'job', firing);
+    await prometheus.expectAlerts('.*Expires', 'job', inBothReleases(firing));
   };
   const connectWith = (client: Issuer, ...chain: Issuer[]) =>
     connect(address, { tls: { ca: pemOf(root), cert: pemOf(client, ...chain), key: keyOf(client) } });
-  await expectWarnings(['certificate-expiring'], ['KeyvalCertificateExpires', 'ReleasedKeyvalCertificateExpires']);
+  await expectWarnings(['certificate-expiring'], ['KeyvalCertificateExpires']);
 
   // The node serves an old copy of the intermediate, although it trusts the renewed one.
   serve(issue('authority', root, [2, 1000], issuing.privateKey), [90, 90]);
-  await expectWarnings(['ca-expiring'], ['KeyvalCaExpires', 'ReleasedKeyvalCaExpires']);
+  await expectWarnings(['ca-expiring'], ['KeyvalCaExpires']);
 
   serve(issuing, [90, 90]);
   const expiring = await connectWith(issue('client', issuing, [2, 730]));
@@ -227,14 +231,15 @@ test('the alerts and the status agree about the certificates of nodes, CAs and c
   await using _renewed = await connectWith(issue('client', issuing, [730, 730]));
   await expectWarnings([], []);
 
-  // The released rules fire for healthy short-lived certificates, which shows that Prometheus has seen these.
-  const released = ['ReleasedKeyvalCertificateExpires', 'ReleasedKeyvalCaExpires'];
+  // Healthy short-lived certificates raise no alert.
   const brief = issue('authority', root, [1, 2]);
   serve(brief, [0.3, 1]);
   await using _brief = await connectWith(issue('client', brief, [0.3, 1]), brief);
-  await expectWarnings([], released);
+  for (const kind of ['certificate', 'ca'])
+    await prometheus.untilTrue(`keyval_tls_${kind}_expiry_timestamp_seconds offset 3s - time() < 2 * 86400`);
+  await expectWarnings([], []);
 
   // A healthy short-lived intermediate expires before its root, but must not hide the root's expiry.
   serve(issue('authority', oldRoot, [1, 2]), [0.3, 1]);
-  await expectWarnings(['ca-expiring'], ['KeyvalCaExpires', ...released]);
+  await expectWarnings(['ca-expiring'], ['KeyvalCaExpires']);
 });

@@ -1,9 +1,9 @@
-/** The dashboard's routes on a current node, in a cluster whose other members run release 7b741ec. */
+/** The dashboard's routes on a current node, in a cluster whose other members run the newest release. */
 
 import type { StatusDocument } from '../../src/documents/status-json.ts';
 import { startNode } from '../../src/index.ts';
 import { until } from '../../tools/until.ts';
-import { library, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { connect } from '../helpers/connect.ts';
 import { httpOf, jsonWhen } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
@@ -14,10 +14,10 @@ const PEERS = [1, 2, 3].map((host) => `127.0.0.${host}:24780`);
 const CURRENT = PEERS[2] as string;
 
 needs('git-history')(
-  'a current node serves status, locks and keys over HTTP when its peers run an older release',
+  'a current node serves status, locks and keys over HTTP when its peers run the newest release',
   async (t) => {
     t.timeout(180_000);
-    await using version = await released(RELEASED_VERSION_4);
+    await using version = await released();
     const old = await library(version);
     const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, hotCopyMs: 60_000 } as const;
     const nodes = await Promise.all(
@@ -36,10 +36,12 @@ needs('git-history')(
       '/status',
       ({ nodes, partitions }) => nodes.filter(({ report }) => report).length === 3 && partitions?.writable === 8,
     );
-    t.true(status.warnings.some(({ code }) => code === 'upgrade-in-progress'));
     t.deepEqual(
-      status.nodes.filter(({ report }) => report?.counters).map(({ address }) => address),
-      [CURRENT],
+      status.nodes
+        .filter(({ report }) => report?.counters)
+        .map(({ address }) => address)
+        .sort(),
+      PEERS,
     );
     t.like((await ask('GET /partitions')).json, { total: 8, partitions: { length: 8 } });
 

@@ -1,85 +1,75 @@
-/** Redis clients during a rolling upgrade from the releases with protocol versions 5 and 7. */
+/** Redis clients during a rolling upgrade from the newest release. */
 import { join } from 'node:path';
 import { startNode } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from '../../tools/until.ts';
-import { library, RELEASED_VERSION_5, RELEASED_VERSION_7, released } from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { inTurn, redisClient } from './support/clients.ts';
 
 const SCRIPT = "return redis.call('incr', KEYS[1])";
 
-needs('git-history')(
-  'Redis clients use keys and locks beside a released node, and scripts as soon as that node is upgraded',
-  async (t) => {
-    t.timeout(180_000);
-    await using version = await released(RELEASED_VERSION_5);
-    const [old, port, folder] = [await library(version), await reservePort(), folderFor(t)];
-    const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
-    const optionsOf = (at: number) =>
-      ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' }) as const;
-    await using first = await startNode(optionsOf(0));
-    await using second = await startNode(optionsOf(1));
-    await using releasedNode = await old.startNode(optionsOf(2));
-    await Promise.all([first, second, releasedNode].map((node) => node.ready()));
-    const client = await redisClient(t, first.address);
-
-    const keys = Array.from({ length: 30 }, (_, at) => `k${at}`);
-    for (const key of keys) {
-      const lines = [`SET ${key} 1 NX PX 600000`, `SET ${key} 5 NX`, `INCR ${key}`, `PEXPIRE ${key} 600000`];
-      t.deepEqual(await inTurn(client, ...lines), ['+OK', null, 2, 1]);
-      t.regex(`${await client.call('EVAL', SCRIPT, 1, key)}`, /^-ERR .*upgrade/);
-      const [, handle] = (await client.call('KV.LOCK', key, 'WAIT', 60_000)) as string[];
-      t.deepEqual(await inTurn(client, `GET ${key}`, `KV.UNLOCK ${key} ${handle}`), ['2', 1]);
-    }
-    t.deepEqual(new Set((await client.call('MGET', ...keys)) as string[]), new Set(['2']));
-    t.deepEqual(((await client.call('KEYS', 'k*')) as string[]).sort(), keys.toSorted());
-    await until(async () => `${await client.call('PUBSUB', 'NUMSUB', 'a')}`.includes(`${peers[2]} is too old`));
-
-    await releasedNode.close();
-    await using upgraded = await startNode(optionsOf(2));
-    await upgraded.ready();
-    for (const key of keys) await until(async () => (await client.call('EVAL', SCRIPT, 1, key)) === 3);
-  },
-);
-
-needs('git-history')('a subscriber receives each removal once beside version 7 and after its upgrade', async (t) => {
+needs('git-history')('Redis clients use keys, locks and scripts beside a released node', async (t) => {
   t.timeout(180_000);
-  await using version = await released(RELEASED_VERSION_7);
+  await using version = await released();
   const [old, port, folder] = [await library(version), await reservePort(), folderFor(t)];
   const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
   const optionsOf = (at: number) =>
     ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' }) as const;
   await using first = await startNode(optionsOf(0));
-  await using second = await old.startNode(optionsOf(1));
-  await using third = await old.startNode(optionsOf(2));
-  await Promise.all([first, second, third].map((node) => node.ready()));
-  const [events, client] = [await redisClient(t, first.address), await redisClient(t, first.address)];
-  await inTurn(events, 'PSUBSCRIBE __keyevent@0__:*', 'PSUBSCRIBE __keyevent@1__:*');
-  const checkEvents = async (phase: string): Promise<void> => {
-    const writer = await redisClient(t, third.address);
-    const [expected, received]: [string[], string[]] = [[], []];
-    for (let at = 0; at < 40; at += 1) {
-      const [key, database] = [`${phase}${at}`, at < 36 ? 0 : 1];
-      await inTurn(writer, `SELECT ${database}`, `SET ${key} 1`, `DEL ${key}`, `SET ${key} 1 PX 1`);
-      expected.push(...['del', 'expired'].map((event) => `__keyevent@${database}__:${event} ${key}`));
-    }
-    while (received.length < expected.length) received.push(((await events.next()) as string[]).slice(-2).join(' '));
-    t.deepEqual(received.sort(), expected.sort());
-  };
-  const pairs = Array.from({ length: 5000 }, (_, at) => [`{bulk}${at}`, 1]).flat();
+  await using second = await startNode(optionsOf(1));
+  await using releasedNode = await old.startNode(optionsOf(2));
+  await Promise.all([first, second, releasedNode].map((node) => node.ready()));
+  const client = await redisClient(t, first.address);
 
-  await checkEvents('before');
-  await second.close();
-  await using newSecond = await startNode(optionsOf(1));
-  await newSecond.ready();
-  await checkEvents('during');
-  // Only version 8 accepts a transaction of this size.
-  t.regex(`${await client.call('MSET', ...pairs)}`, /^-TOOLARGE /);
-  await third.close();
-  await using newThird = await startNode(optionsOf(2));
-  await newThird.ready();
-  await until(async () => (await client.call('MSET', ...pairs)) === '+OK');
-  await checkEvents('after');
+  const keys = Array.from({ length: 30 }, (_, at) => `k${at}`);
+  for (const key of keys) {
+    const lines = [`SET ${key} 1 NX PX 600000`, `SET ${key} 5 NX`, `INCR ${key}`, `PEXPIRE ${key} 600000`];
+    t.deepEqual(await inTurn(client, ...lines), ['+OK', null, 2, 1]);
+    t.is(await client.call('EVAL', SCRIPT, 1, key), 3);
+    const [, handle] = (await client.call('KV.LOCK', key, 'WAIT', 60_000)) as string[];
+    t.deepEqual(await inTurn(client, `GET ${key}`, `KV.UNLOCK ${key} ${handle}`), ['3', 1]);
+  }
+  t.deepEqual(new Set((await client.call('MGET', ...keys)) as string[]), new Set(['3']));
+  t.deepEqual(((await client.call('KEYS', 'k*')) as string[]).sort(), keys.toSorted());
+  t.deepEqual(await client.call('PUBSUB', 'NUMSUB', 'a'), ['a', 0]);
 });
+
+needs('git-history')(
+  'a subscriber receives each removal once beside released nodes and after their upgrade',
+  async (t) => {
+    t.timeout(180_000);
+    await using version = await released();
+    const [old, port, folder] = [await library(version), await reservePort(), folderFor(t)];
+    const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
+    const optionsOf = (at: number) =>
+      ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' }) as const;
+    await using first = await startNode(optionsOf(0));
+    await using second = await old.startNode(optionsOf(1));
+    await using third = await old.startNode(optionsOf(2));
+    await Promise.all([first, second, third].map((node) => node.ready()));
+    const events = await redisClient(t, first.address);
+    await inTurn(events, 'PSUBSCRIBE __keyevent@0__:*', 'PSUBSCRIBE __keyevent@1__:*');
+    const checkEvents = async (phase: string): Promise<void> => {
+      const writer = await redisClient(t, third.address);
+      const [expected, received]: [string[], string[]] = [[], []];
+      for (let at = 0; at < 40; at += 1) {
+        const [key, database] = [`${phase}${at}`, at < 36 ? 0 : 1];
+        await inTurn(writer, `SELECT ${database}`, `SET ${key} 1`, `DEL ${key}`, `SET ${key} 1 PX 1`);
+        expected.push(...['del', 'expired'].map((event) => `__keyevent@${database}__:${event} ${key}`));
+      }
+      while (received.length < expected.length) received.push(((await events.next()) as string[]).slice(-2).join(' '));
+      t.deepEqual(received.sort(), expected.sort());
+    };
+
+    await checkEvents('before');
+    await second.close();
+    await using newSecond = await startNode(optionsOf(1));
+    await newSecond.ready();
+    await checkEvents('during');
+    await third.close();
+    await using newThird = await startNode(optionsOf(2));
+    await newThird.ready();
+    await checkEvents('after');
+  },
+);

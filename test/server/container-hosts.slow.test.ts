@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { released } from '../../tools/upgrade/versions.ts';
 import { ContainerNetwork } from '../examples/support/container-network.ts';
 import { needs } from '../helpers/needs.ts';
 
@@ -11,9 +11,11 @@ const PATIENT = ['--timeout', '30s'];
 
 for (const listen of ['0.0.0.0', '::']) {
   needs('ip', 'veth', 'git-history').serial(
-    `a node with --listen ${listen} retains its keys after an upgrade and still serves older clients`,
+    `a node with --listen ${listen} retains its keys after an upgrade and serves released clients`,
     async (t) => {
-      await using old = await released(RELEASED_VERSION_4);
+      // Release 0.1.0 stored the wildcard address as the node's name.
+      await using old = await released('7b741ec');
+      await using newest = await released();
       const { host } = await ContainerNetwork.create(t);
       // Without --data, so that the default state directory has to be found again.
       const args = ['--listen', listen, '--insecure', '--store', 'sqlite:keys.sqlite'];
@@ -24,7 +26,7 @@ for (const listen of ['0.0.0.0', '::']) {
       await before.stop();
 
       await host.startNode(args).serving();
-      t.is(await host.keyval(['get', 'greeting', ...PATIENT], env, old), 'hello');
+      t.is(await host.keyval(['get', 'greeting', ...PATIENT], env, newest), 'hello');
       const cluster = await host.keyval(['cluster', '--output', 'json', ...PATIENT]);
       t.regex(cluster, /"(?:127\.0\.0\.1|\[::1\]):6234"/);
       t.notRegex(cluster, /(?:0\.0\.0\.0|\[::\]):6234/);

@@ -7,7 +7,7 @@ import type { ProcessCluster } from '../../tools/cluster/cluster.ts';
 import type { ClusterNode, NodeSettings } from '../../tools/cluster/cluster-node.ts';
 import { TestStore } from '../../tools/cluster/store.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { RELEASED_VERSION_8, released } from '../../tools/upgrade/versions.ts';
+import { released } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
@@ -45,8 +45,8 @@ test('keyval status reports the clone of a member', async (t) => {
   );
 });
 
-needs('git-history')('a clone recognizes an original that runs 0.4.0', async (t) => {
-  await using version = await released(RELEASED_VERSION_8);
+needs('git-history')('a clone recognizes an original that runs the newest release', async (t) => {
+  await using version = await released();
   const cluster = await prepare(t, 3, { entry: nodeEntry(version.root) });
   await cluster.start();
   await runClone(t, cluster.node(0));

@@ -13,7 +13,7 @@ import type { NodeOptions, RunningNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import type { Report } from '../../tools/loadgen/report.ts';
 import { until } from '../../tools/until.ts';
-import { library, present, RELEASED_VERSION_4, released, type Version } from '../../tools/upgrade/versions.ts';
+import { library, present, released, type Version } from '../../tools/upgrade/versions.ts';
 import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { startedNode } from '../helpers/node.ts';
@@ -61,7 +61,7 @@ async function httpStatus(address: string, path: string, secret?: string): Promi
 
 needs('git-history')('rotating the cluster secret fails no request and loses no lock', async (t) => {
   t.timeout(180_000);
-  await using version4 = await released(RELEASED_VERSION_4);
+  await using release = await released();
   const folder = mkdtempSync(join(tmpdir(), 'keyval-rotation-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const [oldFile, newFile, users] = [join(folder, 'old'), join(folder, 'new'), join(folder, 'users.json')];
@@ -90,11 +90,11 @@ needs('git-history')('rotating the cluster secret fails no request and loses no 
   await Promise.all(PEERS.map(ready));
 
   await using alice = await connect(PEERS, ALICE);
-  await using releasedAlice = await (await library(version4)).connect(PEERS, ALICE);
+  await using releasedAlice = await (await library(release)).connect(PEERS, ALICE);
   const keys = Array.from({ length: 8 }, (_, index) => `jobs/${index}`);
   const locks = await Promise.all(keys.map((key, index) => (index % 2 === 0 ? alice : releasedAlice).lock(key)));
 
-  const stopOldLoad = startLoad(t, version4, oldFile);
+  const stopOldLoad = startLoad(t, release, oldFile);
   await untilLoadWrites(OLD);
   await restartAll({ secret: OLD, acceptSecret: NEW });
   t.deepEqual([await statuses(OLD), await statuses(NEW)].flat(), Array(6).fill(404));

@@ -1,6 +1,6 @@
-/** Contended transactions and barriers with clients and nodes of the release with protocol version 5. */
+/** Contended transactions and barriers with clients and nodes of the newest release. */
 import { type Client, startNode } from '../../src/index.ts';
-import { library, RELEASED_VERSION_5, released } from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 
@@ -23,7 +23,7 @@ needs('git-history')(
   'clients of the old and the current release can run transactions on the same key and wait at the same barrier, on a node of either release',
   async (t) => {
     t.timeout(180_000);
-    await using version = await released(RELEASED_VERSION_5);
+    await using version = await released();
     const old = await library(version);
     for (const start of [old.startNode, startNode]) {
       await using node = await start(NODE);

@@ -9,10 +9,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { Client, RunningNode } from '../../src/index.ts';
 import { crowdKey, deadlockPair, formCrowd } from '../../tools/bench/wait-crowds.ts';
-import { library, present, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
+import { library, present, released } from '../../tools/upgrade/versions.ts';
 import { keyval } from '../helpers/processes.ts';
 
-const checkout = await released(RELEASED_VERSION_4);
+const checkout = await released();
 const [older, current] = [await library(checkout), await library(present)];
 type Library = typeof current;
 test.after.always(() => checkout[Symbol.asyncDispose]());
@@ -48,7 +48,7 @@ for (const [port, versions] of [
 ] as const) {
   const olderCount = versions.filter((version) => version === older).length;
   test.serial(
-    `with ${olderCount} of 3 nodes on an old version, deadlocks of old and new clients are resolved`,
+    `with ${olderCount} of 3 nodes on the released version, deadlocks of old and new clients are resolved`,
     async (t) => {
       const folder = mkdtempSync(join(tmpdir(), 'keyval-mixed-'));
       t.teardown(() => rmSync(folder, { recursive: true }));
@@ -77,38 +77,20 @@ for (const [port, versions] of [
   );
 }
 
-for (const [name, version] of [
-  ['an older', older],
-  ['a current', current],
-] as const) {
-  test.serial(
-    `the CLI's 'locks graph' on ${name} node with 500 waiters ${version === older ? 'reports that the graph is incomplete' : 'finds the deadlock cycle'}`,
-    async (t) => {
-      const node = await version.startNode({
-        port: 0,
-        data: 'none',
-        new: true,
-        logLevel: 'silent',
-        deadlockPeriodMs: 0,
-      });
-      t.teardown(() => node.close());
-      await node.ready();
-      const crowd = await crowdOf(t, older, [node], 500);
-      void crowd.blocker.waitFor(crowd.lastKey);
-      while (waitsAt([node]) <= 500) await sleep(10);
-      const { code, stdout, stderr } = await keyval(t, node.address, ['locks', 'graph', '--output', 'json']);
-      const { cycles, truncated } = JSON.parse(stdout);
-      const isCut = version === older;
-      t.deepEqual(
-        [code, cycles.length, truncated, /graph is incomplete/.test(stderr)],
-        isCut ? [1, 0, true, true] : [0, 1, false, false],
-      );
-      const listed = await (await clientOf(t, older, [node])).admin().waitedLocks();
-      t.deepEqual(
-        listed.locks.map(({ waiterCount }) => waiterCount).sort(),
-        [1, 500],
-        'an older client still reads the listing',
-      );
-    },
+test.serial("the CLI's 'locks graph' finds a deadlock cycle among 500 waiters of the released client", async (t) => {
+  const node = await current.startNode({ port: 0, data: 'none', new: true, logLevel: 'silent', deadlockPeriodMs: 0 });
+  t.teardown(() => node.close());
+  await node.ready();
+  const crowd = await crowdOf(t, older, [node], 500);
+  void crowd.blocker.waitFor(crowd.lastKey);
+  while (waitsAt([node]) <= 500) await sleep(10);
+  const { code, stdout, stderr } = await keyval(t, node.address, ['locks', 'graph', '--output', 'json']);
+  const { cycles, truncated } = JSON.parse(stdout);
+  t.deepEqual([code, cycles.length, truncated, /graph is incomplete/.test(stderr)], [0, 1, false, false]);
+  const listed = await (await clientOf(t, older, [node])).admin().waitedLocks();
+  t.deepEqual(
+    listed.locks.map(({ waiterCount }) => waiterCount).sort(),
+    [1, 500],
+    'the released client reads the listing',
   );
-}
+});

@@ -1,5 +1,35 @@
-/** Nodes, clients and data of the newest release keep working. Ports 29820 to 29830. */
-import { RECENT_RELEASES } from '../../tools/upgrade/versions.ts';
-import { testUpgradeFrom } from './support/upgrades.ts';
+/** The upgrade from the newest release and the way back to it. `npm run upgrade` covers more stores. Port 29820. */
+import { loopbackAddresses } from '../../tools/cluster/addresses.ts';
+import { upgradeAndRollBack } from '../../tools/upgrade/rolling.ts';
+import { openStores } from '../../tools/upgrade/stores.ts';
+import { present, released } from '../../tools/upgrade/versions.ts';
+import { needs } from '../helpers/needs.ts';
+import { folderFor } from '../helpers/notes.ts';
 
-testUpgradeFrom(RECENT_RELEASES[0], 29_820);
+const test = needs('git-history').serial;
+const PORT = 29_820;
+const store = { store: 'sqlite', mode: 'through' } as const;
+
+test('a rolling upgrade and its rollback fail no call of the clients and the command of the release', async (t) => {
+  t.timeout(300_000);
+  await using release = await released();
+  const options = { folder: folderFor(t), port: PORT, store, dwellMs: 200, rate: 200, seed: 1, say: t.log };
+  const checks = await upgradeAndRollBack(release, options);
+  for (const { what } of checks) t.log(what);
+  t.deepEqual(
+    checks.filter(({ held }) => !held),
+    [],
+  );
+});
+
+test('after a rollback, the release opens the directory, the store and the backups of a killed node', async (t) => {
+  t.timeout(180_000);
+  await using release = await released();
+  t.deepEqual(await openStores(present, release, { store, addresses: loopbackAddresses(1, PORT) }), []);
+});
+
+test('checking out a release fails with advice to fetch if its commit is not in the repository', async (t) => {
+  await t.throwsAsync(released('0123456789abcdef'), {
+    message: /commit 0123456789abcdef, is not in this repository: fetch/,
+  });
+});

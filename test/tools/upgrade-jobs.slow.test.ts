@@ -6,13 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { startNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import {
-  library,
-  RELEASED_VERSION_6,
-  RELEASED_VERSION_7,
-  RELEASED_VERSION_8,
-  released,
-} from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
@@ -25,7 +19,7 @@ needs('git-history')(
   'schedule, cached, distribute and maxHoldMs work for a restricted user over TLS while a mixed-version cluster loses its new node',
   async (t) => {
     t.timeout(180_000);
-    await using version = await released(RELEASED_VERSION_6);
+    await using version = await released();
     using certificates = new Certificates();
     const old = await library(version);
     const users = join(certificates.folder, 'users.json');
@@ -99,10 +93,10 @@ needs('git-history')(
 );
 
 needs('git-history')(
-  'clients of 0.3.0 share items with new ones, take over their failing items, and hide their keys from listings',
+  'released clients share items with new ones, take over their failing items, and hide their keys from listings',
   async (t) => {
     t.timeout(180_000);
-    await using version = await released(RELEASED_VERSION_7);
+    await using version = await released();
     const old = await library(version);
     const listen = `127.0.0.1:${await reservePort()}`;
     await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });
@@ -155,95 +149,90 @@ needs('git-history')(
   },
 );
 
-for (const commit of [RELEASED_VERSION_7, RELEASED_VERSION_8])
-  needs('git-history')(
-    `clients of ${commit} share 60 schedules with new ones, and take over from a drain, for a restricted user over TLS`,
-    async (t) => {
-      t.timeout(180_000);
-      await using version = await released(commit);
-      using certificates = new Certificates();
-      const old = await library(version);
-      const users = join(certificates.folder, 'users.json');
-      writeFileSync(users, usersText([{ name: 'app', read: OWN, write: OWN, lock: OWN }]));
-      const listen = `127.0.0.1:${await reservePort()}`;
-      const options = { logLevel: 'silent', data: 'none', partitions: 4, secret: SECRET, users, listen } as const;
-      await using node = await old.startNode({ ...options, ...certificates.options });
-      await node.ready();
-      const tls = { caFile: certificates.authority.cert };
-      const login = {
-        timeoutMs: 30_000,
-        connectTimeoutMs: 30_000,
-        leaseMs: 60_000,
-        tls,
-        user: 'app',
-        password: PASSWORD,
-      };
-      await using oldClient = await old.connect([listen], login);
-      await using newClient = await connect([listen], login);
-      const names = Array.from({ length: 60 }, (_, index) => `{app}/job-${index}`);
-      const [running, completed] = [new Set<string>(), new Set<string>()];
-      const runs = { old: new Set<string>(), new: new Set<string>() };
-      const problems: unknown[] = [];
-      const start = (kv: typeof newClient, side: 'old' | 'new'): Promise<unknown>[] =>
-        names.map((name) => {
-          const call = kv.schedule(name, { everyMs: 500, onError: (error) => problems.push(error) }, async (run) => {
-            const occurrence = `${name} ${run.scheduledAt.getTime()}`;
-            if (running.has(name) || completed.has(occurrence)) problems.push(`${occurrence} ran twice`);
-            running.add(name);
-            await sleep(200);
-            await kv.put('{app}/result', occurrence, { fence: { ...run } });
-            running.delete(name);
-            completed.add(occurrence);
-            runs[side].add(name);
-          });
-          return t.throwsAsync(call, { code: 'KV_CLOSED' });
-        });
-
-      const newCalls = start(newClient, 'new');
-      while (runs.new.size < names.length) await sleep(20);
-      const oldCalls = start(oldClient, 'old');
-      for (const target = completed.size + 4 * names.length; completed.size < target || running.size === 0; )
-        await sleep(20);
-      await newClient.drain();
-      runs.old.clear();
-      while (runs.old.size < names.length) await sleep(20);
-      await oldClient.close();
-      await Promise.all([...newCalls, ...oldCalls]);
-      t.deepEqual(problems, []);
-    },
-  );
-
-for (const commit of [RELEASED_VERSION_7, RELEASED_VERSION_8])
-  needs('git-history')(
-    `a client of ${commit} retries a run that has outlasted the drain of a new client`,
-    async (t) => {
-      t.timeout(180_000);
-      await using version = await released(commit);
-      const old = await library(version);
-      const listen = `127.0.0.1:${await reservePort()}`;
-      await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });
-      await node.ready();
-      await using oldClient = await old.connect([listen], { timeoutMs: 30_000, connectTimeoutMs: 30_000 });
-      await using newClient = await connect([listen], { timeoutMs: 30_000, connectTimeoutMs: 30_000 });
-      const due = new Date(Date.now() + 5000);
-      const errors: unknown[] = [];
-      const onError = (error: unknown): number => errors.push((error as { code: string }).code);
-      const options = { cron: `${due.getUTCSeconds()} ${due.getUTCMinutes()} * * * *`, onError };
-      const [first, second] = [Promise.withResolvers<number>(), Promise.withResolvers<number>()];
-      void newClient.schedule('report', options, ({ attempt }) => new Promise(() => first.resolve(attempt)));
-      t.is(await first.promise, 1);
-      const call = oldClient.schedule('report', options, ({ attempt }) => second.resolve(attempt));
-      await newClient.drain({ timeoutMs: 2000 });
-      t.deepEqual([await second.promise, errors], [2, ['KV_LOCK_LOST']]);
-      await Promise.all([t.throwsAsync(call, { code: 'KV_CLOSED' }), oldClient.close()]);
-    },
-  );
-
 needs('git-history')(
-  'a new client without a watch for a schedule obeys an operator with a client of 0.4.0',
+  'released clients share 60 schedules with new ones, and take over from a drain, for a restricted user over TLS',
   async (t) => {
     t.timeout(180_000);
-    await using version = await released(RELEASED_VERSION_8);
+    await using version = await released();
+    using certificates = new Certificates();
+    const old = await library(version);
+    const users = join(certificates.folder, 'users.json');
+    writeFileSync(users, usersText([{ name: 'app', read: OWN, write: OWN, lock: OWN }]));
+    const listen = `127.0.0.1:${await reservePort()}`;
+    const options = { logLevel: 'silent', data: 'none', partitions: 4, secret: SECRET, users, listen } as const;
+    await using node = await old.startNode({ ...options, ...certificates.options });
+    await node.ready();
+    const tls = { caFile: certificates.authority.cert };
+    const login = {
+      timeoutMs: 30_000,
+      connectTimeoutMs: 30_000,
+      leaseMs: 60_000,
+      tls,
+      user: 'app',
+      password: PASSWORD,
+    };
+    await using oldClient = await old.connect([listen], login);
+    await using newClient = await connect([listen], login);
+    const names = Array.from({ length: 60 }, (_, index) => `{app}/job-${index}`);
+    const [running, completed] = [new Set<string>(), new Set<string>()];
+    const runs = { old: new Set<string>(), new: new Set<string>() };
+    const problems: unknown[] = [];
+    const start = (kv: typeof newClient, side: 'old' | 'new'): Promise<unknown>[] =>
+      names.map((name) => {
+        const call = kv.schedule(name, { everyMs: 500, onError: (error) => problems.push(error) }, async (run) => {
+          const occurrence = `${name} ${run.scheduledAt.getTime()}`;
+          if (running.has(name) || completed.has(occurrence)) problems.push(`${occurrence} ran twice`);
+          running.add(name);
+          await sleep(200);
+          await kv.put('{app}/result', occurrence, { fence: { ...run } });
+          running.delete(name);
+          completed.add(occurrence);
+          runs[side].add(name);
+        });
+        return t.throwsAsync(call, { code: 'KV_CLOSED' });
+      });
+
+    const newCalls = start(newClient, 'new');
+    while (runs.new.size < names.length) await sleep(20);
+    const oldCalls = start(oldClient, 'old');
+    for (const target = completed.size + 4 * names.length; completed.size < target || running.size === 0; )
+      await sleep(20);
+    await newClient.drain();
+    runs.old.clear();
+    while (runs.old.size < names.length) await sleep(20);
+    await oldClient.close();
+    await Promise.all([...newCalls, ...oldCalls]);
+    t.deepEqual(problems, []);
+  },
+);
+
+needs('git-history')('a released client retries a run that has outlasted the drain of a new client', async (t) => {
+  t.timeout(180_000);
+  await using version = await released();
+  const old = await library(version);
+  const listen = `127.0.0.1:${await reservePort()}`;
+  await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });
+  await node.ready();
+  await using oldClient = await old.connect([listen], { timeoutMs: 30_000, connectTimeoutMs: 30_000 });
+  await using newClient = await connect([listen], { timeoutMs: 30_000, connectTimeoutMs: 30_000 });
+  const due = new Date(Date.now() + 5000);
+  const errors: unknown[] = [];
+  const onError = (error: unknown): number => errors.push((error as { code: string }).code);
+  const options = { cron: `${due.getUTCSeconds()} ${due.getUTCMinutes()} * * * *`, onError };
+  const [first, second] = [Promise.withResolvers<number>(), Promise.withResolvers<number>()];
+  void newClient.schedule('report', options, ({ attempt }) => new Promise(() => first.resolve(attempt)));
+  t.is(await first.promise, 1);
+  const call = oldClient.schedule('report', options, ({ attempt }) => second.resolve(attempt));
+  await newClient.drain({ timeoutMs: 2000 });
+  t.deepEqual([await second.promise, errors], [2, ['KV_LOCK_LOST']]);
+  await Promise.all([t.throwsAsync(call, { code: 'KV_CLOSED' }), oldClient.close()]);
+});
+
+needs('git-history')(
+  'a new client without a watch for a schedule obeys an operator with a released client',
+  async (t) => {
+    t.timeout(180_000);
+    await using version = await released();
     const old = await library(version);
     const listen = `127.0.0.1:${await reservePort()}`;
     await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });

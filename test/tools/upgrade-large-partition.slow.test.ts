@@ -5,8 +5,7 @@ import { freeAddresses } from '../../tools/cluster/addresses.ts';
 import { nodeEntry } from '../../tools/cluster/checkout.ts';
 import { ProcessCluster } from '../../tools/cluster/cluster.ts';
 import { until } from '../../tools/until.ts';
-import { untilUpgraded } from '../../tools/upgrade/cluster-version.ts';
-import { library, RELEASED_VERSION_6, released } from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 
 const LIMIT_BYTES = 16 * 1024 * 1024;
@@ -18,7 +17,7 @@ const WAIT_MS = 120_000;
 
 needs('git-history')('a rolling upgrade loses no write while one partition holds 80 % of the memory', async (t) => {
   t.timeout(600_000);
-  await using version = await released(RELEASED_VERSION_6);
+  await using version = await released();
   await using cluster = await ProcessCluster.start({
     addresses: await freeAddresses(3, 25_340),
     entry: nodeEntry(version.root),
@@ -49,7 +48,6 @@ needs('git-history')('a rolling upgrade loses no write while one partition holds
       await node.start({ entry: nodeEntry() }, WAIT_MS);
       await until(isInSync, { goal: `${node.address} is in sync`, timeoutMs: WAIT_MS, intervalMs: 100 });
     }
-    t.deepEqual(await untilUpgraded(kv), []);
     isUpgrading = false;
   };
   const overwrite = async (): Promise<void> => {

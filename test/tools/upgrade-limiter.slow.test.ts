@@ -1,5 +1,5 @@
 /** C27: the last release's client shares a rate limiter with a client that reserves and settles. */
-import { library, RELEASED_VERSION_8, released } from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
@@ -7,10 +7,10 @@ import { readyNode } from '../helpers/node.ts';
 const DAY_MS = 86_400_000;
 
 needs('git-history')(
-  'the client of 0.4.0 sees refunds and debts, and its block and reset hold against them',
+  'the released client sees refunds and debts, and its block and reset hold against them',
   async (t) => {
     t.timeout(180_000);
-    await using version = await released(RELEASED_VERSION_8);
+    await using version = await released();
     const { address } = await readyNode(t);
     await using oldClient = await (await library(version)).connect(address, { timeoutMs: 60_000 });
     await using newClient = await connect(address);

@@ -5,7 +5,7 @@ import { z } from 'zod';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import { startNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
-import { library, RELEASED_VERSION_5, released } from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { sessionOf } from '../adapters/support/adapters.ts';
 import { connect } from '../helpers/connect.ts';
 import { needs } from '../helpers/needs.ts';
@@ -23,7 +23,7 @@ for (const [name, oldNodes] of [
   needs('git-history').serial(
     `a user with access to only some key prefixes can use key namespaces and the web session store over TLS on a ${name}-version cluster`,
     async (t) => {
-      await using version = await released(RELEASED_VERSION_5);
+      await using version = await released();
       using certificates = new Certificates();
       const old = await library(version);
       const users = join(certificates.folder, 'users.json');

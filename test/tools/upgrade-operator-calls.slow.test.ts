@@ -1,124 +1,89 @@
-/**
- * Tests the commander field of WLCM, WebSocket, `locate` and `deleteMany` against two older
- * releases, and the audit trail and the operators' reports next to a node of version 7. Uses port 29960.
- */
-
-import { join } from 'node:path';
+/** Tests WebSocket, `locate`, `deleteMany`, the audit trail and the reports beside released nodes. Uses port 29960. */
 import { startNode } from '../../src/index.ts';
-import { decodeWelcome } from '../../src/protocol/hello-codec.ts';
 import { until } from '../../tools/until.ts';
-import { library, RELEASED, RELEASED_VERSION_4, RELEASED_VERSION_7, released } from '../../tools/upgrade/versions.ts';
-import { hello } from '../helpers/bodies.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { connect, PATIENT } from '../helpers/connect.ts';
 import { httpOf } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
-import { readyNode } from '../helpers/node.ts';
 import { keyval } from '../helpers/processes.ts';
-import { RawClient } from '../helpers/raw-client.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
 
-for (const commit of [RELEASED, RELEASED_VERSION_4]) {
-  needs('git-history').serial(
-    `release ${commit} can decode a handshake reply that includes the Raft leader's address`,
-    async (t) => {
-      await using version = await released(commit);
-      const codec: { decodeWelcome: typeof decodeWelcome } = await import(
-        join(version.root, 'src/protocol/hello-codec.ts')
-      );
-      const { address } = await readyNode(t);
-      const raw = await RawClient.connect(address);
-      t.teardown(() => raw.destroy());
-      const { body } = await raw.request('HELO', 0, hello({ version: 5 }));
-      const { commander, maxLeaseMs, ...others } = decodeWelcome(body);
-      t.deepEqual([commander, maxLeaseMs], [address, 60_000]);
-      t.deepEqual(codec.decodeWelcome(body), others);
-    },
+needs('git-history').serial('a WebSocket client reaches released nodes through a current node', async (t) => {
+  await using version = await released();
+  const old = await library(version);
+  const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
+  const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
+  const nodes = await Promise.all(
+    peers.map((listen, index) => (index < 2 ? old.startNode : startNode)({ ...options, listen })),
   );
+  t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
+  await Promise.all(nodes.map((node) => node.ready()));
+  await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
+  await using kv = await connect(`ws://${peers[2]}`, { secret: SECRET });
+  for (let index = 0; index < 24; index += 1) {
+    const lock = await kv.lock(`key/${index}`);
+    await kv.put(lock.key, 'v', { fence: lock });
+    t.is(await oldClient.tryLock(lock.key), null);
+    t.is(await oldClient.get(lock.key), 'v');
+  }
+  t.true((await kv.status()).nodes.every((node) => node.state === 'up'));
+});
 
+// The first node bootstraps the cluster, so in the mixed cluster an older node bootstraps it with a newer one.
+for (const [name, oldNodes] of [
+  ['released', 3],
+  ['mixed', 2],
+] as const) {
   needs('git-history').serial(
-    `a WebSocket client reaches nodes of release ${commit} through a node of the current release`,
+    `old and new clients work with a ${name}-version cluster that requires a secret`,
     async (t) => {
-      await using version = await released(commit);
+      await using version = await released();
       const old = await library(version);
       const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
       const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
       const nodes = await Promise.all(
-        peers.map((listen, index) => (index < 2 ? old.startNode : startNode)({ ...options, listen })),
+        peers.map((listen, index) => (index < oldNodes ? old.startNode : startNode)({ ...options, listen })),
       );
       t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
       await Promise.all(nodes.map((node) => node.ready()));
       await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
-      await using kv = await connect(`ws://${peers[2]}`, { secret: SECRET });
-      for (let index = 0; index < 24; index += 1) {
-        const lock = await kv.lock(`key/${index}`);
-        await kv.put(lock.key, 'v', { fence: lock });
-        t.is(await oldClient.tryLock(lock.key), null);
-        t.is(await oldClient.get(lock.key), 'v');
-      }
-      t.true((await kv.status()).nodes.every((node) => node.state === 'up'));
+      await using kv = await connect(peers, { secret: SECRET });
+      t.is((await oldClient.ping()).length, 3);
+      await oldClient.put('123456789', 'v');
+      await until(async () =>
+        (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.partitions.ok === 8),
+      );
+
+      const { partition, primary, replicas } = await kv.locate('123456789');
+      const counted = (await kv.status()).nodes.find((node) => node.state === 'up' && node.keys === 1);
+      t.deepEqual([partition, primary, [...replicas].sort()], [6, counted?.endpoint, peers]);
+      t.deepEqual(await kv.deleteMany(['123456789', 'absent']), [true, false]);
+
+      const run = (...args: string[]): ReturnType<typeof keyval> =>
+        keyval(t, `keyval://:${SECRET}@${peers.join()}`, args);
+      const [ping, ...others] = await Promise.all([
+        run('ping', '--output', 'json'),
+        run('status'),
+        run('cluster'),
+        run('check'),
+      ]);
+      t.deepEqual(
+        others.map(({ code }) => code),
+        [0, 0, 0],
+      );
+      const input = '{"key":"n/1","value":1.50,"ttlMs":3600000}';
+      t.is((await keyval(t, `keyval://:${SECRET}@${peers.join()}`, ['import', '-'], { input })).code, 0);
+      t.is(await kv.get('n/1'), '1.50');
+      t.regex((await run('ttl', 'n/1')).stdout, /^\d+ms\n$/);
+      t.is((await run('del', '--prefix', 'n/')).stdout, 'deleted 1 key\n');
+      t.is(JSON.parse(ping.stdout).nodes.filter((node: object) => 'commander' in node).length, 3);
     },
   );
-
-  // The first node bootstraps the cluster, so in the mixed cluster an older node bootstraps it with a newer one.
-  for (const [name, oldNodes] of [
-    ['released', 3],
-    ['mixed', 2],
-  ] as const) {
-    needs('git-history').serial(
-      `old and new clients work with a ${name}-version cluster (release ${commit}) that requires a secret`,
-      async (t) => {
-        await using version = await released(commit);
-        const old = await library(version);
-        const peers = [1, 2, 3].map((host) => `127.0.0.${host}:29960`);
-        const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
-        const nodes = await Promise.all(
-          peers.map((listen, index) => (index < oldNodes ? old.startNode : startNode)({ ...options, listen })),
-        );
-        t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
-        await Promise.all(nodes.map((node) => node.ready()));
-        await using oldClient = await old.connect(peers, { ...PATIENT, secret: SECRET });
-        await using kv = await connect(peers, { secret: SECRET });
-        t.is((await oldClient.ping()).length, 3);
-        await oldClient.put('123456789', 'v');
-        await until(async () =>
-          (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.partitions.ok === 8),
-        );
-
-        const { partition, primary, replicas } = await kv.locate('123456789');
-        const counted = (await kv.status()).nodes.find((node) => node.state === 'up' && node.keys === 1);
-        t.deepEqual([partition, primary, [...replicas].sort()], [6, counted?.endpoint, peers]);
-        t.deepEqual(await kv.deleteMany(['123456789', 'absent']), [true, false]);
-
-        const run = (...args: string[]): ReturnType<typeof keyval> =>
-          keyval(t, `keyval://:${SECRET}@${peers.join()}`, args);
-        const [ping, ...others] = await Promise.all([
-          run('ping', '--output', 'json'),
-          run('status'),
-          run('cluster'),
-          run('check'),
-        ]);
-        t.deepEqual(
-          others.map(({ code }) => code),
-          [0, 0, 0],
-        );
-        const input = '{"key":"n/1","value":1.50,"ttlMs":3600000}';
-        t.is((await keyval(t, `keyval://:${SECRET}@${peers.join()}`, ['import', '-'], { input })).code, 0);
-        t.is(await kv.get('n/1'), '1.50');
-        t.regex((await run('ttl', 'n/1')).stdout, /^\d+ms\n$/);
-        t.is((await run('del', '--prefix', 'n/')).stdout, 'deleted 1 key\n');
-        const naming = JSON.parse(ping.stdout).nodes.filter((node: object) => 'commander' in node);
-        t.deepEqual(
-          naming.map(({ node }: { node: string }) => node),
-          peers.slice(oldNodes),
-        );
-      },
-    );
-  }
 }
 
-needs('git-history').serial('the audit trail and the reports work next to a node of version 7', async (t) => {
-  await using version = await released(RELEASED_VERSION_7);
+needs('git-history').serial('the audit trail and the reports work next to a released node', async (t) => {
+  await using version = await released();
   const old = await library(version);
   const peers = ['127.0.0.1:29960', '127.0.0.2:29960'] as const;
   const options = { logLevel: 'silent', data: 'none', new: true, partitions: 8, secret: SECRET, peers } as const;
@@ -141,7 +106,7 @@ needs('git-history').serial('the audit trail and the reports work next to a node
     { goal: 'the old node is a primary', timeoutMs: 30_000 },
   );
   const ask = httpOf(peers[1], { auth: `:${SECRET}` });
-  t.like((await ask('GET /usage')).json, { complete: false, missing: [{ node: peers[0], code: 'KV_VERSION' }] });
+  t.like((await ask('GET /usage')).json, { complete: true });
 
   const targets: unknown[] = [];
   nodes[1].log.write = (_, event, { target }) => event === 'audit' && targets.push(target);
@@ -157,7 +122,7 @@ needs('git-history').serial('the audit trail and the reports work next to a node
         [true, true],
       );
     }
-  t.deepEqual(targets, [`new/${peers[1]}/`]);
+  t.deepEqual(targets, [`old/${peers[1]}/`, `new/${peers[1]}/`]);
 
-  t.like(await ask('GET /top'), { status: 200, json: { missing: [{ node: peers[0] }] } });
+  t.like(await ask('GET /top'), { status: 200, json: { missing: [] } });
 });

@@ -1,4 +1,4 @@
-/** Switches a cluster of release 0.2.0 to `store-merge=size`. Uses the first free ports from 29860. */
+/** Upgrades a stopped cluster of release 0.2.0, and sets `store-merge=size`. Uses the first free ports from 29860. */
 import { join } from 'node:path';
 import { PATIENT, read } from '../../tools/chaos/durability/crashes.ts';
 import { keyOf, STOP_GRACE_MS, untilStored } from '../../tools/chaos/durability/filling.ts';
@@ -7,8 +7,7 @@ import { nodeEntry, runKeyval } from '../../tools/cluster/checkout.ts';
 import { ProcessCluster } from '../../tools/cluster/cluster.ts';
 import { TestStore } from '../../tools/cluster/store.ts';
 import { until } from '../../tools/until.ts';
-import { untilUpgraded } from '../../tools/upgrade/cluster-version.ts';
-import { RELEASED_VERSION_6, released } from '../../tools/upgrade/versions.ts';
+import { library, released } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 
@@ -16,10 +15,10 @@ const KEYS = Array.from({ length: 200 }, (_, index) => keyOf(index));
 const WAIT = { timeoutMs: 60_000, intervalMs: 100 };
 
 needs('git-history')(
-  'store-merge=size can be set after a rolling upgrade, and its unmerged log survives a kill, a stop and a backup',
+  'store-merge=size can be set after an upgrade, and its unmerged log survives a kill, a stop and a backup',
   async (t) => {
     t.timeout(300_000);
-    await using old = await released(RELEASED_VERSION_6);
+    await using old = await released('e92ebe0');
     await using store = await TestStore.prepare({ store: 'sqlite', mode: 'behind' });
     await using cluster = await ProcessCluster.start({
       addresses: await freeAddresses(3, 29_860),
@@ -28,26 +27,22 @@ needs('git-history')(
       hasState: true,
       entry: nodeEntry(old.root),
     });
+    await using oldClient = await (await library(old)).connect(cluster.endpoints, PATIENT);
+    await Promise.all(KEYS.map((key) => oldClient.put(key, 'old')));
+    await oldClient.close();
+    await cluster.stop(STOP_GRACE_MS);
+    await cluster.start({ entry: nodeEntry(), args: ['--store-merge', 'size'] });
     await using kv = await cluster.connect(PATIENT);
-    await Promise.all(KEYS.map((key) => kv.put(key, 'old')));
-    const switchOn = (): Promise<void> => kv.admin().changeSettings({ storeMergeMs: 'size' });
-    for (const node of cluster.nodes) {
-      await t.throwsAsync(switchOn, { code: 'KV_VERSION', message: /version 7/ });
-      await node.stop(STOP_GRACE_MS);
-      await node.start({ entry: nodeEntry(), args: ['--store-merge', 'size'] });
-    }
-    t.deepEqual(await untilUpgraded(kv), []);
     t.like(
       cluster.logged('option ignored').find(({ option }) => option === '--store-merge'),
       { given: 'size', kept: '30s' },
     );
-    await switchOn();
+    await kv.admin().changeSettings({ storeMergeMs: 'size' });
     await until(
       async () =>
         (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.settings.mergesBySize),
       WAIT,
     );
-    for (const args of [['status'], ['cluster', 'settings']]) await runKeyval(args, cluster.endpoints, old.root);
 
     const expected = new Map(KEYS.map((key, index) => [key, index % 5 === 0 ? null : 'new']));
     await Promise.all([...expected].map(([key, value]) => (value === null ? kv.delete(key) : kv.put(key, value))));

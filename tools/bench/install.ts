@@ -10,7 +10,7 @@ import { delimiter, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import { integer, runTool, text } from '../options.ts';
-import { present, RELEASED_VERSION_5 } from '../upgrade/versions.ts';
+import { NEWEST_RELEASE, present } from '../upgrade/versions.ts';
 
 const run = promisify(execFile);
 
@@ -68,7 +68,7 @@ await runTool(
     name: 'bench -- install',
     about: 'Measures a first npm start and an installation from a git URL. Uncommitted changes are not included.',
     options: {
-      against: text('the commit to compare with', RELEASED_VERSION_5),
+      against: text('the commit to compare with', NEWEST_RELEASE),
       port: integer('the port for npm start', 26234),
     },
   },

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { flag, runTool, someOf, usage } from '../options.ts';
-import { extract, RECENT_RELEASES } from '../upgrade/versions.ts';
+import { extract, NEWEST_RELEASE } from '../upgrade/versions.ts';
 import { prepareRun } from './store/systems.ts';
 
 /** For each suite, the options that select its measurements, and their sizes in a full and in a quick run. */
@@ -35,11 +35,12 @@ await runTool(
     },
   },
   async ({ suites, quick }) => {
-    const [commit] = RECENT_RELEASES;
-    const release = await extract(commit, prepareRun(tmpdir()), ['.']).catch((error: Error) => {
+    const release = await extract(NEWEST_RELEASE, prepareRun(tmpdir()), ['.']).catch((error: Error) => {
       throw usage(error.message);
     });
-    console.log(`"The other checkout" is release ${commit}. A ratio divides this checkout's figure by the other's.`);
+    console.log(
+      `"The other checkout" is release ${NEWEST_RELEASE}. A ratio divides this checkout's figure by the other's.`,
+    );
     for (const suite of suites) {
       const part = PARTS[suite];
       const command = `${suite} ${part.selection} ${quick ? part.quick : part.full}`;

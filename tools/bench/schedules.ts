@@ -7,7 +7,7 @@ import { root } from '../cluster/checkout.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, table } from '../figures.ts';
 import { decimal, flag, integer, runTool } from '../options.ts';
-import { extract, RECENT_RELEASES } from '../upgrade/versions.ts';
+import { extract, NEWEST_RELEASE } from '../upgrade/versions.ts';
 import { agentArg, settlingArgs, type Usage } from './gc-watch.ts';
 
 const PROCESSES = 3;
@@ -77,7 +77,7 @@ async function measure(checkout: string, { schedules: count, seconds, port }: Se
 await runTool(
   {
     name: 'bench -- schedules',
-    about: `Runs the same schedules in ${PROCESSES} processes on three nodes. The releases need the git history.`,
+    about: `Runs the same schedules in ${PROCESSES} processes on three nodes. The comparison with the newest release needs the git history.`,
     options: {
       schedules: integer('the number of schedules', 1000),
       seconds: decimal('the interval of the schedules that run', 8),
@@ -87,9 +87,9 @@ await runTool(
   },
   async (settings) => {
     const rows = [['this checkout', ...(await measure(root, settings))]];
-    for (const commit of settings.alone ? [] : RECENT_RELEASES.slice(0, 2)) {
-      await using release = await extract(commit, tmpdir(), ['.']);
-      rows.push([commit, ...(await measure(release.root, settings))]);
+    if (!settings.alone) {
+      await using release = await extract(NEWEST_RELEASE, tmpdir(), ['.']);
+      rows.push([NEWEST_RELEASE, ...(await measure(release.root, settings))]);
     }
     const memory = ['client', 'node'].map((role) => `idle ${role}, MiB (for schedules)`);
     console.log(table(['version', ...memory, 'clients, ms per run', 'nodes, ms per run', 'runs'], rows));

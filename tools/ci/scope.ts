@@ -12,13 +12,14 @@ export const PRODUCT_PATHS: readonly string[] = [
   'test/tools/incidents/',
   'test/tools/package.',
   'test/tools/simulate/',
+  'test/tools/upgrade-beside-old-nodes.',
   'test/tools/upgrade-from-newest-release.',
 ];
 
 /** The slow files that only `--full` runs. The first matching pattern names the subject. */
 const FULL_ONLY: readonly (readonly [subject: string, pattern: RegExp])[] = [
   ['benchmarks', /^test\/(tools\/bench|native-free-bench\/)/],
-  ['older releases', /^test\/(tools\/(upgrade|compatibility)|examples\/released-manual)/],
+  ['other upgrade tests', /^test\/(tools\/upgrade|examples\/released-manual)/],
   ['other chaos scenarios', /^test\/tools\/chaos\//],
   ['other Node.js versions and ways to install', /^test\/tools\/package/],
   ['launchers', /^test\/tools\/(launchers|start)/],

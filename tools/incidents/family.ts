@@ -2,7 +2,6 @@
  * Defines the families of stories that `npm run incidents` compares: those of a cluster, with or without quotas, and
  * those of an application.
  */
-import { ACCEPTED_TRADES } from './accepted.ts';
 import * as application from './application/story.ts';
 import type { Trade } from './compare.ts';
 import * as quotas from './quotas/story.ts';
@@ -35,9 +34,8 @@ export interface Family<S extends AnyStory = AnyStory, H extends string = string
   /** The folders with the code that draws, plays and judges a story. */
   readonly folders: readonly string[];
   readonly harms: Readonly<Record<H, Measure>>;
+  /** The rises of harm since the newest release that were accepted in exchange for something else. */
   readonly trades: readonly Trade<S>[];
-  /** True if the newest release cannot play the stories, so that they are not compared with it by default. */
-  readonly isUnreleased?: boolean;
   /** Explains the lines of a timeline. */
   readonly legend: string;
   draw(seed: number): S;
@@ -59,7 +57,7 @@ export const CLUSTERS: Family<Story, keyof Harm> = {
     copiedBytes: { name: 'copied (MiB)', unit: 2 ** 20 },
     recoveryMs: { name: 'until normal (s)', unit: 1000 },
   },
-  trades: ACCEPTED_TRADES,
+  trades: [],
   legend: "Each node has its name and zone, '!' if it is not ready, its memory, and its in-sync/assigned replicas.",
   draw: drawStory,
   kindOf,
@@ -81,7 +79,6 @@ export const QUOTAS: Family<Story> = {
     quotaRejections: { name: 'quota rejections', unit: 1 },
   },
   trades: [],
-  isUnreleased: true,
   draw: quotas.drawStory,
   async load(root) {
     const source = await (await import('./story/source.ts')).loadSource(root);

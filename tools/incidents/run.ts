@@ -1,8 +1,8 @@
-/** `npm run incidents`: plays the same stories on this source and on earlier releases, and compares the harm. */
+/** `npm run incidents`: plays the same stories on this source and on the newest release, and compares the harm. */
 import { availableParallelism } from 'node:os';
 import { count, digits } from '../figures.ts';
 import { flag, integer, runTool, text, usage } from '../options.ts';
-import { RECENT_RELEASES } from '../upgrade/versions.ts';
+import { NEWEST_RELEASE } from '../upgrade/versions.ts';
 import { compareStory, hasFailed, type Result } from './compare.ts';
 import { CLUSTERS, FAMILIES } from './family.ts';
 import { findingText, harmText, totalsText } from './report.ts';
@@ -57,16 +57,14 @@ async function compareStories(judged: Subject, releases: Subject[], { seeds, job
 await runTool(
   {
     name: 'incidents',
-    about: 'Simulates routine incidents on this source and on earlier releases, and compares the harm that users see.',
+    about:
+      'Simulates routine incidents on this source and on the newest release, and compares the harm that users see.',
     options: {
       stories: text(`the family of stories: ${NAMES}`, CLUSTERS.name),
       first: integer('the seed of the first story', 1, 0, SEED_MAX),
       count: integer('the number of stories', 100, 1, 1_000_000),
       source: text(`the source to judge: a commit, or '${PRESENT}' for the working tree`, PRESENT),
-      against: text(
-        `the commits to compare with (comma-separated), or 'none'; by default ${RECENT_RELEASES[0]}, or none for quotas`,
-        null,
-      ),
+      against: text("the commits to compare with (comma-separated), or 'none'", NEWEST_RELEASE),
       quick: flag('play a story on the releases only if its harm could be a rise, and omit their totals'),
       jobs: integer('the number of stories that run concurrently', availableParallelism()),
       replay: integer('play only the story with this seed on --source, and print its timeline', null, 0, SEED_MAX),
@@ -84,8 +82,7 @@ await runTool(
     const judged = stack.use(new Subject(source, family));
     if (replay !== null)
       return await replayStory(judged, { seed: replay, variant, detail: logs ? 'logs' : 'timeline' });
-    const commits = against ?? (family.isUnreleased ? 'none' : RECENT_RELEASES[0]);
-    const releases = (commits === 'none' ? [] : commits.split(',')).map((name) => stack.use(new Subject(name, family)));
+    const releases = (against === 'none' ? [] : against.split(',')).map((name) => stack.use(new Subject(name, family)));
     const seeds = Array.from({ length }, (_, index) => first + index);
     return await compareStories(judged, releases, { seeds, jobs, isQuick: quick });
   },

@@ -18,7 +18,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { root } from '../cluster/checkout.ts';
 import { integer, runTool, text, usage } from '../options.ts';
-import { RECENT_RELEASES } from '../upgrade/versions.ts';
+import { NEWEST_RELEASE } from '../upgrade/versions.ts';
 
 const PACKAGES = 'systemd,systemd-sysv,dbus,adduser,libstdc++6,procps';
 
@@ -84,7 +84,7 @@ await runTool(
     name: 'systemd',
     about: 'Installs, upgrades, stops and purges the Debian package under systemd, in a container.',
     options: {
-      from: text('the release to upgrade from', RECENT_RELEASES[0]),
+      from: text('the release to upgrade from', NEWEST_RELEASE),
       stops: integer('stops under load', 20),
       base: text('the Debian installation to copy, which is created if it is missing', '/var/cache/keyval-debian'),
       mirror: text("Debian mirror, instead of the one in apt's configuration", null),

@@ -18,13 +18,9 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/chaos/full-disk.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
   'test/tools/chaos/sick-run.slow.test.ts',
-  'test/tools/compatibility/run.slow.test.ts', // The released tests also use the same ports as the current ones.
   'test/tools/package/deb.slow.test.ts', // Beside other files, lintian can exceed its time limit.
   'test/tools/package/node-versions.slow.test.ts',
   'test/tools/upgrade-from-newest-release.slow.test.ts',
-  'test/tools/upgrade-from-recent-releases.slow.test.ts',
-  'test/tools/upgrade-from-version-4.slow.test.ts',
-  'test/tools/upgrade.slow.test.ts',
 ];
 /** The slow real-time files whose tests start together, because they mostly wait. In all others, tests run serially. */
 export const CONCURRENT_FILES: readonly string[] = [
@@ -35,6 +31,7 @@ export const CONCURRENT_FILES: readonly string[] = [
   'test/examples/redis-lock.slow.test.ts',
   'test/http/event-source.slow.test.ts',
   'test/server/stopped-node.slow.test.ts',
+  'test/tools/upgrade-stored-data.slow.test.ts',
 ];
 /** A slow file can count as waiting if it and its processes use less than this share of one core. */
 const WAITING_SHARE_MAX = 0.6;

@@ -1,136 +1,179 @@
 /**
- * Checks that the current version can open the durable stores, state directories and backups written by a released
- * version without losing data.
+ * Checks that the state directories, durable stores and backups that one version has written open in another version
+ * with all their data, after all nodes have stopped.
  */
 
 import { join } from 'node:path';
-import { type Client, connect } from '../../src/index.ts';
-import { type Check, expectNone } from '../chaos/check.ts';
+import { isDeepStrictEqual } from 'node:util';
+import type { Client, ClusterSummary } from '../../src/index.ts';
+import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { freshToken } from '../chaos/client.ts';
-import type { Say } from '../chaos/scene.ts';
-import { loopbackAddresses } from '../cluster/addresses.ts';
 import { nodeEntry, runKeyval } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
+import type { LaunchOptions } from '../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { until } from '../until.ts';
-import { untilUpgraded } from './cluster-version.ts';
 import { changedSamples, type Samples, writeSamples } from './sample-keys.ts';
-import type { Version } from './versions.ts';
+import { library, present, type Version } from './versions.ts';
 
-const FIRST_HOST = 27;
-const LEASE_MS = 1000;
+/** The lease is short, because a restarted cluster waits for earlier leases to expire. */
+const LEASE_MS = 2000;
 const TIMEOUT_MS = 60_000;
-const BY_SIZE = ['--store-merge', 'size'];
+const CLIENT = { codec: 'buffer', leaseMs: LEASE_MS, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS } as const;
+const ARGS = ['--partitions', '4', '--max-lease', `${LEASE_MS}ms`];
+/** What the settings mean in a cluster whose release did not have them. */
+const ABSENT_SETTINGS = { ttlDowntime: 'pause', slowNodes: 'warn', storeMergeMs: 0, eviction: 'none' };
 
-export interface StoresOptions {
-  readonly folder: string;
-  /** The test listens on `port` and `port + 1`. */
-  readonly port: number;
-  /**
-   * The durable store under test. The nodes are stopped with SIGKILL in write-through mode, and with SIGTERM in
-   * write-behind mode. In both cases, no write may be lost.
-   */
+export interface StoredOptions {
+  readonly addresses: readonly string[];
   readonly store: StoreSetup;
-  readonly say: Say;
+  /** The variables of every node, in both versions. */
+  readonly env?: Readonly<Record<string, string>>;
+}
+
+/** The properties of a cluster that must survive a restart of all its nodes. */
+interface Identity extends Pick<ClusterSummary, 'id' | 'settings' | 'clusterVersion'> {
+  readonly members: readonly string[];
+}
+
+/** A cluster that one version has filled, together with what it must still hold when another version opens it. */
+export class StoredCluster implements AsyncDisposable {
+  readonly cluster: ProcessCluster;
+  readonly #writer: Version;
+  readonly #options: StoredOptions;
+  readonly #store: TestStore;
+  #samples: Samples = [];
+  #identity!: Identity;
+  #token = 0n;
+
+  /** Starts the nodes of `writer`, changes a setting, and writes keys. @throws Error if a node does not start */
+  static async write(writer: Version, options: StoredOptions): Promise<StoredCluster> {
+    await using onFailure = new AsyncDisposableStack();
+    const stored = onFailure.use(new StoredCluster(writer, options, await TestStore.prepare(options.store)));
+    await stored.cluster.start(stored.launchOf(writer));
+    await stored.#fill();
+    onFailure.move();
+    return stored;
+  }
+
+  private constructor(writer: Version, options: StoredOptions, store: TestStore) {
+    this.#writer = writer;
+    this.#options = options;
+    this.#store = store;
+    const args = this.#hasStore ? ARGS : [...ARGS, '--on-loss', 'empty'];
+    this.cluster = new ProcessCluster({ addresses: options.addresses, args, ownArgs: store.argsOf, hasState: true });
+  }
+
+  get #hasStore(): boolean {
+    return this.#options.store.store !== 'none';
+  }
+
+  /** Returns the options that start a node of this cluster in `version`. */
+  launchOf({ root }: Version): LaunchOptions {
+    return { entry: nodeEntry(root), env: this.#options.env ?? {} };
+  }
+
+  /** Connects with the library of `version` to the nodes that run. */
+  async connect(version: Version): Promise<Client<Uint8Array>> {
+    const endpoints = this.cluster.up.map(({ address }) => address);
+    return await (await library(version)).connect(endpoints, CLIENT);
+  }
+
+  async #fill(): Promise<void> {
+    await using client = await this.connect(this.#writer);
+    const admin = client.admin();
+    // The first builds cannot change their settings.
+    if (this.#hasStore) await admin.changeSettings({ replaceAfterMs: 3_600_000 });
+    // The cluster map must differ from the one that the nodes would compute anew.
+    if (this.cluster.nodes.length > 1) await admin.transfer(0);
+    await this.#untilStored(client);
+    this.#samples = await writeSamples(client);
+    this.#token = await freshToken(client, 'job');
+    await this.#untilStored(client);
+    this.#identity = await identityOf(client);
+  }
+
+  /** Waits until every node has written all changes to its durable store, so that any one store has all keys. */
+  async #untilStored(client: Client<Uint8Array>): Promise<void> {
+    const isStored = async (): Promise<boolean> => {
+      const stores = (await client.status()).nodes.map((node) => ('store' in node ? node.store : null));
+      return stores.every((store) => store && store.mode !== 'off' && store.lagMs + store.backupLagMs === 0);
+    };
+    if (this.#hasStore) await until(isStored, { goal: 'no store lags', timeoutMs: TIMEOUT_MS, intervalMs: 100 });
+  }
+
+  /** Lists the sample keys that the running nodes have lost or changed. */
+  async changedKeys(reader: Version): Promise<string[]> {
+    await using client = await this.connect(reader);
+    return await changedSamples(client, this.#samples, 'same');
+  }
+
+  /**
+   * Lists what the running nodes have lost or changed since all nodes stopped, and the bugs that they have logged. A
+   * forced recovery extends the cluster ID and replaces the members.
+   */
+  async changes(reader: Version = present, { isRecovered }: { isRecovered?: boolean } = {}): Promise<string[]> {
+    const found = this.#hasStore ? await this.changedKeys(reader) : [];
+    await using client = await this.connect(reader);
+    const token = await freshToken(client, 'job');
+    if (token <= this.#token) found.push(`token ${token} follows token ${this.#token}`);
+    const [before, after] = [this.#identity, await identityOf(client)];
+    const compare = (name: string, expected: unknown, actual: unknown): void => {
+      if (!isDeepStrictEqual(expected, actual))
+        found.push(`${name} is ${JSON.stringify(actual)}, expected ${JSON.stringify(expected)}`);
+    };
+    compare('the cluster version', PROTOCOL_VERSION, after.clusterVersion);
+    compare('the cluster ID', before.id, isRecovered ? /^(\w+)~1-/.exec(after.id)?.[1] : after.id);
+    if (!isRecovered) compare('the list of members', before.members, after.members);
+    for (const [name, value] of Object.entries({ ...ABSENT_SETTINGS, ...before.settings }))
+      compare(`the setting ${name}`, value, Reflect.get(after.settings, name));
+    return [...found, ...this.cluster.complaints];
+  }
+
+  /** Backs up the running cluster or the first node's store, and lists the keys that `reader` does not restore. */
+  async changesInBackup(source: 'cluster' | 'store', reader: Version = present): Promise<string[]> {
+    const { cluster } = this;
+    const file = join(cluster.folder, `${source}.kvb`);
+    const args = source === 'store' ? ['--store', this.#store.urlOf(cluster.node(0).directory)] : [];
+    await runKeyval(['backup', ...args, file], cluster.endpoints, this.#writer.root);
+    const options = { port: 0, data: 'none', new: true, partitions: 2, logLevel: 'silent' } as const;
+    await using node = await (await library(reader)).startNode(options);
+    await node.ready();
+    await runKeyval(['restore', file], [node.address], reader.root);
+    await using client = await (await library(reader)).connect(node.address, CLIENT);
+    return await changedSamples(client, this.#samples, 'higher');
+  }
+
+  /** Sends `signal` to the running nodes, and waits until they have ended. */
+  async stop(signal: 'SIGTERM' | 'SIGKILL'): Promise<void> {
+    await Promise.all(this.cluster.up.map((node) => node.signal(signal)));
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.cluster.kill();
+    await this.cluster[Symbol.asyncDispose]();
+    await this.#store[Symbol.asyncDispose]();
+  }
 }
 
 /**
- * Writes keys and backups with the released version, and checks that the current version can read them.
- * @throws Error if a node does not start or a command fails
+ * Fills a cluster with `writer`, stops it, and lists what `reader` does not find in its directories and stores, or in
+ * its backups. The nodes are killed in write-through mode, and stopped with SIGTERM in write-behind mode.
  */
-export async function openStores(released: Version, options: StoresOptions): Promise<Check[]> {
-  const { folder, port, store, say } = options;
-  const name = `${store.store}, ${store.mode}`;
-  const signal = store.mode === 'through' ? 'SIGKILL' : 'SIGTERM';
-  say(`a released store (${name}) after ${signal}`);
-  await using prepared = await TestStore.prepare(store);
-  await using cluster = await ProcessCluster.start({
-    addresses: loopbackAddresses(3, port, FIRST_HOST),
-    folder,
-    args: ['--partitions', '8', '--max-lease', `${LEASE_MS}ms`],
-    ownArgs: prepared.argsOf,
-    hasState: true,
-    watchesMemory: true,
-    entry: nodeEntry(released.root),
-  });
-  const samples = await withClient(cluster, async (client) => {
-    await untilStored(client);
-    const written = await writeSamples(client);
-    await untilStored(client);
-    return written;
-  });
-  const tokens = [await withClient(cluster, (client) => freshToken(client, 'job'))];
-  // A release without this setting merges immediately.
-  const [mergeBefore = 0] = await withClient(cluster, readStoreMergeMs);
-  const backups = { cluster: join(folder, 'cluster.kvb'), store: join(folder, 'store.kvb') };
-  await runKeyval(['backup', backups.cluster], cluster.endpoints, released.root);
-
-  const checks: Check[] = [];
-  let mergeAfter: (number | undefined)[] | undefined;
-  for (const when of ['the upgrade', 'a restart with store-merge=size']) {
-    await Promise.all(cluster.nodes.map((node) => node.signal(signal)));
-    if (tokens.length === 1)
-      await runKeyval(
-        ['backup', '--store', prepared.urlOf(cluster.node(0).directory), backups.store],
-        [],
-        released.root,
-      );
-    await cluster.start({ entry: nodeEntry(), args: BY_SIZE });
-    const found = await withClient(cluster, async (client) => {
-      tokens.push(await freshToken(client, 'job'));
-      const faults = [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];
-      mergeAfter ??= await readStoreMergeMs(client);
-      await client.admin().changeSettings({ storeMergeMs: 'size' });
-      await client.put('starts-the-log', Uint8Array.of(1));
-      return faults;
-    });
-    checks.push(expectNone(`${name}: ${samples.length} keys keep value, revision and TTL over ${when}`, found));
-  }
-  checks.push(
-    expectNone(
-      `${name}: the upgrade leaves store-merge at ${mergeBefore} ms, despite --store-merge`,
-      (mergeAfter ?? []).filter((ms) => ms !== mergeBefore).map(String),
-    ),
-  );
-  const repeated = tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n));
-  return [
-    ...checks,
-    expectNone(`${name}: tokens grow`, repeated.map(String)),
-    expectNone(`${name}: no node reports a bug`, cluster.complaints),
-    expectNone(`${name}: a released backup of the cluster restores`, await restore(backups.cluster, samples, options)),
-    expectNone(`${name}: a released backup of the store restores`, await restore(backups.store, samples, options)),
-  ];
+export async function openStores(writer: Version, reader: Version, options: StoredOptions): Promise<string[]> {
+  await using stored = await StoredCluster.write(writer, options);
+  const hasBackups = options.store.store !== 'none';
+  const ofCluster = hasBackups ? await stored.changesInBackup('cluster', reader) : [];
+  await stored.stop(options.store.mode === 'through' ? 'SIGKILL' : 'SIGTERM');
+  const ofStore = hasBackups ? await stored.changesInBackup('store', reader) : [];
+  await stored.cluster.start(stored.launchOf(reader));
+  return [...ofCluster, ...ofStore, ...(await stored.changes(reader))];
 }
 
-/** Restores `file` into a new node with another number of partitions, and returns what differs from the samples. */
-async function restore(file: string, samples: Samples, { port }: StoresOptions): Promise<string[]> {
-  await using node = await ProcessCluster.start({
-    addresses: loopbackAddresses(1, port + 1, FIRST_HOST),
-    folder: `${file}.node`,
-    args: ['--partitions', '4', '--store', `sqlite:${file}.db`, ...BY_SIZE],
-    hasState: true,
-  });
-  await runKeyval(['restore', file], node.endpoints);
-  return await withClient(node, (client) => changedSamples(client, samples, 'higher'));
-}
-
-/** Returns the setting `store-merge` as each node reports it. */
-async function readStoreMergeMs(client: Client<Uint8Array>): Promise<(number | undefined)[]> {
-  const views = await client.admin().views();
-  return views.map((view) => ('answer' in view ? view.answer.cluster?.settings.storeMergeMs : undefined));
-}
-
-async function withClient<T>(cluster: ProcessCluster, use: (client: Client<Uint8Array>) => Promise<T>): Promise<T> {
-  const options = { codec: 'buffer', leaseMs: LEASE_MS, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS } as const;
-  await using client = await connect(cluster.endpoints, options);
-  return await use(client);
-}
-
-/** Waits until every node has written all changes to its durable store, so that the first node's store has all keys. */
-async function untilStored(client: Client<Uint8Array>): Promise<void> {
-  const isStored = async (): Promise<boolean> => {
-    const stores = (await client.status()).nodes.map((node) => ('store' in node ? node.store : null));
-    return stores.every((store) => store && store.mode !== 'off' && store.lagMs + store.backupLagMs === 0);
-  };
-  await until(isStored, { goal: 'no store lags', timeoutMs: TIMEOUT_MS, intervalMs: 100 });
+async function identityOf(client: Client<Uint8Array>): Promise<Identity> {
+  const admin = client.admin();
+  const [summary] = (await admin.views()).flatMap((view) => ('answer' in view && view.answer.cluster) || []);
+  if (summary === undefined) throw new Error('no node reports a cluster');
+  const members = (await admin.members()).members.map(({ slot, address, isVoter }) => `${slot} ${address} ${isVoter}`);
+  return { ...summary, members: members.sort() };
 }

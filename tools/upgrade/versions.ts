@@ -12,31 +12,25 @@ import { promisify } from 'node:util';
 import { nodeEntry, root as presentRoot } from '../cluster/checkout.ts';
 import { precompile } from '../test/precompile.ts';
 
-/** The first release. Its programs, nodes and state directories must keep working. */
-export const RELEASED = '204fead';
-/** A commit that speaks protocol version 2, which must keep working too. */
-export const RELEASED_VERSION_2 = '519c54e';
-/** The second release, which speaks protocol version 4 and has stores and backups. */
-export const RELEASED_VERSION_4 = '7b741ec';
-/** The third release, which speaks protocol version 5. */
-export const RELEASED_VERSION_5 = '61967e3';
-/** Release 0.2.0, which speaks protocol version 6. */
-export const RELEASED_VERSION_6 = 'e92ebe0';
-/** Release 0.3.0, which speaks protocol version 7. */
-export const RELEASED_VERSION_7 = '7f7ba0b';
-/** Release 0.4.0, which speaks protocol version 8. */
-export const RELEASED_VERSION_8 = '8cd1ff7';
-/** The releases from protocol version 5 on, which `npm run release` extends. */
-export const RECENT_RELEASES: readonly [string, ...string[]] = [
+/**
+ * The commits of all releases, which `npm run release` extends. The nodes, clients and programs of the newest one must
+ * work with the current code, and the stored data of every one must open.
+ */
+export const RELEASES: readonly [string, ...string[]] = [
   // The newest is first.
   '6f80eaa',
-  RELEASED_VERSION_8,
-  RELEASED_VERSION_7,
-  RELEASED_VERSION_6,
-  RELEASED_VERSION_5,
+  '8cd1ff7',
+  '7f7ba0b',
+  'e92ebe0',
+  '61967e3',
+  '7b741ec',
+  '204fead',
 ];
+export const NEWEST_RELEASE: string = RELEASES[0];
+/** The oldest release, which has neither stores nor backups. */
+export const FIRST_BUILD = '204fead';
 
-const PARTS = ['package.json', 'README.md', 'src', 'tools'] as const;
+const PARTS = ['package.json', 'src', 'tools'] as const;
 const run = promisify(execFile);
 
 /** A checkout whose sources run without a build. */
@@ -54,7 +48,7 @@ export interface ReleasedVersion extends Version, AsyncDisposable {}
  * code, until the run ends. Otherwise, disposal deletes the folder.
  * @throws Error if git does not have the commit
  */
-export async function released(commit: string = RELEASED): Promise<ReleasedVersion> {
+export async function released(commit: string = NEWEST_RELEASE): Promise<ReleasedVersion> {
   const runFolder = process.env.TEST_RUN_FOLDER;
   if (runFolder === undefined) return await extract(commit, tmpdir());
   const root = join(runFolder, `release-${commit}`);

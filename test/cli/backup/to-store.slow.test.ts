@@ -9,7 +9,7 @@ import { NewStore } from '../../../src/io/store/new-store.ts';
 import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { TestStore } from '../../../tools/cluster/store.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
-import { library, RELEASED_VERSION_6, released } from '../../../tools/upgrade/versions.ts';
+import { library, released } from '../../../tools/upgrade/versions.ts';
 import { fileOf, HEAD, row, saved } from '../../helpers/backups.ts';
 import { needs } from '../../helpers/needs.ts';
 import { folderFor } from '../../helpers/notes.ts';
@@ -147,7 +147,7 @@ needs('git-history').serial(
   'the partition count changes from 32 to 1 and back while released clients work',
   async (t) => {
     t.timeout(180_000);
-    await using release = await released(RELEASED_VERSION_6);
+    await using release = await released();
     const { connect } = await library(release);
     const port = await reservePort();
     const peers = [0, 1, 2].map((offset) => `127.0.0.1:${port + offset}`);

@@ -3,9 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { isQuotaText } from '../../../src/protocol/error-texts.ts';
-import { library, RELEASED_VERSION_8, released } from '../../../tools/upgrade/versions.ts';
 import { connect } from '../../helpers/connect.ts';
-import { needs } from '../../helpers/needs.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
@@ -120,21 +118,3 @@ test.serial('import and restore name the quota that stops them, and finish when 
     t.is((await kv.admin().usage(Buffer.from('shop/'))).root.keys, 150);
   }
 });
-
-needs('git-history').serial(
-  'on a node of 0.4.0, the reports work without quotas, and policy set fails with KV_VERSION',
-  async (t) => {
-    t.timeout(120_000);
-    await using version = await released(RELEASED_VERSION_8);
-    const node = await (await library(version)).startNode({ port: 0, logLevel: 'silent', data: 'none', new: true });
-    t.teardown(() => node.close());
-    await node.ready();
-    const run = (...args: string[]) => keyval(t, node.address, args);
-    const saved = await run('policy', 'ls', '--output', 'json');
-    t.deepEqual([saved.code, JSON.parse(saved.stdout)], [0, { policies: [] }]);
-    t.like(await keyval(t, node.address, ['policy', 'load', '-'], { input: saved.stdout }), { code: 0 });
-    t.like(await run('usage'), { code: 0, stdout: 'No keys were found.\n', stderr: '' });
-    t.like(await run('status'), { code: 0, stderr: '' });
-    t.regex((await run('policy', 'set', 'a/', 'quota=1G')).stderr, /KV_VERSION/);
-  },
-);

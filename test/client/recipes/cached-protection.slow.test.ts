@@ -3,7 +3,7 @@ import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { REQUIREMENTS } from '../../../tools/test/requirements.ts';
-import { RELEASED_VERSION_7, released } from '../../../tools/upgrade/versions.ts';
+import { released } from '../../../tools/upgrade/versions.ts';
 import { needs } from '../../helpers/needs.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
@@ -96,11 +96,11 @@ for (const seed of [1, 2])
     },
   );
 
-const MIXED = 'clients of 0.3.0 share computations and invalidations with current ones';
+const MIXED = 'released clients share computations and invalidations with current ones';
 if (REQUIREMENTS['git-history'].isMet()) {
   let addOldClient: (c: StoredCluster) => Client;
   test.before(async () => {
-    await using version = await released(RELEASED_VERSION_7);
+    await using version = await released();
     const old = await import(`${version.root}/src/client/client.ts`);
     const { clientSettings } = await import(`${version.root}/src/client/input/options.ts`);
     addOldClient = (c) => new old.Client(clientSettings(c.sim.addresses, {}, 'old'), addClient(c).dispatcher.ports);

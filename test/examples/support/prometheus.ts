@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { reservePort } from '../../../tools/reserve-port.ts';
 import { type PollOptions, poll, until } from '../../../tools/until.ts';
-import { RELEASED_VERSION_8 } from '../../../tools/upgrade/versions.ts';
+import { NEWEST_RELEASE } from '../../../tools/upgrade/versions.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
 const RULES = 'examples/keyval-alerts.yml';
@@ -57,11 +57,11 @@ export class Prometheus {
     this.#folder = folderFor(t);
   }
 
-  /** Starts Prometheus. It also loads the rules of release 0.4.0, whose names get the prefix `Released`. */
+  /** Starts Prometheus. It also loads the rules of the newest release, whose names get the prefix `Released`. */
   static async start(t: ExecutionContext, targets: Targets): Promise<Prometheus> {
     const prometheus = new Prometheus(t);
     const path = (name: string): string => join(prometheus.#folder, name);
-    const released = execFileSync('git', ['show', `${RELEASED_VERSION_8}:${RULES}`], { encoding: 'utf8' });
+    const released = execFileSync('git', ['show', `${NEWEST_RELEASE}:${RULES}`], { encoding: 'utf8' });
     writeFileSync(path('current.yml'), shortened(readFileSync(RULES, 'utf8')));
     writeFileSync(path('released.yml'), shortened(released).replaceAll('- alert: ', '- alert: Released'));
     const config = {

@@ -16,7 +16,7 @@ import { Sqlite } from '../../../src/io/store/sqlite.ts';
 import { SqliteFile } from '../../../src/io/store/sqlite-file.ts';
 import { openStoreReader } from '../../../src/io/store/store-reader.ts';
 import { until } from '../../../tools/until.ts';
-import { RELEASED_VERSION_6, released } from '../../../tools/upgrade/versions.ts';
+import { released } from '../../../tools/upgrade/versions.ts';
 import { needs } from '../../helpers/needs.ts';
 import { A, B, C } from './support/compliance.ts';
 import { rowsAfter } from './support/endless-writer.ts';
@@ -195,7 +195,7 @@ needs('git-history')(
     t.is(await mergeSlice(), 'more');
     await change(50);
     const killed = await copyOf(t, site);
-    await using release = await released(RELEASED_VERSION_6);
+    await using release = await released();
     const { JournaledStore } = await import(`${release.root}/src/io/store/journaled-store.ts`);
     const location = { kind: 'local', path: killed.path };
     const store = new JournaledStore(

@@ -11,7 +11,7 @@ import { type Client, type NodeOptions, startNode } from '../../../src/index.ts'
 import { Certificates } from '../../../tools/certificates.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
 import { until } from '../../../tools/until.ts';
-import { library, RELEASED_VERSION_4, released } from '../../../tools/upgrade/versions.ts';
+import { library, released } from '../../../tools/upgrade/versions.ts';
 import { hello, OWNER, text8 } from '../../helpers/bodies.ts';
 import { connect } from '../../helpers/connect.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
@@ -176,9 +176,9 @@ test.serial('a client that reaches an HTTP server is told to use WebSocket', asy
 });
 
 needs('git-history').serial(
-  'a node of an older release accepts a client connection relayed by another node only if the client logs in with the cluster secret',
+  'a released and a current node relay connections to each other, for users and for clients with the secret',
   async (t) => {
-    await using version = await released(RELEASED_VERSION_4);
+    await using version = await released();
     const users = join(folderFor(t), 'users.json');
     writeFileSync(users, usersText([ANNA]), { mode: 0o600 });
     const [old, current] = ['127.0.0.1:21753', '127.0.0.2:21753'];
@@ -197,13 +197,14 @@ needs('git-history').serial(
     t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
     await Promise.all(nodes.map((node) => node.ready()));
 
-    await using withSecret = await connect(current, { ...RELAYED, secret: SECRET });
-    await withSecret.put('k', 'v');
-    t.is((await withSecret.ping(old)).length, 1);
-    t.is(relayTo(withSecret, old), current);
-    await using asUser = await connect(current, { ...RELAYED, user: 'anna', password: PASSWORD });
-    await t.throwsAsync(asUser.ping(old), { code: 'KV_VERSION', message: /too old to accept a relayed user/ });
-    await using throughOld = await connect(old, { ...RELAYED, secret: SECRET });
-    await t.throwsAsync(throughOld.ping(current), { code: 'KV_UNREACHABLE', message: /too old to relay/ });
+    for (const [entry, target] of [
+      [current, old],
+      [old, current],
+    ] as const)
+      for (const login of [{ secret: SECRET }, { user: 'anna', password: PASSWORD }]) {
+        await using kv = await connect(entry, { ...RELAYED, ...login });
+        t.is((await kv.ping(target)).length, 1);
+        t.is(relayTo(kv, target), entry);
+      }
   },
 );

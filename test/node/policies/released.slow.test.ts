@@ -1,16 +1,16 @@
-/** Tests policies with the clients of earlier releases, and a backup with records on a node of 0.4.0. */
+/** Tests policies with the client of the newest release, and a backup with records on its node. */
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client.ts';
-import { library, RELEASED_VERSION_7, RELEASED_VERSION_8, released } from '../../../tools/upgrade/versions.ts';
+import { library, released } from '../../../tools/upgrade/versions.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
 import { countOutcomes, savedValues } from './support.ts';
 
-async function start(t: ExecutionContext, commit: string): Promise<{ address: string; kv: Client; old: Client }> {
+async function start(t: ExecutionContext): Promise<{ address: string; kv: Client; old: Client }> {
   t.timeout(120_000);
-  const version = await released(commit);
+  const version = await released();
   t.teardown(() => version[Symbol.asyncDispose]());
   const node = await readyNode(t, { partitions: 32 });
   const [kv, old] = [await node.client(), await (await library(version)).connect(node.address, { timeoutMs: 60_000 })];
@@ -18,19 +18,18 @@ async function start(t: ExecutionContext, commit: string): Promise<{ address: st
   return { address: node.address, kv, old };
 }
 
-for (const commit of [RELEASED_VERSION_7, RELEASED_VERSION_8])
-  test.serial(`a client of ${commit} obeys a quota, and still reads the status`, async (t) => {
-    const { kv, old } = await start(t, commit);
-    await kv.admin().setPolicy('a/first/', { quotaBytes: 16 * 2 ** 20 });
-    const puts = Array.from({ length: 2000 }, (_, at) => old.put(`a/first/${at}`, 'v'.repeat(16_000)));
-    t.deepEqual(await countOutcomes(puts), { ok: 1043, KV_OUT_OF_MEMORY: 957 });
-    t.like((await old.status()).nodes, [{ state: 'up', keys: 1043, memory: { state: 'ok', rejectedRequests: 0 } }]);
-  });
+test.serial('a released client obeys a quota, and reads the status', async (t) => {
+  const { kv, old } = await start(t);
+  await kv.admin().setPolicy('a/first/', { quotaBytes: 16 * 2 ** 20 });
+  const puts = Array.from({ length: 2000 }, (_, at) => old.put(`a/first/${at}`, 'v'.repeat(16_000)));
+  t.deepEqual(await countOutcomes(puts), { ok: 1043, KV_OUT_OF_MEMORY: 957 });
+  t.like((await old.status()).nodes, [{ state: 'up', keys: 1043, memory: { state: 'ok', rejectedRequests: 0 } }]);
+});
 
 test.serial(
-  'the writes of a 0.3.0 client are recorded, and 0.4.0 restores the records into 4 partitions',
+  'the writes of a released client are recorded, and a released node restores the records into 4 partitions',
   async (t) => {
-    const { address, kv, old } = await start(t, RELEASED_VERSION_7);
+    const { address, kv, old } = await start(t);
     const large = 'v'.repeat(2_000_000);
     await kv.admin().setPolicy('c/', { history: 10 });
     await old.put('c/k', '1');
@@ -44,7 +43,7 @@ test.serial(
 
     const backup = join(folderFor(t), 'backup');
     t.like(await keyval(t, address, ['backup', backup]), { code: 0 });
-    await using version = await released(RELEASED_VERSION_8);
+    await using version = await released();
     const options = { port: 0, logLevel: 'silent', data: 'none', new: true, partitions: 4 } as const;
     await using target = await (await library(version)).startNode(options);
     await target.ready();

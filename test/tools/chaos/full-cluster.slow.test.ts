@@ -1,7 +1,7 @@
 /** Real nodes at their memory limit. `npm run chaos -- full-cluster` runs the same steps with 256 MiB. */
 import test, { type ExecutionContext } from 'ava';
 import { type RecoveryOptions, recoverFullCluster } from '../../../tools/chaos/full-cluster/recovery.ts';
-import { RELEASED_VERSION_4, released } from '../../../tools/upgrade/versions.ts';
+import { released } from '../../../tools/upgrade/versions.ts';
 import { needs } from '../../helpers/needs.ts';
 
 async function recover(t: ExecutionContext, options: Pick<RecoveryOptions, 'store' | 'filledBy'>): Promise<void> {
@@ -24,7 +24,8 @@ needs('postgres').serial(
 needs('git-history').serial(
   'when an older release has filled a SQLite store up to the memory limit, current nodes can load that store with the same limit',
   async (t) => {
-    await using filledBy = await released(RELEASED_VERSION_4);
+    // Release 0.1.0 counted fewer bytes per key, so it stored more keys than current nodes would accept.
+    await using filledBy = await released('7b741ec');
     await recover(t, { store: 'sqlite', filledBy });
   },
 );

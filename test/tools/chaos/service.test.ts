@@ -127,7 +127,7 @@ test('the chaos checker fails a deployment that overlaps, repeats or loses runs,
     /^failure: the billing job repeated/,
   );
   t.regex(problemsWith({ billing: { ...billing, failures: 0 } }), /^failure: the bad canary never/);
-  t.regex(problemsWith({ billing: { ...billing, releasedRuns: 0 } }), /^failure: the client of version 0.3.0 never/);
+  t.regex(problemsWith({ billing: { ...billing, releasedRuns: 0 } }), /^failure: the client of the last release never/);
 });
 
 test('a chaos run of the example service fails if no instance ever became leader, or if no HTTP request was sent while a node was killed', (t) => {

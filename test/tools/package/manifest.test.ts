@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import test from 'ava';
 import { checkVersion, readSections } from '../../../tools/package/version.ts';
-import * as versions from '../../../tools/upgrade/versions.ts';
+import { RELEASES } from '../../../tools/upgrade/versions.ts';
 
 const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
 const manifest = JSON.parse(read('package.json'));
@@ -14,14 +14,12 @@ test('the version in package.json is valid for the changelog and matches package
     t.deepEqual([...new Set(read(page).match(/keyval-[\d.]+\S*\.tgz/g))], [`keyval-${manifest.version}.tgz`], page);
 });
 
-test('the changelog lists the same releases that the upgrade tests and formats.md refer to', (t) => {
-  const tested = Object.values(versions).filter((value) => typeof value === 'string');
+test('the changelog and the manual list the releases that the upgrade tests run', (t) => {
   const table = /^## Releases\n\n(.*?)\n\n/ms.exec(read('docs/operations/upgrading.md'))?.[1] ?? '';
-  const known = new Set<string>([...tested, ...(table.match(/\b[0-9a-f]{7}\b/g) ?? [])]);
-  // The changelog starts after the first build, and protocol version 2 was never released by itself.
-  for (const commit of [versions.RELEASED, versions.RELEASED_VERSION_2]) known.delete(commit);
+  t.deepEqual(table.match(/\b[0-9a-f]{7}\b/g)?.sort(), RELEASES.toSorted());
+  // The changelog starts after the first build.
   const listed = readSections(read('CHANGELOG.md')).flatMap(({ commit }) => commit ?? []);
-  t.deepEqual(listed.sort(), [...known].sort());
+  t.deepEqual(listed, RELEASES.slice(0, -1));
 });
 
 test('checkVersion rejects a package version that is not higher than the previous release in the changelog', (t) => {

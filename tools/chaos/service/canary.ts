@@ -1,7 +1,7 @@
 /**
  * Makes one instance in a deployment a bad canary, whose billing job always throws. The canary shares that schedule
- * with its healthy peer until it is rolled back, and with a client of version 0.3.0 until the deployment reaches the
- * next pair.
+ * with its healthy peer until it is rolled back, and with a client of the last release until the deployment reaches
+ * the next pair.
  */
 import type { Client } from '../../../src/index.ts';
 import { poll } from '../../until.ts';

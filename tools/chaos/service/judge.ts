@@ -112,11 +112,11 @@ function judgeBilling(deployments: readonly Deployment[]): Verdict {
     totals.failed += billing.failures;
     totals.released += billing.releasedRuns;
     if (billing.failures === 0) failures.push('the bad canary never failed a billing run');
-    if (billing.releasedRuns === 0) failures.push('the client of version 0.3.0 never had a billing run');
+    if (billing.releasedRuns === 0) failures.push('the client of the last release never had a billing run');
   }
   const text =
     `Lost occurrences with a bad canary: ${totals.lost} of ${totals.due}. The canary failed ` +
-    `${count(totals.failed, 'attempt')}, and a client of version 0.3.0 had ${count(totals.released, 'run')}.`;
+    `${count(totals.failed, 'attempt')}, and a client of the last release had ${count(totals.released, 'run')}.`;
   return { text, failures, delays: [] };
 }
 

@@ -91,7 +91,7 @@ export interface Billing {
   readonly billed: readonly number[];
   /** How many attempts the canary has failed. */
   readonly failures: number;
-  /** How many runs the client of version 0.3.0 has completed. */
+  /** How many runs the client of the last release has completed. */
   readonly releasedRuns: number;
 }
 

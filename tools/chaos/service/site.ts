@@ -17,13 +17,7 @@ import { ProcessCluster } from '../../cluster/cluster.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { PostgresServer } from '../../postgres.ts';
 import { startThread, type Thread } from '../../thread.ts';
-import {
-  extract,
-  library,
-  released as provideRelease,
-  RECENT_RELEASES,
-  RELEASED_VERSION_7,
-} from '../../upgrade/versions.ts';
+import { extract, library, NEWEST_RELEASE, released as provideRelease } from '../../upgrade/versions.ts';
 import { BALANCER_HOST, hostsOf } from '../hosts.ts';
 import type { RelayNetwork } from '../relay.ts';
 import type { Course } from '../scene.ts';
@@ -45,7 +39,7 @@ const RELEASE_PARTS = ['package.json', 'tsconfig.json', 'src', 'tools', 'example
  * the package by its name, which resolves to that build.
  */
 async function buildLastRelease(started: AsyncDisposableStack): Promise<string> {
-  const release = started.use(await extract(RECENT_RELEASES[0], tmpdir(), RELEASE_PARTS));
+  const release = started.use(await extract(NEWEST_RELEASE, tmpdir(), RELEASE_PARTS));
   await buildEntry(release.root);
   return release.root;
 }
@@ -55,7 +49,7 @@ export class Site implements AsyncDisposable {
   readonly cluster: ProcessCluster;
   readonly relays: Thread<RelayNetwork>['calls'];
   readonly copies: readonly Copy[];
-  /** The library of version 0.3.0. It is loaded in advance, because that would delay the users' requests. */
+  /** The library of the last release. It is loaded in advance, because that would delay the users' requests. */
   readonly released: Awaited<ReturnType<typeof library>>;
   readonly deployments: Deployment[] = [];
   readonly #browser: Child;
@@ -68,7 +62,7 @@ export class Site implements AsyncDisposable {
     const { port, storeMode, roundTrip, releasedClient } = options;
     const entry = await buildEntry();
     await using started = new AsyncDisposableStack();
-    const released = await library(started.use(await provideRelease(RELEASED_VERSION_7)));
+    const released = await library(started.use(await provideRelease()));
     const checkout = releasedClient ? await buildLastRelease(started) : root;
     const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
     const upstreams = hosts.nodes.map(({ address }) => address);

@@ -1,4 +1,4 @@
-/** The processes of an application, which count the harm that they see. They use only calls that 0.3.0 has too. */
+/** The processes of an application, which count the harm that they see. The newest release must have every call. */
 import type { Client } from '../../../src/client/client.ts';
 import type { ScheduledRun } from '../../../src/client/recipes/schedule.ts';
 import { POLL } from '../../../src/protocol/opcode.ts';

@@ -3,7 +3,7 @@ import { registerHooks } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 
-/** The modules of a checkout. They are typed as the current ones, so a story may use only what all releases have. */
+/** The modules of a checkout. They are typed as the current ones, so a story may use only what the release has too. */
 export type Source = typeof import('../../../src/testing/cluster/sim-cluster.ts') &
   typeof import('../../../src/testing/world/world.ts') &
   typeof import('../../../src/testing/observers/newest-state.ts') &

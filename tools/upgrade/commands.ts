@@ -1,0 +1,80 @@
+/** Checks that scripts which use the `keyval` command of a release keep working, with that command and the current one. */
+
+import { execFile } from 'node:child_process';
+import { type Check, expectNone } from '../chaos/check.ts';
+import { programEntry } from '../cluster/checkout.ts';
+import { present, type Version } from './versions.ts';
+
+const RUN_MS_MAX = 120_000;
+
+/** The commands and their exit codes. Later commands depend on earlier ones, and the list can be repeated. */
+const COMMANDS: readonly (readonly [command: string, exitCode: number])[] = [
+  ['put seat-7 anna --if-absent --ttl 10m', 0],
+  ['put seat-7 anna --if-absent', 4],
+  ['get seat-7', 0],
+  ['incr seats --by 3', 0],
+  ['scan --prefix seat --output ndjson', 0],
+  ['export --prefix seats', 0],
+  ['lock nightly --label night -- sh -c "exit 7"', 7],
+  ['locks ls --output json', 0],
+  ['connections --output json', 0],
+  ['status --output json', 0],
+  ['cluster status --output json', 0],
+  ['cluster settings slow-nodes=warn ttl-downtime=count eviction=none store-merge=immediate', 0],
+  ['del seat-7 seats', 0],
+  ['get seat-7', 3],
+];
+
+/** The `KEYVAL_` variables that select a cluster and log in to it. */
+type Environment = Readonly<Record<string, string>>;
+
+interface Result {
+  readonly stdout: string;
+  /** Describes an unexpected exit code. The list is empty if the command ended as expected. */
+  readonly failures: readonly string[];
+}
+
+/** Runs all commands in order with the `keyval` command of `version`. */
+export async function runCommands({ root }: Version, variables: Environment): Promise<Result[]> {
+  const results: Result[] = [];
+  const options = { env: { ...process.env, ...variables }, timeout: RUN_MS_MAX };
+  for (const [command, expected] of COMMANDS) {
+    const { promise, resolve } = Promise.withResolvers<Result>();
+    const args = ['-c', `exec "$0" "$1" ${command}`, process.execPath, programEntry('keyval', root)];
+    execFile('sh', args, options, (error, stdout, stderr) => {
+      const code = error === null ? 0 : (error.code ?? error.signal);
+      resolve({ stdout, failures: code === expected ? [] : [`keyval ${command} ended with ${code}: ${stderr}`] });
+    });
+    results.push(await promise);
+  }
+  return results;
+}
+
+/** Checks that the current `keyval` command ends and prints as the released one did in `before`. */
+export async function compareCommands(before: readonly Result[], variables: Environment): Promise<Check> {
+  const found = (await runCommands(present, variables)).flatMap(({ stdout, failures }, index) => {
+    const missing = missingIn(before[index]?.stdout ?? '', stdout);
+    return missing === null ? failures : [...failures, `keyval ${COMMANDS[index]?.[0]} ${missing}`];
+  });
+  return expectNone(`${COMMANDS.length} commands end and print as in the release`, found);
+}
+
+/**
+ * Compares the output of a CLI command in the released version (`before`) and the current one (`after`), and describes
+ * what is missing, or returns null. JSON output must keep every field, because programs parse it. For plain text, only
+ * the first word is compared.
+ */
+function missingIn(before: string, after: string): string | null {
+  if (!/^[{[]/.test(before)) return wordIn(before) === wordIn(after) ? null : `prints ${after}`;
+  const names = namesIn(after);
+  const missing = [...namesIn(before)].filter((name) => !names.has(name));
+  return missing.length === 0 ? null : `does not print ${missing.join(', ')}`;
+}
+
+function wordIn(text: string): string {
+  return /^[a-z]*/i.exec(text)?.[0] ?? '';
+}
+
+function namesIn(json: string): Set<string> {
+  return new Set([...json.matchAll(/"([^"]+)":/g)].map(([, name = '']) => name));
+}
