@@ -33,7 +33,7 @@ const simulations: Readonly<Record<Simulation, () => Promise<Run>>> = {
   sick: () => mixOf((lasts) => ({ lasts, sick: 'all' })),
   apps: () => mixOf((lasts) => ({ lasts, sick: 'apps' })),
   worlds: () => worldsWith('policies=none'),
-  policies: () => worldsWith('policies=both,version=9'),
+  policies: () => worldsWith('policies=both'),
   raft: async () => {
     const { runSeed } = await import('../../test/raft/support/world.ts');
     return async (seed, seconds) => {

@@ -170,14 +170,11 @@ function ingredientsOf(seed: number, { combine, drill, load, seconds }: Mix): re
   });
 }
 
-/**
- * Returns the kind of durable store for the seed's run, or null for none. Rolling-upgrade runs have no store, because
- * old nodes do not support one.
- */
+/** Returns the kind of durable store for the seed's run, or null for none. */
 function storeOf(seed: number, mix: Mix): StoreName | null {
   const { store, load } = mix;
   const drill = drillOf(seed, mix);
-  if (store === 'none' || drill === 'upgrade') return null;
+  if (store === 'none') return null;
   if (store !== 'some' && store !== 'all') return store;
   const isDefault = drill === null ? load === 'all' && (seed + 1) % SEEDS_PER_DRILL === 0 : drill === 'outage';
   return store === 'all' || isDefault ? (STORE_NAMES[seed % STORE_NAMES.length] as StoreName) : null;

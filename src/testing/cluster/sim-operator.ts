@@ -6,7 +6,6 @@
  */
 import type { Prng } from '../../base/prng.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
-import { HEALING_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapMember, NO_MEMBER, type PrimaryChoice } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
 import type { Node } from '../../node/node.ts';
@@ -53,7 +52,7 @@ export class SimOperator {
       ({ process, node }) => process?.state === 'running' && node?.context.control.isCommander,
     );
     const node = commander?.node ?? null;
-    if (node === null || node.clusterMap === null || node.clusterMap.settings.clusterVersion < HEALING_VERSION) return;
+    if (node === null || node.clusterMap === null) return;
     this.#removals.poll(node, node.clusterMap, this.isCalm);
     const isLost = node.clusterMap.partitions.some(({ lost }) => lost !== null);
     this.#pollsWithLoss = isLost ? this.#pollsWithLoss + 1 : 0;

@@ -30,13 +30,11 @@ export interface ClusterSettings {
   readonly hasExactClocks?: boolean;
   /** The average latency of one disk operation. */
   readonly diskStepMs: number;
-  /**
-   * If true, the initial members first start with the oldest protocol version, and each is upgraded when it restarts.
-   */
+  /** If true, the initial members run the next release (builds.ts) from their first restart, and so do added nodes. */
   readonly isUpgraded: boolean;
-  /** Replaces the oldest protocol version for `isUpgraded`. */
+  /** Has no effect. */
   readonly upgradedFrom?: number;
-  /** How the nodes hold the old version with `isUpgraded`. By default, they do not. */
+  /** How the nodes hold the current version with `isUpgraded`. By default, they do not. */
   readonly hold?: HoldKind;
   /** Clients dial only a round-robin load balancer. */
   readonly viaBalancer?: boolean;

@@ -1,27 +1,28 @@
 /**
  * Observes the cluster map in a simulation and counts changes such as elections, joins and failovers. It also checks
- * that a lost partition restarts empty only if the `on-loss` policy allows it.
+ * that a lost partition restarts empty only if the `on-loss` policy allows it, that the cluster version respects every
+ * hold, and that no node takes part in a map below the oldest supported version.
  */
 import { holdOf } from '../../base/version-hold.ts';
-import { SETTINGS_VERSION } from '../../base/versions.ts';
-import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
 import type { Node } from '../../node/node.ts';
+import { PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
 import type { Counters } from '../world/counters.ts';
 
 export class MapWatch {
   readonly #counters: Counters;
   readonly #onPartitionLost: (partition: number) => void;
-  readonly #fail: (text: string) => void;
+  readonly #fail: (rule: string, text: string) => void;
   /** The newest cluster map that any node has applied. */
   #clusterMap: ClusterMap | null = null;
   readonly #commanders: WeakSet<Node> = new WeakSet();
 
   /**
    * @param lost Called when a partition has lost all of its up-to-date replicas (R9).
-   * @param fail Called when a lost partition restarts empty although the `on-loss` policy is `stop`.
+   * @param fail Called when a check fails.
    */
-  constructor(counters: Counters, lost: (partition: number) => void, fail: (text: string) => void) {
+  constructor(counters: Counters, lost: (partition: number) => void, fail: (rule: string, text: string) => void) {
     this.#fail = fail;
     this.#counters = counters;
     this.#onPartitionLost = lost;
@@ -31,7 +32,9 @@ export class MapWatch {
   stepped(node: Node): void {
     if (node.context.control.isCommander !== this.#commanders.has(node)) this.#onLeadershipChanged(node);
     const { clusterMap } = node;
-    if (clusterMap === null || clusterMap === this.#clusterMap) return;
+    if (clusterMap === null) return;
+    if (clusterMap.settings.clusterVersion < PROTOCOL_VERSION_OLDEST) this.#mustTakeNoPart(node, clusterMap);
+    if (clusterMap === this.#clusterMap) return;
     const before = this.#clusterMap;
     if (before !== null && clusterMap.version <= before.version) return;
     this.#clusterMap = clusterMap;
@@ -44,6 +47,11 @@ export class MapWatch {
    */
   restored(): void {
     this.#clusterMap = null;
+  }
+
+  #mustTakeNoPart({ address, context: { members, replicas } }: Node, { settings }: ClusterMap): void {
+    if (members.self !== NO_MEMBER || replicas.some((replica) => replica !== null))
+      this.#fail('H38', `${address} has joined or holds a replica at cluster version ${settings.clusterVersion}`);
   }
 
   #onLeadershipChanged(node: Node): void {
@@ -73,19 +81,24 @@ export class MapWatch {
       );
       this.#counters.count('placesHealed', healed.length);
       const hasRestarted = previous.lost !== null && entry.lost === null;
-      if (hasRestarted && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
-        this.#fail(`partition ${partition} restarted empty although the cluster's on-loss policy is stop`);
+      if (hasRestarted && lossPolicyOf(before) === 'stop')
+        this.#fail(
+          'R9: silently empty',
+          `partition ${partition} restarted empty although the cluster's on-loss policy is stop`,
+        );
     });
   }
 
   #onUpgraded({ members, settings: { clusterVersion } }: ClusterMap, before: ClusterMap): void {
-    this.#counters.count('upgrades');
+    this.#counters.count(before.settings.clusterVersion < PROTOCOL_VERSION_OLDEST ? 'raises' : 'upgrades');
+    // No hold can keep a cluster below the oldest supported version (H38).
+    if (clusterVersion === PROTOCOL_VERSION_OLDEST) return;
     const holder = members.find(
       (one) =>
         one && one.incarnation === before.members[one.slot]?.incarnation && holdOf(one.incarnation) < clusterVersion,
     );
     if (holder)
-      this.#fail(`the cluster version has risen to ${clusterVersion} although ${holder.address} holds it (H36)`);
+      this.#fail('H36', `the cluster version has risen to ${clusterVersion} although ${holder.address} holds it`);
   }
 
   #comparePartition(partition: number, entry: MapPartition, previous: MapPartition): void {

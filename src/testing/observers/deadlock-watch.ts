@@ -8,7 +8,6 @@
  * This file deliberately has its own simple implementation of the wait-for graph, independent of the detector's.
  */
 import { isCompatible } from '../../base/lock-mode.ts';
-import { LONG_READ_LEASES_VERSION } from '../../base/versions.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -132,13 +131,8 @@ export class DeadlockWatch {
   }
 
   #isReportable({ partition, request }: Wait): boolean {
-    const { context } = this.#cluster.seats.find(({ node }) => node?.context.primaries[partition]?.serving)?.node ?? {};
-    const primary = context?.primaries[partition];
-    if (!context || !primary) return false;
-    // A primary reports waits only under its read lease, which covers long round trips from version 7 (R12).
-    if (primary.clusterVersion < LONG_READ_LEASES_VERSION && primary.lease.untilAsOf(context.nowMs) <= context.nowMs)
-      return false;
-    return primary.locks.waits.isConnected(request);
+    const primaries = this.#cluster.seats.map(({ node }) => node?.context.primaries[partition]);
+    return primaries.find((primary) => primary?.serving)?.locks.waits.isConnected(request) ?? false;
   }
 
   // ---- reading the lock state

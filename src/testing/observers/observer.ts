@@ -100,7 +100,7 @@ export class Observer {
 
   /** @param lost Called when a partition has lost all of its up-to-date replicas (R9). */
   constructor(cluster: SimCluster, counters: Counters, lost: (partition: number) => void) {
-    this.#clusterMap = new MapWatch(counters, lost, (text) => this.#fail('R9: silently empty', text));
+    this.#clusterMap = new MapWatch(counters, lost, (rule, text) => this.#fail(rule, text));
     this.#cluster = cluster;
     this.#counters = counters;
     this.deadlocks = new DeadlockWatch(cluster, counters);

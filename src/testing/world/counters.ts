@@ -69,6 +69,7 @@ export const happenings = {
   zonesFailed: 'failures of an entire zone',
   mixedStarts: 'nodes started among older versions',
   upgrades: 'clusters upgraded to a newer protocol version',
+  raises: 'stopped clusters raised to the oldest supported version',
   heldJoins: 'nodes that joined with a hold of the cluster version',
   rollbacks: 'clusters rolled back to an earlier release',
   clonesStopped: 'clones that have not replaced their original',

@@ -102,7 +102,7 @@ export class Watcher extends StreamReader {
       }
     } catch (error) {
       this.error = load.recorder.mustBeExpected(`watch by ${name}`, error);
-      if (hasSynced && this.error?.code !== 'KV_VERSION')
+      if (hasSynced)
         world.fail('C13: watch ended', `the watch of '${model.scope.name}' failed after it was synced: ${error}`);
     }
   }
@@ -151,7 +151,7 @@ export class Subscriber extends StreamReader {
       }
     } catch (error) {
       this.error = load.recorder.mustBeExpected(`subscription by ${name}`, error);
-      if (this.stream !== null && this.error?.code !== 'KV_VERSION')
+      if (this.stream !== null)
         world.fail('C31: subscription ended', `the subscription to '${model.scope.name}' failed: ${error}`);
     }
   }

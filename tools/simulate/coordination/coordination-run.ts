@@ -4,7 +4,6 @@
  */
 
 import type { Prng } from '../../../src/base/prng.ts';
-import { VERSION_5 } from '../../../src/base/versions.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { IDLE_SECONDS } from '../../../src/node/watch/feed-keeper.ts';
 import { POLL_WAIT_MS_MAX } from '../../../src/protocol/poll-codec.ts';
@@ -135,7 +134,7 @@ export class CoordinationRun extends RunPart {
    */
   async finish(): Promise<void> {
     await this.#recipes.finish();
-    if (this.supports(VERSION_5)) await this.runUntil('not caught up', CAUGHT_UP_MS, () => this.#lag);
+    await this.runUntil('not caught up', CAUGHT_UP_MS, () => this.#lag);
     // Clients either close their watches and service registrations properly, or exit without closing them.
     if (chance(this.#random, 0.5)) for (const actor of this.#actors) void actor.close();
     else for (const side of this.#sides) side.crash(false);
@@ -147,10 +146,10 @@ export class CoordinationRun extends RunPart {
 
   /**
    * Checks that watches, elections and transactions work again after the faults. Returns false without checking if the
-   * run has already failed or the cluster's protocol version is too old.
+   * run has already failed.
    */
   async mustProgress(): Promise<boolean> {
-    if (!this.supports(VERSION_5) || this.world.breach !== null) return false;
+    if (this.world.breach !== null) return false;
     await new CoordinationProgress(this.load).check();
     return true;
   }

@@ -63,7 +63,7 @@ export class MirrorReader implements Actor {
     mirror.on('error', (error) => {
       this.#mirror = null;
       side.load.recorder.mustBeExpected(`mirror by ${side.name}`, error);
-      if (error.code !== 'KV_VERSION') this.#fail('C13: watch ended', `stopped with ${error.code}: ${error.message}`);
+      this.#fail('C13: watch ended', `stopped with ${error.code}: ${error.message}`);
     });
   }
 

@@ -4,7 +4,6 @@
  * round requires only what is possible without the store (S11).
  */
 
-import { VERSION_6 } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { STALL_MS } from '../../../src/node/durable/settling.ts';
@@ -82,9 +81,7 @@ export class CoordinationProgress extends RunPart {
       const ends = cluster.seats.map((seat) => seat.store.injectFailure(mode));
       void this.#inEachPartition((key) => this.#side.attempt('progress', this.#first.delete(key)));
       await cluster.world.run(2 * STALL_MS);
-      // Before version 6, changes of ephemeral keys wait for a write-through store (C21).
-      const available = store.mode === 'behind' || this.supports(VERSION_6) ? coordination : {};
-      await this.#mustPass('outage', { ...available, ...transactions(store.mode === 'through' ? any : mayFail) });
+      await this.#mustPass('outage', { ...coordination, ...transactions(store.mode === 'through' ? any : mayFail) });
       for (const end of ends) end();
       counters.count('progressInOutages');
     }

@@ -4,7 +4,6 @@
  * can demand that every write succeeds.
  */
 import type { PolicyChange } from '../../../src/base/policies.ts';
-import { POLICIES_VERSION } from '../../../src/base/versions.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
@@ -86,7 +85,7 @@ export class PolicyRun extends RunPart {
       for (const name of ['editor 1', 'editor 2']) this.#repeat(tenant.side, name, tenant.editor(edited));
   }
 
-  /** Repeats `step` during the faults, but only while the cluster's version has policies. */
+  /** Repeats `step` during the faults. */
   #repeat(side: SideClient, what: string, step: Step): void {
     this.#loops += 1;
     side.repeat(what, async () => {
@@ -94,7 +93,7 @@ export class PolicyRun extends RunPart {
         this.#loops -= 1;
         return false;
       }
-      const isDue = this.world.nowMs < this.#untilMs && this.supports(POLICIES_VERSION);
+      const isDue = this.world.nowMs < this.#untilMs;
       // The tenants wait for the first policy, so that they meet it even in a short run.
       await (isDue && (what === 'operator' || this.#firstChangeAtMs !== null) ? step() : side.sleep(RETRY_MS));
       return true;
@@ -170,7 +169,7 @@ export class PolicyRun extends RunPart {
 
   async #separate(): Promise<void> {
     const tenant = this.#tenant as Tenant;
-    if (!this.supports(POLICIES_VERSION) || this.cluster.settings.memoryBytesMax > 0) return;
+    if (this.cluster.settings.memoryBytesMax > 0) return;
     await this.#mustFinish('setting a history', async () => {
       await this.#change(tenant.side, ['{conf}/', { history: 3 }]);
       await tenant.put(SEPARATED_KEY, 0);

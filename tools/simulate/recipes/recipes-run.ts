@@ -4,7 +4,6 @@
  */
 
 import type { Prng } from '../../../src/base/prng.ts';
-import { VERSION_5 } from '../../../src/base/versions.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import { SideClient } from '../combined/side-client.ts';
@@ -127,11 +126,9 @@ export class RecipesRun extends RunPart {
       RECOVERY_MS,
       () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null,
     );
-    if (this.supports(VERSION_5)) {
-      const problems = new Map<Recipe, string>();
-      for (const recipe of this.#recipes) void this.#probe(recipe, problems);
-      await this.runUntil('recipe makes no progress', RECOVERY_MS, () => [...problems.values()].join('; ') || null);
-    }
+    const problems = new Map<Recipe, string>();
+    for (const recipe of this.#recipes) void this.#probe(recipe, problems);
+    await this.runUntil('recipe makes no progress', RECOVERY_MS, () => [...problems.values()].join('; ') || null);
     for (const side of this.#sides) side.crash(false);
   }
 

@@ -2,7 +2,6 @@
  * Tests reservations in a rate limiter (C27). Clients reserve, settle each other's receipts early, late and twice, and
  * also consume, block and reset. A model checks how each committed log entry changes the amount in use.
  */
-import { VERSION_9 } from '../../../src/base/versions.ts';
 import { bucketKey, counterKey } from '../../../src/client/recipes/names.ts';
 import type { RateLimiter } from '../../../src/client/recipes/rate-limiter.ts';
 import { roundKey } from '../../../src/client/recipes/receipts.ts';
@@ -132,7 +131,6 @@ export class Reservations extends Recipe {
   }
 
   async step(side: SideClient): Promise<void> {
-    if (!this.supports(VERSION_9)) return;
     const { random } = side;
     const limiter = this.#limiterOf(side);
     const drawCost = (): number => 1 + random.below(COST_MAX);
@@ -150,7 +148,6 @@ export class Reservations extends Recipe {
   }
 
   async probe(side: SideClient): Promise<unknown> {
-    if (!this.supports(VERSION_9)) return null;
     const limiter = this.#limiterOf(side);
     for (;;) {
       const result = await side.attempt('reserve', limiter.reserve(ID));

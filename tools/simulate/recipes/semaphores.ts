@@ -1,5 +1,4 @@
 /** Tests a semaphore (C24). Clients compete for permits, abort waits, and write with valid and stale fencing tokens. */
-import { VERSION_5 } from '../../../src/base/versions.ts';
 import type { Permit } from '../../../src/client/locks/permit.ts';
 import type { AcquireOptions } from '../../../src/client/recipes/semaphore.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -40,9 +39,7 @@ export class Semaphores extends Recipe {
 
   async step(side: SideClient): Promise<void> {
     const { random } = side;
-    const drawnLimit = chance(random, OTHER_LIMIT_SHARE) ? pick(random, LIMITS) : this.#defaultLimit;
-    // Version 5 rejects different limits, and restored disks can return a cluster to its first version.
-    const limit = this.cluster.settings.upgradedFrom === VERSION_5 ? this.#defaultLimit : drawnLimit;
+    const limit = chance(random, OTHER_LIMIT_SHARE) ? pick(random, LIMITS) : this.#defaultLimit;
     const label = this.#nextLabel(side, limit);
     const permits = chance(random, 0.6) ? 1 : 1 + random.below(limit);
     const wait = pick<() => AcquireOptions>(random, [

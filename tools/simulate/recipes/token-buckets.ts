@@ -4,17 +4,10 @@
  * identifies its log entry.
  */
 import { readU48 } from '../../../src/base/bytes.ts';
-import { VERSION_6 } from '../../../src/base/versions.ts';
 import { bucketKey } from '../../../src/client/recipes/names.ts';
 import type { RateLimiter, RateLimitResult } from '../../../src/client/recipes/rate-limiter.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import {
-  RATE_ACTION,
-  RATE_COST,
-  RATE_STORES_RATE,
-  RateAction,
-  rateActionOf,
-} from '../../../src/protocol/token-bucket.ts';
+import { RATE_COST, RateAction, rateActionOf } from '../../../src/protocol/token-bucket.ts';
 import { ApplyStatus, type PartitionState } from '../../../src/state/partition-state.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
@@ -64,9 +57,8 @@ export class TokenBuckets extends Recipe {
       this.#onConsume(readU48(data, keyEnd + RATE_COST), state.status !== ApplyStatus.refused);
     else {
       this.#blockedUntilMs = Math.max(this.#blockedUntilMs, timeMs + state.entry.span);
-      // From cluster version 7, a block rounds the time until the bucket is full up to a millisecond.
-      if (((data[keyEnd + RATE_ACTION] as number) & RATE_STORES_RATE) !== 0)
-        this.#tokens = CAPACITY - Math.ceil((CAPACITY - this.#tokens) / TOKENS_PER_MS) * TOKENS_PER_MS;
+      // A block rounds the time until the bucket is full up to a millisecond.
+      this.#tokens = CAPACITY - Math.ceil((CAPACITY - this.#tokens) / TOKENS_PER_MS) * TOKENS_PER_MS;
     }
   }
 
@@ -82,7 +74,6 @@ export class TokenBuckets extends Recipe {
   }
 
   async step(side: SideClient): Promise<void> {
-    if (!this.supports(VERSION_6)) return;
     const durationMs = 1 + side.random.below(BLOCK_MS_MAX);
     const block = chance(side.random, 0.15) ? side.attempt('bucket', limiterOf(side).block(ID, durationMs)) : null;
     const burst = Array.from({ length: 1 + side.random.below(BURST_MAX) }, () => this.#consume(side));
@@ -92,8 +83,8 @@ export class TokenBuckets extends Recipe {
       this.#fail('calls out of order', `the pipelined calls of ${side.name} have the positions ${positions}`);
   }
 
-  async probe(side: SideClient): Promise<unknown> {
-    return this.supports(VERSION_6) ? this.#consume(side) : null;
+  probe(side: SideClient): Promise<unknown> {
+    return this.#consume(side);
   }
 
   /** Takes tokens from the bucket. Returns the call's position in the commit order, or the call's error. */

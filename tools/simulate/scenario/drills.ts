@@ -5,12 +5,12 @@
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { defaultPartitionCount } from '../../../src/node/settings.ts';
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
+import { NEXT_VERSION } from '../../../src/testing/cluster/builds.ts';
 import type { FaultKind } from '../../../src/testing/cluster/faults.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type ClusterSettings, chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { DrillSteps } from './drill-steps.ts';
-import { cloneAndMove, drawOldVersion, rollBack } from './operator-drills.ts';
+import { cloneAndMove, rollBack } from './operator-drills.ts';
 import { commanderOf, healthProblemOf, zoneProblemOf } from './wholeness.ts';
 import type { Workload } from './workload.ts';
 
@@ -23,7 +23,7 @@ export interface Drill {
   readonly nodesMin: number;
   /** The kinds of faults that are injected during this membership scenario. */
   readonly kinds: readonly FaultKind[];
-  settings(nodes: number, random: Prng): Partial<ClusterSettings>;
+  settings(nodes: number): Partial<ClusterSettings>;
   run(steps: DrillSteps, random: Prng, load: Workload): Promise<void>;
 }
 
@@ -63,7 +63,7 @@ const HEALTHY_LAG_MS = 8000;
 export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
   replace: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: DISTURBANCES, settings: () => ({}), run: replaceAll },
   zones: { nodes: [3, 6, 6, 7], nodesMin: 3, kinds: [], settings: () => ({ zones: ZONES }), run: loseZones },
-  upgrade: { nodes: [3, 4], nodesMin: 3, kinds: [], settings: () => ({ isUpgraded: true, expect: 0 }), run: upgrade },
+  upgrade: { nodes: [3, 4], nodesMin: 3, kinds: [], settings: () => ({ isUpgraded: true }), run: upgrade },
   outage: {
     nodes: [3, 3, 4, 5],
     nodesMin: 3,
@@ -78,18 +78,12 @@ export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
     settings: (nodes) => ({ nodes: nodes - LATECOMERS, partitions: defaultPartitionCount(nodes), expect: 0 }),
     run: growAndHeal,
   },
-  rollback: {
-    nodes: [3, 4],
-    nodesMin: 3,
-    kinds: [],
-    settings: (_, random) => ({ isUpgraded: true, upgradedFrom: drawOldVersion(random), expect: 0 }),
-    run: rollBack,
-  },
+  rollback: { nodes: [3, 4], nodesMin: 3, kinds: [], settings: () => ({ isUpgraded: true }), run: rollBack },
   clone: { nodes: [3, 3, 4, 5], nodesMin: 3, kinds: [], settings: () => ({}), run: cloneAndMove },
 };
 
 /** Adapts the settings for a membership scenario: three replicas (two in sync), no memory limit and a fast network. */
-export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: number, random: Prng): ClusterSettings {
+export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: number): ClusterSettings {
   const { clusterMap, network, expect } = chosen;
   return {
     ...chosen,
@@ -102,7 +96,7 @@ export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: numb
     expect: expect === 0 ? 0 : nodes,
     clusterMap: { ...clusterMap, own: { ...clusterMap.own, min: null, onLoss: null }, minInSync: 2, onLoss: 'stop' },
     network: { ...network, quality: { ...network.quality, bytesPerMs: 100_000 } },
-    ...drill.settings(nodes, random),
+    ...drill.settings(nodes),
   };
 }
 
@@ -206,8 +200,8 @@ function stalledStoreOf({ seats }: SimCluster): string | null {
 }
 
 /**
- * Runs a rolling upgrade. Adds a node with the newest protocol version to a cluster that runs the oldest one, upgrades
- * the other nodes one by one, and then destroys a machine.
+ * Runs a rolling upgrade. Adds a node of the next release to the cluster, upgrades the other nodes one by one, and then
+ * destroys a machine.
  */
 async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
@@ -223,7 +217,7 @@ async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
   }
   await steps.until('H19: no upgrade', () => {
     const version = steps.clusterMap?.settings.clusterVersion;
-    return version === PROTOCOL_VERSION ? null : `the cluster version is ${version}`;
+    return version === NEXT_VERSION ? null : `the cluster version is ${version}`;
   });
   await steps.replaceAfter(REPLACE_AFTER_MS);
   await steps.untilHealthy();

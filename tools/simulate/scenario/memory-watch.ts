@@ -12,7 +12,6 @@
  * lack memory during that time, so the run must also call `mustRebalance`.
  */
 import { evictsKeys } from '../../../src/base/eviction-policy.ts';
-import { LINK_HEALTH_VERSION } from '../../../src/base/versions.ts';
 import type { ClusterMap, MapMember } from '../../../src/cluster/cluster-map.ts';
 import { dataMembers, isFlapping } from '../../../src/cluster/electorate.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -209,7 +208,6 @@ export class MemoryWatch extends RunPart<RunContext> {
     if (this.#failure !== null && this.world.nowMs < this.#failure.briefUntilMs)
       return this.#fitsOn(this.#failure.holders, map, requestBytes);
     const holders = this.#holdersIn(map);
-    if (hasUnreportedShortage(holders, map)) return false;
     return this.#fitsOn(holders, map, requestBytes) && this.#fitsOn(holders.filter(takesReplicas), map, requestBytes);
   }
 
@@ -230,19 +228,6 @@ export class MemoryWatch extends RunPart<RunContext> {
     const sizes = this.#partitionBytes.join(', ');
     return `partitions of ${sizes} bytes fit a balanced placement; ${usage.join(', ')}`;
   }
-}
-
-/**
- * Returns true if a node lacks memory for the one replica above its share that a placement tolerates, and the cluster
- * acts as a release whose heartbeats do not report memory. Only such a report makes the commander move it (H35).
- */
-function hasUnreportedShortage(holders: readonly Holder[], { partitions, settings }: ClusterMap): boolean {
-  if (settings.clusterVersion >= LINK_HEALTH_VERSION) return false;
-  const members = holders.map(({ member }) => member);
-  const shares = balancedShares(partitions.length, settings.replicas, members);
-  return holders.some(
-    ({ node }, at) => isAboveCapacity(node) && replicasOf(node).length === (shares[at] as number) + 1,
-  );
 }
 
 /** Returns false if the commander moves no replicas to the member for balance (H3, H6, S27). */

@@ -1,8 +1,13 @@
 /** The membership scenarios in which an operator rolls an upgrade back (H36), or clones and moves machines (H37). */
 import type { Prng } from '../../../src/base/prng.ts';
-import { VERSION_5 } from '../../../src/base/versions.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
-import type { Build } from '../../../src/testing/cluster/builds.ts';
+import {
+  type Build,
+  CURRENT_BUILD,
+  HELD_BUILD,
+  NEXT_BUILD,
+  NEXT_VERSION,
+} from '../../../src/testing/cluster/builds.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { DrillSteps } from './drill-steps.ts';
@@ -11,40 +16,32 @@ const REPLACE_AFTER_MS = 2000;
 /** A clone must have marked itself after this time, which allows for its clock's drift and its retries. */
 const CLONE_EXIT_MS = 16_000;
 
-/** Returns a release with which a cluster can start, and which heals and relays. */
-export function drawOldVersion(random: Prng): number {
-  return pick(random, [VERSION_5, PROTOCOL_VERSION - 2, PROTOCOL_VERSION - 1, PROTOCOL_VERSION - 1]);
-}
-
 /**
  * Upgrades all nodes, of which one or all hold the version. The first of them then stays down for longer than an upgrade
- * would wait. Finally, all nodes return to the old release, and are upgraded without the hold.
+ * would wait. Finally, all nodes return to the current release, and are upgraded without the hold.
  */
 export async function rollBack(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
   const { seats, world } = cluster;
-  const version = cluster.settings.upgradedFrom as number;
   const [holder, ...others] = seats as [Seat, ...Seat[]];
-  const held = { protocolVersion: PROTOCOL_VERSION, holdVersion: version };
-  const unheld = { protocolVersion: PROTOCOL_VERSION };
   const versionProblem = (wanted: number): string | null => {
     const found = steps.clusterMap?.settings.clusterVersion;
     return found === wanted ? null : `the cluster version is ${found} instead of ${wanted}`;
   };
   await steps.replaceAfter(REPLACE_AFTER_MS);
-  await restart(steps, holder, held);
-  const build = chance(random, 0.5) ? held : unheld;
+  await restart(steps, holder, HELD_BUILD);
+  const build = chance(random, 0.5) ? HELD_BUILD : NEXT_BUILD;
   for (const seat of others) await restart(steps, seat, build);
   await steps.untilHealthy();
   cluster.crashNode(holder, chance(random, 0.5));
   await world.run(4 * REPLACE_AFTER_MS);
-  await steps.until('H36: the hold of a member that is down was ignored', () => versionProblem(version));
+  await steps.until('H36: the hold of a member that is down was ignored', () => versionProblem(PROTOCOL_VERSION));
   cluster.startNode(holder);
-  for (const seat of [...others, holder]) await restart(steps, seat, { protocolVersion: version });
-  await steps.until('H36: no rollback', () => versionProblem(version));
+  for (const seat of [...others, holder]) await restart(steps, seat, CURRENT_BUILD);
+  await steps.until('H36: no rollback', () => versionProblem(PROTOCOL_VERSION));
   steps.counters.count('rollbacks');
-  for (const seat of seats) await restart(steps, seat, unheld);
-  await steps.until('H19: no upgrade', () => versionProblem(PROTOCOL_VERSION));
+  for (const seat of seats) await restart(steps, seat, NEXT_BUILD);
+  await steps.until('H19: no upgrade', () => versionProblem(NEXT_VERSION));
   await steps.untilHealthy();
 }
 

@@ -53,12 +53,9 @@ export class Recorder {
   #operations: Recorded[] = [];
   #lastId = 0;
   readonly #names: KeyNames;
-  readonly #isUpgraded: boolean;
 
-  /** `isUpgraded` is true if the cluster starts with old nodes, which reject unsupported requests with KV_VERSION. */
-  constructor(world: World, counters: Counters, names: KeyNames, isUpgraded = false) {
+  constructor(world: World, counters: Counters, names: KeyNames) {
     this.#names = names;
-    this.#isUpgraded = isUpgraded;
     this.#revisions = new RevisionWatch(world, names);
     this.#world = world;
     this.#counters = counters;
@@ -131,9 +128,7 @@ export class Recorder {
       return null;
     }
     this.#counters.error(error.code);
-    const isTooNew = this.#isUpgraded && error.code === 'KV_VERSION';
-    if (NEVER_ANSWERED.has(error.code) && !isTooNew)
-      this.#world.fail('unexpected error', `${what}: ${error.code} ${error.message}`);
+    if (NEVER_ANSWERED.has(error.code)) this.#world.fail('unexpected error', `${what}: ${error.code} ${error.message}`);
     return error;
   }
 

@@ -31,14 +31,9 @@ export abstract class RunPart<Load extends RunContext = Workload> {
     this.counters = load.counters;
   }
 
-  /** Returns true if the cluster has been upgraded to at least the protocol version `version`. */
-  protected supports(version: number): boolean {
-    return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= version;
-  }
-
   /** Returns true if the cluster was upgraded without this node, so the operator has to upgrade it too (H19). */
   protected isOutdated({ protocolVersion }: Seat): boolean {
-    return this.supports(protocolVersion + 1);
+    return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) > protocolVersion;
   }
 
   /**

@@ -63,6 +63,7 @@ import {
 } from '../worlds/configuration.ts';
 import { type Choices, Draws, FIRST_WORLD_SEED } from '../worlds/draws.ts';
 import { LayoutPromise } from '../worlds/layout-promise.ts';
+import { drawOldDirectories } from '../worlds/old-directories.ts';
 import { drawPolicies } from '../worlds/policies.ts';
 import { mustHandleSizes, withDrawnSizes } from '../worlds/sizes.ts';
 import { DrillSteps } from './drill-steps.ts';
@@ -242,11 +243,8 @@ class Scenario {
     const { ingredients: allowed } = options;
     this.#ingredients = allowed === undefined ? null : chooseIngredients(this.#world.random('ingredients'), allowed);
     this.#loadSettings = this.#chooseLoad(options);
-    // Nodes with the oldest protocol version cannot relay client traffic, which a load balancer requires.
-    const balancing = options.viaBalancer ? { viaBalancer: true, isUpgraded: false } : {};
-    // Nor do they have the watches that `distribute` requires.
-    const watching = options.hasSickApps ? { isUpgraded: false } : {};
-    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, ...balancing, ...watching };
+    const { viaBalancer = false } = options;
+    const chosen = { ...this.#settings(options.nodes), hot: this.#loadSettings.hot, viaBalancer };
     const store = this.#storeChoice(options);
     const stored = store === null ? chosen : withStore(chosen, store, options.mergesBySize);
     const settings = this.#layoutDraws === null ? stored : drawCluster(this.#layoutDraws, options, stored);
@@ -275,6 +273,7 @@ class Scenario {
       },
       nodeError: (seat, event, fields) => this.#nodeError(seat, event, fields),
     });
+    if (this.#layoutDraws !== null) drawOldDirectories(this.#layoutDraws, this.#cluster, faults);
     this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
     this.#observer.onEviction = (key, isForQuota): void => this.#load.onEviction(key, isForQuota);
@@ -326,7 +325,7 @@ class Scenario {
     if (this.#sick !== null) return sickSettings(this.#sick, { ...chosen, nodes: nodes ?? 3 });
     if (this.#drill === null) return withNodes(chosen, nodes ?? chosen.nodes);
     const size = nodes ?? pick(this.#world.random('drill size'), this.#drill.nodes);
-    return drillSettings(this.#drill, chosen, size, this.#world.random('drill settings'));
+    return drillSettings(this.#drill, chosen, size);
   }
 
   #storeChoice({ store }: RunOptions): StoreChoice | null {

@@ -6,7 +6,6 @@ import type { Prng } from '../../../src/base/prng.ts';
 
 import type { NearCacheSettings } from '../../../src/client/input/options.ts';
 
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
@@ -49,9 +48,7 @@ export class Workload {
     this.settings = settings;
     this.counters = counters;
     this.names = new KeyNames(cluster.settings.partitions);
-    const { isUpgraded, clusterMap } = cluster.settings;
-    const hasOldNodes = isUpgraded || clusterMap.own.protocolVersion < PROTOCOL_VERSION;
-    this.recorder = new Recorder(cluster.world, counters, this.names, hasOldNodes);
+    this.recorder = new Recorder(cluster.world, counters, this.names);
     this.guard = new LockGuard(cluster.world);
     this.modes = new ModeGuard(cluster.world);
     this.memory = new MemoryWatch({ cluster, counters });

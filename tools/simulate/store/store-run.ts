@@ -35,15 +35,14 @@ const OUTAGE_ERRORS =
 const DAMAGE_ERRORS = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
 
 /**
- * Adapts the cluster settings for a run with a durable store. No node runs the oldest protocol version, and a
- * partition that loses all replicas is reloaded from the store instead of restarting empty.
+ * Adapts the cluster settings for a run with a durable store. A partition that loses all replicas is reloaded from
+ * the store instead of restarting empty.
  */
 export function withStore(chosen: ClusterSettings, store: StoreChoice, mergesBySize = false): ClusterSettings {
   const { clusterMap } = chosen;
   return {
     ...chosen,
     store,
-    isUpgraded: chosen.isUpgraded && chosen.upgradedFrom !== undefined,
     clusterMap: {
       ...clusterMap,
       own: { ...clusterMap.own, onLoss: null, ...(mergesBySize && { storeMergeMs: 'size' }) },

@@ -1,10 +1,8 @@
-/** Draws the kind of a seed's run, and the layout, version, settings and network of its cluster. */
-import { VERSION_5 } from '../../../src/base/versions.ts';
+/** Draws the kind of a seed's run, and the layout, upgrade, settings and network of its cluster. */
 import { SLOW_NODE_POLICIES } from '../../../src/cluster/cluster-map.ts';
-import { type SettingsCommand, versionNeededBy } from '../../../src/cluster/commands.ts';
+import type { SettingsCommand } from '../../../src/cluster/commands.ts';
 import { STORE_KINDS } from '../../../src/cluster/map-store.ts';
 import { changeSettings } from '../../../src/cluster/settings-changes.ts';
-import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
 import { majorityOf } from '../../../src/raft/quorum.ts';
 import { DISK_LOSS_KINDS, type Fault } from '../../../src/testing/cluster/faults.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -32,7 +30,7 @@ export function drawRun(draws: Draws, options: RunOptions): RunOptions {
   ]);
   const drill =
     kind === 'drill' ? draws.pick('drill', ['replace', 'zones', 'upgrade', 'outage', 'rollback', 'clone']) : null;
-  const storeKind = drill === 'upgrade' ? 'none' : draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
+  const storeKind = draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
   const load = kind === 'faults' ? draws.pick('load', [...times(9, ['all']), 'popular', 'popular', 'locks']) : 'all';
   return {
     seconds: options.seconds ?? draws.pick('seconds', [3, 10, 10, 20, 20, 40]),
@@ -53,7 +51,7 @@ function drawIngredients(draws: Draws): readonly Ingredient[] {
 }
 
 /**
- * Returns `chosen` with the layout, version and bootstrap options of the seed's world. It retains the properties of the
+ * Returns `chosen` with the layout, upgrade and bootstrap options of the seed's world. It retains the properties of the
  * machines, such as their memory, disks and socket buffers, which every seed chooses (testing/cluster/swarm.ts).
  */
 export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSettings): ClusterSettings {
@@ -62,14 +60,9 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
   const replicas = draws.pick('replicas', [1, 2, 2, ...times(6, [3]), 4, 5, 7]);
   const drawnMin = draws.pick('min', [...times(4, ['auto']), 1, 2, 3]);
   const min = drawnMin === 'auto' ? null : Math.min(drawnMin, replicas);
-  // Version 5 added relays, watches, and the guarantees across restarts that stores and combined runs rely on.
-  const oldest =
-    store || viaBalancer || options.ingredients || options.hasSickApps ? VERSION_5 : PROTOCOL_VERSION_OLDEST;
-  const older = Array.from({ length: PROTOCOL_VERSION - oldest }, (_, at) => oldest + at);
-  const version = draws.pick('version', [...older, ...times(older.length + 2, [PROTOCOL_VERSION])]);
-  const isUpgraded = version < PROTOCOL_VERSION && draws.pick('upgrade', ['rolling', 'rolling', 'none']) === 'rolling';
+  const isUpgraded = draws.pick('upgrade', ['rolling', ...times(3, ['none'])]) === 'rolling';
   const hold = isUpgraded ? draws.pick('hold', [...times(4, ['none']), 'one', 'all', 'bootstrap', 'rollback']) : 'none';
-  const mayDiscover = layout.nodes > 1 && version >= VERSION_5;
+  const mayDiscover = layout.nodes > 1;
   const bootstrap = mayDiscover ? draws.pick('bootstrap', [...times(4, ['peers']), 'majority', 'all']) : 'peers';
   const isCareful = mayDiscover && !options.ingredients && draws.pick('operator', [false, false, true]);
   // A relayed request crosses two links, which together must stay within the supported round trip.
@@ -81,18 +74,12 @@ export function drawCluster(draws: Draws, options: RunOptions, chosen: ClusterSe
     partitions: draws.pick('partitions', [...times(5, [1]), ...times(4, [2]), ...times(4, [4]), 8, 8, 32]),
     replicas,
     isUpgraded,
-    upgradedFrom: version,
     ...(hold !== 'none' && { hold }),
     isCareful,
     expect: { peers: 0, majority: majorityOf(layout.nodes), all: layout.nodes }[bootstrap],
     clusterMap: {
       ...clusterMap,
-      own: {
-        ...clusterMap.own,
-        protocolVersion: isUpgraded ? PROTOCOL_VERSION : version,
-        min,
-        onLoss: isCareful || store ? null : 'empty',
-      },
+      own: { ...clusterMap.own, min, onLoss: isCareful || store ? null : 'empty' },
       minInSync: min ?? Math.min(2, replicas),
       onLoss: isCareful ? 'stop' : 'empty',
       reads: draws.pick('reads', ['strict', 'lease', 'lease']),
@@ -142,7 +129,7 @@ function drawRoundTripMs(draws: Draws): number {
   ]);
 }
 
-/** Draws the settings that only a running cluster accepts, and applies each once the cluster version allows it. */
+/** Draws the settings that only a running cluster accepts, and has the commander apply them. */
 export function applyDrawnSettings(draws: Draws, cluster: SimCluster): void {
   const { world, settings } = cluster;
   const changes: Partial<SettingsCommand>[] = [
@@ -164,7 +151,6 @@ export function applyDrawnSettings(draws: Draws, cluster: SimCluster): void {
     for (const change of changes) {
       if (!node?.clusterMap || process?.state !== 'running') return;
       const command: SettingsCommand = { kind: 'settings', min: null, onLoss: null, primaries: null, ...change };
-      if (versionNeededBy(command) > node.clusterMap.settings.clusterVersion) continue;
       if (changeSettings(node.clusterMap, command).clusterMap !== node.clusterMap) node.propose(command);
     }
   };

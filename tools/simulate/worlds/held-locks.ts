@@ -4,10 +4,8 @@
  *
  * - Its partition retains `min` replicas.
  * - Its partition needs a copy first, the data fits the remaining nodes, and the cluster starts that copy after a
- *   second (H2). It does so for a zone of at least two data members, and with `replicas=2` unless the nodes act as
- *   a release that is too old to announce its support for stand-ins.
+ *   second (H2). It does so for a zone of at least two data members, and with `replicas=2`.
  */
-import { LINK_HEALTH_VERSION, OPTION_AGREEMENT_VERSION } from '../../../src/base/versions.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { minOf } from '../../../src/cluster/electorate.ts';
@@ -53,11 +51,7 @@ export class HeldLocks extends RunPart {
     const failoverMs = FAILOVER.ms + FAILOVER.roundTrips * roundTripMs + roomBytes / bytesPerMs;
     if (!loss.staysAvailable || failoverMs > LEASE_OUTAGE_MS) return;
     const copyMs = COPY.ms + COPY.roundTrips * roundTripMs + this.load.memory.dataBytes / (LINK_SHARE * bytesPerMs);
-    const hasStandIns =
-      map.settings.clusterVersion >= OPTION_AGREEMENT_VERSION &&
-      this.cluster.seats.every(({ protocolVersion }) => protocolVersion >= LINK_HEALTH_VERSION);
-    const isCopiedEarly =
-      (hasStandIns && map.settings.replicas === 2) || loss.members.filter(({ role }) => role === 'data').length >= 2;
+    const isCopiedEarly = map.settings.replicas === 2 || loss.members.filter(({ role }) => role === 'data').length >= 2;
     for (const [id, partition] of map.partitions.entries()) {
       const lock = this.#locks[id] as Lock;
       // A stand-in that is not in sync yet still needs its copy.

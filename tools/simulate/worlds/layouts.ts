@@ -1,5 +1,4 @@
 /** The layouts of machines that the manual describes, and the failures that each of them claims to survive. */
-import { HEALING_VERSION } from '../../../src/base/versions.ts';
 import type { ClusterMap, MapMember } from '../../../src/cluster/cluster-map.ts';
 import { allMembers, dataMembers, wantedMin } from '../../../src/cluster/electorate.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
@@ -56,17 +55,16 @@ export interface Loss {
  * where it has placed its replicas and votes.
  */
 export function survivableLosses(clusterMap: ClusterMap): Loss[] {
-  const { replicas, clusterVersion } = clusterMap.settings;
+  const { replicas } = clusterMap.settings;
   if (replicas < 2) return [];
-  const heals = clusterVersion >= HEALING_VERSION;
   const lossesBy = (nameOf: (member: MapMember) => string): Loss[] => {
     const domains = [...Map.groupBy(allMembers(clusterMap), nameOf)];
     return domains.flatMap(([name, members]) => {
       const left = dataMembers(clusterMap).filter((member) => !members.includes(member)).length;
-      const hasMin = Math.min(left, heals ? replicas : replicas - 1) >= wantedMin(clusterMap);
+      const hasMin = Math.min(left, replicas) >= wantedMin(clusterMap);
       return left === 0 ? [] : [{ name, members, staysAvailable: hasMin && domains.length >= DOMAINS_FOR_FAILOVER }];
     });
   };
-  const hasZones = heals && allMembers(clusterMap).every(({ zone }) => zone !== '');
+  const hasZones = allMembers(clusterMap).every(({ zone }) => zone !== '');
   return [...(hasZones ? lossesBy(({ zone }) => `zone ${zone}`) : []), ...lossesBy(({ address }) => address)];
 }

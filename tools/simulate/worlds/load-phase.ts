@@ -1,10 +1,8 @@
 /** What the phases that put a load of drawn sizes on a healed cluster have in common. */
-import { LINK_HEALTH_VERSION } from '../../../src/base/versions.ts';
 import { DEFAULT_LEASE_MS } from '../../../src/client/input/options.ts';
 import type { ClusterMap, MapPartition } from '../../../src/cluster/cluster-map.ts';
 import { minOf } from '../../../src/cluster/electorate.ts';
 import { hasReason, KeyvalError } from '../../../src/errors.ts';
-import { partitionWithoutPrimary } from '../../../src/node/admin/readiness.ts';
 import { STALL_MS } from '../../../src/node/durable/settling.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -62,30 +60,14 @@ export abstract class LoadPhase extends RunPart {
     const progress = new ProgressChecks(this.load);
     this.cluster.calmOperator();
     this.cluster.network.widen(WIDE_LINK.bytesPerMs, WIDE_LINK.roomBytes);
-    await progress.mustServe(() => this.#awaitsUnreportedMove);
+    await progress.mustServe();
     if (this.world.breach !== null) return;
     await this.check();
     await this.load.memory.mustRebalance();
     const running = this.#sides.filter(({ process }) => process.state !== 'dead');
     await this.mustFinish('closing the clients', Promise.all(running.map(({ client }) => client.close())));
     for (const side of this.#sides) side.crash(false);
-    await progress.mustServe(() => this.#awaitsUnreportedMove);
-  }
-
-  /**
-   * True if the only nodes that are not ready lack the memory for a partition, the data does not fit, and the cluster
-   * acts as a release whose heartbeats do not report that. Only such a report makes the commander undo the move (H34).
-   */
-  get #awaitsUnreportedMove(): boolean {
-    const lacksOnlyMemory = ({ node }: Seat): boolean =>
-      node !== null &&
-      partitionWithoutPrimary(node.clusterMap) === null &&
-      (node.isServing || node.memoryReport.countWithoutMemory(false) > 0);
-    return (
-      this.cluster.seats.every(lacksOnlyMemory) &&
-      this.map.settings.clusterVersion < LINK_HEALTH_VERSION &&
-      !this.load.memory.fits
-    );
+    await progress.mustServe();
   }
 
   protected abstract check(): Promise<void>;

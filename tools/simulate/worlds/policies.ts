@@ -1,5 +1,4 @@
 /** Draws the prefixes for which a seed's operator sets quotas and histories (policies/policy-run.ts). */
-import { POLICIES_VERSION } from '../../../src/base/versions.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { type Draws, times } from './draws.ts';
 
@@ -31,7 +30,6 @@ const WORKLOAD = ['{k', '{e', '{n', '{v', 'co/'] as const;
  * @param isDrill A drill requires successful writes throughout, so the empty prefix gets no quota there.
  */
 export function drawPolicies(draws: Draws, settings: ClusterSettings, isDrill: boolean): PolicyPlan | null {
-  if (settings.clusterMap.own.protocolVersion < POLICIES_VERSION) return null;
   const kind = draws.pick('policies', [...times(3, ['none']), 'quotas', 'quotas', 'history', 'both']);
   if (kind === 'none') return null;
   const quotas = kind === 'history' ? { tight: [], cacheShare: 0 } : drawQuotas(draws, isDrill);

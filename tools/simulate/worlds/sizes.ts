@@ -6,7 +6,6 @@ import assert from 'node:assert/strict';
 import { BLOCK_BYTES_MAX } from '../../../src/base/arena.ts';
 import { COPY_WORDS_BYTES_MAX } from '../../../src/base/bytes.ts';
 import { INLINE_KEY_BYTES_MAX } from '../../../src/base/key-index.ts';
-import { VERSION_5, VERSION_6 } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { SHORT_TEXT_MAX } from '../../../src/client/input/codecs.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -138,7 +137,7 @@ async function scanKeys(client: Client, prefix: string): Promise<string[]> {
 function isRejectedForSize(error: unknown): boolean {
   if (!(error instanceof KeyvalError)) return false;
   if (error.code === 'KV_AMBIGUOUS') return error.message.includes('but the limit is');
-  return error.code === 'KV_TOO_LARGE' || error.code === 'KV_VERSION';
+  return error.code === 'KV_TOO_LARGE';
 }
 
 class SizesPhase extends LoadPhase {
@@ -153,10 +152,8 @@ class SizesPhase extends LoadPhase {
       pipeline: (key) => this.#checkPipeline(client, key),
       waiters: (key) => this.#checkWaiters(side, other, key),
       locks: (key) => this.#checkHeldLocks(client, key),
-      ...(this.supports(VERSION_5) && {
-        transaction: (key) => this.#checkTransaction(client, key),
-        watch: (key) => this.#checkWatch(client, other.client, key),
-      }),
+      transaction: (key) => this.#checkTransaction(client, key),
+      watch: (key) => this.#checkWatch(client, other.client, key),
     };
     // A huge value is checked alone, because the observers would hash it again and again during the other checks.
     const count = this.#draw('value-bytes') > CONCURRENT_BYTES_MAX ? 1 : undefined;
@@ -229,39 +226,31 @@ class SizesPhase extends LoadPhase {
     );
     assertSame('the values', await client.getMany(keys), values);
     assertSame('the scanned keys', await scanKeys(client, prefix), keys);
-    if (this.supports(VERSION_5))
-      assertSame('the range', await Array.fromAsync(client.range({ prefix }), ({ key }) => key), keys);
+    assertSame('the range', await Array.fromAsync(client.range({ prefix }), ({ key }) => key), keys);
   }
 
-  /**
-   * Checks that a transaction is applied completely if it is within the limits of the cluster version, and otherwise
-   * not at all.
-   */
+  /** Checks that a transaction is applied completely if it is within the limits, and otherwise not at all. */
   async #checkTransaction(client: Client, prefix: string): Promise<void> {
     const keys = listOf(this.#draw('transaction-writes'), (index) => `${prefix}${index}`);
     const headBytes = atomic.OPERATION_HEAD_BYTES + atomic.TTL_BYTES;
     const emptyBytes = keys.reduce((sum, key) => sum + headBytes + key.length, atomic.ATOMIC_COUNT_BYTES);
     const bytes = Math.max(emptyBytes, this.#draw('transaction-bytes'));
     const values = keys.map((_, index) => textOf(index, Math.floor((bytes - emptyBytes + index) / keys.length)));
-    const fits = (): boolean => {
-      const limit = atomic.atomicLimitsAt(this.map.settings.clusterVersion ?? 0);
-      return (
-        keys.length <= limit.operations &&
-        bytes <= limit.bytes &&
-        values.every(({ length }) => length <= limit.valueBytes)
-      );
-    };
-    const mustFit = fits(); // A restart may raise the version during the call.
+    const limit = atomic.BULK_LIMITS;
+    const fits =
+      keys.length <= limit.operations &&
+      bytes <= limit.bytes &&
+      values.every(({ length }) => length <= limit.valueBytes);
     try {
       await commitBulk(
         client,
         values.map((value, index) => ({ put: `${prefix}${index}`, value })),
       );
     } catch (error) {
-      if (mustFit || !isRejectedForSize(error)) throw error;
+      if (fits || !isRejectedForSize(error)) throw error;
       return assertSame('the keys of a rejected transaction', await scanKeys(client, prefix), []);
     }
-    assert.ok(fits(), `a transaction of ${keys.length} writes and ${bytes} bytes was accepted`);
+    assert.ok(fits, `a transaction of ${keys.length} writes and ${bytes} bytes was accepted`);
     assertSame('the values', await readBulk(client, keys), values);
     await commitBulk(
       client,
@@ -285,8 +274,7 @@ class SizesPhase extends LoadPhase {
 
   /** Checks that pipelined increments of one key are applied once each, and in order (R22, R29). */
   async #checkPipeline(client: Client, key: string): Promise<void> {
-    // Before version 6, the client waits for each write of a key before it sends the next.
-    const count = this.supports(VERSION_6) ? this.#draw('pipelined-writes') : this.#drawSerial('pipelined-writes');
+    const count = this.#draw('pipelined-writes');
     assertSame(
       'the sums',
       await all(listOf(count, () => client.incr(key))),

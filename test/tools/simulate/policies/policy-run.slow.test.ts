@@ -8,7 +8,8 @@ const SMALL_WORLD = {
   replicas: '3',
   min: 'auto',
   partitions: '2',
-  version: '9',
+  upgrade: 'none',
+  'stored-version': 'none',
   operator: 'false',
   'round-trip': '1',
   sickness: 'none',
@@ -41,10 +42,4 @@ test.serial('a world with histories saves versions, and a failover separates one
   t.is(breach, null);
   t.true(counters.happened.versionsSaved > 50);
   t.is(counters.happened.savesWithoutWrites, 1);
-});
-
-test.serial('a world whose cluster stays below version 9 draws no policies', async (t) => {
-  const { breach, drawn } = await runScenario(optionsOf({ version: '8', upgrade: 'none' }));
-  t.is(breach, null);
-  t.false('policies' in drawn);
 });

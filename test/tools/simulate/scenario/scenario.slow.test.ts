@@ -70,24 +70,35 @@ test('R24: a large put that is rejected and retried violates no invariant (regre
   t.is(breach, null);
 });
 
-for (const [seed, title] of [
+const PLAIN_WORLD = { policies: 'none', upgrade: 'none', 'stored-version': 'none' };
+const HELD_UPGRADE = { upgrade: 'rolling', hold: 'one' };
+
+for (const [seed, title, set] of [
   [100_012_512, 'S8: a commit that ends after its primary has changed is not reported as an outside change'],
   [100_013_905, 'S21: a new replica of a partition that is not serving does not raise completeUntil'],
-  [100_020_265, 'H19: a node that was isolated during an upgrade rejoins after its own upgrade'],
+  [100_020_265, 'H19: a node that was isolated during an upgrade rejoins after its own upgrade', HELD_UPGRADE],
   [100_025_711, 'S21: a slow clock on an outdated replica does not raise completeUntil'],
   [100_025_825, 'S16: an operator can load a shared store after restoring state directories that predate it'],
   [100_026_090, 'S12: a late reply is not checked against the outdated map of a restarted node'],
   [100_028_421, 'a lease may expire while a partition waits for a required replica on a slow network'],
   [100_032_064, "S31: a backup's rescue file includes the rows that the store has rejected"],
   [100_033_062, 'R25: a client finds the cluster after its only node has lost power before joining'],
-  [100_034_272, 'S16: the outage drill does not destroy the only current copy while the other stores are stalled'],
+  [
+    100_034_272,
+    'S16: the outage drill does not destroy the only current copy while the other stores are stalled',
+    { drill: 'outage' },
+  ],
   [100_040_598, 'H14: the simulator spares the disk of a voter while only two voters remain'],
-  [100_040_688, 'a node replaces the bulk connection to an older peer after the control connection has timed out'],
+  [
+    100_040_688,
+    'a node replaces the bulk connection to a peer after the control connection has timed out',
+    HELD_UPGRADE,
+  ],
   [100_040_690, 'R9: partitions that restart empty are replicated again on a network with a round trip of 360 ms'],
   [100_042_168, 'H15: the only node of a zone gets its partitions back although they nearly fill its memory'],
-  [100_042_172, 'R19: a distant replica rejoins under steady writes at version 5'],
+  [100_042_172, 'R19: a distant replica rejoins under steady writes'],
 ] as const) {
   test(`${title} (regression, seed ${seed})`, async (t) => {
-    t.is((await runScenario({ seed, drawsRun: true, set: { policies: 'none' } })).breach, null);
+    t.is((await runScenario({ seed, drawsRun: true, set: { ...PLAIN_WORLD, ...set } })).breach, null);
   });
 }

@@ -2,10 +2,10 @@ import test from 'ava';
 import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 import { DEFAULT_MIX, runOptions } from '../../../../tools/simulate/seed-mix.ts';
 
-const WITHOUT_POLICIES = { ...DEFAULT_MIX, set: 'policies=none' };
+const PLAIN_WORLDS = { ...DEFAULT_MIX, set: 'policies=none,upgrade=none,stored-version=none' };
 
 test('S12: a stalled watcher may read a stored change after a restore of the disks has discarded it', async (t) => {
-  const { breach, counters } = await runSeed(runOptions(100_052_951, WITHOUT_POLICIES), false);
+  const { breach, counters } = await runSeed(runOptions(100_052_951, PLAIN_WORLDS), false);
   t.is(breach, null);
   t.true((counters.happened.disksRestored ?? 0) > 0);
 });
@@ -18,5 +18,5 @@ test('a simulation with a write-behind store that merges by size passes, and dif
 });
 
 test('H33: a stand-in whose copy does not fit need not match the shared store', async (t) => {
-  t.is((await runSeed(runOptions(100_069_202, WITHOUT_POLICIES), false)).breach, null);
+  t.is((await runSeed(runOptions(100_069_202, PLAIN_WORLDS), false)).breach, null);
 });

@@ -9,6 +9,7 @@ const DEFAULTS = {
   partitions: '4',
   operator: 'false',
   upgrade: 'none',
+  'stored-version': 'none',
   'round-trip': '10',
   'slow-nodes': 'set-aside',
   'catch-up': 'false',
@@ -16,16 +17,16 @@ const DEFAULTS = {
 };
 const THROUGH = { kind: 'local', mode: 'through' } as const;
 const CASES = [
-  { layout: 'two+witness', sickness: 'pauses', version: '8', store: null },
-  { layout: 'two+witness', sickness: 'flaps', version: '7', store: THROUGH },
-  { layout: 'two+witness', sickness: 'hung-disk', version: '8', store: THROUGH },
-  { layout: 'zones-2-2+witness', sickness: 'delay', version: '8', store: null },
-  { layout: 'zones-2-2+witness', sickness: 'pauses', version: '7', store: null },
+  { layout: 'two+witness', sickness: 'pauses', store: null },
+  { layout: 'two+witness', sickness: 'flaps', store: THROUGH },
+  { layout: 'two+witness', sickness: 'hung-disk', store: THROUGH },
+  { layout: 'zones-2-2+witness', sickness: 'delay', store: null },
+  { layout: 'zones-2-2+witness', sickness: 'pauses', store: null },
 ];
 
 for (const { store, ...set } of CASES) {
   test.serial(
-    `H29: ${set.layout} at version ${set.version} serves and loses no write while a node with ${set.sickness} is set aside`,
+    `H29: ${set.layout} serves and loses no write while a node with ${set.sickness} is set aside`,
     async (t) => {
       const run = { seed: FIRST_WORLD_SEED, seconds: 3, faults: [], store, set: { ...DEFAULTS, ...set } };
       const { breach, counters } = await runScenario(run);
@@ -40,7 +41,6 @@ const ONE_FAILURE = {
   ...DEFAULTS,
   partitions: '8',
   'round-trip': '4',
-  version: '8',
   sickness: 'none',
   sizes: 'false',
   'replace-after': '60000',
