@@ -93,7 +93,7 @@ const replaysLogs = test.macro((t, version: number) => {
 
 // The logs of versions 7 and 8 are random commands that releases 0.3.0 and 0.4.0 applied, with witnesses, zones and
 // sick members.
-for (const version of [SETTINGS_VERSION, VERSION_7, VERSION_8])
+for (const version of [SETTINGS_VERSION, 7, 8])
   test(
     `H18, H20: replaying recorded protocol version ${version} commands produces the recorded cluster maps`,
     replaysLogs,
@@ -102,7 +102,7 @@ for (const version of [SETTINGS_VERSION, VERSION_7, VERSION_8])
 
 test('H20: the upgrade to version 9 and its cluster map have encodings that earlier releases reject', (t) => {
   const decoded = (bytes: Uint8Array): unknown[] => JSON.parse(Buffer.from(bytes).toString());
-  const starts = [VERSION_8, VERSION_9].map((protocolVersion) => {
+  const starts = [GUARDED_UPGRADE_VERSION - 1, GUARDED_UPGRADE_VERSION].map((protocolVersion) => {
     const clusterMap = formerMap(1);
     const [command] = upgradeOf(clusterMap, seen(clusterMap, [protocolVersion], { ...usual, protocolVersion }));
     const next = after(clusterMap, command as Command);
@@ -260,5 +260,5 @@ test('H15: an upgrade from a version that ignored zones moves a replica only if 
   );
   t.deepEqual(targetAfter(['a', 'b', 'a', 'b'], PROTOCOL_VERSION), [0, 1]);
   t.deepEqual(targetAfter(['', '', '', ''], PROTOCOL_VERSION), [0, 1]);
-  t.deepEqual(targetAfter(zones, VERSION_7), [0, 1], 'released nodes must compute the same map');
+  t.deepEqual(targetAfter(zones, 7), [0, 1], 'released nodes must compute the same map');
 });

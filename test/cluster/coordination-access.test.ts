@@ -19,29 +19,6 @@ const CALLS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   'ephemeral put': (client) => client.withLock('put', (lock) => lock.put('1', { ephemeral: true })),
 };
 
-for (const role of ['the primary', 'a backup']) {
-  scenario(
-    `transactions, watches and pub/sub fail with KV_VERSION until ${role} is upgraded`,
-    { isUpgraded: true },
-    async (t, c) => {
-      const { client } = c.sim.addClient();
-      const [old] = c.backups;
-      const others = c.seats.filter((seat) => seat !== old);
-      await c.roll(null, others);
-      await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
-      await c.sleep(1000);
-      for (const [name, call] of Object.entries(CALLS)) await t.throwsAsync(call(client), { code: 'KV_VERSION' }, name);
-      t.is(c.primary === old, role === 'the primary');
-      t.deepEqual(await c.content(), {});
-      await c.roll(null, [old]);
-      await c.until(() => c.map.settings.clusterVersion >= VERSION_5);
-      await c.sleep(1000);
-      for (const call of Object.values(CALLS)) await call(client);
-      t.deepEqual(await c.content(), { atomic: '1', transaction: '1', register: '1' });
-    },
-  );
-}
-
 const WITH_SECRET = { secret: Buffer.from('secret') };
 const FORBIDDEN = { code: 'KV_FORBIDDEN' };
 const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));

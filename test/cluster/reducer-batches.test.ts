@@ -1,6 +1,6 @@
 /** H26: the command `batch`, and the queue in which the commander builds it. */
 import test from 'ava';
-import { VERSION_5, VERSION_6 } from '../../src/base/versions.ts';
+import { COMMAND_BATCHES_VERSION - 1, COMMAND_BATCHES_VERSION } from '../../src/base/versions.ts';
 import type { ClusterMap, MapPartition } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
 import type { Command, PartitionCommand } from '../../src/cluster/commands.ts';
@@ -24,7 +24,7 @@ function withoutVersions({ partitions }: ClusterMap): MapPartition[] {
 }
 
 test('a batch of cluster commands has the same effect as applying them one by one', (t) => {
-  const before = mapAt(VERSION_6);
+  const before = mapAt(COMMAND_BATCHES_VERSION);
   const commands: PartitionCommand[] = [
     handOverOf(before, 0),
     handOverOf(before, 1, 200),
@@ -45,12 +45,12 @@ test('a batch of cluster commands has the same effect as applying them one by on
 });
 
 test('a batch of cluster commands is rejected below protocol version 6', (t) => {
-  const before = mapAt(VERSION_5);
+  const before = mapAt(COMMAND_BATCHES_VERSION - 1);
   t.is(applyCommand(before, { kind: 'batch', commands: [handOverOf(before, 0)] }).clusterMap, before);
 });
 
 test('a batch of cluster commands fails to decode unless each command targets a single partition', (t) => {
-  const batch: Command = { kind: 'batch', commands: [handOverOf(mapAt(VERSION_6), 0)] };
+  const batch: Command = { kind: 'batch', commands: [handOverOf(mapAt(COMMAND_BATCHES_VERSION), 0)] };
   t.deepEqual(decodeCommand(encodeCommand(batch)), batch);
   for (const inner of ['["batch",[]]', '["raise-epochs",1]', '["touch",0]', '7'])
     t.is(decodeCommand(Buffer.from(`["batch",[${inner}]]`)), null, inner);

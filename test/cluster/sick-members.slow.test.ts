@@ -8,7 +8,6 @@ import { serveProbe } from '../../src/http/status/routes.ts';
 import type { HttpExchange } from '../../src/io/http/http-exchange.ts';
 import { metricsText } from '../../src/node/admin/metrics-text.ts';
 import type { Node } from '../../src/node/node.ts';
-import { defaultSettings } from '../../src/node/settings.ts';
 import { delaySyncs, flap, freeze, hostPairsOf, impair } from '../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../tools/simulate/scenario/wholeness.ts';
@@ -180,27 +179,6 @@ scenario('R19: with slow-nodes=ignore, a distant replica rejoins under steady wr
   );
   t.like(memberOf(cluster, far), { aside: undefined, warning: undefined });
 });
-
-scenario(
-  'R19: at version 6, a replica rejoins under steady writes although its round trip of 400 ms cannot be measured',
-  { nodes: 3, clusterMap: { ...defaultSettings, minInSync: 1, own: { ...defaultSettings.own, protocolVersion: 6 } } },
-  async (t, cluster) => {
-    const far = cluster.backups.find(({ node }) => !node?.context.control.isCommander) as Seat;
-    cluster.kill([far]);
-    await cluster.until(() => !isInSync(cluster, far));
-    delay(cluster, far, 400);
-    const writer = cluster.client;
-    let isWriting = true;
-    const writes = (async () => {
-      for (; isWriting; await cluster.sleep(20)) await writer.put('key', 'value');
-    })();
-    cluster.boot([far]);
-    await cluster.sleep(20_000);
-    t.true(isInSync(cluster, far));
-    isWriting = false;
-    await writes;
-  },
-);
 
 scenario('slow-nodes=ignore does not excuse lapsing leases', {}, async (t, cluster) => {
   await cluster.client.admin().changeSettings({ slowNodes: 'ignore' });

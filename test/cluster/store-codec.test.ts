@@ -3,10 +3,10 @@
  * so they must never change.
  */
 import test from 'ava';
-import { STORE_VERSION } from '../../src/base/versions.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
+import { STORE_VERSION } from '../../src/cluster/versions.ts';
 import { mapOf } from './support/cluster-maps.ts';
 
 const log = [

@@ -136,27 +136,31 @@ export class ControlPlane {
     this.#member?.tick(checksMembership);
   }
 
+  get #isBelowFloor(): boolean {
+    return this.clusterMap === null || isTooOld(this.clusterMap);
+  }
+
   /**
    * While the cluster map is missing or too old, fails beside a running node that needs an unsupported version, and
    * otherwise proposes to raise the map's version (H38).
    */
   #enforceFloor(): void {
+    if (!this.#isBelowFloor) return;
     const { clusterMap } = this;
-    if (clusterMap !== null && !isTooOld(clusterMap)) return;
     const raft = this.#member?.raft;
     // The committed entries that are still to be applied may raise the version.
     if (raft !== undefined && raft.applied < raft.commit) return;
     const conflict = this.#floor.conflict(clusterMap);
     if (conflict !== null) return this.failed(conflict);
     if (clusterMap === null || raft === undefined || raft.commit < raft.lastIndex) return;
-    if (this.#floor.unchecked(clusterMap, raft.mayAct).length === 0)
-      this.propose(raiseOf(clusterMap, this.identity.own));
+    if (this.#floor.mayRaise(clusterMap, raft.mayAct)) this.propose(raiseOf(clusterMap, this.identity.own));
   }
 
   // ── links ──
 
   /** Handles a dial of this node that has failed, with the error if the node at `address` has rejected it. */
   dialFailed(address: string, error: KeyvalError | null): void {
+    if (!this.#isBelowFloor) return;
     this.#floor.onDialFailed(address, error !== null && lacksCommonVersion(error));
     this.#enforceFloor();
   }

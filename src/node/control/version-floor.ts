@@ -41,13 +41,13 @@ export class VersionFloor {
   }
 
   /**
-   * Returns the addresses of the members that may still run an older release. A member is cleared once it is connected
-   * or a dial has failed. A follower also needs the map to list it as down, because the leader may still reach it.
+   * Returns true if every other member is connected or could not be reached. A follower also needs the map to list an
+   * unreachable member as down, because the leader may be a node of 0.5.0 that still serves together with it.
    */
-  unchecked(clusterMap: ClusterMap, isLeader: boolean): string[] {
-    return allMembers(clusterMap)
-      .filter(({ address }) => address !== this.#address && this.#peers.at(address) === null)
-      .filter(({ address, health }) => this.#failedDials.get(address) !== false || !(isLeader || health === 'down'))
-      .map(({ address }) => address);
+  mayRaise(clusterMap: ClusterMap, isLeader: boolean): boolean {
+    return allMembers(clusterMap).every(({ address, health }) => {
+      if (address === this.#address || this.#peers.at(address) !== null) return true;
+      return this.#failedDials.get(address) === false && (isLeader || health === 'down');
+    });
   }
 }

@@ -57,9 +57,13 @@ test('a login without a common protocol version fails with KV_VERSION and shows 
   t.is(codeIn(said), 'KV_VERSION');
   t.regex(
     describe(said),
-    new RegExp(`versions ${PROTOCOL_VERSION + 1} to 99, but this node supports 1 to ${PROTOCOL_VERSION}`),
+    new RegExp(
+      `versions ${PROTOCOL_VERSION + 1} to 99, but this node supports 9 to ${PROTOCOL_VERSION}; upgrade this node`,
+    ),
   );
-  t.is(codeIn(await refusal(open.address, hello({ versionOldest: 0, version: 0 }))), 'KV_VERSION');
+  const old = await refusal(open.address, hello({ versionOldest: 1, version: 8 }));
+  t.is(codeIn(old), 'KV_VERSION');
+  t.regex(describe(old), /upgrade the caller to keyval 0\.5\.0 or later/);
 });
 
 test("a newer client logs in with the node's protocol version if it supports that version", async (t) => {

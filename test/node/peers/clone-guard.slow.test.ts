@@ -176,32 +176,12 @@ scenario('a clone whose original has restarted since the copy marks itself', SIN
   t.true(isMarked(clone));
 });
 
-scenario(
-  'a clone sees an original of an earlier release in the store',
-  { ...SINGLE, isUpgraded: true, upgradedFrom: VERSION_8 },
-  async (t, c) => {
-    const clone = c.sim.cloneSeat(first(c));
-    clone.build = { protocolVersion: PROTOCOL_VERSION };
-    c.sim.startNode(clone);
-    await c.sleep(15_000);
-    t.true(isMarked(clone));
-  },
-);
-
-for (const [nodes, upgradedFrom] of [
-  [1, PROTOCOL_VERSION],
-  [3, PROTOCOL_VERSION],
-  [1, VERSION_8],
-] as const)
+for (const nodes of [1, 3])
   scenario(
-    `a predecessor of version ${upgradedFrom} that takes long to stop does not mark its successor in a cluster of ${nodes}`,
-    { nodes, store: SHARED_BEHIND, isObserved: false, isUpgraded: true, upgradedFrom },
+    `a predecessor that takes long to stop does not mark its successor in a cluster of ${nodes}`,
+    { nodes, store: SHARED_BEHIND, isObserved: false },
     async (t, c) => {
       const original = first(c);
-      const { context } = original.node as Node;
-      // A release before 0.5.0 does not mark its heartbeats.
-      if (upgradedFrom === VERSION_8)
-        Object.defineProperty(context, 'isStopRequested', { get: () => false, set: () => undefined });
       const successor = startClone(c);
       await c.sleep(7000);
       // The final flush lasts until its deadline, while the heartbeats continue.

@@ -145,22 +145,6 @@ scenario('a commander that stops does not delay the detection of members that ha
   t.not(commanderOf(c.sim) ?? commander, commander);
 });
 
-scenario(
-  'links become dormant only after a rolling upgrade',
-  { ...LARGE, nodes: 9, isUpgraded: true },
-  async (t, c) => {
-    const isAnyDormant = () => c.seats.flatMap(peersOf).some(({ isDormant }) => isDormant);
-    for (const seat of c.seats) {
-      t.false(isAnyDormant());
-      await c.stop([seat]);
-      await c.start([seat]);
-      await c.sleep(1000);
-    }
-    await c.until(isAnyDormant);
-    t.deepEqual([...c.logged('peer silent'), ...suspectsOf(c)], []);
-  },
-);
-
 scenario('a new commander marks no healthy member as down on slow links', LARGE, async (t, cluster) => {
   await cluster.sleep(WARM_UP_MS);
   impair(cluster.sim.network, hostPairsOf(cluster.sim), { roundTripMs: 300 });

@@ -1,5 +1,4 @@
 /** Replacing peer connections that the network has dropped silently. All times are simulated. */
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { freeze, hostPairsOf } from '../../../src/testing/cluster/lasting-faults.ts';
 import { nodeOf } from '../support/coordination.ts';
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
@@ -63,19 +62,6 @@ scenario(
     await c.sleep(25_000);
     t.false(forgotten?.closed);
     await c.sleep(7000);
-    t.true(forgotten?.closed);
-  },
-);
-
-scenario(
-  'a node of version 6 replaces a bulk connection that was forgotten while the control connection had timed out',
-  { clusterMap: { ...defaultSettings, own: { ...defaultSettings.own, protocolVersion: 6 } } },
-  async (t, c) => {
-    const reconnect = c.cutOff(c.backups[0]);
-    const forgotten = forgetOne(c, 'bulk');
-    await c.sleep(5000);
-    reconnect();
-    await c.served();
     t.true(forgotten?.closed);
   },
 );
