@@ -3,7 +3,6 @@
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import test from 'ava';
-import { HEALING_VERSION, SETTINGS_VERSION, VERSION_7, VERSION_8, VERSION_9 } from '../../src/base/versions.ts';
 import { type Bootstrap, bootstrapMap } from '../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
@@ -12,6 +11,7 @@ import { lossPolicyOf, minOf, wantedMin } from '../../src/cluster/electorate.ts'
 import type { Observation, OwnOptions } from '../../src/cluster/failure-detector.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { upgradeOf } from '../../src/cluster/upgrade.ts';
+import { GUARDED_UPGRADE_VERSION, HEALING_VERSION, SETTINGS_VERSION } from '../../src/cluster/versions.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   after,

@@ -1,23 +1,10 @@
-/** Transactions, watches, ephemeral keys and messages on a simulated cluster with an old member or a restricted user. */
-import { VERSION_5 } from '../../src/base/versions.ts';
+/** Transactions, watches, ephemeral keys and messages on a simulated cluster with a restricted user. */
 import type { Client } from '../../src/client/client.ts';
 import { formatHash } from '../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../src/testing/world/sim-random.ts';
-import { handOver, nodeOf, Recorder, synced } from '../node/support/coordination.ts';
+import { nodeOf, Recorder, synced } from '../node/support/coordination.ts';
 import { type StoredCluster, scenario } from '../node/support/stored-cluster.ts';
-
-const CALLS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
-  atomic: (client) => client.atomic([{ put: 'atomic', value: '1' }]),
-  'multi-get': (client) => client.atomic([{ get: 'atomic' }]),
-  transaction: (client) => client.transaction(async (tx) => tx.put('transaction', (await tx.get('absent')) ?? '1')),
-  watch: (client) => client.watch({ key: 'atomic' })[Symbol.asyncIterator]().next(),
-  publish: (client) => client.publish('channel', '1'),
-  subscribe: (client) => client.subscribe({ channel: 'channel' }),
-  mirror: (client) => client.mirror(''),
-  register: (client) => client.register('register', '1'),
-  'ephemeral put': (client) => client.withLock('put', (lock) => lock.put('1', { ephemeral: true })),
-};
 
 const WITH_SECRET = { secret: Buffer.from('secret') };
 const FORBIDDEN = { code: 'KV_FORBIDDEN' };

@@ -1,10 +1,10 @@
 /** H26: the command `batch`, and the queue in which the commander builds it. */
 import test from 'ava';
-import { COMMAND_BATCHES_VERSION - 1, COMMAND_BATCHES_VERSION } from '../../src/base/versions.ts';
 import type { ClusterMap, MapPartition } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
 import type { Command, PartitionCommand } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
+import { COMMAND_BATCHES_VERSION } from '../../src/cluster/versions.ts';
 import { CommandQueue } from '../../src/node/control/cluster-member.ts';
 import { mapOf, partitionOf } from './support/cluster-maps.ts';
 

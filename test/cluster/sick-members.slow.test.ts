@@ -13,6 +13,7 @@ import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../tools/simulate/scenario/wholeness.ts';
 import { transferLeadership } from '../../tools/simulate/sick/sick-run.ts';
 import { setAside } from '../node/support/conditions.ts';
+import { storedAt } from '../node/support/old-directories.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
 
 const memberOf = (cluster: StoredCluster, seat: Seat) => memberAt(cluster.map, seat.address);
@@ -153,21 +154,16 @@ scenario('H30: a node returns after 10 s of health, and after 20 s if it has rel
   }
 });
 
-scenario(
-  'an upgraded cluster only warns about latency until slow-nodes is set',
-  { isUpgraded: true },
-  async (t, cluster) => {
-    await cluster.roll(null);
-    const [far] = cluster.backups;
-    delay(cluster, far, 100);
-    await cluster.sleep(10_000);
-    t.is(memberOf(cluster, far)?.warning?.reason, 'latency');
-    t.true(isInSync(cluster, far));
-    await cluster.client.admin().changeSettings({ slowNodes: 'set-aside' });
-    await cluster.sleep(2000);
-    t.false(isInSync(cluster, far));
-  },
-);
+scenario('an upgraded cluster only warns about latency until slow-nodes is set', storedAt(6), async (t, cluster) => {
+  const [far] = cluster.backups;
+  delay(cluster, far, 100);
+  await cluster.sleep(10_000);
+  t.is(memberOf(cluster, far)?.warning?.reason, 'latency');
+  t.true(isInSync(cluster, far));
+  await cluster.client.admin().changeSettings({ slowNodes: 'set-aside' });
+  await cluster.sleep(2000);
+  t.false(isInSync(cluster, far));
+});
 
 scenario('R19: with slow-nodes=ignore, a distant replica rejoins under steady writes', {}, async (t, cluster) => {
   const [far] = cluster.backups;

@@ -1,7 +1,8 @@
 /**
  * Architecture rules on file structure: every file has a header comment, no array is spread into calls such as
- * `push`, protocol versions are named by feature, and the repository root contains only the expected entries.
+ * `push`, only cluster/ knows old protocol versions, and the repository root contains only the expected entries.
  */
+import { PROTOCOL_VERSION_OLDEST } from '../../src/protocol/limits.ts';
 import { at, type SourceTree, type Violation } from './source-tree.ts';
 
 /** Reports the files that do not start with a header comment. */
@@ -23,13 +24,30 @@ export function spreadRule(tree: SourceTree): Violation[] {
   );
 }
 
-/** Reports constants such as `VERSION_5`, which do not say which feature the code depends on. */
-export function versionNameRule(tree: SourceTree): Violation[] {
+const OLD_VERSION = String.raw`[1-${PROTOCOL_VERSION_OLDEST - 1}]\b(?!\.\d)`;
+const VERSION_NAME = String.raw`\w*(?:[vV]ersion|VERSION|[pP]rotocol)\w*`;
+const OPERATOR = String.raw`\s*(?:[<>]=?|[!=]==)\s*`;
+const oldVersionUse = new RegExp(
+  [
+    String.raw`${VERSION_NAME}(?: \?\? \d+\))?${OPERATOR}${OLD_VERSION}`,
+    String.raw`\b${OLD_VERSION}${OPERATOR}[\w.?#]*${VERSION_NAME}`,
+    // A constant, field or default could be compared elsewhere.
+    String.raw`${VERSION_NAME}(?::|(?:: number)? =| \?\?) ${OLD_VERSION}`,
+    'cluster/versions\\.ts',
+  ].join('|'),
+  'g',
+);
+
+/** The files whose small version numbers belong to a stored format or another protocol. */
+const otherVersions: readonly string[] = [];
+
+/** Reports code outside cluster/ that imports, defines or compares with a protocol version that is no longer supported. */
+export function oldVersionRule(tree: SourceTree): Violation[] {
   return [...tree.values()]
-    .filter(({ path }) => path !== 'base/versions.ts')
+    .filter(({ path }) => !path.startsWith('cluster/') && !otherVersions.includes(path))
     .flatMap((file) =>
-      [...file.text.matchAll(/\bVERSION_\d+\b/g)].map((match) =>
-        at(file, match.index, `uses ${match[0]}; name the feature in base/versions.ts`),
+      [...file.text.matchAll(oldVersionUse)].map((match) =>
+        at(file, match.index, `uses an old protocol version in '${match[0]}'; only cluster/ may know one`),
       ),
     );
 }

@@ -4,21 +4,20 @@ import type { StoreMerge } from '../../../src/base/merge-delay.ts';
 import { World } from './support/world.ts';
 
 const ABC = ['a:1', 'b:1', 'c:1'];
-const CASES: [title: string, options: (StoreMerge | null)[], lastVersion: number, expected: StoreMerge][] = [
-  ['no node has the option', [null, null, null], 7, 30_000],
-  ['all nodes have the option', ['size', 'size', 'size'], 7, 'size'],
-  ['the proposer lacks the option', [null, 120_000, 120_000], 7, 120_000],
-  ['the options differ', [0, 'size', 'size'], 7, 0],
-  ['a node has an older version', ['size', 'size', null], 6, 30_000],
+const CASES: [title: string, options: (StoreMerge | null)[], expected: StoreMerge][] = [
+  ['no node has the option', [null, null, null], 30_000],
+  ['all nodes have the option', ['size', 'size', 'size'], 'size'],
+  ['the proposer lacks the option', [null, 120_000, 120_000], 120_000],
+  ['the options differ', [0, 'size', 'size'], 0],
 ];
 
 for (const [name, discovery] of Object.entries({ peers: { founders: ABC }, expect: { founders: [], expect: 3 } }))
-  for (const [title, options, lastVersion, expected] of CASES)
+  for (const [title, options, expected] of CASES)
     test(`a cluster that bootstraps with --${name} has store-merge=${expected} if ${title}`, (t) => {
       const world = new World();
       for (const [index, address] of ABC.entries()) {
         const storeMergeMs = options[index] ?? null;
-        const own = { protocolVersion: index === 2 ? lastVersion : 7, min: null, onLoss: null };
+        const own = { protocolVersion: 9, min: null, onLoss: null };
         world.add(address, { ...discovery, own: { ...own, ...(storeMergeMs !== null && { storeMergeMs }) } });
       }
       world.until('settled', () => world.isSettled && world.up.length === ABC.length, 20_000);

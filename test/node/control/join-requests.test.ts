@@ -37,7 +37,7 @@ const founders = [1, 2].map((id) => ({ ...peer(id), id }));
 const clusterMap = bootstrapMap({
   clusterId: '1'.repeat(16),
   clusterName: 'test',
-  clusterVersion: 1,
+  clusterVersion: 9,
   foundedAtSeconds: 1,
   partitions: 1,
   replicas: 2,
@@ -83,7 +83,7 @@ test('R3: a delayed join request from before a restart is ignored', (t) => {
 
 test("R3: a join request is ignored unless it comes from the same run of the node's process as the current connection", (t) => {
   const { requests, proposed, peers } = setUp();
-  peers.add('n2:1', { nodeId: 2, clusterId: '', incarnation: new Uint8Array(8).fill(0xcd), protocolVersion: 1 });
+  peers.add('n2:1', { nodeId: 2, clusterId: '', incarnation: new Uint8Array(8).fill(0xcd), protocolVersion: 9 });
   requests.onRequest(peer(2, { incarnation: 'ab'.repeat(8) }), clusterMap);
   t.deepEqual(proposed, []);
   requests.onRequest(peer(2, { incarnation: 'cd'.repeat(8) }), clusterMap);

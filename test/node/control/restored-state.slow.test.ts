@@ -1,6 +1,8 @@
 // L2: tokens and revisions grow even when the durable state of the cluster goes back in time.
+
 import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { storedAt } from '../support/old-directories.ts';
 import {
   LOCAL_BEHIND,
   LOCAL_THROUGH,
@@ -146,12 +148,14 @@ scenario("L2: restoring one follower's disk from a backup does not change the Ra
 
 scenario(
   'L2: fencing tokens still increase after a state directory from before an upgrade is restored',
-  { ...IN_MEMORY, nodes: 1, isUpgraded: true, isObserved: false },
+  { ...IN_MEMORY, nodes: 1, isObserved: false },
   async (t, c) => {
-    t.is(c.map.settings.clusterVersion, 1);
     await c.stop();
+    for (const { disk } of c.seats) disk.wipe();
+    storedAt(1).prepare?.(c);
     const restore = snapshotVolumes(c.seats);
     await c.start();
+    t.like(c.logged('cluster version raised')[0], { from: 1 });
     const last = await nextToken(c);
     await c.stop();
     restore();

@@ -117,7 +117,7 @@ test('a node whose log has the raise starts beside an old node and an old hold, 
   for (const node of nodesOf(world)) node.start();
   world.until('all have joined', () => world.isSettled);
   a.restart();
-  t.is(versionOf(a), 8, 'the log has not been replayed yet');
+  t.is(a.clusterMaps[0]?.settings.clusterVersion, 8);
   linkToHolder(a, 'c:1', 8);
   a.plane?.dialFailed('b:1', TOO_OLD);
   world.until('it has joined again', () => world.isSettled);

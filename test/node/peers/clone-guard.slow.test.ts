@@ -1,12 +1,10 @@
 /** H37 in the simulator: a clone never replaces an original that it has seen serving, and a move needs no operator. */
-import { VERSION_8 } from '../../../src/base/versions.ts';
 import type { UpNode } from '../../../src/client/admin/health.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { clusterWarnings } from '../../../src/http/status/cluster-warnings.ts';
 import { clusterSummary } from '../../../src/node/admin/cluster-facts.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
 import type { Node } from '../../../src/node/node.ts';
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../../tools/simulate/scenario/wholeness.ts';
 import {

@@ -206,11 +206,28 @@ test('a source file without a header comment is reported', (t) => {
   t.deepEqual(judge({ 'cli/a.ts': '#!/usr/bin/env node\n/** A. */\n' }), []);
 });
 
-test('a version constant that names no feature is reported outside base/versions.ts', (t) => {
-  const text = `${comment}const a = [VERSION_8, WATCH_VERSION, VERSION_MAX];`;
-  t.deepEqual(judge({ 'lock/a.ts': text, 'base/versions.ts': text }), [
-    'src/lock/a.ts:2 uses VERSION_8; name the feature in base/versions.ts',
-  ]);
+test('an old protocol version is reported outside cluster/', (t) => {
+  const uses = [
+    'link.version < 8',
+    '(settings?.clusterVersion ?? 0) >= 5',
+    '2 === peer.protocolVersion',
+    'WATCH_VERSION = 5',
+    '{ minVersion: 7 }',
+  ];
+  for (const use of uses) {
+    const text = `${comment}const a = ${use};`;
+    const found = judge({ 'lock/a.ts': text, 'cluster/a.ts': text });
+    t.regex(found.join('\n'), /^src\/lock\/a.ts:2 uses an old protocol version[^\n]*$/, use);
+  }
+  const imports = {
+    'node/a.ts': `${comment}import { A } from '../cluster/versions.ts';`,
+    'cluster/versions.ts': comment,
+  };
+  t.regex(judge(imports).join(), /^src\/node\/a.ts:2 uses an old protocol version/);
+  t.deepEqual(
+    judge({ 'lock/a.ts': `${comment}const a = [link.version < 10, { minVersion: 10 }, map.version > 0];` }),
+    [],
+  );
 });
 
 test('unexpected entries in the top-level directory are reported', (t) => {
