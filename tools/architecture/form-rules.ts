@@ -25,7 +25,7 @@ export function spreadRule(tree: SourceTree): Violation[] {
 }
 
 const OLD_VERSION = String.raw`[1-${PROTOCOL_VERSION_OLDEST - 1}]\b(?!\.\d)`;
-const VERSION_NAME = String.raw`\w*(?:[vV]ersion|VERSION|[pP]rotocol)\w*`;
+const VERSION_NAME = String.raw`\b(?!mapVersion)\w*(?:[vV]ersion|VERSION)\b`;
 const OPERATOR = String.raw`\s*(?:[<>]=?|[!=]==)\s*`;
 const oldVersionUse = new RegExp(
   [
@@ -39,7 +39,12 @@ const oldVersionUse = new RegExp(
 );
 
 /** The files whose small version numbers belong to a stored format or another protocol. */
-const otherVersions: readonly string[] = [];
+const otherVersions: readonly string[] = [
+  'client/namespaces/schema.ts', // Standard Schema
+  'gossip/core/wire/handshake.ts', // The gossip protocol
+  'redis/lua/redis-library.ts', // RESP
+  'state/snapshot/layout.ts', // The format of partition snapshots
+];
 
 /** Reports code outside cluster/ that imports, defines or compares with a protocol version that is no longer supported. */
 export function oldVersionRule(tree: SourceTree): Violation[] {

@@ -144,6 +144,7 @@ for (const isWiped of [false, true])
 scenario(
   'H38: a hold of an unsupported version acts as a hold of the oldest supported one, with a warning',
   {
+    ...storedAt(8),
     prepare: (c) => {
       storedAt(8).prepare?.(c);
       for (const seat of c.seats) seat.build = heldAt(8);

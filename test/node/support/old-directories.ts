@@ -1,7 +1,13 @@
 /** Lets a scenario start from the state directories that an earlier release has left. */
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { drawOldDirectories } from '../../../tools/simulate/worlds/old-directories.ts';
 import type { Setup } from './stored-cluster.ts';
 
+/** The cluster has no store, so it accepts the loss of its empty partitions. */
 export function storedAt(version: number): Setup {
-  return { prepare: ({ sim }) => drawOldDirectories({ pick: () => version } as never, sim, []) };
+  const own = { ...defaultSettings.own, onLoss: 'empty' } as const;
+  return {
+    clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, onLoss: 'empty', own },
+    prepare: ({ sim }) => drawOldDirectories({ pick: () => version } as never, sim, []),
+  };
 }
