@@ -1,5 +1,6 @@
 /** `keyval get KEY…` prints the values of one or more keys. */
 
+import stringWidth from 'string-width';
 import { previewCollection } from '../../base/packed-preview.ts';
 import { printable } from '../../base/printable.ts';
 import type { Entry } from '../../client/connection/reply-decoders.ts';
@@ -67,9 +68,10 @@ function displayed(value: Uint8Array): Uint8Array {
   const preview = process.stdout.isTTY ? previewCollection(value) : null;
   if (preview === null) return value;
   const rows = preview.rows.map((row) => row.map((cell) => printable(cell, 'exact')));
-  const width = rows.reduce((widest, [first = '']) => Math.max(widest, Math.min(first.length, COLUMN_WIDTH_MAX)), 0);
-  const lines = rows.map(([first = '', second]) =>
-    second === undefined ? first : `${first.padEnd(width)}  ${second}`,
+  const widths = rows.map(([first = '']) => Math.min(stringWidth(first), COLUMN_WIDTH_MAX));
+  const width = widths.reduce((widest, one) => Math.max(widest, one), 0);
+  const lines = rows.map(([first = '', second], at) =>
+    second === undefined ? first : `${first}${' '.repeat(width - (widths[at] as number))}  ${second}`,
   );
   return Buffer.from([preview.summary, ...lines].join('\n  '));
 }

@@ -1,9 +1,11 @@
 /** Formats tables, byte sizes and durations for human-readable output. */
+import stringWidth from 'string-width';
 import { printable } from '../../base/printable.ts';
 import { terminalWidth } from './streams.ts';
 
 /** The largest part of a line that the first column of a split table may take. */
 const NAME_SHARE_MAX = 0.6;
+const GAP = 2;
 const INDENT = '  ';
 const PIPED_WIDTH = 100;
 const WIDTH_MIN = 20;
@@ -14,18 +16,42 @@ export function reportWidth(): number {
   return Number.isFinite(width) ? Math.max(WIDTH_MIN, width) : PIPED_WIDTH;
 }
 
+/** Text with the number of terminal columns that it occupies. Measuring text other than ASCII is slow, so it is done once. */
+interface Measured {
+  readonly text: string;
+  readonly width: number;
+}
+
+function measure(cells: readonly (readonly string[])[]): Measured[][] {
+  return cells.map((row) => row.map((cell) => printable(cell)).map((text) => ({ text, width: stringWidth(text) })));
+}
+
+/** Returns the text of a table, and the width of its longest line without trailing spaces. */
+function layOut(rows: readonly (readonly Measured[])[]): Measured {
+  const widths: number[] = [];
+  for (const row of rows)
+    for (const [at, cell] of row.slice(0, -1).entries()) widths[at] = Math.max(widths[at] ?? 0, cell.width);
+  let widest = 0;
+  const lines = rows.map((row) => {
+    let line = '';
+    let lineWidth = 0;
+    for (const [at, { text, width }] of row.entries()) {
+      const padding = at === row.length - 1 ? 0 : (widths[at] as number) - width + GAP;
+      if (text !== '') widest = Math.max(widest, lineWidth + width);
+      line += text + ' '.repeat(padding);
+      lineWidth += width + padding;
+    }
+    return line;
+  });
+  return { text: lines.join('\n'), width: widest };
+}
+
 /**
  * Formats rows as left-aligned columns separated by two spaces. The last column is not padded. Control characters in
  * cells are escaped.
  */
 export function table(cells: readonly (readonly string[])[]): string {
-  const rows = cells.map((row) => row.map((cell) => printable(cell)));
-  const widths: number[] = [];
-  for (const row of rows)
-    for (const [at, cell] of row.slice(0, -1).entries()) widths[at] = Math.max(widths[at] ?? 0, cell.length);
-  return rows
-    .map((row) => row.map((cell, at) => (at === row.length - 1 ? cell : cell.padEnd(widths[at] ?? 0))).join('  '))
-    .join('\n');
+  return layOut(measure(cells)).text;
 }
 
 /**
@@ -37,20 +63,20 @@ export function fittedTable(
   optionalColumns: readonly string[],
   width: number = terminalWidth(),
 ): string {
-  let visibleRows = rows;
-  let text = table(visibleRows);
+  let visibleRows = measure(rows);
+  let fitted = layOut(visibleRows);
   const dropped: string[] = [];
   for (const heading of optionalColumns) {
-    if (widthOf(text) <= width) break;
-    const column = visibleRows[0]?.indexOf(heading) ?? -1;
+    if (fitted.width <= width) break;
+    const column = visibleRows[0]?.findIndex(({ text }) => text === heading) ?? -1;
     if (column < 0) continue;
     visibleRows = visibleRows.map((row) => row.filter((_, at) => at !== column));
-    text = table(visibleRows);
+    fitted = layOut(visibleRows);
     dropped.push(heading);
   }
   return dropped.length === 0
-    ? text
-    : `${text}\n(terminal too narrow for ${dropped.join(', ')}; see \`--output json\`)`;
+    ? fitted.text
+    : `${fitted.text}\n(terminal too narrow for ${dropped.join(', ')}; see \`--output json\`)`;
 }
 
 /**
@@ -58,19 +84,21 @@ export function fittedTable(
  * each of which repeats the first column. The first row holds the headings.
  */
 export function splitTable(cells: readonly (readonly string[])[], width: number): string {
-  const unsplit = table(cells);
-  if (widthOf(unsplit) <= width) return unsplit;
-  const names = cells.map(([name = '']) => printable(name));
+  const rows = measure(cells);
+  const unsplit = layOut(rows);
+  if (unsplit.width <= width) return unsplit.text;
+  const blank = { text: '', width: 0 };
+  const names = rows.map(([name = blank]) => name);
   // Names that would leave little space for the other columns get lines of their own.
-  const hasNameLines = names.some((name) => name.length > NAME_SHARE_MAX * width);
-  const partOf = (from: number, to: number): string =>
-    table(cells.map((row, at) => [hasNameLines ? '' : (names[at] as string), ...row.slice(from, to)]));
+  const hasNameLines = names.some((name) => name.width > NAME_SHARE_MAX * width);
+  const partOf = (from: number, to: number): Measured =>
+    layOut(rows.map((row, at) => [hasNameLines ? blank : (names[at] as Measured), ...row.slice(from, to)]));
   const columns = cells[0]?.length ?? 0;
   const parts: string[] = [];
   for (let from = 1, to = 2; from < columns; from = to, to += 1) {
-    while (to < columns && widthOf(partOf(from, to + 1)) <= width) to += 1;
-    const lines = partOf(from, to).split('\n');
-    parts.push(lines.map((line, at) => (hasNameLines ? `${names[at]}\n${line}` : line)).join('\n'));
+    while (to < columns && partOf(from, to + 1).width <= width) to += 1;
+    const lines = partOf(from, to).text.split('\n');
+    parts.push(lines.map((line, at) => (hasNameLines ? `${names[at]?.text}\n${line}` : line)).join('\n'));
   }
   return parts.join('\n\n');
 }
@@ -97,10 +125,6 @@ export function wrapLines(text: string, width: number): string {
 /** Joins the paragraphs that are not empty, with a blank line between them. */
 export function joinParagraphs(paragraphs: readonly string[]): string {
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
-}
-
-function widthOf(text: string): number {
-  return text.split('\n').reduce((widest, line) => Math.max(widest, line.trimEnd().length), 0);
 }
 
 const CELL_LENGTH_MAX = 64;

@@ -21,6 +21,26 @@ test('table pads each column except the last to its widest cell', (t) => {
   t.is(table([]), '');
 });
 
+test('table aligns wide characters, emoji and combining marks by the columns that they occupy', (t) => {
+  const keys = ['KEY', '注文/東京', '👩‍👩‍👧', 'e\u0301'];
+  t.deepEqual(table(keys.map((key) => [key, '1'])).split('\n'), [
+    'KEY        1',
+    '注文/東京  1',
+    '👩‍👩‍👧         1',
+    'e\u0301          1',
+  ]);
+});
+
+test('fittedTable and splitTable count a Japanese character as two columns', (t) => {
+  const rows = [
+    ['KEY', 'A', 'B'],
+    ['東京都', '1', '2'],
+  ];
+  t.is(fittedTable(rows, ['B'], 12), table(rows));
+  t.regex(fittedTable(rows, ['B'], 11), /too narrow for B/);
+  t.is(splitTable(rows, 11), 'KEY     A\n東京都  1\n\nKEY     B\n東京都  2');
+});
+
 test('fittedTable drops columns until the table fits the terminal, and lists the dropped ones', (t) => {
   const rows = [
     ['NODE', 'KEYS', 'AGE', 'STATE'],
