@@ -73,7 +73,10 @@ export class LineReader {
     this.#ttlGiven = false;
     this.ttlMs = 0;
     if (this.#skipWhitespace() === end) return LineStatus.empty;
-    return this.#parseLine() ? LineStatus.row : LineStatus.invalid;
+    if (this.#parseLine()) return LineStatus.row;
+    if (this.#bytes.subarray(start, end).includes(0))
+      this.fail('the line contains a NUL character, as UTF-16 without a byte order mark does; save the input as UTF-8');
+    return LineStatus.invalid;
   }
 
   /** Records a parse error in `code` and `message`, and returns false. */
@@ -90,7 +93,7 @@ export class LineReader {
 
   #parseLine(): boolean {
     const valid = this.#allValid || isUtf8(this.#bytes.subarray(this.#lineStart, this.#end));
-    if (!valid) return this.fail('the line is not valid UTF-8; use key64 or value64 for binary data');
+    if (!valid) return this.fail('the line is not valid UTF-8; convert it, or use key64 or value64 for binary data');
     if (!this.#consume(OPEN)) return this.#expected("'{'");
     if (!this.#parseFields()) return false;
     if (this.#skipWhitespace() !== this.#end) return this.#expected('the end of the line');

@@ -5,6 +5,7 @@
 
 import * as v from 'valibot';
 import { describeValue } from '../base/option-table.ts';
+import { decodeText, type EncodingError } from '../base/text-decoding.ts';
 import type { AtomicOperation, AtomicResult } from '../client/transactions/operations.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
@@ -124,11 +125,10 @@ function parseDocument(input: Uint8Array | string): unknown {
 }
 
 function decode(bytes: Uint8Array): string {
-  const encoding = bytes[0] === 0xff ? 'utf-16le' : bytes[0] === 0xfe ? 'utf-16be' : 'utf-8';
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch {
-    throw usage('the transaction is not valid UTF-8; convert it, or pass binary data in base64, as in value64');
+    return decodeText(bytes);
+  } catch (error) {
+    throw usage(`the transaction ${(error as EncodingError).message}, and pass binary data in base64, as in value64`);
   }
 }
 

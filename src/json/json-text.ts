@@ -145,11 +145,19 @@ function* walk(text: string, sought: JsonPath, tokensMax: number = Number.POSITI
   return found;
 }
 
+type ParseErrorCode = Parameters<typeof printParseErrorCode>[0];
+
+/** Explains the error that jsonc-parser has reported at `offset`. */
+export function describeSyntaxError(code: ParseErrorCode, text: string, offset: number): string {
+  const isAfterComma = /[}\]]/.test(text[offset] ?? '') && text.slice(0, offset).trimEnd().endsWith(',');
+  return isAfterComma
+    ? 'JSON does not allow a trailing comma'
+    : (MESSAGES[printParseErrorCode(code)] ?? 'invalid JSON');
+}
+
 function firstSyntaxError(text: string): JsonSyntaxError {
-  const onError = (code: Parameters<typeof printParseErrorCode>[0], offset: number): never => {
-    const isAfterComma = /[}\]]/.test(text[offset] ?? '') && text.slice(0, offset).trimEnd().endsWith(',');
-    const message = isAfterComma ? 'JSON does not allow a trailing comma' : MESSAGES[printParseErrorCode(code)];
-    throw new JsonSyntaxError(message ?? 'invalid JSON', text, offset);
+  const onError = (code: ParseErrorCode, offset: number): never => {
+    throw new JsonSyntaxError(describeSyntaxError(code, text, offset), text, offset);
   };
   try {
     visit(text, { onError }, { disallowComments: true });

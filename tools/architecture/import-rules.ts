@@ -78,6 +78,8 @@ const clientMayLoad = [
   'errors.ts',
   'waiting.ts',
   ...clientEdges,
+  // The build inlines the one function that the client uses.
+  '@exodus/bytes/encoding-lite.js',
 ];
 
 /** Reports any server code or package that the client's entry point loads, directly or indirectly. */

@@ -33,7 +33,6 @@ export const clientEdges: readonly string[] = [
   'io/tls/tls-client.ts',
   'io/tls/tls-context.ts',
   'io/fs/watched-file.ts',
-  'io/fs/text-encoding.ts',
   'io/fs/file-errors.ts',
   'io/process/clock.ts',
   'io/process/random.ts',
@@ -46,6 +45,7 @@ const coreFolders: readonly string[] = cores.map((core) => `${core}/`);
 export const layers: readonly Layer[] = [
   { files: 'errors.ts', may: [] },
   { files: 'waiting.ts', may: ['base/', 'errors.ts'] },
+  { files: 'base/text-decoding.ts', may: ['@exodus/bytes/encoding-lite.js'] },
   { files: 'base/', may: ['base/'] },
   // cluster/ raises old maps to the oldest protocol version, and builds the first map from a bootstrap proposal.
   {
@@ -119,7 +119,7 @@ export const layers: readonly Layer[] = [
   ...clientEdges.map(
     (files): Layer => ({
       files,
-      may: ['base/ports.ts', 'errors.ts', ...clientEdges],
+      may: ['base/ports.ts', 'base/text-decoding.ts', 'errors.ts', ...clientEdges],
       mayTypes: ['ws'],
       builtins: 'all',
     }),
@@ -141,6 +141,7 @@ export const layers: readonly Layer[] = [
       'base/ports.ts',
       'base/printable.ts',
       'base/shares.ts',
+      'base/text-decoding.ts',
       'base/turn.ts',
       'bulk/',
       'gossip/core/limits.ts',

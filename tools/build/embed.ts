@@ -6,7 +6,7 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { noticeOf } from './embedded-libraries.ts';
+import { type EmbeddedLibrary, noticeOf } from './embedded-libraries.ts';
 
 interface Bundler {
   buildSync(options: Readonly<Record<string, unknown>>): { readonly outputFiles: readonly { readonly text: string }[] };
@@ -16,14 +16,15 @@ const require = createRequire(import.meta.url);
 
 /**
  * Rewrites the compiled modules in `dist` to inline what they would load at run time: the package version, `ws`,
- * croner, jsonc-parser, the Lua interpreter, the dashboard, and the script of the lease renewal worker.
+ * croner, jsonc-parser, `getBOMEncoding`, the Lua interpreter, the dashboard, and the lease renewal worker's script.
  */
 export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
   embedCroner(join(dist, 'client/recipes/schedule-croner.js'));
-  embedJsonc(join(dist, 'json/jsonc.js'));
+  inlineImports(join(dist, 'json/jsonc.js'), 'jsonc-parser');
+  inlineImports(join(dist, 'base/text-decoding.js'), '@exodus/bytes');
   await embedLua(join(dist, 'io/lua/wasm-file.js'));
   const { bundleUi } = await import('./ui.ts');
   rewrite(dist, 'io/http/ui-files', () => ({ uiFiles: bundleUi(root) }));
@@ -63,11 +64,20 @@ function embedCroner(file: string): void {
   writeFileSync(file, `export function evaluateCroner() {\n${body}\n}\n`);
 }
 
-/** Inlines the ES module build of jsonc-parser, with its licence. */
-function embedJsonc(file: string): void {
+/** Inlines what the module `file` imports from the ES module build of `library`, with its licence. */
+function inlineImports(file: string, library: EmbeddedLibrary): void {
   if (!existsSync(file)) return;
-  const code = bundle(file, { format: 'esm', mainFields: ['module'] });
-  writeFileSync(file, `/*! ${noticeOf('jsonc-parser')}*/\n${code}`);
+  // esbuild declares everything with `var`, but a chunk may export only constants (constants.ts).
+  const code = bundle(file, { format: 'esm', mainFields: ['module'] }).replace(
+    /export\{(.*?)\};\s*$/,
+    (_, list: string) =>
+      list
+        .split(',')
+        .map((specifier) => specifier.split(' as '))
+        .map(([local, name = local]) => `const ${name}$inlined = ${local};\nexport { ${name}$inlined as ${name} };\n`)
+        .join(''),
+  );
+  writeFileSync(file, `/*! ${noticeOf(library)}*/\n${code}`);
 }
 
 /** Inlines the Lua interpreter, which the module `file` reads, verifies and patches. */

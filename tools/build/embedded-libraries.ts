@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path';
 
 /** The path of each library's licence in its package. */
 const LICENCE_FILES = {
+  '@exodus/bytes': 'LICENSE',
   croner: 'LICENSE',
   diff: 'LICENSE',
   'jsonc-parser': 'LICENSE.md',
@@ -24,7 +25,7 @@ const LUA_NOTICE = '\nIt contains Lua 5.1.5, Copyright (C) 1994-2012 Lua.org, PU
 
 /** Returns a line with the library's name and installed version, followed by its licence. */
 export function noticeOf(name: EmbeddedLibrary): string {
-  const entry = createRequire(import.meta.url).resolve(name);
+  const entry = createRequire(import.meta.url).resolve(name === '@exodus/bytes' ? `${name}/encoding-lite.js` : name);
   const read = (file: string): string => readFileSync(join(packageFolder(entry, name), file), 'utf8');
   const { version } = JSON.parse(read('package.json')) as { readonly version: string };
   return `${name} ${version}\n${read(LICENCE_FILES[name])}${name === 'wasmoon-lua5.1' ? LUA_NOTICE : ''}`;

@@ -3,7 +3,9 @@
  * endings, a single JSON array of rows, and pretty-printed rows that span several lines. The input is converted as a
  * stream.
  */
-import { encodingOfJson } from '../../io/fs/text-encoding.ts';
+import { legacyHookDecode } from '@exodus/bytes/encoding-lite.js';
+import { createDecoder, type Decoder } from '../../base/text-decoding.ts';
+import { KeyvalError } from '../../errors.ts';
 
 const LINE_FEED = 0x0a;
 const CARRIAGE_RETURN = 0x0d;
@@ -29,11 +31,17 @@ interface Layout {
 }
 
 export class RowLines {
+  readonly #encoding: string | undefined;
   /** The first bytes of the input, buffered until its encoding and layout can be detected. */
   #head: Uint8Array = NOTHING;
-  /** The decoder for UTF-16 input, or null if the input is UTF-8. */
-  #decoder: InstanceType<typeof TextDecoder> | null = null;
+  /** The decoder for UTF-16 input, or null for UTF-8, which is validated line by line when the rows are parsed. */
+  #decoder: Decoder | null = null;
   #layout: Layout | null = null;
+
+  /** `encoding` applies to an input without a byte order mark. The default is UTF-8. */
+  constructor(encoding?: string) {
+    this.#encoding = encoding;
+  }
 
   /** The unit of positions in error messages: rows for arrays and pretty-printed JSON, otherwise lines. */
   get unit(): 'line' | 'row' {
@@ -80,14 +88,14 @@ export class RowLines {
    */
   #detectLayout(isFinal: boolean): Uint8Array {
     const head = this.#head;
-    const encoding = encodingOfJson(head);
-    const start = new TextDecoder(encoding).decode(head.subarray(0, HEAD_BYTES_MAX), { stream: true });
+    const start = legacyHookDecode(head.subarray(0, HEAD_BYTES_MAX), this.#encoding).replace(/\ufffd$/, '');
     const rowsAt = start.search(/["{}[\]]/);
     const rows = rowsAt < 0 ? '' : start.slice(rowsAt);
     if (!isFinal && (head.length < 2 || /^(\{\s*)?$/.test(rows))) return NOTHING;
     const above = start.slice(0, Math.max(0, rowsAt));
     const isApart = above.trim() === '' || /[\r\n]/.test(above.slice(above.trimEnd().length));
-    if (encoding !== 'utf-8') this.#decoder = new TextDecoder(encoding);
+    const decoder = createDecoder(head, this.#encoding);
+    if (decoder.encoding !== 'utf-8') this.#decoder = decoder;
     if (isApart && rows.startsWith('[')) this.#layout = new Documents(true);
     else this.#layout = isApart && /^\{[ \t]*[\r\n]/.test(rows) ? new Documents(false) : new Lines();
     this.#head = NOTHING;
@@ -103,14 +111,20 @@ export class RowLines {
     ]);
   }
 
-  #decoded(block: Uint8Array): Uint8Array {
-    return this.#decoder === null ? block : Buffer.from(this.#decoder.decode(block, { stream: true }));
+  /** Converts a block to UTF-8. Throws KV_BAD_REQUEST if it is invalid UTF-16. */
+  #decoded(block: Uint8Array, isLast = false): Uint8Array {
+    try {
+      return this.#decoder === null ? block : Buffer.from(this.#decoder.decode(block, { stream: !isLast }));
+    } catch (cause) {
+      const problem = 'the input is not valid UTF-16, so it is damaged or truncated; export it again, as UTF-8';
+      throw new KeyvalError('KV_BAD_REQUEST', problem, { cause });
+    }
   }
 
   #end(): Uint8Array {
     const last = this.#layout === null ? this.#detectLayout(true) : NOTHING;
     const layout = this.#layout as Layout | null;
-    const rest = this.#decoder === null ? NOTHING : Buffer.from(this.#decoder.decode());
+    const rest = this.#decoded(NOTHING, true);
     return Buffer.concat([last, layout?.take(rest) ?? NOTHING, layout?.end() ?? NOTHING]);
   }
 }

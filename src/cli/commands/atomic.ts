@@ -4,7 +4,6 @@ import type { AtomicOperation, AtomicResult } from '../../client/transactions/op
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../../documents/atomic-json.ts';
 import { ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { readSmallFile } from '../../io/fs/files.ts';
-import { encodingOfJson } from '../../io/fs/text-encoding.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
@@ -61,19 +60,9 @@ async function readDocument(file: string | undefined, text: string | undefined):
   if (text !== undefined) return text;
   if (file === undefined && process.stdin.isTTY)
     throw usage('missing operations; pass FILE or --operations JSON, or - to type them');
-  if (file === undefined || file === '-') return decodeIfUtf16(await readInput(ATOMIC_JSON_BYTES_MAX));
+  if (file === undefined || file === '-') return await readInput(ATOMIC_JSON_BYTES_MAX);
   if (/^\s*(\[\s*\{|\{\s*")/.test(file)) throw usage('FILE must be the name of a file; pass JSON with --operations');
-  return decodeIfUtf16(await readSmallFile(file, ATOMIC_JSON_BYTES_MAX, 'FILE'));
-}
-
-/** Decodes UTF-16, which needs no byte order mark here. Returns any other input unchanged. */
-function decodeIfUtf16(bytes: Uint8Array): Uint8Array | string {
-  const encoding = encodingOfJson(bytes);
-  try {
-    return encoding === 'utf-8' ? bytes : new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch (cause) {
-    throw new KeyvalError('KV_USAGE', 'the transaction is neither UTF-8 nor UTF-16; save it as UTF-8', { cause });
-  }
+  return await readSmallFile(file, ATOMIC_JSON_BYTES_MAX, 'FILE');
 }
 
 /** Prints which operation prevented the commit, if the format is JSON, and rethrows the error. */

@@ -1,8 +1,9 @@
 /** `keyval policy ACTION` lists and changes the policies of prefixes, such as their memory quotas. */
 import { counted } from '../../base/counted.ts';
 import { POLICIES_MAX, type Policy, type PolicyChange } from '../../base/policies.ts';
+import { decodeText } from '../../base/text-decoding.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { encodingOfJson } from '../../io/fs/text-encoding.ts';
+import { describeFileError, unusableFile } from '../../io/fs/file-errors.ts';
 import { FILE_BYTES_MAX, readNamedFile } from '../../io/fs/watched-file.ts';
 import { parseChange, parsePolicyFile } from '../policy/changes.ts';
 import { policyTable } from '../policy/quota-table.ts';
@@ -157,5 +158,9 @@ async function load({ operands: [path], values, format }: Invocation): Promise<v
 async function readText(path: string): Promise<string> {
   if (path !== '-') return readNamedFile({ option: 'policy load', path });
   const bytes = await readInput(FILE_BYTES_MAX);
-  return new TextDecoder(encodingOfJson(bytes)).decode(bytes);
+  try {
+    return decodeText(bytes);
+  } catch (cause) {
+    throw unusableFile('policy load', describeFileError('standard input', cause), cause);
+  }
 }

@@ -4,7 +4,7 @@
  */
 import { decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';
-import { JsonCursor } from './json-cursor.ts';
+import { readEntries } from './json-values.ts';
 import type { RowSet } from './row-set.ts';
 
 /** JSON fields that produce no "left out" warning, because they are imported or only matter inside Consul. */
@@ -15,9 +15,7 @@ const UNREPORTED = new Set(['key', 'value', 'createindex', 'modifyindex', 'locki
  * @throws InputError if the input is malformed or ambiguous.
  */
 export function readConsul(text: string, rows: RowSet, isDetected: boolean): void {
-  const json = new JsonCursor(text);
-  for (const _ of json.entries()) {
-    const { line, members } = json.object();
+  readEntries(text, {}, (line, members) => {
     const key = members.get('key');
     if (typeof key !== 'string') throw new InputError(line, "the entry has no 'key' that is a string");
     if (!members.has('value')) throw new InputError(line, `the entry ${quoted(key)} has no 'value'`);
@@ -29,11 +27,11 @@ export function readConsul(text: string, rows: RowSet, isDetected: boolean): voi
     const value = decodeBase64(members.get('value') ?? '', `the value of ${quoted(key)}`, line);
     if (key.endsWith('/') && value.length === 0) {
       rows.remark(line, "left out: folders, which are keys that end with '/' and have no value");
-      continue;
+      return;
     }
     for (const [name, content] of members) {
       if (content && !UNREPORTED.has(name)) rows.remark(line, `left out: the member ${quoted(name)}`);
     }
     rows.add({ line, key, value });
-  }
+  });
 }

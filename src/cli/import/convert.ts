@@ -5,16 +5,18 @@
  * A CSV file at the limits for bytes and keys takes about 1.2 GiB of memory. A key with two different values is an
  * error, except in `.env` files and listings, where the last value wins.
  */
+import { legacyHookDecode, TextDecoder } from '@exodus/bytes/encoding.js';
+import { createDecoder, type Decoder, decodeText, EncodingError } from '../../base/text-decoding.ts';
 import { KeyvalError } from '../../errors.ts';
 import { readConsul } from './consul.ts';
 import { readEnv } from './env.ts';
 import { readEtcd } from './etcd.ts';
 import { readFlatJson } from './flat-json.ts';
 import { InputError } from './input-error.ts';
+import { LineCounter } from './line-counter.ts';
 import { readListing } from './listing.ts';
 import type { InputFormat, InputOptions } from './options.ts';
 import { RowSet } from './row-set.ts';
-import { decodeText, encodingOf } from './text.ts';
 
 export type ConvertedFormat = Exclude<InputFormat, 'ndjson'>;
 
@@ -41,11 +43,11 @@ export const formatNames: Readonly<Record<ConvertedFormat, string>> = {
  */
 export async function convert(bytes: Uint8Array, format: ConvertedFormat, options: InputOptions): Promise<Conversion> {
   const rows = new RowSet(options.force === true);
-  const encoding = encodingOf(bytes, options.encoding);
-  const details = [encoding.toUpperCase()];
+  const decoder = createDecoder(bytes, options.encoding, TextDecoder);
+  const details = [decoder.encoding.toUpperCase()];
   let found = format;
   try {
-    const text = decodeText(bytes, encoding);
+    const text = decodeInput(bytes, decoder);
     if (format === 'listing') readListing(text, rows);
     else if (format === 'json') readFlatJson(text, rows);
     else if (format === 'consul') readConsul(text, rows, options.format === undefined);
@@ -63,4 +65,20 @@ export async function convert(bytes: Uint8Array, format: ConvertedFormat, option
   }
   if (format === 'consul' || format === 'etcd') details.push('base64 decoded');
   return { format: found, description: `${formatNames[found]} (${details.join(', ')})`, rows };
+}
+
+/**
+ * Decodes the input. A legacy encoding is never guessed, because most bytes are valid in all of them.
+ * @throws InputError with the first line that has a NUL character or cannot be decoded.
+ */
+function decodeInput(bytes: Uint8Array, decoder: Decoder): string {
+  try {
+    return decodeText(bytes, decoder);
+  } catch (error) {
+    if (!(error instanceof EncodingError)) throw error;
+    const lossy = legacyHookDecode(bytes, decoder.encoding);
+    const line = new LineCounter(lossy).lineAt(lossy.search(/[\0\ufffd]/));
+    const fix = 'or specify its encoding, for example --encoding windows-1252 or --encoding utf-16le';
+    throw new InputError(line, `the text ${error.message}, ${fix}`);
+  }
 }

@@ -5,9 +5,9 @@
 import { basename } from 'node:path';
 import { isAssignment } from './env.ts';
 import { InputError } from './input-error.ts';
-import { JsonCursor, normalizeName } from './json-cursor.ts';
+import { isEntry, type JsonValue, TruncatedJsonError, visitJson } from './json-values.ts';
 import type { InputFormat } from './options.ts';
-import { hasSeparator, isHeader, SEPARATOR_LINE } from './table-layout.ts';
+import { hasSeparator, isHeader, normalizeName, SEPARATOR_LINE } from './table-layout.ts';
 
 /** The number of leading characters examined to detect the format of input that does not start with JSON. */
 export const SAMPLE_LENGTH = 65_536;
@@ -32,11 +32,11 @@ const FORMAT_BY_MEMBER: ReadonlyMap<string, InputFormat> = new Map([
  * `isFinal` means that no more text will be supplied; the result is then never null.
  */
 export function detectFormat(head: string, path: string, isFinal: boolean): InputFormat | null {
-  if (startsJson(head, 0)) return detectJson(head, 0, isFinal);
+  if (startsJson(head, 0)) return detectJson(head, isFinal);
   const sample = head.slice(0, SAMPLE_LENGTH);
   const named = formatOfName(basename(path));
   const start = named === null ? findJsonBelowTitle(sample) : -1;
-  if (start >= 0) return detectJson(head, start, isFinal);
+  if (start >= 0) return detectJson(head.slice(start), isFinal);
   if (!isFinal && head.length < SAMPLE_LENGTH) return null;
   const lines = sample.split(/[\r\n]+/).filter((line) => !/^\s*(#\s|#?$)/.test(line));
   const first = lines.find((line) => !line.trimStart().startsWith('#')) ?? '';
@@ -73,36 +73,44 @@ function findJsonBelowTitle(sample: string): number {
   return -1;
 }
 
-function detectJson(text: string, start: number, isFinal: boolean): InputFormat | null {
-  const json = new JsonCursor(text, start);
-  const isObject = json.peek() === '{';
+/** Stops the parser as soon as the result is known. */
+class Detection {
+  readonly format: InputFormat | null;
+
+  constructor(format: InputFormat | null) {
+    this.format = format;
+  }
+}
+
+function detectJson(text: string, isFinal: boolean): InputFormat | null {
   const names: string[] = [];
-  const mayBeFlat = (): boolean => isObject && !names.some((name) => ROW_MEMBER.test(name));
+  const mayBeFlat = (): boolean => /^\s*\{/.test(text) && !names.some((name) => ROW_MEMBER.test(name));
   let hasStrings = false;
+  const onStart = ({ type, parent, name: exactName, start }: JsonValue): void => {
+    if (parent?.type !== 'object' || !isEntry(parent)) return;
+    const name = normalizeName(exactName);
+    const isList = name === 'kvs' && (type === 'array' || type === 'null');
+    if (isList || (name === 'header' && /^\{\s*"cluster_id"/.test(text.slice(start, start + 64))))
+      throw new Detection('etcd');
+    names.push(name);
+  };
+  const onEnd = (value: JsonValue): void => {
+    if (!isEntry(value)) return;
+    if (value.type === 'string') hasStrings = true;
+    // If more text follows an object that is not a row, the object is an invalid line of NDJSON.
+    else if (mayBeFlat() && text.slice(value.end).trim() === '') throw new Detection(isFinal ? 'json' : null);
+    else throw new Detection(formatOfEntry(names));
+  };
   try {
-    for (const _ of json.entries()) {
-      if (json.peek() === '"') {
-        hasStrings = true;
-        json.skip();
-        continue;
-      }
-      for (const exactName of json.exactNames()) {
-        const name = normalizeName(exactName);
-        if (name === 'kvs' && /[[n]/.test(json.peek())) return 'etcd';
-        const valueStart = json.skip();
-        if (name === 'header' && /^\{\s*"cluster_id"/.test(text.slice(valueStart, valueStart + 64))) return 'etcd';
-        names.push(name);
-      }
-      // If more text follows an object that is not a row, the object is an invalid line of NDJSON.
-      if (mayBeFlat() && json.peek() === '') return isFinal ? 'json' : null;
-      return formatOfEntry(names);
-    }
+    visitJson(text, { onStart, onEnd });
     if (!isFinal) return null;
   } catch (error) {
+    if (error instanceof Detection) return error.format;
     if (!(error instanceof InputError)) throw error;
-    if (!isFinal && json.peek() === '') return null;
-    // The reader of flat objects can name the line of a syntax error in an indented object.
-    if (mayBeFlat() && /^\s*\{[ \t]*[\r\n]/.test(text.slice(start))) return 'json';
+    if (!isFinal && error instanceof TruncatedJsonError) return null;
+    // The reader of flat objects can name the line of a syntax error in an object that is indented or the only line.
+    if (mayBeFlat() && /^\s*\{[ \t]*[\r\n]/.test(text)) return 'json';
+    if (mayBeFlat() && !/[\r\n]/.test(text.trim())) return isFinal ? 'json' : null;
   }
   // An HTTP listing without `?values` is an array of strings.
   return hasStrings && names.length === 0 ? 'listing' : formatOfEntry(names);

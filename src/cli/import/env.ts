@@ -8,8 +8,8 @@
  * value, `#` starts a comment only after a space or a tab.
  */
 import { InputError, quoted } from './input-error.ts';
+import { LineCounter } from './line-counter.ts';
 import type { RowSet } from './row-set.ts';
-import { LineCounter } from './text.ts';
 
 const ASSIGNMENT = /(?:export[ \t]+)?([\p{L}\p{N}_][\p{L}\p{N}_./:-]{0,65534})[ \t]*=/uy;
 const NOT_SPACE = /\S/g;

@@ -4,7 +4,7 @@
  */
 import { decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';
-import { JsonCursor, type Members } from './json-cursor.ts';
+import { type Members, readEntries } from './json-values.ts';
 import type { RowSet } from './row-set.ts';
 
 const ENTRY_MEMBERS = new Set(['key', 'value', 'lease', 'createrevision', 'modrevision', 'version']);
@@ -15,24 +15,18 @@ const RESPONSE_MEMBERS = new Set(['header', 'kvs', 'more', 'count']);
  * @throws InputError if the input is malformed or looks incomplete.
  */
 export function readEtcd(text: string, rows: RowSet): void {
-  const json = new JsonCursor(text);
   let hasValues = false;
   let incompleteLine: number | null = null;
-  const add = (line: number, entry: Members): void => {
-    hasValues ||= entry.has('value');
-    addEntry(line, entry, rows);
-  };
-  for (const _ of json.entries()) {
-    json.peek();
-    const { line } = json;
-    const members = readResponse(json, add);
-    if (members.has('key')) add(line, members);
-    else {
+  readEntries(text, { listMember: 'kvs' }, (line, members, isListed) => {
+    if (isListed || members.has('key')) {
+      hasValues ||= members.has('value');
+      addEntry(line, members, rows);
+    } else {
       validateResponse(line, members);
       // In a sequence of pages, only the last one shows whether keys are missing.
       incompleteLine = members.get('more') === true ? line : null;
     }
-  }
+  });
   if (incompleteLine !== null) {
     const problem = 'the response has "more": true, so etcd holds keys that it did not return';
     rows.suspect(incompleteLine, problem, 'run etcdctl get without --limit');
@@ -40,23 +34,6 @@ export function readEtcd(text: string, rows: RowSet): void {
   if (rows.size > 0 && !hasValues) {
     rows.suspect(rows.sourceLine(1), 'no key has a value', 'run etcdctl get without --keys-only');
   }
-}
-
-/** Reads a top-level object, passing the entries of its `kvs` to `onEntry`. */
-function readResponse(json: JsonCursor, onEntry: (line: number, entry: Members) => void): Members {
-  const members = new Map<string, unknown>();
-  for (const name of json.names()) {
-    if (name !== 'kvs' || json.peek() === 'n') {
-      members.set(name, json.value());
-      continue;
-    }
-    for (const _ of json.elements()) {
-      const entry = json.object();
-      onEntry(entry.line, entry.members);
-    }
-    members.set(name, true);
-  }
-  return members;
 }
 
 function validateResponse(line: number, members: Members): void {

@@ -5,7 +5,7 @@
  * named `key` or `value` is detected as an NDJSON row, and needs `--format json`.
  */
 import { InputError, quoted } from './input-error.ts';
-import { JsonCursor } from './json-cursor.ts';
+import { type JsonValue, TruncatedJsonError, textOf, visitJson } from './json-values.ts';
 import type { RowSet } from './row-set.ts';
 
 /**
@@ -13,19 +13,27 @@ import type { RowSet } from './row-set.ts';
  * @throws InputError if the input is not one valid object, or if a value is nested or null and `--force` is not set.
  */
 export function readFlatJson(text: string, rows: RowSet): void {
-  const json = new JsonCursor(text);
-  if (json.peek() === '[')
-    throw new InputError(json.line, 'expected one object, got an array; pass --format ndjson for an array of rows');
-  for (const key of json.exactNames()) {
-    const isScalar = json.isAtScalar();
-    const { line } = json;
-    const value = json.text();
-    if (!isScalar) {
-      const problem = 'a value is an object, an array or null';
-      rows.suspect(line, problem, `flatten or remove ${quoted(key)}`, 'store such values as JSON text');
-    }
-    rows.add({ line, key, value });
-  }
-  if (json.peek() !== '')
-    throw new InputError(json.line, 'text follows the object; pass --format ndjson for one row per line');
+  let root: JsonValue | undefined;
+  visitJson(text, {
+    onStart(value) {
+      if (value.parent !== null) return;
+      const { type, line } = value;
+      if (root !== undefined)
+        throw new InputError(line, 'text follows the object; pass --format ndjson for one row per line');
+      if (type === 'array')
+        throw new InputError(line, 'expected one object, got an array; pass --format ndjson for an array of rows');
+      if (type !== 'object') throw new InputError(line, 'expected one object in { }, got a single value');
+      root = value;
+    },
+    onEnd(value) {
+      if (value.parent !== root) return;
+      const { type, line, name: key } = value;
+      if (type !== 'string' && type !== 'scalar') {
+        const problem = 'a value is an object, an array or null';
+        rows.suspect(line, problem, `flatten or remove ${quoted(key)}`, 'store such values as JSON text');
+      }
+      rows.add({ line, key, value: textOf(text, value) });
+    },
+  });
+  if (root === undefined) throw new TruncatedJsonError(1);
 }

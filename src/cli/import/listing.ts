@@ -4,7 +4,7 @@
  */
 import { Base64Evidence, decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';
-import { JsonCursor, type Members } from './json-cursor.ts';
+import { type Members, readEntries } from './json-values.ts';
 import type { RowSet } from './row-set.ts';
 
 const MEMBERS = new Set(['key', 'key64', 'keybase64', 'value', 'value64', 'valuebase64', 'revision', 'ttlms', 'bytes']);
@@ -15,11 +15,9 @@ const NO_VALUES = 'list the keys with ?values, or run keyval scan without --keys
  * @throws InputError if the input is malformed or has no values.
  */
 export function readListing(text: string, rows: RowSet): void {
-  const json = new JsonCursor(text);
   const base64 = new Base64Evidence();
-  for (const _ of json.entries()) {
-    if (json.peek() === '"') throw new InputError(json.line, `the listing has keys but no values; ${NO_VALUES}`);
-    const { line, members } = json.object('value');
+  const stringProblem = `the listing has keys but no values; ${NO_VALUES}`;
+  readEntries(text, { textMember: 'value', stringProblem }, (line, members) => {
     const unknown = [...members.keys()].find((name) => !MEMBERS.has(name));
     if (unknown !== undefined) throw new InputError(line, `a listing has no member ${quoted(unknown)}`);
     const key = readBytes(line, members, 'key');
@@ -33,7 +31,7 @@ export function readListing(text: string, rows: RowSet): void {
     if (typeof members.get('revision') === 'number' && typeof value === 'string') base64.add(value);
     if (members.has('revision')) rows.remark(line, 'left out: revisions, because the cluster assigns new ones');
     rows.add({ line, key, value, ttlMs: readTtl(line, members) }, 'replace');
-  }
+  });
   if (base64.isConvincing) {
     rows.suspect(rows.sourceLine(1), 'every value looks like base64', "rename 'value' to 'value64' to decode them");
   }

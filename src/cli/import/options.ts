@@ -1,5 +1,6 @@
 /** The options of `keyval import` that specify how its input is read. */
 
+import { TextDecoder } from '@exodus/bytes/encoding.js';
 import { DATABASE_PREFIXES } from '../../base/redis-databases.ts';
 import { usage } from '../../errors.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
@@ -28,7 +29,11 @@ export interface InputOptions {
 
 export const inputOptionTable: OptionTable = {
   format: valueOption(`format of the input: ${inputFormats.join(', ')}`, 'detected', inputFormats),
-  encoding: valueOption('character encoding of the input', 'UTF-8 or UTF-16', ['utf-8', 'utf-16le', 'windows-1252']),
+  encoding: valueOption('character encoding of the input', 'UTF-8, or as its byte order mark says', [
+    'utf-8',
+    'utf-16le',
+    'windows-1252',
+  ]),
   separator: valueOption('CSV: the character between fields, or tab', 'detected'),
   quoting: valueOption('CSV: on if double quotes enclose fields, off if they are part of the data', 'on', QUOTING),
   'key-column': valueOption('CSV: header of the column with the keys', 'key'),

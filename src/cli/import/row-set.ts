@@ -102,6 +102,8 @@ export class RowSet {
 }
 
 function validate({ line, key, value, ttlMs }: Row): void {
+  if ([key, value].some((data) => typeof data === 'string' && !data.isWellFormed()))
+    throw new InputError(line, 'a string contains half of a surrogate pair');
   const keyBytes = Buffer.byteLength(key);
   if (keyBytes === 0 || keyBytes > KEY_BYTES_MAX) {
     throw new InputError(line, `a key must have 1 to ${countText(KEY_BYTES_MAX)} bytes, got ${countText(keyBytes)}`);

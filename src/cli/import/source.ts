@@ -3,6 +3,7 @@
  * read into memory, validated and converted before the first line is returned.
  */
 import { createHash } from 'node:crypto';
+import { legacyHookDecode } from '@exodus/bytes/encoding.js';
 import { KeyvalError, usage } from '../../errors.ts';
 import { countText } from '../bulk/progress.ts';
 import { RowLines } from '../bulk/row-lines.ts';
@@ -11,7 +12,6 @@ import { type Conversion, type ConvertedFormat, convert, formatNames } from './c
 import { detectFormat, SAMPLE_LENGTH } from './detect.ts';
 import { hasTableOptions, type InputFormat, type InputOptions } from './options.ts';
 import { rejectRedisFiles } from './redis/files.ts';
-import { encodingOf } from './text.ts';
 
 /** The maximum size of an input that needs conversion. It is large enough for the largest value in base64. */
 export const CONVERTED_BYTES_MAX: number = 128 * 1024 * 1024;
@@ -20,7 +20,6 @@ export const CONVERTED_BYTES_MAX: number = 128 * 1024 * 1024;
 const BINARY_FILES: readonly (readonly [start: RegExp, problem: string])[] = [
   [/^1f8b/, 'is compressed with gzip; pipe it through gunzip'],
   [/^(504b0304|d0cf11e0)/, 'is a spreadsheet or a ZIP archive; save the sheet as CSV'],
-  [/^(fffe0000|0000feff)/, 'is in UTF-32; save it as UTF-8'],
 ];
 
 export interface Input {
@@ -34,7 +33,7 @@ export class ImportSource {
   readonly #input: Input;
   readonly #options: InputOptions;
   readonly #report: (message: string) => void;
-  readonly #lines: RowLines = new RowLines();
+  readonly #lines: RowLines;
   /** The input chunks that have been read so far and are still buffered. */
   #chunks: Uint8Array[] = [];
   #length = 0;
@@ -47,6 +46,7 @@ export class ImportSource {
     this.#input = input;
     this.#options = options;
     this.#report = report;
+    this.#lines = new RowLines(options.encoding);
   }
 
   get format(): InputFormat {
@@ -131,7 +131,8 @@ export class ImportSource {
       examined = this.#length;
       const bytes = Buffer.concat(this.#chunks);
       rejectBinary(bytes, this.#options);
-      const head = new TextDecoder(encodingOf(bytes, this.#options.encoding)).decode(bytes, { stream: true });
+      // The format's reader reports invalid bytes. The last character may be incomplete, so it is left out.
+      const head = legacyHookDecode(bytes, this.#options.encoding).replace(/\ufffd$/, '');
       const format = detectFormat(head, this.#input.path, isFinal);
       if (format === 'ndjson' && hasBase64Values(head.slice(0, SAMPLE_LENGTH))) {
         this.#report(

@@ -7,7 +7,6 @@
  */
 import { counted } from '../../base/counted.ts';
 import { InputError, quoted } from './input-error.ts';
-import { normalizeName } from './json-cursor.ts';
 import type { InputOptions } from './options.ts';
 
 const SEPARATORS = [',', ';', '\t', '|'];
@@ -48,6 +47,13 @@ export interface Columns {
   readonly key: Column;
   readonly value: Column;
   readonly ttl: { readonly index: number; readonly unitMs: number } | null;
+}
+
+/**
+ * Returns a member or column name without case and word separators, so that `ttlMs`, `TTL_MS` and `TTL (ms)` are equal.
+ */
+export function normalizeName(name: string): string {
+  return name.toLowerCase().replace(/[\s_()-]/g, '');
 }
 
 /** Splits one line well enough to recognise a header. The rows themselves are parsed by csv-parse. */

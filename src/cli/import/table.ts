@@ -4,11 +4,10 @@ import { CsvError, parse } from 'csv-parse/sync';
 import { counted } from '../../base/counted.ts';
 import { Base64Evidence, decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';
-import { normalizeName } from './json-cursor.ts';
+import { LineCounter } from './line-counter.ts';
 import type { InputOptions } from './options.ts';
 import type { RowSet } from './row-set.ts';
-import { type Columns, findColumns, findLayout, splitLine, type TableLayout } from './table-layout.ts';
-import { LineCounter } from './text.ts';
+import { type Columns, findColumns, findLayout, normalizeName, splitLine, type TableLayout } from './table-layout.ts';
 
 const TOTAL = /^((grand |sub)?total|sum):?$/i;
 /** Matches the horizontal rule below the header in Markdown tables and in the output of sqlcmd or sqlite3. */

@@ -1,5 +1,6 @@
 /** Translates file system error codes into readable explanations for error messages. */
 import { constants } from 'node:os';
+import { EncodingError } from '../../base/text-decoding.ts';
 import { KeyvalError } from '../../errors.ts';
 
 const errorTexts: Readonly<Record<string, string>> = {
@@ -18,6 +19,7 @@ const errorTexts: Readonly<Record<string, string>> = {
 
 /** Describes a file system error as a clause that starts with `path`, such as "PATH does not exist". */
 export function describeFileError(path: string, cause: unknown): string {
+  if (cause instanceof EncodingError) return `${path} ${cause.message}`;
   const code = errorCodeOf(cause);
   const known = code === undefined ? undefined : errorTexts[code];
   if (known !== undefined) return `${path} ${known}`;

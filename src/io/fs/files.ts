@@ -1,7 +1,7 @@
 /** Reads the small files that are named on the command line, such as secrets and configuration files. */
 import { createReadStream } from 'node:fs';
+import { decodeText } from '../../base/text-decoding.ts';
 import { describeFileError, unusableFile } from './file-errors.ts';
-import { encodingOfJson } from './text-encoding.ts';
 
 /** The maximum size of a secret file. A larger file is almost certainly the wrong file. */
 const SECRET_BYTES_MAX = 4096;
@@ -26,15 +26,14 @@ export async function readSecretFile(path: string, what = '--secret-file'): Prom
 /**
  * Reads a configuration file or pipe as text, strips the byte order mark and normalizes line endings to LF. `what`
  * names the option or variable in error messages.
- * @throws KeyvalError KV_USAGE if the file is unreadable, larger than 64 KiB, or neither UTF-8 nor UTF-16.
+ * @throws KeyvalError KV_USAGE if the file is unreadable, larger than 64 KiB, or not text.
  */
 export async function readConfigText(path: string, what: string): Promise<string> {
   const bytes = await readSmallFile(path, CONFIG_BYTES_MAX, what);
   try {
-    const text = new TextDecoder(encodingOfJson(bytes), { fatal: true }).decode(bytes);
-    return text.replace(/\r\n?/g, '\n');
+    return decodeText(bytes).replace(/\r\n?/g, '\n');
   } catch (cause) {
-    throw unusableFile(what, `${path} is not UTF-8`, cause);
+    throw unusableFile(what, describeFileError(path, cause), cause);
   }
 }
 

@@ -4,8 +4,8 @@
  */
 import { readFileSync, type Stats, statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
+import { decodeText } from '../../base/text-decoding.ts';
 import { describeFileError, unusableFile } from './file-errors.ts';
-import { encodingOfJson } from './text-encoding.ts';
 
 const POLL_MS = 1000;
 /** The maximum size of a watched file. A larger file is almost certainly the wrong file. */
@@ -129,12 +129,12 @@ function stillApplies(rejection: Rejection, texts: readonly string[], nowMs: num
 
 /**
  * Reads a small text file synchronously.
- * @throws KeyvalError KV_USAGE if it is unreadable, too large or not a regular file.
+ * @throws KeyvalError KV_USAGE if it is unreadable, too large, not a regular file or not text.
  */
 export function readNamedFile(file: NamedFile): string {
   try {
     checkSmallRegularFile(statSync(file.path));
-    return textOf(readFileSync(file.path));
+    return decodeText(readFileSync(file.path));
   } catch (cause) {
     throw unusableFile(file.option, describeFileError(file.path, cause), cause);
   }
@@ -143,15 +143,10 @@ export function readNamedFile(file: NamedFile): string {
 async function readAgain(file: NamedFile): Promise<string> {
   try {
     checkSmallRegularFile(await stat(file.path));
-    return textOf(await readFile(file.path));
+    return decodeText(await readFile(file.path));
   } catch (cause) {
     throw unusableFile(file.option, describeFileError(file.path, cause), cause);
   }
-}
-
-/** Decodes UTF-8 or UTF-16 text, with or without a byte order mark. */
-function textOf(bytes: Uint8Array): string {
-  return new TextDecoder(encodingOfJson(bytes)).decode(bytes);
 }
 
 /** Throws unless the file is small and regular. Pipes are rejected because a second read would block forever. */

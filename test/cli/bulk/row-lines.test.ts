@@ -21,9 +21,7 @@ const forms: Readonly<Record<string, (rows: readonly Pair[]) => Buffer>> = {
   'blank lines': (rows) => Buffer.from(`\n\n${lines(rows, '\r\n\r\n')}`),
   'carriage returns': (rows) => Buffer.from(lines(rows, '\r')),
   'UTF-16': (rows) => utf16(`\ufeff${lines(rows, '\r\n')}`),
-  'UTF-16 without a mark': (rows) => utf16(lines(rows, '\n')),
   'UTF-16, high bytes first': (rows) => swapped(`\ufeff${lines(rows, '\r')}`),
-  'UTF-16, high bytes first, without a mark': (rows) => swapped(lines(rows, '\r\n')),
   array: (rows) => Buffer.from(JSON.stringify(rows.map(object))),
   'array, indented': (rows) => Buffer.from(`\ufeff${JSON.stringify(rows.map(object), null, 2)}\r\n`),
   'array, a row a line': (rows) => Buffer.from(`[\r\n${lines(rows, ',\r\n')}]\r\n`),
@@ -84,6 +82,20 @@ for (const [name, write] of Object.entries(forms)) {
     }
   });
 }
+
+test('UTF-16 without a byte order mark is read if its encoding is specified, and otherwise rejected', async (t) => {
+  const rows: Pair[] = [['a', '漢字']];
+  for (const [encoding, write] of [
+    ['utf-16le', utf16],
+    ['utf-16be', swapped],
+  ] as const) {
+    const bytes = write(lines(rows, '\r\n'));
+    t.deepEqual(pairsIn(await joined(new RowLines(encoding).of(each(cut(bytes, [1, 7]))))), rows);
+    const { count, errors } = parseRows(await joined(new RowLines().of(each([bytes]))));
+    t.is(count, 0);
+    t.regex(errors[0]?.message ?? '', /UTF-16 without a byte order mark/);
+  }
+});
 
 test('RowLines does not hang on input that starts with 3 MB of white space or garbage', async (t) => {
   const row = '{"key":"a","value":"b"}';

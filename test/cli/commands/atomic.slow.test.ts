@@ -14,7 +14,7 @@ test.serial(
     await using kv = await connect(address);
     const file = join(folderFor(t), 'order.json');
     const text = '[\r\n{"incr":"{a}n","by":2},\r\n{"check":"{a}é","exists":false},{"put":"{a}é","value":"x\\ty"}]\r\n';
-    writeFileSync(file, text, 'utf16le');
+    writeFileSync(file, `\ufeff${text}`, 'utf16le');
     const { stdout } = await keyval(t, address, ['atomic', file]);
     const revision = `${(await kv.getEntry('{a}é'))?.revision}`;
     t.is(stdout, `revision\t${revision}\nsum\t2\n`);

@@ -115,7 +115,7 @@ interface Note {
 
 for (const [form, write] of [
   ['lines', (text: string) => text],
-  ['an array in UTF-16', (text: string) => Buffer.from(`[${text.trim().replaceAll('\n', ',\n')}]`, 'utf16le')],
+  ['an array in UTF-16', (text: string) => Buffer.from(`\ufeff[${text.trim().replaceAll('\n', ',\n')}]`, 'utf16le')],
 ] as const)
   test.serial(`a killed import resumes from its saved position in a file of this format: ${form}`, async (t) => {
     const file = join(folderFor(t), 'rows.ndjson');

@@ -4,8 +4,9 @@
  */
 import { parseEnv } from 'node:util';
 import test from 'ava';
+import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
 import fc from '../../helpers/fast-check.ts';
-import { type ReadOptions, read, type StoredRow } from './support.ts';
+import { type ReadOptions, read, readText, type StoredRow, sourceOf } from './support.ts';
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');
 
@@ -81,7 +82,6 @@ const savings: Readonly<Record<string, (text: string) => string | Buffer>> = {
   'mixed line ends': (text) => text.replace('\n', '\r\n'),
   'UTF-8 with BOM': (text) => `\ufeff${text}`,
   'UTF-16LE': (text) => Buffer.from(`\ufeff${text}`, 'utf16le'),
-  'UTF-16LE without BOM': (text) => Buffer.from(text, 'utf16le'),
   'UTF-16BE': (text) => Buffer.from(`\ufeff${text}`, 'utf16le').swap16(),
 };
 
@@ -92,6 +92,8 @@ for (const [name, format, text] of samples) {
         t.like(await read(save(text), options), { format, rows: ROWS, invalidLines: [] }, saving);
       }
     }
+    t.deepEqual((await read(Buffer.from(text, 'utf16le'), { encoding: 'utf-16le', chunkBytes: 13 })).rows, ROWS);
+    t.deepEqual((await read(`\ufeff${text}`, { encoding: 'windows-1252' })).rows, ROWS, 'the byte order mark wins');
     t.deepEqual((await read(windows1252(text), { encoding: 'windows-1252' })).rows, ROWS);
     const line = text.split('\n').findIndex((one) => one.includes('é')) + 1;
     if (line === 0) return;
@@ -141,6 +143,9 @@ const accepted: readonly Accepted[] = [
   ['a flat object with a member named key', '{"key":"a","value":"b"}', [['key', 'a'], ['value', 'b']], /2 keys$/, { format: 'json' }],
   ['nested values in a flat object', '{"a":{"b": 1.0},"c":null}', [['a', '{"b": 1.0}'], ['c', 'null']], /accepted with --force: .* \(2 times/, { force: true }],
   ['a number in a listing', '{"key":"a","value":1.50,"revision":"1"}', [['a', '1.50']], /^detected a keyval listing/],
+  ['escapes in names and values', String.raw`{"a\"\u00e9":"\\\"\n\ud83d\ude00\\u"}`, [['a"é', '\\"\n😀\\u']], /1 key$/],
+  ['a key named __proto__', '{"__proto__":"a","constructor":"b"}', [['__proto__', 'a'], ['constructor', 'b']], /2 keys$/],
+  ['a value with many escapes', JSON.stringify({ a: '\\"\x01'.repeat(5000) }), [['a', '\\"\x01'.repeat(5000)]], /1 key$/],
   ['.env overrides', 'A=1\nA=2\n', [['A', '2']], /repeated keys/],
   ['.env variables', 'A=$HOME/x\n', [['A', '$HOME/x']], /accepted with --force/, { force: true }],
 ];
@@ -162,8 +167,8 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
   [`[${consulEntry},\n{"key":"b","flags":0}]`, /line 2: the entry 'b' has no 'value'/],
   [`[${consulEntry},\n{"key":"a","flags":0,"value":"Mg==","namespace":"n"}]`, /line 2: the key 'a' has another value or TTL on line 1/],
   [`[${consulEntry},\r\n{"key":"b","fl`, /line 2: the JSON ends too early/],
-  [`[${consulEntry}\n${consulEntry}]`, /line 2: expected ',' or ']'/],
-  [`Export\n[${consulEntry}]`, /Consul.* line 1: expected '\{', got 'E'/],
+  [`[${consulEntry}\n${consulEntry}]`, /line 2: invalid JSON: expected a comma/],
+  [`Export\n[${consulEntry}]`, /Consul.* line 1: invalid JSON: unexpected text/],
   ['{"key":"a","flags":0,"value":"","Value":"MQ=="}', /line 1: the member 'value' appears twice/],
   [response({ kvs, more: true, count: 9 }), /etcd.* line 1: .* without --limit/],
   [response({ kvs: kvs.slice(2), count: 1 }), /without --keys-only/],
@@ -222,12 +227,26 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
   ['key\tvalue\na\t"5" disk\n', /line 2: a field has a stray quote.* --quoting off/],
   ['{"a":1,\n"db":{"host":"x"}}', /flat JSON.* line 2: a value is an object.* 'db'/],
   ['{"a":1,\n"a":2}', /line 2: the key 'a' has another value/],
-  ['{\n"a":1,\n}', /flat JSON.* line 3: expected a member name/],
-  ['{\n"a":007}', /line 2: a value is not valid JSON/],
-  ['{\n  // The host\n  "a":1\n}', /flat JSON.* line 2: expected a member name/],
+  ['{\n"a":1,\n}', /flat JSON.* line 3: invalid JSON: .* trailing comma/],
+  ['{\n"a":007}', /line 2: invalid JSON: expected a comma/],
+  ['{\n  // The host\n  "a":1\n}', /flat JSON.* line 2: invalid JSON: .* comments/],
   ['{"":1}', /a key must have 1 to/],
   ['[{"a":1}]', /got an array; pass --format ndjson/, { format: 'json' }],
   ['{"a":1}\n{"b":2}', /line 2: text follows the object/, { format: 'json' }],
+  [' ', /the JSON ends too early/, { format: 'json' }],
+  ['5', /expected one object in/, { format: 'json' }],
+  ['{"dir":"C:\\data"}\n', /flat JSON.* line 1: invalid JSON: .* escape sequence/],
+  [`{\n"a":${'['.repeat(100_000)}`, /line 2: the JSON is nested more than 1000 levels deep/],
+  [`[${consulEntry},\n{"key":"b"`, /line 2: the JSON ends too early/],
+  [`[${consulEntry},\n${consulEntry}`, /line 2: the JSON ends too early/],
+  [`${consulEntry}\r${consulEntry}\r\n[${consulEntry},\n[]]`, /line 4: an entry must be an object/],
+  ['{"kvs":{}}', /'kvs' must be an array/, { format: 'etcd' }],
+  ['{"kvs":[{"key":"YQ==","kvs":[]},\n{}]}', /line 2: the key is not valid base64/],
+  [Buffer.from('key,value\na,1\n', 'utf16le'), /line 1: .* UTF-16 without a byte order mark .* --encoding utf-16le/],
+  [Buffer.from('A=1\n', 'utf16le').swap16(), /line 1: .* UTF-16 without a byte order mark/, { path: '.env' }],
+  [Buffer.from('\ufeffkey,value\na,\ud800\n', 'utf16le'), /line 2: the text is not valid UTF-16LE/],
+  [Buffer.from(`\ufeff{"key":"a","value":"\ud800"}\n`, 'utf16le'), /the input is not valid UTF-16/],
+  [Buffer.from(`\ufeff{"key":"a","value":"1"}\n`, 'utf16le').subarray(0, -1), /the input is not valid UTF-16/],
   [Buffer.from('1f8b0800', 'hex'), /compressed with gzip/],
   [Buffer.from('504b0304', 'hex'), /save the sheet as CSV/],
 ];
@@ -237,6 +256,34 @@ for (const [index, [input, message, options]] of rejected.entries()) {
     await t.throwsAsync(read(input, options), { code: 'KV_BAD_REQUEST', message });
   });
 }
+
+test('import stores no row from UTF-16 without a byte order mark or from UTF-32, in any format', async (t) => {
+  for (const [name, , text] of samples) {
+    const utf32 = Buffer.from(Uint32Array.from(`\ufeff${text}`, (one) => one.charCodeAt(0)).buffer);
+    for (const bytes of [Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16(), utf32]) {
+      const messages = await readText(sourceOf(bytes)).then(
+        (ndjson) => {
+          const { count, errors } = parseRows(ndjson);
+          t.is(count, 0, name);
+          return errors[0]?.message ?? '';
+        },
+        (error: Error) => error.message,
+      );
+      t.regex(messages, /save (it|the input) as UTF-8/, name);
+    }
+  }
+});
+
+test('import decodes the characters of legacy encodings that Node.js gets wrong', async (t) => {
+  for (const [encoding, hex, value] of [
+    ['windows-1252', '80', '€'],
+    ['euc-kr', '8141', '갂'],
+    ['shift_jis', '93fa967b', '日本'],
+  ] as const) {
+    const bytes = Buffer.concat([Buffer.from('key,value\na,'), Buffer.from(hex, 'hex')]);
+    t.deepEqual((await read(bytes, { encoding })).rows, [['a', value]]);
+  }
+});
 
 test('any value survives a round trip through a quoted CSV field', async (t) => {
   const unit = fc.constantFrom('"', ',', ';', '\t', '\r', '\n', ' ', 'é', '=', '{', '[', '\\', 'key');

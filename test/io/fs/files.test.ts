@@ -2,6 +2,7 @@
 import { join } from 'node:path';
 import test from 'ava';
 import { readConfigText, readSecretFile } from '../../../src/io/fs/files.ts';
+import { readNamedFile } from '../../../src/io/fs/watched-file.ts';
 import { secretFile } from '../../helpers/secret-file.ts';
 
 for (const [content, secret] of [
@@ -52,13 +53,22 @@ test('a configuration file is read correctly in UTF-8 or UTF-16, but rejected in
     windows,
     text.replaceAll('\n', '\r'),
     Buffer.from(windows, 'utf16le'),
-    Buffer.from(text, 'utf16le'),
     Buffer.from(windows, 'utf16le').swap16(),
-    Buffer.from(text, 'utf16le').swap16(),
   ])
     t.is(await readConfigText(secretFile(t, content), '--config'), text);
   await t.throwsAsync(readConfigText(secretFile(t, Buffer.from(text, 'latin1')), '--config'), {
     code: 'KV_USAGE',
-    message: /^--config: .* is not UTF-8$/,
+    message: /^--config: .* is not valid UTF-8; save it as UTF-8$/,
   });
+});
+
+test('a users, policy or PEM file that is not valid text is rejected with the cause, and never misread', (t) => {
+  const cases = [
+    [Buffer.from('"grün"', 'latin1'), /is not valid UTF-8; save it as UTF-8$/],
+    [Buffer.from('{}', 'utf16le'), /UTF-16 without a byte order mark does; save it as UTF-8$/],
+    [Buffer.from('{}', 'utf16le').swap16(), /UTF-16 without a byte order mark/],
+    [Buffer.from('\ufeff{}', 'utf16le').subarray(0, -1), /is not valid UTF-16LE/],
+  ] as const;
+  for (const [content, message] of cases)
+    t.throws(() => readNamedFile({ option: '--users', path: secretFile(t, content) }), { code: 'KV_USAGE', message });
 });
