@@ -2,30 +2,26 @@
 
 export interface Target {
   readonly name: string;
-  /** The source files whose coverage guides the fuzzer, relative to the repository root. Folders end with `/`. */
-  readonly files: readonly string[];
   /** The offset of the first frame in an input, or null if the inputs do not consist of frames. */
   readonly framesFrom: number | null;
   readonly inputBytesMax: number;
-  /** The number of consecutive inputs that run against the same state before the fuzzer calls `reset`. */
+  /** The maximum number of consecutive inputs that run against the same state before the fuzzer calls `reset`. */
   readonly inputsPerLife: number;
+  /** The examples that the fuzzer edits. They must reach the target's deep code, because nothing guides the edits. */
   readonly seeds: readonly Uint8Array[];
-  /** Byte strings that the mutator inserts for this target, in addition to the common dictionary. */
+  /** Byte strings that the fuzzer inserts for this target, in addition to the common dictionary. */
   readonly words: readonly Uint8Array[];
   /** Restores the target's initial state. */
   reset(): void;
-  /**
-   * Runs one input. An exception or a rejected promise is a finding. The fuzzer reuses the input's memory, so the
-   * target must copy any bytes that it retains.
-   */
+  /** Runs one input. An exception or a rejected promise is a finding. */
   run(input: Uint8Array): Promise<void> | undefined;
 }
 
 /** The defaults for a target that retains no state between inputs and whose inputs are not frames. */
-export const STATELESS: Omit<Target, 'name' | 'files' | 'seeds' | 'run'> = {
+export const STATELESS: Omit<Target, 'name' | 'seeds' | 'run'> = {
   framesFrom: null,
   inputBytesMax: 1024,
-  inputsPerLife: 1_000_000,
+  inputsPerLife: 100,
   words: [],
   reset: () => undefined,
 };

@@ -13,14 +13,6 @@ export function bulkTarget(): Target {
   return {
     ...STATELESS,
     name: 'bulk',
-    files: [
-      'src/bulk/ndjson-rows.ts',
-      'src/bulk/line-reader.ts',
-      'src/bulk/json-string.ts',
-      'src/bulk/base64.ts',
-      'src/bulk/row-text.ts',
-      'src/base/wire-rows.ts',
-    ],
     seeds: [],
     words: [
       '"key":',

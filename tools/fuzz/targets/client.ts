@@ -26,7 +26,6 @@ const STEPS = 12;
 export function clientTarget(seeds: readonly Uint8Array[]): Target {
   return {
     name: 'client',
-    files: ['src/client/', 'src/protocol/', 'src/base/'],
     framesFrom: 1,
     inputBytesMax: 2048,
     inputsPerLife: 1,

@@ -32,7 +32,6 @@ export function codecsTarget(seeds: readonly Uint8Array[]): Target {
   return {
     ...STATELESS,
     name: 'codecs',
-    files: ['src/protocol/hello-codec.ts', 'src/protocol/frame-writer.ts', 'src/protocol/login.ts', 'src/errors.ts'],
     seeds: seeds.flatMap(seedsOf),
     run,
   };

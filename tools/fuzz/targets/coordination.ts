@@ -28,7 +28,6 @@ export function coordinationTarget(): Target {
   return {
     ...STATELESS,
     name: 'coordination',
-    files: ['src/client/transactions/', 'src/client/watch/', 'src/client/connection/reply-decoders.ts'],
     framesFrom: 1,
     inputsPerLife: 1,
     seeds: seeds(),

@@ -15,7 +15,6 @@ export function decoderTarget(seeds: readonly Uint8Array[]): Target {
   return {
     ...STATELESS,
     name: 'decoder',
-    files: ['src/protocol/frame-decoder.ts'],
     framesFrom: 0,
     inputBytesMax: 256,
     seeds,

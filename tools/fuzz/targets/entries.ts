@@ -34,7 +34,6 @@ export function entriesTarget(): Target {
   let arena = new Arena({ low: 1, high: 2 });
   return {
     name: 'entries',
-    files: ['src/state/operations/', 'src/node/watch/', 'src/node/partition/', 'src/node/locks/', 'src/protocol/'],
     framesFrom: 0,
     inputBytesMax: 2048,
     inputsPerLife: 1000,

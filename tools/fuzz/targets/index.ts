@@ -1,9 +1,9 @@
 /**
  * Registers all fuzz targets by name. Targets that parse frames use the recorded frames in test/protocol/golden/ as
- * seed inputs.
+ * seed inputs. The saved corpus adds more seeds. It has a file for some targets, with one hex-encoded input per line.
  */
 
-import { readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import type { Target } from '../target.ts';
@@ -31,6 +31,12 @@ function goldenFrames(): Uint8Array[] {
     .map((name) => new Uint8Array(Buffer.from(readFileSync(join(golden, name), 'latin1').replace(/\s/g, ''), 'hex')));
 }
 
+function savedCorpus(name: string): Uint8Array[] {
+  const file = new URL(`../../../test/tools/fuzz/corpus/${name}.hex`, import.meta.url);
+  const lines = existsSync(file) ? readFileSync(file, 'latin1').trim().split('\n') : [];
+  return lines.map((line) => new Uint8Array(Buffer.from(line, 'hex')));
+}
+
 const makers: Readonly<Record<string, (seeds: readonly Uint8Array[]) => Target>> = {
   decoder: decoderTarget,
   codecs: codecsTarget,
@@ -55,5 +61,8 @@ export const targetNames: readonly string[] = Object.keys(makers);
 /** Creates the targets with the given names. */
 export function targets(names: readonly string[]): Target[] {
   const seeds = goldenFrames();
-  return names.map((name) => (makers[name] as (typeof makers)[string])(seeds));
+  return names.map((name) => {
+    const target = (makers[name] as (typeof makers)[string])(seeds);
+    return { ...target, seeds: [...target.seeds, ...savedCorpus(name)] };
+  });
 }

@@ -35,7 +35,6 @@ export function loginTarget(seeds: readonly Uint8Array[]): Target {
   let turns = 0;
   return {
     name: 'login',
-    files: ['src/node/', 'src/protocol/', 'src/base/'],
     framesFrom: 1,
     inputBytesMax: LOGIN_FRAME_LENGTH_MAX + 300,
     inputsPerLife: LIFE,

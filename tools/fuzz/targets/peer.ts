@@ -180,16 +180,6 @@ export function peerTarget(seeds: readonly Uint8Array[]): Target {
   let turns = 0;
   return {
     name: 'peer',
-    files: [
-      'src/node/',
-      'src/cluster/',
-      'src/raft/',
-      'src/protocol/',
-      'src/keyspace/',
-      'src/lock/',
-      'src/replication/',
-      'src/base/',
-    ],
     framesFrom: 1,
     inputBytesMax: 4096,
     inputsPerLife: LIFE,

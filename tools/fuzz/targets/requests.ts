@@ -59,7 +59,6 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
   };
   return {
     name: 'requests',
-    files: ['src/node/', 'src/protocol/', 'src/keyspace/', 'src/lock/', 'src/replication/', 'src/base/'],
     framesFrom: 0,
     inputBytesMax: 4096,
     inputsPerLife: LIFE,

@@ -31,7 +31,6 @@ export function respTarget(): Target {
   return {
     ...STATELESS,
     name: 'resp',
-    files: ['src/redis/parser.ts'],
     seeds: [
       encodeCommand(['PING']),
       `${encodeCommand(['SET', 'k', ''])}\r\n*0\r\n${encodeCommand(['GET', '\r\n'])}`,
@@ -58,7 +57,6 @@ export function inlineTarget(): Target {
   return {
     ...resp,
     name: 'inline',
-    files: [...resp.files, 'src/redis/inline.ts'],
     seeds: ['PING\n', ` set\t"a\\x41\\n" 'it\\'s' x"y z"\r\n\r\n${encodeCommand(['PING'])}get ""\n`].map(bytesOf),
     words: ['\r\n', '"', "'", '\\', '\\x', '\\xfF', ' ', '\v', '\0', ' HTTP/1.1\r\n', 'Host: '].map(bytesOf),
     run(input) {

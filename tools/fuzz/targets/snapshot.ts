@@ -43,7 +43,6 @@ export function snapshotTarget(): Target {
   return {
     ...STATELESS,
     name: 'snapshot',
-    files: ['src/state/snapshot/', 'src/keyspace/bucket-digest.ts'],
     inputsPerLife: 1000,
     seeds: [
       bytes(0, partsOf(offer)),

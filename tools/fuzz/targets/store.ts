@@ -51,15 +51,6 @@ export function storeTarget(): Target {
   return {
     ...STATELESS,
     name: 'store',
-    files: [
-      'src/node/durable/messages.ts',
-      'src/node/durable/rescue-format.ts',
-      'src/io/store/journal-format.ts',
-      'src/io/store/journal-changes.ts',
-      'src/io/store/net-changes.ts',
-      'src/protocol/put-rows-codec.ts',
-      'src/base/wire-rows.ts',
-    ],
     seeds: formats.flatMap((format, index) => format.seeds().map((seed) => bytes(index, seed))),
     run: async (input) => (formats[(input[0] ?? 0) % formats.length] as Format).run(input.slice(1)),
   };

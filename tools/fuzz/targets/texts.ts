@@ -33,15 +33,6 @@ export function textsTarget(): Target {
   return {
     ...STATELESS,
     name: 'texts',
-    files: [
-      'src/base/address.ts',
-      'src/cli/shared/values.ts',
-      'src/client/input/endpoints.ts',
-      'src/client/watch/cursor.ts',
-      'src/server/check-options.ts',
-      'src/server/node-options.ts',
-      'src/state/operations/decimal.ts',
-    ],
     inputBytesMax: 200,
     seeds: [0, 4].map((count) => bytes(readers.indexOf(cursor), Cursor.empty(WATCHED, count).toString())),
     words: [

@@ -19,7 +19,6 @@ export function packedTarget(): Target {
   return {
     ...STATELESS,
     name: 'packed',
-    files: ['src/base/packed.ts'],
     seeds: TYPES.flatMap((type) => [pack(type, elements), pack(type, elements.slice(0, 3))]),
     words: [
       ...[headerOf('string'), '\x01a', '\x80\0', '\x80\x80\x01'].map((text) => Buffer.from(text, 'latin1')),
@@ -65,7 +64,6 @@ export function patchTarget(): Target {
   return {
     ...STATELESS,
     name: 'patch',
-    files: ['src/protocol/patch-codec.ts', 'src/protocol/atomic-codec.ts', 'src/state/operations/atomic.ts'],
     seeds: [[], [{ start: 9, end: 12 }, bytes('new'), { start: 0, end: 5 }], [all, bytes('!'), all]].flatMap((parts) =>
       [0, 50, PATCH_KEEPS_TTL].map((ttlMs) => bytes(number(6, ttlMs), encodePatch(REVISION, OLD.length, parts))),
     ),

@@ -5,7 +5,9 @@
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { usage } from '../../../src/errors.ts';
+import { usage } from '../../src/errors.ts';
+
+const STACK_LINES_SHOWN = 6;
 
 export type FindingKind = 'exception' | 'hang' | 'memory';
 
@@ -16,7 +18,7 @@ export interface Finding {
   readonly stack: string;
   /** The seed of the run that found the failure. */
   readonly seed: number;
-  /** All inputs since the target's last reset, in order. The last one caused the failure. */
+  /** All inputs since the target's last reset, in order. */
   readonly inputs: readonly Uint8Array[];
 }
 
@@ -56,4 +58,9 @@ export function readFinding(file: string): Finding {
   } catch (error) {
     throw usage(`--reproduce ${file}: ${error instanceof Error ? error.message : String(error)}`);
   }
+}
+
+export function findingText(file: string, { target, kind, message, stack }: Finding): string {
+  const frames = stack.split('\n').slice(1, STACK_LINES_SHOWN);
+  return [`${target}: ${kind}: ${message}`, ...frames, `  again with: npm run fuzz -- --reproduce ${file}`].join('\n');
 }

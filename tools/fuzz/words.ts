@@ -2,9 +2,9 @@
  * The fuzzer's dictionary of numbers and byte strings that are likely to trigger special cases, such as boundary values
  * and opcodes.
  */
-import * as limits from '../../../src/protocol/limits.ts';
-import * as opcodes from '../../../src/protocol/opcode.ts';
-import { number } from '../world/frames.ts';
+import * as limits from '../../src/protocol/limits.ts';
+import * as opcodes from '../../src/protocol/opcode.ts';
+import { number } from './world/frames.ts';
 
 /** Every opcode of the protocol. */
 export const OPCODES: readonly number[] = Object.values(opcodes).filter((value) => typeof value === 'number');
