@@ -17,7 +17,7 @@ import { SEED } from '../helpers/seed.ts';
 
 /** These attacks are skipped, because they are slow or other tests cover them. */
 const long =
-  'calm http-slow gossip-connections lengths cut-silence strangers byte-a-second stuck-peers never-read-large never-read-scans read-byte-a-second many-strangers endless-bodies tampered-links tls-hellos tls-refused';
+  'calm http-slow gossip-connections lengths cut-silence strangers byte-a-second stuck-peers never-read-large read-byte-a-second many-strangers endless-bodies tampered-links tls-hellos tls-refused';
 const SIZES = { seconds: 0.2, connections: 100, requests: 2000, share: 0.1 };
 
 patience.hangMs = 30_000;

@@ -4,7 +4,6 @@
  * client must complete too.
  */
 import { KeyvalError } from '../../../src/errors.ts';
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { RNGD } from '../../../src/protocol/opcode.ts';
 import { A, ClientWorld } from '../../../test/client/support/world.ts';
 import { mustHold, type Target } from '../target.ts';
@@ -14,7 +13,7 @@ const SECRET = new TextEncoder().encode('the secret');
 const LARGE = 'x'.repeat(70_000);
 const ENTRIES_MAX = 10_000;
 /** The bit flags in the first byte of a fuzz input. They select how the client logs in, sends and receives. */
-const Mode = { fuzzedLogin: 1, secret: 2, inOneChunk: 4, large: 8, currentVersion: 16 } as const;
+const Mode = { fuzzedLogin: 1, secret: 2, inOneChunk: 4, large: 8 } as const;
 const LENGTH_MAX = 2 ** 24 - 1;
 const REQUEST_MS = 300;
 const OPTIONS = { timeoutMs: REQUEST_MS, connectTimeoutMs: REQUEST_MS, leaseMs: 1000, renewal: 'main' } as const;
@@ -43,15 +42,14 @@ export function clientTarget(seeds: readonly Uint8Array[]): Target {
 function rangeReplies(): Uint8Array[] {
   const entry = bytes(number(2, 6), number(4, 1), number(8, 5n), number(2, 0), number(4, 0), 'user:2v');
   const body = bytes(1, number(2, 1), number(2, 1), number(2, 1), entry);
-  return Array.from({ length: 12 }, (_, id) => bytes(Mode.currentVersion, frame(RNGD, id, body)));
+  return Array.from({ length: 12 }, (_, id) => bytes(0, frame(RNGD, id, body)));
 }
 
 async function run(input: Uint8Array): Promise<void> {
   const mode = input[0] ?? 0;
   const world = new ClientWorld([A], { ...OPTIONS, ...(mode & Mode.secret ? { secret: SECRET } : {}) });
   await world.rest();
-  const version = (mode & Mode.currentVersion) === 0 ? 1 : PROTOCOL_VERSION;
-  if ((mode & Mode.fuzzedLogin) === 0) await world.end(A).welcome({ version, primaries: [0, 0], members: [A] });
+  if ((mode & Mode.fuzzedLogin) === 0) await world.end(A).welcome({ version: 1, primaries: [0, 0], members: [A] });
   const requests = new Requests();
   sendRequests(world, requests, (mode & Mode.large) !== 0);
   await world.rest();

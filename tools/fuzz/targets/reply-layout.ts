@@ -42,9 +42,6 @@ function checkReply({ opcode, body }: PlainFrame): void {
     case op.FAIL:
       mustHold(body.length >= 2, 'FAIL is well-formed');
       return void codeOfWire(view.getUint16(0));
-    case op.SCND:
-      mustHold(body.length >= 18, 'SCND is well-formed');
-      return checkEntries(name, view, 18, view.getUint32(14));
     case op.MGOT:
       if (body[0] === 0) return mustHold(body.length === 17, 'a failed MGOT is well-formed');
       return mustHold(body[0] === 1 && isFilled(view, 9, body.length, 12), 'MGOT is well-formed');

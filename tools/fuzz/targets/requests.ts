@@ -170,7 +170,7 @@ function login(node: FuzzedNode): RecordingChannel {
   const client = node.connect();
   client.receive(HELO);
   node.endTurn();
-  client.take();
+  mustHold(readReplies(client.take())[0]?.opcode === op.WLCM, 'the client is logged in');
   return client;
 }
 

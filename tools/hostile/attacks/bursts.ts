@@ -189,7 +189,7 @@ async function largestTransaction(
 }
 
 const NO_LOCK = ['KV_NO_SESSION', 'KV_LOCK_BUSY'];
-const nonsense = ['ZZZZ', 'GETK', 'PUTK', 'ATCH', 'SCAN', 'RNGE', 'ATOM', 'MGET', 'POLL', 'KEEP', 'APND', 'GOTK'];
+const nonsense = ['ZZZZ', 'GETK', 'PUTK', 'ATCH', 'RNGE', 'ATOM', 'MGET', 'POLL', 'KEEP', 'APND', 'GOTK'];
 
 const attacks: readonly Burst[] = [
   { name: 'burst-gets', does: 'gets', frames: async ({ requests }, table) => gets(table, requests) },
@@ -231,14 +231,6 @@ const attacks: readonly Burst[] = [
       same('BTCH', Math.ceil(requests / BATCH_FRAMES_MAX), Buffer.concat(gets(table, BATCH_FRAMES_MAX))),
   },
   {
-    name: 'burst-scans',
-    does: 'scan requests for all partitions of the node',
-    async frames({ requests }, table) {
-      const own = partitionsOf(table).map((partition) => bodies.scan({ partition }));
-      return row('SCAN', requests, (index) => own[index % own.length] as Buffer);
-    },
-  },
-  {
     name: 'burst-ranges',
     does: 'range requests that each cover all partitions of the node',
     frames: async ({ requests }, table) => same('RNGE', requests, bodies.range({ partitions: partitionsOf(table) })),
@@ -274,7 +266,7 @@ const attacks: readonly Burst[] = [
       same('KEEP', Math.ceil(requests / 10), bodies.keep(newSession(random), [...table.primaries.keys()])),
   },
   // The transaction attacks run last. The large values that they write would otherwise fill every result page in the
-  // attacks that send scans and range reads.
+  // attacks that send range reads.
   {
     name: 'burst-transactions',
     does: 'transactions with 4,096 checks, 4,096 writes and 1.75 MiB; each must commit',

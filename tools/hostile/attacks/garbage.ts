@@ -84,7 +84,6 @@ async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]>
     ['CNCL', write({ payload: bodies.u32(7) })],
     ['KEEP', bodies.keep(session, [partition])],
     ['RNGE', bodies.range({ partitions: [partition], from: key, to: `${key}z` })],
-    ['SCAN', bodies.scan({ partition })],
     ['STGE', bodies.upload(1, LARGE_BYTES, 0, piece)],
     ['STGE', bodies.upload(1, LARGE_BYTES, piece.length, piece)],
     ['PUTK', write({ flags: bodies.UPLOADED, payload: bodies.uploadReference(1, LARGE_BYTES) })],

@@ -12,7 +12,7 @@ import { type Exchange, exchangeAttack } from '../exchange.ts';
 import { codeIn, describeReply, HELO, hello, type ReceivedFrame, Wire } from '../wire.ts';
 
 const ofClients =
-  'HELO GETK GETL PUTK PUTS DELK CASK INCR TTLK RATE RSRV ATOM MGET MGTL POLL UNPL LCKK ULKK CNCL WANT ATCH KEEP CLOS RNGE SCAN XPRT HASH STGE BTCH LOAD PING STAT TABL CLUS VINE';
+  'HELO GETK GETL PUTK PUTS DELK CASK INCR TTLK RATE RSRV ATOM MGET MGTL POLL UNPL LCKK ULKK CNCL WANT ATCH KEEP CLOS RNGE XPRT HASH STGE BTCH LOAD PING STAT TABL CLUS VINE';
 const everything = Object.keys(opcodes).filter((name) => /^[A-Z]{4}$/.test(name));
 /** The opcodes that a client must not send: replies, and messages between nodes. */
 const notOfClients = everything.filter((name) => !ofClients.includes(name));

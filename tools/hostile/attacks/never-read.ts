@@ -5,7 +5,7 @@
 
 import { connect } from '../../../src/index.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
-import { frame, getk, range, scan } from '../../../test/helpers/bodies.ts';
+import { frame, getk, range } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
 import { poll } from '../../until.ts';
 import { type Attack, type AttackContext, keysOf, patience, pause } from '../attack.ts';
@@ -93,12 +93,6 @@ const asking: readonly Asking[] = [
     does: 'requests an 8 MiB value 2,000 times and reads no replies',
     bytes: LARGE_BYTES,
     asked: (key) => gets(2000, key),
-  },
-  {
-    name: 'never-read-scans',
-    does: `requests ${GETS} scan pages and reads no replies`,
-    asked: (key, partitions) =>
-      many(GETS, (id) => frame('SCAN', id, scan({ partition: partitionOfKey(key, partitions) }))),
   },
   {
     name: 'never-read-ranges',

@@ -70,7 +70,6 @@ const trespass: Attack = {
     const key = 'other/key';
     const intact = [
       bodies.getk(key),
-      bodies.scan({ partition: 0, prefix: key }),
       bodies.range({ partitions: [0], prefix: key }),
       bodies.write({ attachment: 1n, sequence: 1, key, payload: bodies.operationsPayload([[7, key]]) }),
       bodies.multiGet([[4, key]]),
