@@ -6,7 +6,6 @@ import { connect as connectTls } from 'node:tls';
 import { codeOfWire } from '../../src/errors.ts';
 import { DecodeStatus, FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { decodeWelcome, type Welcome } from '../../src/protocol/hello-codec.ts';
-import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { opcodeName } from '../../src/protocol/opcode.ts';
 import { frame, type HelloParts, hello as plainHello } from '../../test/helpers/bodies.ts';
 import { resetSocket } from '../reset-socket.ts';
@@ -27,9 +26,9 @@ const ANSWER_MS = 10_000;
  */
 export const OWNER: Buffer = Buffer.from('attacker');
 
-/** Returns the body of a HELO frame, by default that of a client with the current protocol version. */
+/** Returns the body of a HELO frame, by default that of a client. */
 export function hello({ role = 0, ...parts }: HelloParts = {}): Buffer {
-  return plainHello({ version: PROTOCOL_VERSION, name: 'hostile', role, owner: role === 0 ? OWNER : null, ...parts });
+  return plainHello({ name: 'hostile', role, owner: role === 0 ? OWNER : null, ...parts });
 }
 
 export const HELO: Buffer = frame('HELO', 0, hello());

@@ -53,6 +53,8 @@ async function run(input: Uint8Array): Promise<void> {
   const requests = new Requests();
   sendRequests(world, requests, (mode & Mode.large) !== 0);
   await world.rest();
+  if ((mode & (Mode.fuzzedLogin | Mode.secret)) === 0)
+    mustHold(world.end(A).asked().length > 0, 'the client is logged in and has sent requests');
   await feed(world, input.subarray(1), (mode & Mode.inOneChunk) !== 0);
   for (let step = 0; step < STEPS && requests.pending.size > 0; step += 1) await world.pass(STEP_MS);
   mustHold(requests.pending.size === 0, `every request ends: ${[...requests.pending].join(', ')}`);

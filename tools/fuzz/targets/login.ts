@@ -5,7 +5,7 @@
  * reach the code after authentication.
  */
 import { systemCrypto } from '../../../src/io/process/random.ts';
-import { LOGIN_FRAME_LENGTH_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
+import { LOGIN_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import { callerProof, isPlain } from '../../../src/protocol/login-proofs.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { hello, peerHello, text8 } from '../../../test/helpers/bodies.ts';
@@ -25,7 +25,15 @@ export function helloOfPeer(role: number, member: number): Uint8Array {
   const peer = peerHello({ address, members: MEMBERS, partitions: MEMBERS_PARTITIONS, nodeId: nodeIdOf(member) });
   // The first 8 bytes are the peer's incarnation, the ID that a node picks at each process start.
   peer.fill(1, 0, 8);
-  return hello({ versionOldest: PROTOCOL_VERSION_OLDEST, version: PROTOCOL_VERSION, role, name: 'fuzz', peer });
+  return hello({ role, name: 'fuzz', peer });
+}
+
+/** Returns the inputs with which a client and both kinds of peer connection log in, without and with the secret. */
+function validLogins(): Uint8Array[] {
+  return [hello({ name: 'fuzz', owner: new Uint8Array(8) }), helloOfPeer(1, 0), helloOfPeer(2, 1)].flatMap((body) => [
+    bytes(0, frame(op.HELO, 0, body)),
+    bytes(1, frame(op.HELO, 0, body), frame(op.PROV, 0, new Uint8Array(PROOF_BYTES))),
+  ]);
 }
 
 export function loginTarget(seeds: readonly Uint8Array[]): Target {
@@ -33,26 +41,30 @@ export function loginTarget(seeds: readonly Uint8Array[]): Target {
     [null, SECRET].map((secret) => new FuzzedNode({ address: SELF, members: MEMBERS, secret }));
   let both = nodes();
   let turns = 0;
+  const valid = validLogins();
   return {
     name: 'login',
     framesFrom: 1,
     inputBytesMax: LOGIN_FRAME_LENGTH_MAX + 300,
     inputsPerLife: LIFE,
-    seeds: seeds.flatMap((seed) => [bytes(0, seed), bytes(1, seed)]),
+    seeds: [...valid, ...seeds.flatMap((seed) => [bytes(0, seed), bytes(1, seed)])],
     words: [...[CLUSTER, ...MEMBERS].map(text8), number(2, 1)],
     reset: () => {
       turns = 0;
       both = nodes();
     },
-    run: (input) => {
+    run: async (input) => {
       const secret = (input[0] ?? 0) % 2 === 1;
       turns += 1;
-      return attemptLogin(both[secret ? 1 : 0] as FuzzedNode, secret, input.subarray(1), turns);
+      const isWelcomed = await attemptLogin(both[secret ? 1 : 0] as FuzzedNode, secret, input.subarray(1), turns);
+      // Only the replay of the seeds passes these very objects, and it passes them to new nodes.
+      mustHold(isWelcomed || !valid.includes(input), 'a valid login succeeds');
     },
   };
 }
 
-async function attemptLogin(node: FuzzedNode, secret: boolean, input: Uint8Array, turn: number): Promise<void> {
+/** Returns whether the node has accepted the login. */
+async function attemptLogin(node: FuzzedNode, secret: boolean, input: Uint8Array, turn: number): Promise<boolean> {
   const channel = node.connect();
   const stream = readStream(input, LOGIN_FRAME_LENGTH_MAX);
   const first = stream.frames[0];
@@ -90,6 +102,7 @@ async function attemptLogin(node: FuzzedNode, secret: boolean, input: Uint8Array
   }
   channel.close();
   if (turn % 8 === 0) node.advance(700);
+  return welcome >= 0;
 }
 
 function isProofOfZeros({ opcode, body }: PlainFrame): boolean {
