@@ -3,7 +3,7 @@
 /** A key that ends with this text is never evicted. The recipes use it for their state. */
 export const KEEP_SUFFIX = '/.keep';
 
-/** The prefix of the keys that hold the votes of elections. Released clients write them without `KEEP_SUFFIX`. */
+/** The prefix of the keys that hold the votes of elections. These keys do not end with `KEEP_SUFFIX`. */
 export const ELECTION_PREFIX = 'vine/elections/';
 
 /** The prefix of the index of schedules. The permissions for a name also apply to this prefix followed by the name. */

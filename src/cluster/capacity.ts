@@ -21,7 +21,7 @@ export interface MemberMemory {
   readonly isRejecting: boolean;
 }
 
-/** The members' memory, by slot. It is null for a member whose release has no stand-ins, or that has not connected. */
+/** The members' memory, by slot. It is null for a member that has not connected. */
 export type MemoryReports = readonly (MemberMemory | null)[];
 
 /** A member is short of memory if it offers less than this share of its limit. It also retains this much unused. */
@@ -145,11 +145,6 @@ export class MemoryTracker {
       }
     }
     this.stuck = stuck;
-  }
-
-  /** True if every data member that is up supports stand-ins, and therefore reports its memory. */
-  hasAllReports(clusterMap: ClusterMap): boolean {
-    return dataMembers(clusterMap).every(({ slot, health }) => health === 'down' || this.#reports[slot]);
   }
 
   /** Returns a new estimate. A member that was stuck only gets replicas that are certain to fit, so no move repeats. */

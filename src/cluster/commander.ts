@@ -89,8 +89,6 @@ export class Commander {
       ...this.#sickMembers.commands(clusterMap, observation),
       ...healthCommands,
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
-      // The upgrade comes first, because only cluster version 5 derives the epoch of a restarted partition from the
-      // wall clock (L2).
       ...upgradeOf(clusterMap, observation, this.#absences.update(clusterMap, nowMs, unixMs)),
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
       ...this.#rebalancing.commands(clusterMap, observation, this.#tracker),

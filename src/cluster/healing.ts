@@ -126,25 +126,20 @@ export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterM
 
 /**
  * Returns true if the partitions that the member blocks are due for a stand-in. The time under earlier commanders
- * counts, because every pause of a remaining voter causes an election. A node of an earlier release would evict keys
- * for a stand-in, so a cluster with such a node waits longer, unless a zone of two or more data members is down.
+ * counts, because every pause of a remaining voter causes an election.
  */
-function needsStandIn(absentee: Absentee, clusterMap: ClusterMap, isSupported: boolean): boolean {
+function needsStandIn(absentee: Absentee, clusterMap: ClusterMap): boolean {
   const { member, absentMs } = absentee;
-  if (isAwayFor(absentee, clusterMap, URGENT_FRACTION)) return true;
-  if (absentMs - member.absentMs < STAND_IN_MS) return false;
-  const zone = dataMembers(clusterMap).filter((one) => one.zone !== '' && one.zone === member.zone);
-  return isSupported || (zone.length >= 2 && zone.every(({ health }) => health === 'down'));
+  return isAwayFor(absentee, clusterMap, URGENT_FRACTION) || absentMs - member.absentMs >= STAND_IN_MS;
 }
 
 /** Returns the replicas to reassign, at most one per partition, starting with the partitions that are most at risk. */
 function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[], tracker: MemoryTracker): Vacancy[] {
   const isTogether = detectGroupFailure(clusterMap, absentees);
-  const isSupported = tracker.hasAllReports(clusterMap);
   const slotsOf = (test: (one: Absentee) => boolean): number[] =>
     absentees.filter(test).map(({ member }) => member.slot);
   const away = slotsOf(() => true);
-  const blocking = slotsOf((one) => needsStandIn(one, clusterMap, isSupported));
+  const blocking = slotsOf((one) => needsStandIn(one, clusterMap));
   const overdue = slotsOf((one) => isAwayFor(one, clusterMap, isTogether(one.member.slot) ? GROUP_FAILURE_FACTOR : 1));
   const isUp = (slot: number): boolean => isUpDataMember(clusterMap, slot);
   const isRemoved = (slot: number): boolean => memberIn(clusterMap, slot)?.drainTo != null;

@@ -127,13 +127,13 @@ test('H4: while the replicas of a down member are rebuilt elsewhere, each member
   t.is(five.moved, moved, 'nothing moves after the member has returned');
 });
 
-test('H2: when a partition has too few live replicas to accept writes, a down replica is replaced after only 1/6 of the --replace-after delay', (t) => {
+test('H2: when a partition has too few live replicas to accept writes, it gets a stand-in long before the --replace-after delay', (t) => {
   const five = ward(5);
   five.do(down(3, five.unixMs), down(4, five.unixMs));
   t.is(five.replicas, 1);
-  five.run(REPLACE_AFTER_MS / 6 - SECOND);
+  five.run(SECOND);
   t.is(five.moved, 0);
-  five.run(REPLACE_AFTER_MS / 2);
+  five.run(REPLACE_AFTER_MS / 6);
   t.is(five.replicas, 2, 'all partitions accept writes again');
   five.run(4 * REPLACE_AFTER_MS);
   t.is(five.replicas, 3);
@@ -148,17 +148,15 @@ test('H2: the wait before down members are replaced is ten times as long if thei
   t.is(six.replicas, 3);
 });
 
-test('H2: a partition that rejects writes gets a new replica after a second only if an entire zone is down', (t) => {
-  const four = ward(4, ['a', 'a', 'b', 'b']);
-  four.do(down(0, four.unixMs), down(1, four.unixMs));
-  four.run(SECOND);
-  t.is(four.moved, 0);
-  four.run(SECOND);
-  t.true(four.moved > 0);
-  const mixed = ward(4, ['a', 'a', 'b', 'b']);
-  mixed.do(down(0, mixed.unixMs), down(2, mixed.unixMs));
-  mixed.run(REPLACE_AFTER_MS / 6 - SECOND);
-  t.deepEqual([mixed.replicas, mixed.moved], [1, 0]);
+test('H2: a partition that rejects writes gets a new replica after a second, whether or not an entire zone is down', (t) => {
+  for (const second of [1, 2]) {
+    const four = ward(4, ['a', 'a', 'b', 'b']);
+    four.do(down(0, four.unixMs), down(second, four.unixMs));
+    four.run(SECOND);
+    t.is(four.moved, 0);
+    four.run(SECOND);
+    t.true(four.moved > 0);
+  }
 });
 
 test('H4: a member sends up to 8 partitions at a time if they reject writes', (t) => {
