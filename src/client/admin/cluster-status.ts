@@ -70,7 +70,7 @@ export interface NodeFacts {
   /** The status of the gossip protocol. Absent if gossip is off or the node has not joined a cluster yet. */
   readonly gossip?: GossipFacts;
   /** Counters of requests and lock waits since the node started. */
-  readonly counters?: CounterFacts;
+  readonly counters: CounterFacts;
   /** The expiry of the node's TLS certificate. Absent without TLS. */
   readonly certificate?: CertificateFacts;
   /** Present if the node's open-file limit is too low. */
@@ -99,11 +99,11 @@ export interface NodeFacts {
   /** The number of keys in the partitions of which this node is the primary. */
   readonly keys: number;
   /** The number of keys in this node's memory, as a primary or as a backup. */
-  readonly heldKeys?: number;
+  readonly heldKeys: number;
   /** How many of `keys` are ephemeral. */
-  readonly ephemeralKeys?: number;
+  readonly ephemeralKeys: number;
   /** The node's load from watches. */
-  readonly watches?: {
+  readonly watches: {
     /** The number of polls that are waiting for a change. A watch has at most one on each node. */
     readonly polls: number;
     /** The number of watched keys and prefixes, counted once for each partition of which this node is the primary. */
@@ -118,7 +118,7 @@ export interface NodeFacts {
   /** The number of client sessions in the partitions of which this node is the primary. */
   readonly sessions: number;
   /** The number of connected clients. */
-  readonly clients?: number;
+  readonly clients: number;
   /** The number of client connections. A client that holds locks has a second connection for its renewal thread. */
   readonly connections: number;
   /** The memory used by all connections for buffers and in-flight requests and replies, in bytes. */

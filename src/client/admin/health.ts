@@ -17,7 +17,7 @@ export const NO_COMMANDER = 'no commander: a majority of the voters is unreachab
 export const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
 
 export interface MemoryProblem {
-  readonly code: 'memory-high' | 'memory-full' | 'memory-blocks-upgrade' | 'memory-lacking' | 'memory-rejections';
+  readonly code: 'memory-high' | 'memory-full' | 'memory-lacking' | 'memory-rejections';
   readonly text: string;
 }
 

@@ -102,17 +102,12 @@ export interface LockList {
   /** The number of locks that match the query. It exceeds `locks.length` if `limit` truncated the list. */
   readonly matching: number;
   /**
-   * True if the list is incomplete: `limit` truncated it, a partition has no primary that replies, `unsearched` is
-   * not 0, or `waitedLocks` could not read all holders and waiters of a lock.
+   * True if the list is incomplete: `limit` truncated it, a partition has no primary that replies, or `waitedLocks`
+   * could not read all holders and waiters of a lock.
    */
   readonly truncated: boolean;
   /** The number of partitions whose locks are missing from the list because no node reported them. */
   readonly silentPartitions: number;
-  /**
-   * With `search`, the number of locks that may match but could not be searched completely. Nodes older than protocol
-   * version 5 cannot search, and list only some of their locks and holders and no waiters.
-   */
-  readonly unsearched?: number;
   /** The nodes that did not reply, each with its error. */
   readonly errors: readonly { readonly endpoint: string; readonly error: KeyvalError }[];
 }

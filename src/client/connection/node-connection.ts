@@ -190,7 +190,10 @@ export class NodeConnection implements ChannelHandler {
       events.onWelcome(this, welcome);
     } catch (failure) {
       if (!(failure instanceof KeyvalError)) throw failure;
-      const error = this.#password?.refused(failure) ?? failure;
+      const error =
+        failure.code === 'KV_VERSION'
+          ? withUpgradeAdvice(this.route, failure)
+          : (this.#password?.refused(failure) ?? failure);
       this.#backoff?.onFailed(error);
       const kind = error.code === 'KV_UNREACHABLE' || error.code === 'KV_DEADLINE' ? 'unreachable' : 'refused';
       return this.#fail({ error, kind, ...(welcome === null ? {} : { clusterId: welcome.clusterId }) });
@@ -255,6 +258,12 @@ export class NodeConnection implements ChannelHandler {
 export function brokenConnection(endpoint: string, cause: Error | null): KeyvalError {
   const text = `${endpoint}: the connection broke${cause === null ? '' : `: ${cause.message}`}`;
   return new KeyvalError('KV_UNREACHABLE', text, { cause });
+}
+
+/** Adds the node and the way forward to the rejection of a login for its protocol version. */
+function withUpgradeAdvice({ endpoint, target = endpoint }: Route, cause: KeyvalError): KeyvalError {
+  const advice = 'If the node runs keyval 0.4.0 or older, use a client of 0.5.0 until every node runs 0.5.0 or newer';
+  return new KeyvalError('KV_VERSION', `${target}: ${cause.message}. ${advice}`, { cause });
 }
 
 /** Returns the user name to send in the login request (HELO), or undefined for a login with the shared secret. */

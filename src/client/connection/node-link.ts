@@ -199,14 +199,13 @@ export class NodeLink implements ConnectionReader {
    */
   #check({ endpoint }: Route, welcome: Welcome, isSeed = false): void {
     this.#owner.admit(endpoint, welcome, this.#owner.isGiven(endpoint) || endpoint === this.routes.directEndpoint);
-    if (isSeed || welcome.address === '' || welcome.address === this.endpoint) return;
+    if (isSeed || welcome.address === this.endpoint) return;
     throw new KeyvalError('KV_UNREACHABLE', `${endpoint} leads to the node ${welcome.address}`);
   }
 
   #onConnected(connection: NodeConnection, welcome: Welcome): void {
     const { address, table } = welcome;
-    if (address === this.endpoint || !table.members.includes(address) || address === '')
-      return this.#use(connection, welcome);
+    if (address === this.endpoint || !table.members.includes(address)) return this.#use(connection, welcome);
     this.#stopSearch();
     this.state = 'idle';
     this.#owner.seedResolved(this, address, (member) => member.#offer(connection, welcome));

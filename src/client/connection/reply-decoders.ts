@@ -235,8 +235,7 @@ export function readMoved(frame: FrameDecoder): number {
 
 /** Returns true if a redirect (MOVD) reports that the node may already have appended the request to its log. */
 export function movedUnknown(frame: FrameDecoder): boolean {
-  const at = frame.bodyStart + codec.MOVED_FLAGS;
-  return at < frame.bodyEnd && ((frame.buffer[at] as number) & codec.MovedFlag.unknown) !== 0;
+  return ((frame.buffer[frame.bodyStart + codec.MOVED_FLAGS] as number) & codec.MovedFlag.unknown) !== 0;
 }
 
 export function bodyOf(frame: FrameDecoder): Uint8Array {
@@ -244,8 +243,8 @@ export function bodyOf(frame: FrameDecoder): Uint8Array {
 }
 
 const SUM_BYTES = 8;
-/** The minimum length of a redirect (MOVD), whose trailing flags byte is optional. */
-const MOVED_BYTES = codec.MOVED_FLAGS;
+/** The length of a redirect (MOVD), which ends with its flags byte. */
+const MOVED_BYTES = codec.MOVED_FLAGS + 1;
 
 /**
  * Validates that a reply has an opcode and a minimum length that match its request. The client closes the connection to

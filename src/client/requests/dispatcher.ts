@@ -522,7 +522,17 @@ export class Dispatcher implements LinkOwner {
   linkRefused(link: NodeLink, error: KeyvalError): void {
     this.survey.onFailure(link.endpoint, error);
     this.linkFailed(link, error);
+    if (error.code === 'KV_VERSION') this.#failRequestsFor(link, error);
     this.#events.linkChanged(link, 'refused', error);
+  }
+
+  /** Fails the requests that wait for a node with which the client shares no protocol version. No retry can help them. */
+  #failRequestsFor(link: NodeLink, error: KeyvalError): void {
+    const { router } = this;
+    if (!router.known && !this.links.every(({ lastError }) => lastError?.code === error.code)) return;
+    for (const operation of this.#waiting.all())
+      if (operation.link === null && (!router.known || router.linkOf(operation.partition) === link))
+        this.#retries.failed(operation, error);
   }
 
   // ---- shutdown
