@@ -68,7 +68,7 @@ export interface BulkWriter {
    * `value` until the promise settles.
    */
   put(key: Uint8Array, value: Uint8Array, ttlMs: number, timeoutMs: number): Promise<unknown>;
-  /** Writes rows of one partition (base/wire-rows.ts) in one request. It requires cluster version 5. */
+  /** Writes rows of one partition (base/wire-rows.ts) in one request. */
   putRows(rows: Uint8Array, timeoutMs: number): Promise<unknown>;
   /** Returns the message that `put` would have reported for one key of a failed `putRows`. */
   messageFor(error: KeyvalError, key: Uint8Array): string;

@@ -42,15 +42,12 @@ export function isCachedRead(flags: number): boolean {
   return (flags & (ReadsFlag.mask | CacheFlag.cached)) === CACHED_READ;
 }
 
-/**
- * Bits 6 and 7 of the GETK flags, which request only the length of large values or of any value. Nodes older than
- * protocol version 4 ignore these bits and send the value.
- */
+/** Bits 6 and 7 of the GETK flags, which request only the length of large values or of any value. */
 export const OmitFlag = { mask: 0xc0, large: 0x40, any: 0x80 } as const;
 
 /**
  * Bit 0 of the GETK flags marks a read that completes a scan or a watch, and so does not count as a use of the key
- * (C37). Nodes older than protocol version 6 ignore it.
+ * (C37).
  */
 export const LISTING_FLAG = 0x01;
 
@@ -63,7 +60,7 @@ export const READ_KEY = 7;
  *
  *   timeLeftMs u32 | partition u16 | session 16 bytes | leaseMs u32 | nameLength u8 | name
  *
- * From cluster version 6 on, the node that receives the request from a user appends the user's ID as a u32.
+ * The node that receives the request from a user appends the user's ID as a u32.
  */
 export const ATTACH_PARTITION = 4;
 export const ATTACH_SESSION = 6;

@@ -1,12 +1,9 @@
 /**
- * Encodes and decodes the frames that nodes exchange to detect deadlocks (L10). The message id is the number of the
- * search round. Numbers are big-endian, and text8 is a u8 length followed by UTF-8 bytes.
+ * Encodes and decodes the locks in a report for deadlock detection (L10), and DLKV, which instructs a primary to abort
+ * one wait in order to break a cycle. Its message id is the number of the search round. Numbers are big-endian, and
+ * text8 is a u8 length followed by UTF-8 bytes.
  *
- * DLKQ requests the locks that have been waited for longer than `after` milliseconds, and DLKA reports them. DLKV
- * instructs a primary to abort one wait in order to break a cycle.
- *
- *   DLKQ   after u32
- *   DLKA   lock …
+ *   locks  lock …
  *          lock:  partition u16 | key text8 | grants u16 | waits u16 | grant … | wait …
  *          grant: token u64 | mode u8 | session 16 bytes | flow u32
  *          wait:  attachment u64 | sequence u32 | mode u8 | flags u8 (1: a mode conversion) |
@@ -29,9 +26,6 @@ import { SESSION_BYTES } from './client-codec.ts';
 import { decodeExactly, type Fields, readText, writeHex } from './control-codec.ts';
 import { decodeCycle, encodeCycle } from './deadlock-cycle.ts';
 import { writeText } from './hello-codec.ts';
-
-export const DEADLOCK_AFTER = 0;
-export const DEADLOCK_ASKED_BYTES = 4;
 
 const GRANT_BYTES = 29;
 /** The encoded size of a wait whose client name is empty. */

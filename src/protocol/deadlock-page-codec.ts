@@ -1,10 +1,10 @@
 /**
- * Encodes and decodes the frames of a paginated deadlock search (L16), available from protocol version 5. DLKS requests
- * a page and DLKP returns it. The message id is the number of the search round.
+ * Encodes and decodes the frames of a paginated deadlock search (L16). DLKS requests a page and DLKP returns it. The
+ * message id is the number of the search round.
  *
  *   DLKS   kind u8 | after u32 (ms) | owners (only for kind 1)
  *          kind: 0 report the lock holders, 1 report the waits of these owners, 2 send the next page
- *   DLKP   flags u8 | owners, or locks as in DLKA
+ *   DLKP   flags u8 | owners, or locks as in deadlock-codec.ts
  *          flags: 1 last page, 2 partial report, 4 continues the previous page's lock, 8 contains owners
  *   owners format u8 | a list of u32 hash buckets (format 0), or a bitmap of all buckets (format 1)
  *

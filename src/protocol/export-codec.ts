@@ -20,7 +20,7 @@ export const ExportFlag = {
   close: 1,
   /** Keeps the export's snapshot open without requesting a page. */
   keep: 2,
-  /** In the first request, selects pages of packed rows (base/wire-rows.ts) instead of NDJSON. Requires version 5. */
+  /** In the first request, selects pages of packed rows (base/wire-rows.ts) instead of NDJSON. */
   packed: 4,
 } as const;
 

@@ -2,9 +2,8 @@
  * Computes the proofs for a login with the cluster secret. Each proof is an HMAC-SHA256 of the handshake, keyed with
  * the secret.
  *
- * Between nodes, the caller's proof includes the address of the node that it connects
- * to, and that node's proof covers its entire reply (WLCM). An attacker therefore cannot relay a handshake to a third
- * node to impersonate either side.
+ * Between nodes, the caller's proof includes the address of the node that it connects to, and that node's proof covers
+ * its entire reply (WLCM). An attacker therefore cannot relay a handshake to a third node to impersonate either side.
  *
  * A client's proof omits the address, because a client may reach a node through an address that the node does not know.
  */

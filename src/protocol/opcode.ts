@@ -84,8 +84,6 @@ export const USED = 0x55534544;
 export const OWNR = 0x4f574e52;
 
 // Deadlock detection
-export const DLKQ = 0x444c4b51;
-export const DLKA = 0x444c4b41;
 export const DLKV = 0x444c4b56;
 export const DLKS = 0x444c4b53;
 export const DLKP = 0x444c4b50;

@@ -27,7 +27,7 @@
  *          sizes: freeKib u32 | largestKib u32 | secondKib u32 | second u16
  *          link: slot u16 | roundTripMs u16 | latency u32 | leases u32 | flapping u8 | silentMs u16
  *
- * `health` is present with the flag of that name, from version 7 on (H27). `probe` is a `sent` of the receiver plus the
+ * `health` is present with the flag of that name (H27). `probe` is a `sent` of the receiver plus the
  * time for which the sender held it, or 0, so its age on arrival is a round trip. `busyMs` is how long the sender's
  * event loop worked between two recent ticks, and `syncWaitMs` is the age of its pending write to the state directory.
  * `storeMs` is the duration of its fastest recent write-through batch, or 0 if that is unknown.
@@ -58,14 +58,14 @@
  *          There is no reply, and the primary may evict less, so the backup repeats the request while it needs memory.
  *   IDLE   partition u16 | epoch u32 | idleMs u32
  *          A primary reports how long its least recently used key has been idle, or 0 if no key is evictable (C38).
- *          From version 7 on, a chunk of its use order can follow, on the bulk link and oldest key first:
+ *          A chunk of its use order can follow, on the bulk link and oldest key first:
  *          isFirst u8 | (idleMs u32 | key length u16 | key) …
  *   USED   key
  *          A backup reports a key of which it has served a stale read (C37).
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …
- *          One chunk of a snapshot, sent on the bulk link (R21). From cluster version 5 on, a frame with number 0
- *          and no slice asks for the digest of the receiver's base copy (S36). From version 7 on, the message ID
- *          SNAP_COMPRESSED marks a slice that is compressed with Zstandard.
+ *          One chunk of a snapshot, sent on the bulk link (R21). A frame with number 0 and no slice asks for the
+ *          digest of the receiver's base copy (S36). The message ID SNAP_COMPRESSED marks a slice that is compressed
+ *          with Zstandard.
  *   SNPD   partition u16 | configuration u32 | number u32 | status u8
  *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory. The reply to number
  *          0 has status 0, and continues with keys u32 | sum u32 u32 × buckets, if the sender has a base copy.
@@ -160,9 +160,7 @@ export const SNAP_CONFIGURATION = 2;
 export const SNAP_NUMBER = 6;
 export const SNAP_SLICE = 10;
 export const SNAP_COMPRESSED = 1;
-/**
- * The status codes that acknowledge a snapshot chunk. Before cluster version 5, `again` is sent instead of `noMemory`.
- */
+/** The status codes that acknowledge a snapshot chunk. */
 export const SnapStatus = { more: 0, installed: 1, again: 2, noMemory: 3 } as const;
 export const SNAPPED_STATUS = 10;
 export const SNAPPED_BYTES = 11;

@@ -32,7 +32,7 @@ export const PollFlag = {
   confirm: 4,
   /** The range names channels, not keys. Each event is then a message, with the channel as its key. */
   channel: 8,
-  /** From version 6 on: the body ends with the user for whom a privileged client polls (C32). */
+  /** The body ends with the user for whom a privileged client polls (C32). */
   owner: 64,
 } as const;
 const KNOWN_FLAGS = 0b111_1111;
@@ -81,7 +81,7 @@ export const PollStatus = {
   unavailable: 4,
 } as const;
 
-/** The causes of events. From version 7, `largeMessage` replaces `written` for a message above 64 KiB. */
+/** The causes of events. `largeMessage` replaces `written` for a message above 64 KiB. */
 export const EventCause = { written: 0, removed: 1, expired: 2, released: 3, evicted: 4, largeMessage: 5 } as const;
 
 /** Returns the number of value bytes that an event includes if the poll requested values. */

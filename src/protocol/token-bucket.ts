@@ -6,9 +6,8 @@
  *   DONE      1 u8 | revision u64 | remaining u64,   or for a denial   0 u8 | waitMs u64 | remaining u64
  *
  * A bucket is stored as the time until it is full, so a missing key is a full bucket. All stored times are relative to
- * the key's deadline, which failovers, the durable store and backups already carry over. From cluster version 7,
- * the value also has the rate to which that time refers, so that a caller with another rate finds the same tokens
- * missing.
+ * the key's deadline, which failovers, the durable store and backups already carry over. The value also has the
+ * rate to which that time refers, so that a caller with another rate finds the same tokens missing.
  */
 import { readU48, writeU48 } from '../base/bytes.ts';
 
@@ -29,7 +28,7 @@ export interface BucketShape {
 }
 
 export const RATE_ACTION = 0;
-/** A bit of the action byte. Nodes set it from cluster version 7, so the log entry tells replicas which rules apply. */
+/** A bit of the action byte that the node sets in every log entry. Replicas of release 0.5.0 require it. */
 export const RATE_STORES_RATE = 0x80;
 export const RATE_CAPACITY = 1;
 export const RATE_COST = 7;
@@ -44,7 +43,7 @@ const UNITS_MAX = 2 ** 51;
 const DIGITS_MAX = 15;
 export const BUCKET_BYTES_MAX: number = 3 * DIGITS_MAX + 2;
 
-/** The lowest stored number that encodes a rate. It exceeds every TTL and `refill`, so version 6 clients ignore it. */
+/** The lowest stored number that encodes a rate. It exceeds every TTL and `refill`, so it is never mistaken for one. */
 const RATE_CODE_MIN = 2 ** 48;
 /**
  * The ranges of the floating-point numbers in a rate's code. `refill` and `periodMs` have 24 bits each, of which 19 are
@@ -85,9 +84,9 @@ export function rateActionOf(bytes: Uint8Array, start: number): number {
   return (bytes[start + RATE_ACTION] as number) & ~RATE_STORES_RATE;
 }
 
-/** Sets or clears `RATE_STORES_RATE` in the payload at `bytes[start]`. */
-export function setStoresRate(bytes: Uint8Array, start: number, storesRate: boolean): void {
-  bytes[start + RATE_ACTION] = rateActionOf(bytes, start) | (storesRate ? RATE_STORES_RATE : 0);
+/** Sets `RATE_STORES_RATE` in the payload at `bytes[start]`. */
+export function setStoresRate(bytes: Uint8Array, start: number): void {
+  bytes[start + RATE_ACTION] = rateActionOf(bytes, start) | RATE_STORES_RATE;
 }
 
 /** Returns whether `bytes[start, end)` is a valid payload for a RATE request with the given span. */
@@ -115,7 +114,6 @@ export class TokenBucket implements BucketShape {
   fillsSooner = false;
   #callerRefill = 1;
   #callerPeriodMs = 1;
-  #storesRate = false;
   #isRateKnown = false;
   /** The time until the caller's higher rate applies even without a write. */
   #raisedInMs: number = Number.POSITIVE_INFINITY;
@@ -127,13 +125,12 @@ export class TokenBucket implements BucketShape {
   /** The offset of the next byte to parse. */
   #at = 0;
 
-  /** Makes this a full bucket that is not blocked. Without `storesRate`, it follows the rules of cluster version 6. */
-  reset(capacity: number, refill: number, periodMs: number, storesRate = false): this {
+  /** Makes this a full bucket that is not blocked. */
+  reset(capacity: number, refill: number, periodMs: number): this {
     this.capacity = capacity;
     this.refill = this.#callerRefill = refill;
     this.periodMs = this.#callerPeriodMs = periodMs;
     this.fillsSooner = false;
-    this.#storesRate = storesRate;
     this.#isRateKnown = false;
     this.#raisedInMs = Number.POSITIVE_INFINITY;
     this.#fullInMs = 0;
@@ -158,7 +155,6 @@ export class TokenBucket implements BucketShape {
     // A caller with another rate may have written units that are worth more than a millisecond at this rate.
     this.#spareUnits = this.#fullInMs > 0 && spareUnits < this.refill ? spareUnits : 0;
     this.#blockedForMs = Math.max(0, ttlMs - openEarlierMs);
-    if (!this.#storesRate) return true;
     if (spareUnits >= RATE_CODE_MIN) this.#loadRate(spareUnits, 0);
     else if (openEarlierMs >= RATE_CODE_MIN) {
       this.#loadRate(openEarlierMs, spareUnits);
@@ -206,7 +202,7 @@ export class TokenBucket implements BucketShape {
   prepareWrite(): void {
     this.fillsSooner = this.#isCallerFaster;
     if (this.fillsSooner) this.#adoptCallerRate();
-    if (!this.#storesRate || this.#isRateKnown || this.#missingUnits <= this.capacity * this.periodMs) return;
+    if (this.#isRateKnown || this.#missingUnits <= this.capacity * this.periodMs) return;
     this.#setMissingUnits(this.capacity * this.periodMs);
     this.fillsSooner = true;
   }
@@ -246,18 +242,18 @@ export class TokenBucket implements BucketShape {
     const isBlocked = this.#blockedForMs > 0;
     let at = writeNumber(target, 0, this.ttlMs - this.#fullInMs);
     target[at] = SPACE;
-    at = writeNumber(target, at + 1, this.#storesRate && isBlocked ? this.#rateCode : this.#spareUnits);
+    at = writeNumber(target, at + 1, isBlocked ? this.#rateCode : this.#spareUnits);
     target[at] = SPACE;
     return writeNumber(
       target,
       at + 1,
-      this.#storesRate && !isBlocked ? this.#rateCode : this.ttlMs - this.#blockedForMs,
+      isBlocked ? this.ttlMs - this.#blockedForMs : this.#rateCode,
     );
   }
 
   /** The TTL of the key. When it ends, the bucket is full and not blocked. */
   get ttlMs(): number {
-    if (!this.#storesRate || this.#blockedForMs > 0) return Math.max(this.#fullInMs, this.#blockedForMs);
+    if (this.#blockedForMs > 0) return Math.max(this.#fullInMs, this.#blockedForMs);
     return this.#fullInMs + Math.floor(this.#fullInMs / AGE_STEP_MS);
   }
 

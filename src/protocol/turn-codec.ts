@@ -1,5 +1,5 @@
 /**
- * The turns of contended transactions, from protocol version 6 (C40). An MGET with the flag `TurnFlag.named` ends with
+ * The turns of contended transactions (C40). An MGET with the flag `TurnFlag.named` ends with
  *
  *   turn u32 | queued 16 bytes
  *
@@ -25,7 +25,7 @@ export const TurnFlag = {
 
 /** The time after which a turn lapses. */
 export const TURN_MS = 250;
-/** From version 7, the two highest bits of the flags are the client's round-trip time in these steps. */
+/** The two highest bits of the flags are the client's round-trip time in these steps. */
 const ROUND_TRIP_STEP_MS = 150;
 const ROUND_TRIP_SHIFT = 6;
 const TURN_ID_BYTES = 4;

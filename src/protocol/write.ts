@@ -63,7 +63,7 @@ export const WriteFlag = {
   /** For a lock request, includes the key's value in the grant. */
   wantsValue: 8,
   /**
-   * For a write of a key, from version 6, names an earlier write that must be appended first (R29). In place of
+   * For a write of a key, names an earlier write that must be appended first (R29). In place of
    * `lowestUnanswered`, the request has two u16: the distances from `sequence` back to that write and to
    * `lowestUnanswered`. The log never contains this flag.
    */
@@ -77,7 +77,7 @@ export const WriteFlag = {
   namesGrant: 32,
   /** For a lock release, reports that the holder's lease had expired, so the release is recorded as a lost lock. */
   givenBack: 64,
-  /** With `fenced`, from version 7, the fence lists several locks, all of which must be held. */
+  /** With `fenced`, the fence lists several locks, all of which must be held. */
   group: 64,
   /** No other attempt of this request can still arrive, so the primary may reject it without a log entry (R24). */
   onlyAttempt: 128,
@@ -162,7 +162,7 @@ export function takePredecessor(bytes: Uint8Array, start: number): number {
 }
 
 /**
- * From version 7, an ATOM or MGTL with the flag `follows` can name this many further predecessors. Each is a u16
+ * An ATOM or MGTL with the flag `follows` can name this many further predecessors. Each is a u16
  * distance back from `sequence`, or 0 for none. They take the place of the span and the epoch, which these requests do
  * not use.
  */
@@ -278,7 +278,7 @@ export function renameUpload(bytes: Uint8Array, start: number, upload: number): 
 
 /**
  * The span of a plain release whose reply no caller waits for, so that the primary may replicate it together with the
- * next write (L6). Nodes before version 7 ignore it.
+ * next write (L6).
  */
 export const DEFERRABLE_SPAN = 1;
 
@@ -405,8 +405,8 @@ export const LOCK_STEALS = 0x40;
 /** A bit in the mode byte of a new concurrent-write request, which then asks for permits of a semaphore (C24). */
 export const LOCK_TAKES_PERMITS = 0x20;
 /**
- * A bit beside `LOCK_TAKES_PERMITS`, with which the request may join a semaphore that is in use with another limit. The
- * node sets it from cluster version 6 on, so that the log entry tells every replica which rule applies (C24).
+ * A bit beside `LOCK_TAKES_PERMITS` that the node sets in every log entry. Without it, a replica of release 0.5.0 would
+ * not let the request join a semaphore that is in use with another limit (C24).
  */
 export const LOCK_MIXES_LIMITS = 0x10;
 const LOCK_FLAGS: number = LOCK_SKIPS_GRACE | LOCK_STEALS | LOCK_TAKES_PERMITS;
@@ -466,15 +466,14 @@ export function requestedMode(bytes: Uint8Array, keyEnd: number, end: number): n
     : (bytes[keyEnd + LOCK_MODE] as number) & ~(LOCK_FLAGS | LOCK_MIXES_LIMITS);
 }
 
-/** Returns the flags in the mode byte of a lock request. They all require cluster version 5. */
+/** Returns the flags in the mode byte of a lock request. */
 export function lockFlagsOf(bytes: Uint8Array, keyEnd: number, end: number): number {
   return keyEnd === end ? 0 : (bytes[keyEnd + LOCK_MODE] as number) & LOCK_FLAGS;
 }
 
-/** Sets or clears `LOCK_MIXES_LIMITS` in a request for permits. */
-export function setMixesLimits(bytes: Uint8Array, keyEnd: number, isSet: boolean): void {
-  const others = (bytes[keyEnd + LOCK_MODE] as number) & ~LOCK_MIXES_LIMITS;
-  bytes[keyEnd + LOCK_MODE] = isSet ? others | LOCK_MIXES_LIMITS : others;
+/** Sets `LOCK_MIXES_LIMITS` in a request for permits. */
+export function setMixesLimits(bytes: Uint8Array, keyEnd: number): void {
+  bytes[keyEnd + LOCK_MODE] = (bytes[keyEnd + LOCK_MODE] as number) | LOCK_MIXES_LIMITS;
 }
 
 /** Returns whether a lock request has the flag `LOCK_SKIPS_GRACE`. */

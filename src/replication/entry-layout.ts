@@ -59,7 +59,7 @@ export function encodeCancel(epoch: number, operation: number, sequence: number,
 export const FeedAction = { register: 1, drop: 2 } as const;
 export const FEED_KIND = 1;
 export const FEED_RANGE = 2;
-/** From cluster version 6 on, this bit in the kind of a feed means that its owner precedes its range (C32). */
+/** This bit in the kind of a feed means that its owner precedes its range (C32). */
 export const FEED_HAS_OWNER = 0x80;
 
 /** Returns the length of the owner field that goes with a feed's kind byte, in a log entry or a snapshot. */

@@ -34,7 +34,7 @@ export const RecordStatus = {
   notHolder: 15,
   /** The key is ephemeral, and its holder's write would have made it persistent or given it a TTL (C20). */
   isEphemeral: 16,
-  /** Below cluster version 6, the semaphore is in use with another limit, which is the record's operation (C24). */
+  /** Like `busy`. No entry has this outcome, but a snapshot can contain it for a session that outlived an upgrade. */
   otherLimit: 17,
   /** A read has been applied, and the record has its reply (R30). */
   read: 19,
@@ -92,8 +92,8 @@ export function isBeyondWindow(sequence: number, lowestUnanswered: number): bool
 }
 
 /**
- * Returns true if `sequence` is so far ahead of `lowestUnanswered` that it must be over 2^31 writes behind it. The
- * margin is for clients up to 0.3.0, which can exceed their window by one when they skip the number 0.
+ * Returns true if `sequence` is so far ahead of `lowestUnanswered` that it must be over 2^31 writes behind it. It
+ * leaves a margin of one window.
  */
 export function isVeryOld(sequence: number, lowestUnanswered: number): boolean {
   return ((sequence - lowestUnanswered) | 0) > 2 * RECORDS_MAX;

@@ -231,25 +231,6 @@ scenario('status, log and metrics warn when a node approaches its memory limit',
 });
 
 scenario(
-  'when a restarted node gets no snapshot because its primary runs an older release and is nearly out of memory, the node logs advice to delete keys',
-  { ...FULL, isUpgraded: true },
-  async (t, c) => {
-    await fill(c, 0.92);
-    const [upgraded] = c.backups;
-    // The simulator runs the current code at an older protocol version, so the older sender's refusal is imitated.
-    const senders = c.seats.filter((seat) => seat !== upgraded).map((seat) => nodeOf(seat).dataPlane.catchUp);
-    for (const sender of senders) sender.tick = (): void => undefined;
-    await c.stop([upgraded]);
-    c.boot([upgraded]);
-    t.regex(`${(await c.untilLogged('a primary of an older release sends no copy')).message}`, /90 %.*delete keys/);
-    t.regex(nodeOf(upgraded).obstacles().join(), /runs an older release/);
-    for (const sender of senders) Reflect.deleteProperty(sender, 'tick');
-    await c.served();
-    t.deepEqual(nodeOf(upgraded).obstacles(), []);
-  },
-);
-
-scenario(
   'H10: a removal or an additional replica that would fill the nodes needs force',
   { ...FULL, nodes: 4 },
   async (t, c) => {

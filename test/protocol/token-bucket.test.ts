@@ -65,6 +65,12 @@ test('a stored value is accepted as a token bucket only if it consists of three 
     t.false(isBucket(text), text);
 });
 
+test('a bucket that was stored without its rate is read at the rate of the caller', (t) => {
+  const bucket = new TokenBucket().reset(10, 1, 1000);
+  t.true(bucket.read(Buffer.from('0 0 4000'), 0, 8, 3000));
+  t.deepEqual([bucket.remaining, bucket.waitMs(8)], [7, 1000]);
+});
+
 test('a rate limit request is rejected if any of its fields is out of range', (t) => {
   const isValid = (payload: Buffer, span = 0): boolean => isRatePayload(payload, 0, payload.length, span);
   t.true(isValid(rateOf(0)) && isValid(rateOf(1), 1) && isValid(rateOf(2), 2 ** 40));
@@ -85,21 +91,20 @@ test('a rate limit request is rejected if any of its fields is out of range', (t
 type Shape = readonly [capacity: number, refill: number, periodMs: number];
 
 /** Stores a bucket, and returns it as a caller with `shape` reads it after `elapsedMs`. */
-function reload(bucket: TokenBucket, shape: Shape, elapsedMs = 0, storesRate = true): TokenBucket {
+function reload(bucket: TokenBucket, shape: Shape, elapsedMs = 0): TokenBucket {
   const value = new Uint8Array(BUCKET_BYTES_MAX);
-  const loaded = new TokenBucket().reset(...shape, storesRate);
+  const loaded = new TokenBucket().reset(...shape);
   assert.ok(loaded.read(value, 0, bucket.write(value), bucket.ttlMs - elapsedMs));
   return loaded;
 }
 
-test('a stored rate changes nothing for readers of version 6, and a larger bucket never has fewer tokens', (t) => {
+test('a bucket that is read with a larger capacity never has fewer tokens', (t) => {
   fc.assert(
     fc.property(shapes, shapes, share, fc.nat(3), fc.nat(9), (shape, other, used, blockMs, elapsedMs) => {
-      const bucket = new TokenBucket().reset(...shape, true);
+      const bucket = new TokenBucket().reset(...shape);
       bucket.take(Math.max(1, Math.round(shape[0] * used)));
       bucket.block(blockMs);
-      const [same, released] = [reload(bucket, shape, elapsedMs), reload(bucket, shape, elapsedMs, false)];
-      assert.deepEqual([released.remaining, released.waitMs(1)], [same.remaining, same.waitMs(1)]);
+      const same = reload(bucket, shape, elapsedMs);
       if (blockMs === 0) assert.equal(reload(bucket, shape).remaining, bucket.remaining);
       const changed = reload(bucket, other, elapsedMs);
       const peeked = changed.remaining;
@@ -114,7 +119,7 @@ test('a stored rate changes nothing for readers of version 6, and a larger bucke
 });
 
 test('a reader is told exactly when the next token is available, at the higher of its own and the stored rate', (t) => {
-  const bucket = new TokenBucket().reset(10, 1, 5000, true);
+  const bucket = new TokenBucket().reset(10, 1, 5000);
   bucket.take(10);
   for (const [periodMs, dueMs] of [
     [100, 100],
@@ -129,7 +134,7 @@ test('a higher rate applies from at most 100 ms after the last write, and the wa
   const rate = fc.tuple(fc.integer({ min: 1, max: 50 }), fc.integer({ min: 1, max: 100_000 }));
   fc.assert(
     fc.property(rate, rate, fc.oneof(fc.nat(100), fc.nat(50_000)), (stored, own, elapsedMs) => {
-      const bucket = new TokenBucket().reset(20, ...stored, true);
+      const bucket = new TokenBucket().reset(20, ...stored);
       bucket.take(20);
       const readAt = (ms: number): TokenBucket => reload(bucket, [20, ...own], ms);
       const gainedIn = (ms: number): number =>
@@ -144,7 +149,7 @@ test('a higher rate applies from at most 100 ms after the last write, and the wa
 });
 
 test('callers that alternate between two rates gain no tokens', (t) => {
-  let bucket = new TokenBucket().reset(100, 1, 864_000, true);
+  let bucket = new TokenBucket().reset(100, 1, 864_000);
   for (let taken = 0; taken < 100; taken += 1) {
     bucket.prepareWrite();
     t.is(bucket.remaining, 100 - taken);

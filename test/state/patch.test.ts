@@ -1,7 +1,6 @@
 /** The transaction operation `patch` (Y7), on a simulated cluster. All times are virtual. */
 
 import test from 'ava';
-import { VERSION_6 } from '../../src/base/versions.ts';
 import type { Client } from '../../src/client/client.ts';
 import { Attempt } from '../../src/client/transactions/attempt.ts';
 import { encodeSteps, type Step } from '../../src/client/transactions/operations.ts';
@@ -143,15 +142,6 @@ scenario('a patched value reaches watches and cached copies', {}, async (t, c) =
   await c.sleep(50);
   t.is(await client.get('a'), 'jello');
   t.regex(watch.take().join(), /^[^,]*jello$/);
-});
-
-scenario('a patch fails below cluster version 7', ONE_NODE, async (t, c) => {
-  const step = patch('a', await c.client.put('a', '1'), 1, []);
-  Object.assign(nodeOf(c.primary).clusterMap?.settings ?? {}, { clusterVersion: VERSION_6 });
-  await t.throwsAsync(commit(c.client, step), {
-    code: 'KV_VERSION',
-    message: /patches a value requires cluster version 7/,
-  });
 });
 
 scenario(

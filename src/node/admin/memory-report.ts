@@ -1,7 +1,6 @@
 /** Reports a node's memory state to operators through `keyval status`, `/readyz` and log warnings. */
 
 import { counted } from '../../base/counted.ts';
-import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import { hasTooFewInSync } from '../../cluster/electorate.ts';
 import { isStandIn } from '../../cluster/stand-ins.ts';
 import { codes } from '../../errors.ts';
@@ -20,8 +19,6 @@ const REPEAT_MS = 60_000;
  * The warning is cleared below this fraction of its threshold, so that usage near the threshold does not flood the log.
  */
 const CLEARED_SHARE = 0.95;
-/** If a primary has sent no snapshot data for this long, it is assumed to be unable to. */
-const NO_SNAPSHOT_MS = 10_000;
 
 export class MemoryReport {
   readonly #context: NodeContext;
@@ -31,13 +28,6 @@ export class MemoryReport {
   #isWithholding = false;
   #loggedRejected = 0;
   #rejectedLoggedAtMs: number = Number.NEGATIVE_INFINITY;
-  #olderLoggedAtMs: number = Number.NEGATIVE_INFINITY;
-  /**
-   * The time since which this node has been waiting for a snapshot from a primary that runs an older release, or null
-   * if it is not waiting.
-   */
-  #awaitingSnapshotSinceMs: number | null = null;
-  #olderPrimary = '';
 
   constructor(context: NodeContext, receiver: SnapshotReceiver, stats: RequestStats) {
     this.#context = context;
@@ -98,11 +88,10 @@ export class MemoryReport {
   }
 
   /**
-   * Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. Stand-ins are
-   * not among them, because the failure of another node must not take this one out of a load balancer.
+   * Returns the memory-related reason why this node is not receiving partitions that are assigned to it, or null.
+   * Stand-ins do not count, because the failure of another node must not take this one out of a load balancer.
    */
-  copyObstacles(): string[] {
-    const reasons: string[] = [];
+  copyObstacle(): string | null {
     const count = this.countWithoutMemory(false);
     const remedy = this.#context.clusterMap?.members.some((member) => member?.health === 'down')
       ? 'restart the nodes that are down, or add a node'
@@ -110,13 +99,7 @@ export class MemoryReport {
     const problem = this.#receiver.isLimitedByArena
       ? `this node, which ${fullText('arena')}`
       : `this node's memory; ${remedy}`;
-    if (count > 0) reasons.push(`${counted(count, 'partition does', 'partitions do')} not fit into ${problem}`);
-    if (this.#isStarved) {
-      reasons.push(
-        `primary ${this.#olderPrimary} sends no copy: it runs an older release, which sends none while it uses more than 90 % of its --max-memory; delete keys, or see "Upgrading a full cluster" in docs/operations/upgrading.md`,
-      );
-    }
-    return reasons;
+    return count === 0 ? null : `${counted(count, 'partition does', 'partitions do')} not fit into ${problem}`;
   }
 
   /** Logs changes in the memory state. Call it on every tick. */
@@ -124,7 +107,6 @@ export class MemoryReport {
     this.#logLevel();
     this.#logWithholding();
     this.#logRejections();
-    this.#watchOlderPrimaries();
   }
 
   #logLevel(): void {
@@ -166,34 +148,5 @@ export class MemoryReport {
       maxBytes: settings.memoryBytesMax,
       fullPeers: peers.filter(({ memoryFull, healthy }) => memoryFull && healthy).map(({ name }) => name),
     });
-  }
-
-  get #isStarved(): boolean {
-    if (this.#awaitingSnapshotSinceMs === null) return false;
-    return this.#context.nowMs - Math.max(this.#awaitingSnapshotSinceMs, this.#receiver.lastSliceMs) > NO_SNAPSHOT_MS;
-  }
-
-  #watchOlderPrimaries(): void {
-    const { log, nowMs } = this.#context;
-    this.#olderPrimary = this.#findOlderPrimary();
-    this.#awaitingSnapshotSinceMs = this.#olderPrimary === '' ? null : (this.#awaitingSnapshotSinceMs ?? nowMs);
-    if (!this.#isStarved || nowMs - this.#olderLoggedAtMs < REPEAT_MS) return;
-    this.#olderLoggedAtMs = nowMs;
-    log.write('warn', 'a primary of an older release sends no copy', { message: this.copyObstacles().at(-1) });
-  }
-
-  /**
-   * Returns the address of a primary that runs an older release and leads a partition of which this node has no data
-   * yet, or '' if there is none.
-   */
-  #findOlderPrimary(): string {
-    const { clusterMap, members, backups } = this.#context;
-    if (clusterMap === null || clusterMap.settings.clusterVersion >= SNAPSHOT_MEMORY_VERSION) return '';
-    for (const backup of backups) {
-      if (backup === null || !backup.replica.core.isEmpty) continue;
-      const peer = members.peerOf(backup.primaryMember);
-      if (peer?.healthy && peer.protocolVersion < SNAPSHOT_MEMORY_VERSION) return peer.name;
-    }
-    return '';
   }
 }

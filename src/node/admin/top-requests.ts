@@ -1,6 +1,5 @@
 /** Serves the CLUS command `top`: it samples this node's requests, and replies with what the viewer may see. */
 import * as v from 'valibot';
-import { TOP_VERSION } from '../../base/versions.ts';
 import {
   busiest,
   TOP_DURATION_MS,
@@ -50,8 +49,7 @@ export class TopRequests {
 
   /** Opens a window and replies at its end. Returns false if `request` is not a valid `top` or `top-stop`. */
   serve(request: unknown, to: ReplyTarget, messageId: number): boolean {
-    const { access, settings, ports } = this.#context;
-    if (settings.own.protocolVersion < TOP_VERSION) return false;
+    const { access, ports } = this.#context;
     if (v.is(stopSchema, request)) {
       for (const window of this.#windows)
         if (window.to === to && window.id === request.id) window.endMs = ports.clock.monotonicMs();

@@ -1,7 +1,7 @@
 /**
  * Handles LOAD requests, which import a chunk of NDJSON rows. A worker thread parses the chunk or, if none takes it,
  * the main thread parses it incrementally. The rows are then grouped by partition, and an in-process client writes each
- * batch with one PUTS request. Below cluster version 5, it writes each row with an ordinary put.
+ * batch with one PUTS request.
  *
  * To keep the latency of other requests low, the work in flight is limited (row-window.ts), and only a little is
  * started per event-loop turn. Work is counted in units of one put. Concurrent loads are served round-robin.
@@ -13,7 +13,6 @@ import { readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { admitsAnother } from '../../base/shares.ts';
-import { ROW_BATCHES_VERSION } from '../../base/versions.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import type { BatchLimits, RowBatch } from '../../bulk/row-batches.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
@@ -226,8 +225,9 @@ export class BulkRequests {
 
   get #batchLimits(): BatchLimits {
     const { clusterMap, partitionCount } = this.#context;
-    const hasBatches = (clusterMap?.settings.clusterVersion ?? 1) >= ROW_BATCHES_VERSION;
-    return { partitions: partitionCount, rowsMax: hasBatches ? BATCH_ROWS_MAX : 1, bytesMax: PUT_ROWS_BYTES_MAX };
+    // Without a cluster map, the number of partitions is a guess, so rows cannot be grouped by partition.
+    const rowsMax = clusterMap === null ? 1 : BATCH_ROWS_MAX;
+    return { partitions: partitionCount, rowsMax, bytesMax: PUT_ROWS_BYTES_MAX };
   }
 
   /**
@@ -342,7 +342,7 @@ function halvesOf(batch: RowBatch): RowBatch[] {
   ];
 }
 
-/** Writes a batch. A single row is sent as a put, which has no size limit and works in every cluster version. */
+/** Writes a batch. A single row is sent as a put, which has no size limit. */
 function send(writer: BulkWriter, { rows, lines }: RowBatch, timeoutMs: number): Promise<unknown> {
   if (lines.length > 1) return writer.putRows(rows, timeoutMs);
   const row = new WireRowReader(rows);

@@ -3,23 +3,16 @@
  * a limit, has passed its deadline or arrives while the node is stopping.
  */
 
-import { readU32, readU48 } from '../../base/bytes.ts';
-import {
-  BULK_TRANSACTIONS_VERSION,
-  EXPIRY_CHECKS_VERSION,
-  PATCH_VERSION,
-  TRANSACTION_TTL_VERSION,
-} from '../../base/versions.ts';
+import { readU32 } from '../../base/bytes.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { blockingHolds } from '../../cluster/upgrade.ts';
 import type { Code } from '../../errors.ts';
-import { ATOMIC_LIMITS, describeExcess, isBulk, versionOfOperations } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_LIMITS, isBulk } from '../../protocol/atomic-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { opcodeName } from '../../protocol/opcode.ts';
-import type { OperationRow } from '../../protocol/operation-row.ts';
-import { requestedDelay, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
+import { requestedDelay, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from './reply.ts';
 
 /** Returned by a check that has rejected the request and already sent the error reply. */
@@ -69,61 +62,18 @@ export function unknownOpcode(to: ReplyTarget, messageId: number, opcode: number
   replyFail(to, messageId, 'KV_UNKNOWN_OPCODE', `this node does not know ${opcodeName(opcode)}`);
 }
 
-/** Rejects a write that the oldest member of the cluster could not apply. Returns true if the write was rejected. */
-export function rejectIfUnsupported(
-  clusterMap: ClusterMap | null,
-  to: ReplyTarget,
-  messageId: number,
-  row: OperationRow,
-  bytes: Uint8Array,
-  start: number,
-): boolean {
-  const spanMatters = row.minVersionWithSpan > row.minVersion && readU48(bytes, start + WRITE_SPAN) > 0;
-  if (!spanMatters) return rejectIfOlder(clusterMap, to, messageId, row.feature, row.minVersion);
-  const { minVersionWithSpan: version } = row;
-  return (
-    !supports(clusterMap, version) &&
-    rejectIfOlder(clusterMap, to, messageId, `${row.feature} with a time to live`, version)
-  );
-}
-
-/**
- * Rejects a transaction and returns true if its operations in `bytes[start, end)` are too large for its sender or the
- * cluster's version, or use TTLs in a way that this version does not support (C44).
- */
-export function rejectIfStepsUnsupported(
-  clusterMap: ClusterMap | null,
+/** Rejects a transaction and returns true if its operations in `bytes[start, end)` are too large for its sender. */
+export function rejectIfTooManySteps(
   to: ReplyTarget & { readonly decoder: FrameDecoder },
   messageId: number,
   bytes: Uint8Array,
   start: number,
   end: number,
 ): boolean {
-  if (!to.decoder.acceptsLongFrames && isBulk(bytes, start, end)) {
-    const limits = `${ATOMIC_LIMITS.operations} reads and checks, as many writes and ${ATOMIC_LIMITS.bytes} bytes`;
-    replyFail(to, messageId, 'KV_BAD_REQUEST', `a transaction may have at most ${limits}; split it`);
-    return true;
-  }
-  const excess = clusterMap && describeExcess(clusterMap.settings.clusterVersion, bytes, start, end);
-  if (excess !== null) {
-    replyFail(to, messageId, 'KV_TOO_LARGE', excess + blockingHolds(clusterMap, BULK_TRANSACTIONS_VERSION));
-    return true;
-  }
-  if (supports(clusterMap, EXPIRY_CHECKS_VERSION)) return false;
-  const version = versionOfOperations(bytes, start, end);
-  const feature = TRANSACTION_FEATURES[version];
-  return feature !== undefined && rejectIfOlder(clusterMap, to, messageId, feature, version);
-}
-
-/** The features that later versions have added to transactions, by the version that they need. */
-const TRANSACTION_FEATURES: Readonly<Record<number, string>> = {
-  [TRANSACTION_TTL_VERSION]: 'a transaction that reads, retains or changes a TTL',
-  [PATCH_VERSION]: 'a transaction that patches a value',
-  [EXPIRY_CHECKS_VERSION]: 'a transaction that lets its keys expire',
-};
-
-function supports(clusterMap: ClusterMap | null, version: number): boolean {
-  return clusterMap === null || clusterMap.settings.clusterVersion >= version;
+  if (to.decoder.acceptsLongFrames || !isBulk(bytes, start, end)) return false;
+  const limits = `${ATOMIC_LIMITS.operations} reads and checks, as many writes and ${ATOMIC_LIMITS.bytes} bytes`;
+  replyFail(to, messageId, 'KV_BAD_REQUEST', `a transaction may have at most ${limits}; split it`);
+  return true;
 }
 
 /** Rejects a request and returns true if the cluster version is below the `version` that `feature` requires. */
@@ -134,7 +84,7 @@ export function rejectIfOlder(
   feature: string,
   version: number,
 ): boolean {
-  if (supports(clusterMap, version)) return false;
+  if (clusterMap === null || clusterMap.settings.clusterVersion >= version) return false;
   const text = `${feature} requires cluster version ${version}; upgrade all nodes first (keyval cluster status lists their versions)`;
   replyFail(to, messageId, 'KV_VERSION', text + blockingHolds(clusterMap, version));
   return true;

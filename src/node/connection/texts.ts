@@ -42,10 +42,6 @@ export function sessionsText(partition: number, sessions: number): string {
   return `partition ${partition} has ${sessions} sessions and cannot accept another one right now`;
 }
 
-export function otherLimitText(limit: number): string {
-  return `the semaphore is in use with a limit of ${limit}; different limits require cluster version 6, so upgrade all nodes and remove any --hold-version, or change the limit while the semaphore is idle`;
-}
-
 export const NOT_HOLDER_TEXT =
   'the key is ephemeral, so only the holder of its lock can change it, with registration.update or lock.put; to remove it, break the lock';
 export const IS_EPHEMERAL_TEXT =

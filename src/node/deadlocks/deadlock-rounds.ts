@@ -45,8 +45,8 @@ const SELF_SLOT = -1;
 export interface Inquiry {
   /** Returns the report on lock holders or waiters for this node's own partitions. */
   report(afterMs: number, owners: OwnerFilter | null, round: number): Report;
-  /** Returns the slots of the other members that are reachable and can take part in this kind of search. */
-  reachable(isShort: boolean): number[];
+  /** Returns the slots of the other members that are reachable. */
+  reachable(): number[];
   /** Requests the first page of a report from the member in `slot`. */
   request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void;
   requestNextPage(slot: number, round: number): void;
@@ -122,7 +122,7 @@ export class DeadlockRounds {
     const search: Search = {
       gaps: new Set(),
       isLarge: false,
-      members: this.#inquiry.reachable(this.#gaps === null),
+      members: this.#inquiry.reachable(),
       collecting: null,
       judging: null,
       suspended: null,
@@ -139,11 +139,6 @@ export class DeadlockRounds {
     round.add(slot, page, this.#context.nowMs);
     if (round.expects(slot)) this.#inquiry.requestNextPage(slot, number);
     this.#endRoundIfOver(search);
-  }
-
-  /** Marks the current search as incomplete. */
-  addGap(gap: SearchGap): void {
-    this.#search?.gaps.add(gap);
   }
 
   get #isSearcher(): boolean {
@@ -212,12 +207,8 @@ export class DeadlockRounds {
     });
   }
 
-  *#afterHolders(search: Search, { holders, locks }: ReportRound): Steps<void> {
-    // A member below protocol version 5 replies with its locks in every round.
-    for (const { grants } of locks) {
-      for (const grant of grants) holders.addOwner(grant);
-      yield;
-    }
+  // biome-ignore lint/correctness/useYield: like the other analyses, it runs only while the commander is confirmed.
+  *#afterHolders(search: Search, { holders }: ReportRound): Steps<void> {
     if (holders.buckets.length === 0) return this.#finish(search);
     this.#startRound(search, holders, (round) => this.#afterSuspects(search, round));
   }

@@ -4,24 +4,22 @@
  * requests that the commander chooses as victims.
  */
 
-import { readU32 } from '../../base/bytes.ts';
 import { LOCK_MODE_NAMES } from '../../base/lock-mode.ts';
 import type { OwnerFilter } from '../../base/owner-filter.ts';
-import { PAGED_SEARCH_VERSION, SHORT_SEARCH_VERSION } from '../../base/versions.ts';
 import type { DeadlockStep } from '../../errors.ts';
 import type { Deadlock } from '../../lock/deadlock.ts';
 import type { ReportPage } from '../../lock/messages.ts';
 import * as codec from '../../protocol/deadlock-codec.ts';
 import { CYCLE_STEPS_MAX, describeCycle, failText } from '../../protocol/deadlock-cycle.ts';
 import * as pages from '../../protocol/deadlock-page-codec.ts';
-import { DLKA, DLKP, DLKQ, DLKS, DLKV } from '../../protocol/opcode.ts';
+import { DLKP, DLKS, DLKV } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import { DeadlockRounds, type Inquiry } from './deadlock-rounds.ts';
 import { isShortRound } from './report-round.ts';
-import { type SearchGap, SearchGaps } from './search-gaps.ts';
-import { holdersReport, type Report, singleReport, waitsReport } from './wait-reports.ts';
+import { SearchGaps } from './search-gaps.ts';
+import { holdersReport, type Report, waitsReport } from './wait-reports.ts';
 
 /**
  * How long a deadlock search round stays valid after its last request. Later verdicts and page requests for that round
@@ -82,31 +80,23 @@ export class Deadlocks implements Inquiry {
       : waitsReport(primaries, afterMs, owners, isShort);
   }
 
-  reachable(isShort: boolean): number[] {
+  reachable(): number[] {
     const { peers } = this.#context;
     return peers
       .filter(({ isNamed, healthy, control }) => isNamed && healthy && control !== null)
-      .filter(({ protocolVersion }) => !isShort || protocolVersion >= SHORT_SEARCH_VERSION)
       .map(({ slot }) => slot);
   }
 
   request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void {
     const peer = this.#context.members.peerOf(slot);
     if (!peer?.control) return;
-    if (peer.protocolVersion >= PAGED_SEARCH_VERSION) {
-      const kind = owners === null ? pages.SearchKind.holders : pages.SearchKind.waits;
-      return sendSearch(peer.control, round, { kind, afterMs, owners });
-    }
-    this.rounds.addGap('older-member');
-    const { frames } = peer.control;
-    frames.begin(DLKQ, round);
-    frames.u32(afterMs);
-    frames.end();
+    const kind = owners === null ? pages.SearchKind.holders : pages.SearchKind.waits;
+    sendSearch(peer.control, round, { kind, afterMs, owners });
   }
 
   requestNextPage(slot: number, round: number): void {
     const peer = this.#context.members.peerOf(slot);
-    if (peer?.control && peer.protocolVersion >= PAGED_SEARCH_VERSION) sendSearch(peer.control, round, NEXT_PAGE);
+    if (peer?.control) sendSearch(peer.control, round, NEXT_PAGE);
   }
 
   condemn(deadlock: Deadlock, by: number | null, round: number): void {
@@ -128,11 +118,6 @@ export class Deadlocks implements Inquiry {
   /** Handles a deadlock detection frame from a peer. Returns false if the frame is malformed. */
   frame(peer: Peer, { decoder }: Connection): boolean {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = decoder;
-    if (opcode === DLKQ) {
-      if (bodyEnd - bodyStart !== codec.DEADLOCK_ASKED_BYTES) return false;
-      this.#onOlderRequest(peer, messageId, readU32(buffer, bodyStart + codec.DEADLOCK_AFTER));
-      return true;
-    }
     if (opcode === DLKS) {
       const request = pages.decodeSearch(buffer, bodyStart, bodyEnd);
       if (request !== null) this.#onRequest(peer, messageId, request);
@@ -143,7 +128,7 @@ export class Deadlocks implements Inquiry {
       if (condemned !== null && this.#replyingTo(peer, messageId) !== null) this.end(condemned);
       return condemned !== null;
     }
-    const page = (opcode === DLKP ? pages.decodePage : decodeOnlyPage)(buffer, bodyStart, bodyEnd);
+    const page = pages.decodePage(buffer, bodyStart, bodyEnd);
     const rounds = isShortRound(messageId) ? this.#shortRounds : this.rounds;
     if (page !== null && peer.isNamed) rounds.onPage(peer.slot, messageId, page);
     return page !== null;
@@ -170,21 +155,6 @@ export class Deadlocks implements Inquiry {
     control.frames.end();
   }
 
-  /**
-   * Replies to a commander below protocol version 5. That version has no way to mark a report as truncated, so this
-   * node records the incomplete search itself.
-   */
-  #onOlderRequest(peer: Peer, round: number, afterMs: number): void {
-    const { control } = peer;
-    if (!peer.isNamed || control === null) return;
-    this.#replyingIn(round).set(peer, { round, atMs: this.#context.nowMs, report: null });
-    const { locks, isCut } = singleReport(this.#context.primaries, afterMs);
-    this.gaps.record(new Set<SearchGap>(isCut ? ['older-commander'] : []));
-    control.frames.begin(DLKA, round);
-    codec.encodeReport(control.frames, locks);
-    control.frames.end();
-  }
-
   /** Returns the state of `round` if it is the peer's latest round and has not expired, otherwise null. */
   #replyingTo(peer: Peer, round: number): Replying | null {
     const last = this.#replyingIn(round).get(peer);
@@ -208,12 +178,6 @@ function sendSearch({ frames }: Connection, round: number, request: pages.Search
   frames.begin(DLKS, round);
   pages.encodeSearch(frames, request);
   frames.end();
-}
-
-/** Reads DLKA, the report of a member below protocol version 5, as a single page. */
-function decodeOnlyPage(bytes: Uint8Array, start: number, end: number): ReportPage | null {
-  const locks = codec.decodeReport(bytes, start, end);
-  return locks === null ? null : { isLast: true, isPartial: false, continuesLock: false, holders: null, locks };
 }
 
 function stepOf({ lock, wait, isBehind }: Deadlock[number]): DeadlockStep {

@@ -2,15 +2,12 @@
 import type { Log } from '../../base/ports.ts';
 import { VICTIMS_MAX } from '../../lock/deadlock.ts';
 import { ROUND_ENTRIES_MAX } from './report-round.ts';
-import { SINGLE_REPORT_ENTRIES_MAX } from './wait-reports.ts';
 
 /** Why a search is incomplete. */
-export type SearchGap = 'unavailable' | 'older-member' | 'older-commander' | 'too-many-waits' | 'too-many-deadlocks';
+export type SearchGap = 'unavailable' | 'too-many-waits' | 'too-many-deadlocks';
 
 const explanations: Readonly<Record<SearchGap, string>> = {
   unavailable: 'the primaries of some partitions did not report their lock waits; check them with keyval status',
-  'older-member': `a member below protocol version 5 reports at most ${SINGLE_REPORT_ENTRIES_MAX} holders and waits; upgrade all nodes`,
-  'older-commander': `the commander is below protocol version 5 and receives at most ${SINGLE_REPORT_ENTRIES_MAX} holders and waits, but this node has more; upgrade all nodes`,
   'too-many-waits': `more than ${ROUND_ENTRIES_MAX} holders and waits could be part of a deadlock; set waitMs to limit how long lock requests wait`,
   'too-many-deadlocks': `one search aborts at most ${VICTIMS_MAX} lock requests, and fewer if their cycles overlap; the next search handles the remaining deadlocks`,
 };
@@ -46,9 +43,7 @@ export class SearchGaps {
     for (const reason of gaps) {
       if (this.#logged.has(reason)) continue;
       this.#logged.add(reason);
-      // An older member is normal during a rolling upgrade, and its report is usually complete.
-      const level = reason === 'older-member' ? 'info' : 'warn';
-      this.#log.write(level, 'deadlock detection is incomplete', { reason, why: explanations[reason] });
+      this.#log.write('warn', 'deadlock detection is incomplete', { reason, why: explanations[reason] });
     }
   }
 }

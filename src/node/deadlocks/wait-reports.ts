@@ -13,10 +13,6 @@ import { PartitionWaits } from './partition-waits.ts';
 export const PAGE_ENTRIES_MAX = 2048;
 /** A report page ends after this many lock requests have been visited, even if the page is still empty. */
 const PAGE_VISITS_MAX = 32_768;
-/** The maximum number of grants and waits in the single-frame report for a commander below protocol version 5. */
-export const SINGLE_REPORT_ENTRIES_MAX = 8192;
-/** The single-frame report is built without yielding, so it stops after skipping this many locks that do not fit. */
-const SKIPPED_LOCKS_MAX = 16;
 
 /** The maximum number of waits that a node considers in a short search (L19). */
 export const SHORT_SEARCH_WAITS_MAX = 4096;
@@ -81,7 +77,7 @@ class Walk {
   readonly #readers: readonly PartitionWaits[];
   #visited = 0;
 
-  constructor(primaries: Primaries, afterMs: number, owners: OwnerFilter | null, isShort = false) {
+  constructor(primaries: Primaries, afterMs: number, owners: OwnerFilter | null, isShort: boolean) {
     this.#primaries = primaries;
     this.#readers = readersOf(primaries, afterMs, owners, isShort);
   }
@@ -183,27 +179,4 @@ function partOf(lock: ReportedLock, from: number, to: number): ReportedLock {
   const { grants, waits } = lock;
   const waitsPart = waits.slice(Math.max(0, from - grants.length), Math.max(0, to - grants.length));
   return { ...lock, grants: grants.slice(from, to), waits: waitsPart };
-}
-
-/**
- * Returns the report for a commander below protocol version 5, which reads a single frame. A lock that does not fit is
- * skipped, so one long queue does not hide the other locks.
- */
-export function singleReport(primaries: Primaries, afterMs: number): { locks: ReportedLock[]; isCut: boolean } {
-  const walk = new Walk(primaries, afterMs, null);
-  const locks: ReportedLock[] = [];
-  let capacity = SINGLE_REPORT_ENTRIES_MAX;
-  let skipped = 0;
-  for (const step of walk.locks()) {
-    const lock = step === null ? null : walk.read(step[0], step[1]);
-    if (lock === null) continue;
-    if (entriesOf(lock) <= capacity) {
-      locks.push(lock);
-      capacity -= entriesOf(lock);
-      continue;
-    }
-    skipped += 1;
-    if (skipped === SKIPPED_LOCKS_MAX) break;
-  }
-  return { locks, isCut: skipped > 0 };
 }

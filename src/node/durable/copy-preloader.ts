@@ -4,7 +4,6 @@
  * that is damaged, does not fit or is not claimed in time is discarded.
  */
 import { compareRevisions } from '../../base/revision.ts';
-import { BASE_COPIES_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
 import type { Watermark } from '../../durable/store-port.ts';
@@ -143,7 +142,7 @@ export class CopyPreloader {
     // Before the node has rejoined, the cluster map still lists its previous incarnation.
     const slot = memberOf(clusterMap, control.nodeId)?.slot ?? NO_MEMBER;
     const mayLoad = entry.primary === NO_MEMBER || entry.primary === slot;
-    const mayBeBase = clusterMap.settings.clusterVersion >= BASE_COPIES_VERSION && entry.target.includes(slot);
+    const mayBeBase = entry.target.includes(slot);
     return (mayLoad || mayBeBase) && replicas[partition]?.core.isEmpty !== false;
   }
 

@@ -8,7 +8,6 @@ import { smallestOf } from '../../base/arrays.ts';
 import { deferMsOf } from '../../base/merge-delay.ts';
 import { origins } from '../../base/origins.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
-import { JOURNAL_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
@@ -329,8 +328,7 @@ export class CopyWriter {
     const isOversized = this.#oversized.size > 0 && partitions.some(({ id }) => this.#oversized.has(id));
     const reserve = isOversized ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
     const { store, settings } = this.#clusterMap;
-    // Below this cluster version, the node could be downgraded to a release that cannot read a journal (S34).
-    const mayJournal = store?.mode === 'through' && settings.clusterVersion >= JOURNAL_VERSION;
+    const mayJournal = store?.mode === 'through';
     const deferMs = deferMsOf(settings.storeMergeMs);
     const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal, deferMs);
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));

@@ -12,7 +12,6 @@
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import type { Flushable } from '../../base/turn.ts';
-import { DEFERRED_OFFERS_VERSION, MERGE_BY_SIZE_VERSION, STORE_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
@@ -152,8 +151,7 @@ export class Durability implements Flushable {
    */
   get #awaitsStoreChange(): boolean {
     const { clusterMap } = this.#context;
-    if (clusterMap === null || clusterMap.settings.clusterVersion < DEFERRED_OFFERS_VERSION) return false;
-    if (this.#isOfferDeferred || this.#own?.session.failure !== null) return false;
+    if (clusterMap === null || this.#isOfferDeferred || this.#own?.session.failure !== null) return false;
     return !isSameChoice(this.#configuredStore, clusterMap.store);
   }
 
@@ -250,9 +248,9 @@ export class Durability implements Flushable {
   // ---- Messages between nodes
 
   readonly #send: Send = (slot, message) => {
-    const { clusterMap, members } = this.#context;
+    const { members } = this.#context;
     if (slot === members.self) this.#onMessage(slot, message);
-    else sendMessage(members.peerOf(slot), message, clusterMap?.settings.clusterVersion ?? 0);
+    else sendMessage(members.peerOf(slot), message);
   };
 
   /** Handles a STOR frame from another node. Returns false if the frame is malformed. */
@@ -395,7 +393,6 @@ export class Durability implements Flushable {
     // A clone logs an error only once it has marked itself (H37).
     const problem = clones.seesOriginal ? null : this.#configurationProblem;
     if (status !== null) this.#log.update(status, this.#activeStore?.unstoredMs ?? 0, problem, this.#awaitsFirstStore);
-    if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
     if (nowMs - this.#obstaclesAtMs > REPORT_TTL_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
     this.#reportedPositions.clear();
@@ -568,9 +565,7 @@ export class Durability implements Flushable {
       );
     };
     const reading = own?.readProgress;
-    const { clusterVersion = 0, storeMergeMs } = clusterMap?.settings ?? {};
-    const excessWrites =
-      clusterVersion >= MERGE_BY_SIZE_VERSION && storeMergeMs !== 'size' && own?.session.store.meter?.excess;
+    const excessWrites = clusterMap?.settings.storeMergeMs !== 'size' && own?.session.store.meter?.excess;
     const refused = this.durablePartitions.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',

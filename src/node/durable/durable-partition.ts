@@ -5,7 +5,6 @@
  */
 
 import { CLOCK_DRIFT } from '../../base/clock-drift.ts';
-import { UNTRACKED_EPHEMERAL_VERSION } from '../../base/versions.ts';
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
@@ -90,11 +89,8 @@ export class DurablePartition {
     this.times = new ChangeTimes(context.nowMs);
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;
-    // An older primary waits until the stores of its backups have every change of an ephemeral key (C21).
-    const tracksEphemeral = (): boolean =>
-      (context.clusterMap?.settings.clusterVersion ?? 0) < UNTRACKED_EPHEMERAL_VERSION;
     const isThrough = context.clusterMap?.store?.mode === 'through';
-    replica.state.keys.notes = new ChangeTracker(replica.applied, isThrough, tracksEphemeral);
+    replica.state.keys.notes = new ChangeTracker(replica.applied, isThrough);
   }
 
   get notes(): ChangeTracker {
@@ -246,8 +242,7 @@ export class DurablePartition {
   #needsStoreFor(key: Uint8Array, start: number, end: number): boolean {
     const { keys } = this.replica.state;
     const slot = keys.find(key, start, end);
-    if (slot >= 0 && !keys.isEphemeral(slot)) return true;
-    return this.notes.tracksEphemeral() || this.isKeyUnsettled(slot, key, start, end);
+    return (slot >= 0 && !keys.isEphemeral(slot)) || this.isKeyUnsettled(slot, key, start, end);
   }
 
   /** True if the store is stalled or too many replies are already waiting for it (R7, S12). */

@@ -4,7 +4,6 @@
  */
 import * as v from 'valibot';
 import { readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
-import { PACKED_MARKS_VERSION } from '../../base/versions.ts';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { CopyReport, Obstacle } from '../../cluster/load-choice.ts';
@@ -43,10 +42,7 @@ export type FinalCommitRow = readonly [partition: number, epoch: number, commit:
 
 export type StoreMessage =
   | Offer
-  /**
-   * Sent by the commander when the receiver's offer does not change the cluster's store for now (S25). Requires cluster
-   * version 5.
-   */
+  /** Sent by the commander when the receiver's offer does not change the cluster's store for now (S25). */
   | { readonly kind: 'offer-deferred' }
   /**
    * Tells a primary how far the sender has stored each partition. Position 0 means that the sender has no usable stored
@@ -55,23 +51,18 @@ export type StoreMessage =
   | { readonly kind: 'marks'; readonly rows: readonly MarkRow[] }
   /**
    * Tells a follower up to which log position each partition is durably stored (S5). `incomplete` lists those whose
-   * copies lack rejected rows (S31). Nodes before protocol version 8 neither send nor read it.
+   * copies lack rejected rows (S31).
    */
   | { readonly kind: 'settled'; readonly rows: readonly SettledRow[]; readonly incomplete?: readonly number[] }
   /** Tells a primary that the sender can write to the shared store (S12). */
   | { readonly kind: 'reachable' }
-  /**
-   * Tells the commander which stored copies the sender could load (S15, S29). Nodes before protocol version 5 neither
-   * send nor read `rosters`.
-   */
+  /** Tells the commander which stored copies the sender could load (S15, S29). */
   | { readonly kind: 'copies'; readonly rows: readonly CopyReport[]; readonly rosters: readonly ReportedRoster[] }
-  /**
-   * Tells followers the final commit positions of a primary that is shutting down (S30). Requires cluster version 5.
-   */
+  /** Tells followers the final commit positions of a primary that is shutting down (S30). */
   | { readonly kind: 'final-commits'; readonly rows: readonly FinalCommitRow[] }
   /**
    * Tells the commander, while a partition has no primary, what the sender held at its last shutdown and in its rescue
-   * files (S32, S33). Requires cluster version 5.
+   * files (S32, S33).
    */
   | { readonly kind: 'stops'; readonly rows: readonly StopReport[] }
   /** Sent by the commander to explain why partitions have not been loaded from the store yet. */
@@ -118,7 +109,6 @@ const roster = v.object({
 
 const schema = v.variant('kind', [
   v.object({ kind: v.literal('offer'), choice, adopts: flag, isUnused: flag }),
-  v.object({ kind: v.literal('marks'), rows: v.array(v.tuple([partition, u32, u48, u32, u32])) }),
   v.object({
     kind: v.literal('settled'),
     rows: v.array(v.tuple([partition, u32, u48])),
@@ -128,7 +118,7 @@ const schema = v.variant('kind', [
   v.object({ kind: v.literal('reachable') }),
   v.object({ kind: v.literal('final-commits'), rows: v.array(v.tuple([partition, u32, u48])) }),
   v.object({ kind: v.literal('stops'), rows: v.array(stopReport) }),
-  v.object({ kind: v.literal('copies'), rows: v.array(report), rosters: v.optional(v.array(roster), []) }),
+  v.object({ kind: v.literal('copies'), rows: v.array(report), rosters: v.array(roster) }),
   v.object({
     kind: v.literal('obstacles'),
     rows: v.array(v.object({ partition, why: v.string(), needsOperator: flag })),
@@ -141,17 +131,17 @@ const schema = v.variant('kind', [
 const UNSENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /**
- * From cluster version 5 on, a `marks` message is packed, because one follows every batch. It is this byte, which starts
- * no JSON text, and then the rows: partition u16 | first epoch u32 | position u48 | epoch u32 | operation u32.
+ * A `marks` message is packed, because one follows every batch. It is this byte, which starts no JSON text, and then
+ * the rows: partition u16 | first epoch u32 | position u48 | epoch u32 | operation u32.
  */
 const PACKED_MARKS = 1;
 const MARK_ROW_BYTES = 20;
 
-export function sendMessage(peer: Peer | null, message: StoreMessage, clusterVersion: number): void {
+export function sendMessage(peer: Peer | null, message: StoreMessage): void {
   const frames = peer?.control?.frames;
   if (frames === undefined || frames.queuedBytes > UNSENT_BYTES_MAX) return;
   frames.begin(STOR, 0);
-  if (message.kind === 'marks' && clusterVersion >= PACKED_MARKS_VERSION) packMarks(frames, message.rows);
+  if (message.kind === 'marks') packMarks(frames, message.rows);
   else {
     const bytes = bytesOfJson(message);
     frames.bytes(bytes, 0, bytes.length);

@@ -6,7 +6,6 @@
 import { hexOf } from '../../base/bytes.ts';
 import { counted } from '../../base/counted.ts';
 import { compareRevisions } from '../../base/revision.ts';
-import { ORDERLY_STOP_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isAdopting } from '../../cluster/map-store.ts';
 import { EPOCH_MAX } from '../../cluster/record-fields.ts';
@@ -67,7 +66,6 @@ export class OrderlyStop {
       }
     }
     this.#replicator.closeBatches();
-    if ((this.#context.clusterMap?.settings.clusterVersion ?? 0) < ORDERLY_STOP_VERSION) return;
     for (const [slot, some] of rows) this.#send(slot, { kind: 'final-commits', rows: some });
   }
 
@@ -128,10 +126,9 @@ export class OrderlyStop {
    * Returns reports for the commander on what this node held at its last shutdown and what its rescue files contain.
    * Returns null if no report is needed or the files are still being listed.
    */
-  reports({ members, partitions, settings, store }: ClusterMap): StopReport[] | null {
+  reports({ members, partitions, store }: ClusterMap): StopReport[] | null {
     const own = this.#own;
-    if (store === undefined || settings.clusterVersion < ORDERLY_STOP_VERSION) return null;
-    if (partitions.every(({ primary }) => primary !== NO_MEMBER)) return null;
+    if (store === undefined || partitions.every(({ primary }) => primary !== NO_MEMBER)) return null;
     if (own === null) return [];
     const { rescues } = own;
     if (rescues?.state === 'listing') return null;

@@ -2,7 +2,6 @@
  * Maintains the roster in a node's local store: the list of members that hold the cluster's data. A cluster that later
  * adopts the store uses it to determine which members' files it needs (S29).
  */
-import { ROSTERS_VERSION } from '../../base/versions.ts';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import type { ClusterMap, NodeId } from '../../cluster/cluster-map.ts';
 import { dataMembers } from '../../cluster/electorate.ts';
@@ -43,13 +42,10 @@ export class Rosters {
     return this.#stored.filter(({ cluster }) => !haveSameOrigin(cluster, clusterId));
   }
 
-  /**
-   * Returns the job that updates the stored rosters, or null if they are current. Below cluster version 5 nothing is
-   * written, because the node could still be downgraded to a version that does not update them.
-   */
+  /** Returns the job that updates the stored rosters, or null if they are current. */
   updateJob(clusterMap: ClusterMap, node: NodeId): (() => Promise<void>) | null {
     const { settings, store, version: mapVersion } = clusterMap;
-    if (clusterMap === this.#checked || settings.clusterVersion < ROSTERS_VERSION) return null;
+    if (clusterMap === this.#checked) return null;
     const members = dataMembers(clusterMap)
       .filter((member) => hasData(clusterMap, member))
       .map(({ id, address }) => ({ id, address }));

@@ -3,7 +3,6 @@
  * and chooses which member loads a partition that has no primary (S15).
  */
 
-import { DEFERRED_OFFERS_VERSION, ORDERLY_STOP_VERSION } from '../../base/versions.ts';
 import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
 import {
   type ClusterMap,
@@ -110,8 +109,8 @@ export class StoreDuties {
    * Tells members that are configured with a different store that the cluster will not switch to it for now (S25). A
    * new commander first waits long enough to have received all offers.
    */
-  #deferOffers({ members, settings }: ClusterMap): void {
-    if (settings.clusterVersion < DEFERRED_OFFERS_VERSION || this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS)
+  #deferOffers({ members }: ClusterMap): void {
+    if (this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS)
       return;
     for (const member of members) {
       if (member !== null && this.#offers.has(member.incarnation)) this.#send(member.slot, { kind: 'offer-deferred' });
@@ -179,7 +178,7 @@ export class StoreDuties {
       const skippedEpoch = this.#context.epochGuard.skippedEpoch(clusterMap);
       const question = { clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs, adoption, skippedEpoch };
       const chosen = chooseLoad(question);
-      const answer = 'why' in chosen || stops === null ? chosen : checkLoad(chosen, question, stops, this.#lastStops);
+      const answer = 'why' in chosen ? chosen : checkLoad(chosen, question, stops, this.#lastStops);
       if ('why' in answer) rows.push({ partition, ...answer });
       else loads.push(answer);
     }
@@ -193,12 +192,8 @@ export class StoreDuties {
       this.#log('partitions are not loaded', { count: blocked.length, partition: first.partition, why: first.why });
   }
 
-  /**
-   * Returns the members' reports on their last shutdown, by slot. Returns null if the cluster version is too old for
-   * these reports.
-   */
-  #stopsBySlot(clusterMap: ClusterMap): Map<number, StopReports> | null {
-    if (clusterMap.settings.clusterVersion < ORDERLY_STOP_VERSION) return null;
+  /** Returns the members' reports on their last shutdown, by slot. */
+  #stopsBySlot(clusterMap: ClusterMap): Map<number, StopReports> {
     const stops = new Map<number, StopReports>();
     for (const { slot, incarnation } of dataMembers(clusterMap)) {
       const entries = this.#stops.get(incarnation);

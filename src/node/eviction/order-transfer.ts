@@ -3,7 +3,6 @@
  * seen its reads (C38). The oldest keys go first, at a bounded rate, and nothing waits for the transfer.
  */
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { EVICTION_ORDER_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { IDLE } from '../../protocol/opcode.ts';
@@ -68,10 +67,8 @@ export class OrderTransfers {
   #sendChunk(id: number, transfer: Transfer, bytes: number): boolean {
     const { clusterMap, members } = this.#context;
     const { epoch, keys, order, count } = transfer;
-    const writers = (clusterMap?.partitions[id]?.isr ?? []).flatMap((member) => {
-      const peer = members.peerOf(member);
-      return peer?.bulk && peer.protocolVersion >= EVICTION_ORDER_VERSION ? [peer.bulk.frames] : [];
-    });
+    const isr = clusterMap?.partitions[id]?.isr ?? [];
+    const writers = isr.flatMap((member) => members.peerOf(member)?.bulk?.frames ?? []);
     if (keys.uses !== order || writers.length === 0) return false;
     if (!order.isBuilt || writers.some(({ queuedBytes }) => queuedBytes > 2 * STEP_BYTES)) return true;
     for (const frames of writers) {

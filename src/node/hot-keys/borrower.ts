@@ -6,7 +6,6 @@
  */
 import { readU32 } from '../../base/bytes.ts';
 import { origins } from '../../base/origins.ts';
-import { COPIES_VERSION } from '../../base/versions.ts';
 import { GOT_EPOCH, GOT_FLAGS, GOT_TTL, GotFlag } from '../../protocol/client-codec.ts';
 import { COPY_LENT, COPY_STAMP, copyKeyStart, copyValueStart } from '../../protocol/copy-codec.ts';
 import { LentCopy } from '../../protocol/lent-copy.ts';
@@ -149,7 +148,7 @@ export class Borrower {
     const halfMs = copy === null || messageId !== 0 ? RENEW_MS_MAX : copy.lifeMs / 2;
     if (context.nowMs - askedMs < Math.max(RENEW_MS_MIN, Math.min(RENEW_MS_MAX, halfMs))) return;
     const peer = context.members.peerOf(context.primaryOf(partition));
-    if (!peer?.control || peer.protocolVersion < COPIES_VERSION || isBackedUp(peer.control)) return;
+    if (!peer?.control || isBackedUp(peer.control)) return;
     this.#lastMessageId = (this.#lastMessageId % 0x3fff_ffff) + 1;
     borrowed.messageId = this.#lastMessageId;
     borrowed.askedMs = context.nowMs;

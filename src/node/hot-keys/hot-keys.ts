@@ -7,7 +7,6 @@
  */
 
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
-import { COPIES_VERSION } from '../../base/versions.ts';
 import { CacheFlag, READ_FLAGS, READ_KEY } from '../../protocol/client-codec.ts';
 import { isCopy } from '../../protocol/copy-codec.ts';
 import { isCompleteDisplayText, toDisplayText } from '../../protocol/deadlock-cycle.ts';
@@ -122,9 +121,9 @@ export class HotKeys {
     }
   }
 
-  #canHold({ isNamed, healthy, memoryFull, control, protocolVersion, slot }: Peer): boolean {
+  #canHold({ isNamed, healthy, memoryFull, control, slot }: Peer): boolean {
     if (!isNamed || !healthy || memoryFull || control === null || isBackedUp(control)) return false;
-    return protocolVersion >= COPIES_VERSION && this.#context.clusterMap?.members[slot]?.role === 'data';
+    return this.#context.clusterMap?.members[slot]?.role === 'data';
   }
 }
 

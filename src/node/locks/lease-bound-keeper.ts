@@ -12,7 +12,6 @@
  */
 
 import { readU32 } from '../../base/bytes.ts';
-import { LEASE_BOUNDS_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { type LeaseBoundChange, leaseBoundOf } from '../../cluster/lease-bounds.ts';
 import { CHANGES_MAX } from '../../cluster/map-store.ts';
@@ -124,7 +123,7 @@ export class LeaseBoundKeeper {
 
   tick(): void {
     const { clusterMap, nowMs, stopping } = this.#context;
-    if (clusterMap === null || !this.#canChange(clusterMap)) return;
+    if (clusterMap === null || !this.#canChange) return;
     const isStopping = stopping || clusterMap.members.some((member) => member?.health === 'leaving');
     for (const gate of this.#gates.values()) {
       const isDue = isStopping || nowMs - gate.periodStartMs >= LOWER_AFTER_MS;
@@ -133,9 +132,9 @@ export class LeaseBoundKeeper {
     if (this.#isProposalDue || nowMs - this.#proposedAtMs >= PROPOSE_AGAIN_MS) this.#propose();
   }
 
-  #canChange({ settings }: ClusterMap): boolean {
+  get #canChange(): boolean {
     const { control, nowMs } = this.#context;
-    return settings.clusterVersion >= LEASE_BOUNDS_VERSION && nowMs - control.commanderHeardMs < COMMANDER_SILENT_MS;
+    return nowMs - control.commanderHeardMs < COMMANDER_SILENT_MS;
   }
 
   #propose(): void {
@@ -172,7 +171,7 @@ export class LeaseBoundKeeper {
   #awaitsLowerBounds(waitedMs: number): boolean {
     const { clusterMap, members, replicas } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER) return false;
-    if (waitedMs >= STOP_WAIT_MS || !this.#canChange(clusterMap)) return false;
+    if (waitedMs >= STOP_WAIT_MS || !this.#canChange) return false;
     return clusterMap.partitions.some(({ primary }, partition) => {
       const gate = this.#gates.get(partition);
       if (gate !== undefined) return gate.canLower;

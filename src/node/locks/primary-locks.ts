@@ -5,7 +5,6 @@
  */
 
 import { readI32, readU32, readU48 } from '../../base/bytes.ts';
-import { MIXED_LIMITS_VERSION, UNRECORDED_CANCEL_VERSION } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { LMTS, WANT } from '../../protocol/opcode.ts';
 import {
@@ -76,10 +75,9 @@ export class PrimaryLocks {
    * with another limit (C24). Call it before the reply.
    */
   reportOtherLimit(to: ReplyTarget, messageId: number): void {
-    const { entry, lockEntries, status } = this.#partition.state;
+    const { entry, lockEntries } = this.#partition.state;
     if (lockFlagsOf(entry.data, entry.keyEnd, entry.end) !== LOCK_TAKES_PERMITS) return;
-    const isUnderstood = to instanceof Connection && to.routes && to.version >= MIXED_LIMITS_VERSION && !to.closed;
-    const limit = isUnderstood && status !== RecordStatus.otherLimit ? lockEntries.otherLimit() : 0;
+    const limit = to instanceof Connection && to.routes && !to.closed ? lockEntries.otherLimit() : 0;
     if (limit === 0) return;
     to.frames.begin(LMTS, 0);
     to.frames.u32(messageId);
@@ -129,7 +127,6 @@ export class PrimaryLocks {
     // A request that has waited while its session made 2^31 other writes seems to be ahead of the session's window.
     // Recording its outcome would move the window past all of the session's next writes.
     const isOld =
-      partition.clusterVersion >= UNRECORDED_CANCEL_VERSION &&
       isBeyondWindow(sequence, attachments.outcomes.lowestUnanswered(slot)) &&
       isVeryOld(sequence, readI32(bytes, start + WRITE_LOWEST_UNANSWERED));
     if (partition.isBackedUp || !(isOld || partition.hasMemoryForRecord(slot, sequence, firstRecorded)))

@@ -4,7 +4,6 @@
 
 import { bytesEqual, endsWith, readU16, readU48 } from '../../base/bytes.ts';
 import { KEEP_SUFFIX, SCHEDULE_LABELS } from '../../base/protected-keys.ts';
-import { SCALED_LIMITS_VERSION } from '../../base/versions.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import { LOCK_BYTES, type LockTable } from '../../lock/lock-table.ts';
 import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
@@ -57,22 +56,14 @@ const UNPACED_VALUE_BYTES_MAX = 1024;
 const SIGNAL_BYTES_MAX = 64;
 const STATE_SUFFIX: Uint8Array = new TextEncoder().encode(`/${SCHEDULE_LABELS.state}${KEEP_SUFFIX}`);
 const CONTROL_SUFFIX: Uint8Array = new TextEncoder().encode(`/${SCHEDULE_LABELS.control}${KEEP_SUFFIX}`);
-/** The maximum number of queued lock requests in a partition, per session and in total, before `limitScaleOf`. */
-export const WAITS_PER_SESSION_MAX = 16_384;
-export const WAITS_MAX = 131_072;
+/** The maximum number of queued lock requests in a partition, per session and in total. */
+export const WAITS_PER_SESSION_MAX = 524_288;
+export const WAITS_MAX = 4_194_304;
 /**
  * The maximum number of lock holders and waiters in a partition. The lock table has a `Map` for some of their fields,
  * which throws above 2²³ entries if entries are also deleted. The difference covers the uncommitted requests.
  */
 export const LOCK_REQUESTS_MAX = 8_000_000;
-
-/**
- * Returns the factor for a partition's limits on lock waiters and feeds. It lets one partition serve an entire
- * application, once no older node can become its primary and find those limits exceeded.
- */
-export function limitScaleOf({ clusterMap }: Pick<NodeContext, 'clusterMap'>): number {
-  return (clusterMap?.settings.clusterVersion ?? 0) >= SCALED_LIMITS_VERSION ? 32 : 1;
-}
 
 /** Returns whether a partition's replication backlog is too large to accept more writes. */
 export function isBackedUp(log: ReplicationLog, applied: number): boolean {
@@ -136,8 +127,8 @@ export function isCongested(partitions: readonly (PartitionPrimary | null)[], pe
   return entries > CONGESTED_ENTRIES || bytes > Math.min(CONGESTED_BYTES, roundTripMs * CONGESTED_BYTES_PER_MS);
 }
 
-export function hasTooManyWaits(locks: LockTable, attachment: number, scale = 1): boolean {
-  return locks.waitCount(attachment) >= scale * WAITS_PER_SESSION_MAX || locks.waiting >= scale * WAITS_MAX;
+export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {
+  return locks.waitCount(attachment) >= WAITS_PER_SESSION_MAX || locks.waiting >= WAITS_MAX;
 }
 
 /** Returns whether a partition can queue another lock request of the session in slot `attachment` (L12). */
@@ -148,9 +139,8 @@ export function mayWait(
 ): boolean {
   const { state } = partition;
   if (state.locks.waiting === 0) return true;
-  const scale = state.locks.waiting < WAITS_PER_SESSION_MAX ? 1 : partition.limitScale;
-  if (hasTooManyWaits(state.locks, attachment, scale)) return false;
-  return shares.admitWait(state.attachments.user(attachment), state, partition.log.next - partition.applied, scale);
+  if (hasTooManyWaits(state.locks, attachment)) return false;
+  return shares.admitWait(state.attachments.user(attachment), state, partition.log.next - partition.applied);
 }
 
 /** Returns whether the lock request in `bytes[start, end)` specifies a lock-delay. */

@@ -2,7 +2,6 @@
  * Watches for epochs that are ahead of this node's wall clock, which can then no longer keep fencing tokens increasing
  * across a restore (L2). It logs that state, and skips epochs if this node's state directory may have been restored.
  */
-import { RAISED_EPOCHS_VERSION } from '../../base/versions.ts';
 import { clockProblem, epochAfterRestore, epochForOldCluster } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
@@ -45,7 +44,7 @@ export class EpochGuard {
     const { control, ports, nowMs } = this.#context;
     this.#followsAtMs = nowMs + FOLLOW_INTERVAL_MS;
     const epoch = epochForOldCluster(clusterMap, ports.clock.unixMs());
-    if (epoch === 0 || clusterMap.settings.clusterVersion < RAISED_EPOCHS_VERSION) return;
+    if (epoch === 0) return;
     if (clusterMap.partitions.every(({ lost }) => lost === null)) control.propose({ kind: 'raise-epochs', epoch });
   }
 
@@ -66,9 +65,9 @@ export class EpochGuard {
    * hide that a stored copy is newer than the cluster map (L15).
    */
   #skipBeforeEmptyRestart(clusterMap: ClusterMap): void {
-    const { partitions, settings, store } = clusterMap;
+    const { partitions, store } = clusterMap;
     const restartsEmpty = store === undefined || lossPolicyOf(clusterMap) === 'empty';
-    if (!restartsEmpty || settings.clusterVersion < RAISED_EPOCHS_VERSION) return;
+    if (!restartsEmpty) return;
     if (!partitions.some(({ lost, epoch }) => lost !== null && epoch < this.skippedEpoch(clusterMap))) return;
     this.#context.control.propose({ kind: 'raise-epochs', epoch: this.skippedEpoch(clusterMap) });
   }

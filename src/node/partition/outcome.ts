@@ -23,7 +23,6 @@ import {
   NOT_HELD_TEXT,
   NOT_HOLDER_TEXT,
   NOT_INTEGER_TEXT,
-  otherLimitText,
 } from '../connection/texts.ts';
 
 export function replyOutcome(
@@ -57,11 +56,10 @@ export function replyOutcome(
     case ApplyStatus.queued:
       return replyQueued(to, messageId);
     case ApplyStatus.busy:
+    case ApplyStatus.otherLimit:
       return replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
     case ApplyStatus.deadlock:
       return replyFail(to, messageId, 'KV_DEADLOCK', CONVERSION_DEADLOCK_TEXT);
-    case ApplyStatus.otherLimit:
-      return replyFail(to, messageId, 'KV_USAGE', otherLimitText(operation));
     case ApplyStatus.notHeld:
       return replyFail(to, messageId, 'KV_NOT_HELD', NOT_HELD_TEXT);
     case ApplyStatus.fenced:

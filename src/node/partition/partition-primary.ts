@@ -56,7 +56,6 @@ import {
   isPaced,
   isSignalWrite,
   LOCK_REQUESTS_MAX,
-  limitScaleOf,
   mayWait,
   reserveOf,
   WAITS_PER_SESSION_MAX,
@@ -171,14 +170,6 @@ export class PartitionPrimary {
 
   get isBackedUp(): boolean {
     return isBackedUp(this.log, this.applied);
-  }
-
-  get limitScale(): number {
-    return limitScaleOf(this.#context);
-  }
-
-  get clusterVersion(): number {
-    return this.#context.clusterMap?.settings.clusterVersion ?? 0;
   }
 
   get nowMs(): number {

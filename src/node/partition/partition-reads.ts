@@ -15,7 +15,6 @@ import { multiGetOperationsAt, replyMultiGet } from './multi-get.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import type { PrimaryHost } from './primary-host.ts';
 import { requestedRange, writeRangePage } from './range-page.ts';
-import { scannedRange, writeScanPage } from './scan-page.ts';
 import type { ServeRead } from './strict-reads.ts';
 import { replyValue } from './value-reply.ts';
 
@@ -152,7 +151,7 @@ export class PartitionReads {
   serveConfirmed(to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): void {
     if (opcode === GETK) this.get(to, messageId, body, 0, opcode, true);
     else if (opcode === MGET) this.multiGet(to, messageId, body, 0, body.length, true);
-    else this.scan(to, messageId, body, 0, body.length, opcode, true);
+    else this.range(to, messageId, body, 0, body.length, true);
   }
 
   /** Serves the reads and checks of a transaction (MGET) from one state (C3). */
@@ -185,29 +184,18 @@ export class PartitionReads {
     return body;
   }
 
-  /** Serves one page of a scan (SCAN), or of a range (RNGE) whose first partition is this one. */
-  scan(
-    to: ReplyTarget,
-    messageId: number,
-    bytes: Uint8Array,
-    bodyStart: number,
-    bodyEnd: number,
-    opcode: number,
-    confirmed: boolean = false,
-  ): void {
-    if (!this.#mayServe(to, messageId, bytes, bodyStart, bodyEnd, opcode, confirmed)) return;
-    const { id, state, replica, epoch, commitOperation: operation } = this.#partition;
-    const nowMs = this.#partition.logTimeMs();
-    const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? nowMs;
+  /** Serves one page of a range (RNGE) whose first partition is this one. */
+  range(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number, confirmed: boolean = false): void {
+    if (!this.#mayServe(to, messageId, bytes, start, end, RNGE, confirmed)) return;
+    const { state, replica } = this.#partition;
+    const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? this.#partition.logTimeMs();
     const due = state.keys.dueSlot(arrivedAtMs);
     if (due >= 0)
-      return this.#awaitExpiry(due, to, messageId, opcode, this.#copyArrivedAt(bytes, bodyStart, bodyEnd, arrivedAtMs));
-    const rangeOf = opcode === RNGE ? requestedRange : scannedRange;
-    const gate = replica.gate?.isRangeUnsettled(rangeOf(bytes, bodyStart)) ? replica.gate : null;
+      return this.#awaitExpiry(due, to, messageId, RNGE, this.#copyArrivedAt(bytes, start, end, arrivedAtMs));
+    const gate = replica.gate?.isRangeUnsettled(requestedRange(bytes, start)) ? replica.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;
-    if (opcode === RNGE) writeRangePage(to, messageId, this.#context.primaries, bytes, bodyStart, bodyEnd);
-    else writeScanPage(to, messageId, id, state.keys, nowMs, { epoch, operation }, bytes, bodyStart);
+    writeRangePage(to, messageId, this.#context.primaries, bytes, start, end);
     gate?.holdRead(to, at);
   }
 }

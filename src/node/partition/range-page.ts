@@ -9,12 +9,15 @@ import { readU16, writeU16 } from '../../base/bytes.ts';
 import { isRecordName } from '../../base/history-keys.ts';
 import { KeyRange, RangeMerge } from '../../keyspace/key-range.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
+import { VALUE_NOT_INCLUDED } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
 import { RNGD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/range-codec.ts';
 import { unitsOf } from '../connection/fair-share.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
-import { writeEntry } from './scan-page.ts';
+
+/** The largest value that is included in a page. The client fetches larger values with a separate get. */
+const VALUE_BYTES_IN_PAGE_MAX = 64 * 1024;
 
 interface RangePartition {
   readonly state: { readonly keys: KeyTable };
@@ -88,6 +91,25 @@ export function writeRangePage(
   // Every partition costs a search, which compares keys that can be as long as the bounds. Merging and
   // encoding two entries takes about as long as a small request.
   to.units += readU16(body, start + codec.RANGE_PARTITION_COUNT) * unitsOf(partitionsAt - start) + (count >>> 1);
+}
+
+function writeEntry(to: ReplyTarget, keys: KeyTable, slot: number, nowMs: number, withValues: boolean): void {
+  const { frames } = to;
+  const keyLength = keys.keyLength(slot);
+  const valueLength = keys.valueLength(slot);
+  const included = withValues && valueLength <= VALUE_BYTES_IN_PAGE_MAX;
+  const deadline = keys.deadlineMs(slot);
+  frames.u16(keyLength);
+  frames.u32(included ? valueLength : VALUE_NOT_INCLUDED);
+  frames.u32(keys.epoch(slot));
+  frames.u32(keys.operation(slot));
+  frames.u48(deadline === 0 ? 0 : Math.max(1, deadline - nowMs));
+  frames.reserve(keyLength + (included ? valueLength : 0));
+  keys.copyKey(slot, frames.buffer, frames.length);
+  frames.length += keyLength;
+  if (!included) return;
+  keys.copyValue(slot, frames.buffer, frames.length);
+  frames.length += valueLength;
 }
 
 function isRecord(keys: KeyTable, slot: number): boolean {

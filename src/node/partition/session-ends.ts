@@ -1,7 +1,7 @@
 /**
  * Ends sessions on a partition's primary (L3, R22). One log entry ends a session and releases all its locks, which
  * would stall every replica if there were many. The waits and locks of such a session are therefore removed gradually
- * first, with one entry each. These are ordinary `cancel` entries, which every cluster version understands.
+ * first, with one entry each. These are ordinary `cancel` entries.
  *
  * To other clients the session appears to end immediately, because a request for one of its locks releases that lock
  * first. Only an expired session with many waits holds its locks until the batches reach them.
@@ -10,7 +10,6 @@
  */
 
 import { writeU32 } from '../../base/bytes.ts';
-import { UNRECORDED_CANCEL_VERSION } from '../../base/versions.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { LOSSES_MAX } from '../../lock/losses.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
@@ -161,7 +160,6 @@ export class SessionEnds {
     const sequence = this.#locks.requests.sequence(request);
     // The session may continue, and recording the outcome of a very old request would move its window.
     const isOld =
-      this.#partition.clusterVersion >= UNRECORDED_CANCEL_VERSION &&
       isVeryOld(sequence, this.#attachments.outcomes.lowestUnanswered(slot));
     this.#appendCancel(slot, sequence, isOld ? ReleaseGrant.unrecorded : ReleaseGrant.yes);
   }

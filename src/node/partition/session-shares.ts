@@ -103,8 +103,8 @@ export class SessionShares {
    * Returns whether a lock request of `user` is within its share of the partition's waits. `pending` is the number of
    * log entries that have not been applied yet, each of which may add a wait.
    */
-  admitWait(user: number, state: PartitionState, pending: number, scale = 1): boolean {
-    return this.#admitTo(this.#waits, countWaits, user, state, state.locks.waiting + pending, scale * WAITS_MAX);
+  admitWait(user: number, state: PartitionState, pending: number): boolean {
+    return this.#admitTo(this.#waits, countWaits, user, state, state.locks.waiting + pending, WAITS_MAX);
   }
 
   /** Like `admitWait`, but for another session in the partition. */

@@ -5,7 +5,6 @@
  */
 
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { BASE_COPIES_VERSION, GRADUAL_REMOVAL_VERSION } from '../../base/versions.ts';
 import { BucketDigest } from '../../keyspace/bucket-digest.ts';
 import { SNAP, SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -51,7 +50,7 @@ export class BaseQuestions {
    */
   takeOffer(partition: PartitionPrimary, follower: Follower, link: Connection): BaseOffer | null | undefined {
     const { clusterMap, nowMs } = this.#context;
-    if (clusterMap?.store?.kind !== 'local' || clusterMap.settings.clusterVersion < BASE_COPIES_VERSION) return null;
+    if (clusterMap?.store?.kind !== 'local') return null;
     const known = this.#questions.get(follower);
     if (known?.link === link && known.offer !== undefined) {
       this.#questions.delete(follower);
@@ -77,8 +76,7 @@ export class BaseQuestions {
     // Any other status means that the follower does not know this epoch yet. It is asked again later.
     if (question === undefined || bytes[start + codec.SNAPPED_STATUS] !== codec.SnapStatus.more) return null;
     const digest = BucketDigest.decode(bytes.subarray(start + codec.SNAPPED_DIGEST, end));
-    const removesInOneTurn = peer.protocolVersion < GRADUAL_REMOVAL_VERSION;
-    question.offer = digest && { keys: readU32(bytes, start + codec.SNAPPED_KEYS), digest, removesInOneTurn };
+    question.offer = digest && { keys: readU32(bytes, start + codec.SNAPPED_KEYS), digest };
     return [partition, follower];
   }
 

@@ -16,7 +16,6 @@ import { STALLED_MS } from './write-pace.ts';
 /**
  * The limits of the values whose entries a peer has not acknowledged: their number, their size, and their share of the
  * peer's memory limit, which always allows `bytesMin`.
- * Releases up to 0.3.0 accept 64 uploads, of which new writes need some.
  */
 export const WINDOW = { values: 32, bytes: 8_388_608, share: 0.0625, bytesMin: 524_288 } as const;
 /** The time for which a joining follower receives values before writes are paced. */

@@ -11,7 +11,6 @@ import zlib from 'node:zlib';
 import { readU32 } from '../../base/bytes.ts';
 import { origins } from '../../base/origins.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import { COMPRESSED_SNAPSHOTS_VERSION, UNSETTLED_CHANGES_VERSION } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -196,9 +195,8 @@ export class CatchUp {
       epochs: epochs.list.filter(({ start }) => start < replica.applied),
     };
     const base = offer && { ...offer, ownDigest: this.#bases?.digestOf(partition.id, state.keys) ?? null };
-    const { clusterMap, memory } = this.#context;
-    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= UNSETTLED_CHANGES_VERSION;
-    const unsettled = isUnderstood ? (replica.durable?.unsettledChanges() ?? null) : null;
+    const { memory } = this.#context;
+    const unsettled = replica.durable?.unsettledChanges() ?? null;
     const snapshot = new StateSnapshot(state, head, (bytes) => memory.reserveForCopy(bytes), base, unsettled);
     this.#lastNumber = (this.#lastNumber % 0xffff_ffff) + 1;
     follower.snapshotAt = replica.applied;
@@ -284,8 +282,7 @@ export class CatchUp {
   #send(transfer: Transfer): void {
     const { peer, snapshot, partition, number } = transfer;
     const slices = this.#allowedSlices(transfer);
-    const isLarge = Math.min(transfer.window.slices, partition.state.bytes / SLICE_BYTES) > PLAIN_SLICES_MAX;
-    const isCompressed = isLarge && peer.protocolVersion >= COMPRESSED_SNAPSHOTS_VERSION;
+    const isCompressed = Math.min(transfer.window.slices, partition.state.bytes / SLICE_BYTES) > PLAIN_SLICES_MAX;
     // A compressed slice counts with its original size, which limits the work of one call.
     let queuedBytes = peer.bulk?.frames.queuedBytes ?? 0;
     while (transfer.open.length < slices && !transfer.sentAll) {

@@ -25,8 +25,8 @@ const RESEND_MS = 400;
 /** A follower keeps up if it acknowledges an entry within its round trip plus this time. */
 const KEEPING_UP_MS = 250;
 /**
- * The round trip that is assumed for a follower of an older release, whose heartbeats do not allow measuring it. It
- * covers the longest links, and a follower that keeps up with it is still not too slow (R18).
+ * The round trip that is assumed for a follower whose link has not been measured. It covers the longest links, and a
+ * follower that keeps up with it is still not too slow (R18).
  */
 const UNMEASURED_ROUND_TRIP_MS = 500;
 

@@ -6,7 +6,6 @@
 
 import zlib from 'node:zlib';
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { SNAPSHOT_MEMORY_VERSION } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -58,8 +57,6 @@ function usesReserve(limit: CopyLimit): limit is 'recovery' | 'emergency' {
 export class SnapshotReceiver {
   /** The number of snapshots that this node has received and installed. */
   installed = 0;
-  /** When this node last received a slice of a snapshot, in monotonic milliseconds. */
-  lastSliceMs: number = Number.NEGATIVE_INFINITY;
   /** True if the arena, and not --max-memory, caused the latest rejection of a snapshot. */
   isLimitedByArena = false;
   readonly temporary: TemporaryReplicas;
@@ -115,7 +112,6 @@ export class SnapshotReceiver {
       this.#baseReplies.onQuestion(peer, partition, configuration);
       return true;
     }
-    this.lastSliceMs = this.#context.nowMs;
     const body = bytes.subarray(start + codec.SNAP_SLICE, end);
     const slice = messageId === codec.SNAP_COMPRESSED ? decompress(body) : body;
     if (slice === null) return false;
@@ -281,8 +277,7 @@ export class SnapshotReceiver {
     this.#withoutMemory.add(loading.backup.id);
     this.#abort(loading);
     memory.remeasure();
-    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= SNAPSHOT_MEMORY_VERSION;
-    return isUnderstood ? codec.SnapStatus.noMemory : codec.SnapStatus.again;
+    return codec.SnapStatus.noMemory;
   }
 
   #abort({ loader, backup }: Loading): void {

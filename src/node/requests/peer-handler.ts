@@ -70,7 +70,6 @@ export class PeerHandler implements FrameHandler {
       case op.DONE:
       case op.LKDK:
       case op.WAIT:
-      case op.SCND:
       case op.MGOT:
       case op.MOVD:
       case op.FAIL:
@@ -93,8 +92,6 @@ export class PeerHandler implements FrameHandler {
       case op.OPTS:
         this.#check(this.#context.agreement.frame(peer, buffer.subarray(bodyStart, bodyEnd)), connection);
         return dataPlane.partitions.beginEpochs();
-      case op.DLKQ:
-      case op.DLKA:
       case op.DLKV:
       case op.DLKS:
       case op.DLKP:

@@ -5,7 +5,6 @@
 
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
-import { TRANSACTIONS_VERSION, WATCH_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { codes, KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
@@ -37,19 +36,16 @@ import {
   malformed,
   noPrimaryText,
   rejectIfLate,
-  rejectIfOlder,
-  rejectIfStepsUnsupported,
+  rejectIfTooManySteps,
   unknownOpcode,
 } from '../connection/rejections.ts';
-import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
+import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { Node } from '../node.ts';
 import { multiGetOperationsAt } from '../partition/multi-get.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Until } from '../partition/primary-host.ts';
-import { checkScan } from '../partition/scan-page.ts';
-import { downgradeRequest } from '../peers/forwarder.ts';
 import type { Turns } from '../turns/turns.ts';
 import { acceptsTicket, bindFirstWrite } from './first-writes.ts';
 import { handleVine } from './gossip-service.ts';
@@ -134,9 +130,8 @@ export class RequestHandler implements FrameHandler {
         return keepAlive(this.#context, this.#host.dataPlane.renewals, from, messageId, bytes, start, end);
       case op.CLOS:
         return leave(this.#context.primaries, from, messageId, bytes, start, end);
-      case op.SCAN:
       case op.RNGE:
-        return this.#scan(opcode, from, messageId, bytes, start, end);
+        return this.#range(from, messageId, bytes, start, end);
       case op.MGET:
         return this.#multiGet(row, from, messageId, bytes, start, end);
       case op.POLL:
@@ -174,10 +169,6 @@ export class RequestHandler implements FrameHandler {
 
   #rejectIfLate(from: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
     return rejectIfLate(this.#context.stopping, from, messageId, bytes, start);
-  }
-
-  #rejectIfOlder(from: ReplyTarget, messageId: number, feature: string, version: number): boolean {
-    return rejectIfOlder(this.#context.clusterMap, from, messageId, feature, version);
   }
 
   #get(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -357,13 +348,13 @@ export class RequestHandler implements FrameHandler {
     this.#host.dataPlane.parked.park(partition, Until.leaseBound, from, messageId, opcode, body);
   }
 
-  #scan(opcode: number, from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    const partition = (opcode === op.SCAN ? checkScan : checkRange)(bytes, start, end);
-    if (partition < 0) return void malformed(from, messageId, op.opcodeName(opcode));
+  #range(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+    const partition = checkRange(bytes, start, end);
+    if (partition < 0) return void malformed(from, messageId, 'RNGE');
     if (partition >= this.#context.partitionCount) return this.#redirect(partition, from, messageId);
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
-    const primary = this.#primaryForRead(partition, opcode, from, messageId, bytes, start, end);
-    primary?.reads.scan(from, messageId, bytes, start, end, opcode);
+    const primary = this.#primaryForRead(partition, op.RNGE, from, messageId, bytes, start, end);
+    primary?.reads.range(from, messageId, bytes, start, end);
   }
 
   #multiGet(
@@ -379,9 +370,8 @@ export class RequestHandler implements FrameHandler {
     const operationsEnd = operationsEndOf(bytes, start, end);
     if (keyEnd === keyStart || !row.keys?.isValid(bytes, keyEnd, operationsEnd))
       return void malformed(from, messageId, 'MGET');
-    if (this.#rejectIfOlder(from, messageId, 'a transaction', TRANSACTIONS_VERSION)) return;
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
-    if (rejectIfStepsUnsupported(this.#context.clusterMap, from, messageId, bytes, keyEnd, operationsEnd)) return;
+    if (rejectIfTooManySteps(from, messageId, bytes, keyEnd, operationsEnd)) return;
     const slot = hashSlot(bytes, keyStart, keyEnd);
     const partition = slot >>> this.#shift;
     if (rejectIfKeysElsewhere(this.#context, row, from, messageId, this.#shift, slot, bytes, start, keyEnd, end))
@@ -394,7 +384,6 @@ export class RequestHandler implements FrameHandler {
 
   #poll(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     if (!isPoll(bytes, start, end)) return void malformed(from, messageId, 'POLL');
-    if (this.#rejectIfOlder(from, messageId, 'watch', WATCH_VERSION)) return;
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     this.#host.dataPlane.polls.poll(from, messageId, bytes, start, end);
   }
@@ -454,10 +443,8 @@ export class RequestHandler implements FrameHandler {
       const text = `partition ${partition}: its primary ${peer.name} is unreachable: ${peer.reason}`;
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);
     }
-    const sentEnd = downgradeRequest(row, peer.protocolVersion, bytes, start, end);
-    if (sentEnd < 0) return void replyEarly(from, messageId);
     const { forwarder } = this.#host;
-    if (!forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, sentEnd)) {
+    if (!forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, end)) {
       replyFail(from, messageId, 'KV_OVERLOADED', 'too many forwarded requests are in flight; retry later');
     }
   }

@@ -6,7 +6,6 @@
 import { hexOf, readU16, writeU32 } from '../../base/bytes.ts';
 import { NumberSet } from '../../base/number-set.ts';
 import { NO_USER } from '../../base/shares.ts';
-import { SESSION_USERS_VERSION } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { Primary } from '../../replication/primary.ts';
 import type { Connection } from '../connection/connection.ts';
@@ -26,10 +25,10 @@ const utf8 = new TextDecoder();
 
 /**
  * Returns the body of a client's ATCH request with the ID of its user appended, so that the session counts for that user
- * on every replica. Returns the body unchanged if there is no user, or if a member might not understand the field.
+ * on every replica. Returns the body unchanged if there is no user.
  */
-export function withUser({ access, clusterMap }: NodeContext, from: Connection, body: Uint8Array): Uint8Array {
-  if (!access.hasUsers || from.peer >= 0 || (clusterMap?.settings.clusterVersion ?? 0) < SESSION_USERS_VERSION)
+export function withUser({ access }: NodeContext, from: Connection, body: Uint8Array): Uint8Array {
+  if (!access.hasUsers || from.peer >= 0)
     return body;
   const user = access.userIdOf(from.user, utf8.decode(body.subarray(codec.ATTACH_NAME)));
   if (user === NO_USER) return body;

@@ -1,12 +1,6 @@
 /** Validates the requests that have the common write layout, before they are routed to a partition. */
 
 import { hashSlot } from '../../base/hash-slot.ts';
-import {
-  GROUP_FENCES_VERSION,
-  LOCK_FLAGS_VERSION,
-  MIXED_LIMITS_VERSION,
-  STORED_RATE_VERSION,
-} from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, MGTL, PUTS } from '../../protocol/opcode.ts';
@@ -14,7 +8,6 @@ import type { OperationRow } from '../../protocol/operation-row.ts';
 import { setStoresRate } from '../../protocol/token-bucket.ts';
 import {
   fenceLocksIn,
-  GROUP_FENCE_FLAGS,
   hasFlag,
   hasValue,
   keyEndOf,
@@ -24,7 +17,6 @@ import {
   Payload,
   payloadExcess,
   setMixesLimits,
-  WRITE_FLAGS,
   WRITE_KEY,
   WriteFlag,
 } from '../../protocol/write.ts';
@@ -37,8 +29,7 @@ import {
   rejectIfDelayTooLong,
   rejectIfLate,
   rejectIfOlder,
-  rejectIfStepsUnsupported,
-  rejectIfUnsupported,
+  rejectIfTooManySteps,
 } from '../connection/rejections.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
@@ -69,25 +60,14 @@ export function checkWrite(
   if (payload === Payload.lock && keyEnd < end && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end))
     return REJECTED;
   const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
-  if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), LOCK_FLAGS_VERSION))
+  if (lockFlags === LOCK_TAKES_PERMITS) setMixesLimits(bytes, keyEnd);
+  if (payload === Payload.rate) setStoresRate(bytes, keyEnd);
+  if (row.minVersion !== undefined && rejectIfOlder(context.clusterMap, from, messageId, row.feature, row.minVersion))
     return REJECTED;
-  const hasGroup = ((bytes[start + WRITE_FLAGS] as number) & GROUP_FENCE_FLAGS) === GROUP_FENCE_FLAGS;
-  if (hasGroup && rejectIfOlder(context.clusterMap, from, messageId, 'a fence of several locks', GROUP_FENCES_VERSION))
-    return REJECTED;
-  if (lockFlags === LOCK_TAKES_PERMITS)
-    setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= MIXED_LIMITS_VERSION);
-  if (payload === Payload.rate)
-    setStoresRate(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= STORED_RATE_VERSION);
-  if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
   const hasSteps = row.opcode === ATOM || row.opcode === MGTL;
-  if (hasSteps && rejectIfStepsUnsupported(context.clusterMap, from, messageId, bytes, keyEnd, end)) return REJECTED;
+  if (hasSteps && rejectIfTooManySteps(from, messageId, bytes, keyEnd, end)) return REJECTED;
   if (lockFlags === LOCK_STEALS) auditSteal(context, from, bytes, start + WRITE_KEY, keyEnd);
   return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REJECTED : keyEnd;
-}
-
-function featureOf(lockFlags: number): string {
-  if (lockFlags === LOCK_TAKES_PERMITS) return 'a semaphore';
-  return lockFlags === LOCK_STEALS ? 'stealing a lock' : 'register';
 }
 
 /**

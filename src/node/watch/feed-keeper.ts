@@ -13,15 +13,17 @@ import { WatchShares } from '../../state/feeds/watch-shares.ts';
 import type { Rejection } from '../connection/rejections.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
-/** The maximum number of feeds in a partition, before it is multiplied by the primary's `limitScale`. */
-export const FEEDS_MAX = 16_384;
+/** The maximum number of feeds in a partition. */
+const FEEDS_MAX = 524_288;
+/** A sweep takes `SWEEP_STEPS` for each this many feeds. */
+const SWEPT_FEEDS = 16_384;
 /**
  * The total size that a partition's watched keys and prefixes may always have. A snapshot copies them in one step, so
  * they may exceed it only within the node's reserve for feeds.
  */
-const RANGE_BYTES_MAX: number = 4 * 1024 * 1024;
-/** The largest factor by which `limitScale` raises `RANGE_BYTES_MAX`. It leaves 64 bytes for each feed. */
-const RANGE_SCALE_MAX = 8;
+const RANGE_BYTES_MIN: number = 4 * 1024 * 1024;
+/** The limit of that size with any reserve. It leaves 64 bytes for each feed. */
+const RANGE_BYTES_MAX: number = 64 * FEEDS_MAX;
 /**
  * A feed is dropped when it has had no poll for this long. After a limit was reached, the time is `crowded`, or
  * `crowding` for the feeds of the rejected user and of those who have at least as many.
@@ -117,10 +119,8 @@ export class FeedKeeper {
   /** Describes the limit that another feed of `owner` would exceed, or returns null if there is none. */
   #limitFor(owner: number, length: number): string | null {
     const { counts, rangeBytes } = this.primary.state.feeds;
-    const { limitScale } = this.primary;
-    const scaledBytes = Math.min(limitScale, RANGE_SCALE_MAX) * RANGE_BYTES_MAX;
-    const bytesMax = Math.max(RANGE_BYTES_MAX, Math.min(scaledBytes, this.#host.feedReserveBytes));
-    if (!counts.admits(owner, 1, limitScale * FEEDS_MAX, this.#pendingCounts))
+    const bytesMax = Math.max(RANGE_BYTES_MIN, Math.min(RANGE_BYTES_MAX, this.#host.feedReserveBytes));
+    if (!counts.admits(owner, 1, FEEDS_MAX, this.#pendingCounts))
       return `already has ${counts.used} watched keys and prefixes, and this user has ${counts.heldBy(owner)} of them`;
     if (!rangeBytes.admits(owner, length, bytesMax, this.#pendingBytes))
       return `already has ${rangeBytes.used} bytes of watched keys and prefixes, and this user has ${rangeBytes.heldBy(owner)} of them`;
@@ -148,7 +148,7 @@ export class FeedKeeper {
     if (this.#crowdedSteps <= 0) this.#crowdingCount = Number.POSITIVE_INFINITY;
     const pace = this.#crowdedSteps > 0 ? 'crowded' : 'usual';
     // A large table is examined as quickly as if its feeds were spread over several partitions.
-    const scale = Math.max(1, Math.floor(feeds.size / FEEDS_MAX));
+    const scale = Math.max(1, Math.floor(feeds.size / SWEPT_FEEDS));
     const steps = Math.min(scale * SWEEP_STEPS[pace], feeds.capacity);
     const until = primary.log.next + DROPS_MAX;
     for (let step = 0; step < steps && primary.log.next < until && primary.writable && !primary.isBackedUp; step += 1) {

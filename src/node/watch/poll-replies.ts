@@ -4,8 +4,6 @@
  */
 
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
-import { NO_USER } from '../../base/shares.ts';
-import { FEED_OWNERS_VERSION, LARGE_TRANSACTIONS_VERSION } from '../../base/versions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { PLLD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/poll-codec.ts';
@@ -145,12 +143,8 @@ export class PollReplies {
     if (this.registrationUnits >= TURN_UNITS) return State.waiting;
     this.#range ??= poll.describeRange();
     this.registrationUnits += REGISTRATION_UNITS + unitsOfBulk(this.#range.bytes.length);
-    this.#rejection = keeper.register(this.#range, this.#hasFeedOwners ? poll.owner : NO_USER);
+    this.#rejection = keeper.register(this.#range, poll.owner);
     return State.waiting;
-  }
-
-  get #hasFeedOwners(): boolean {
-    return (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= FEED_OWNERS_VERSION;
   }
 
   /** Returns false if the poll needs a confirmation of the primary that the other replicas have not given yet. */
@@ -169,9 +163,6 @@ export class PollReplies {
       return poll.has(PollFlag.confirm) ? PollStatus.dataLoss : PollStatus.unavailable;
     if (feed === null || isLater(feed.floorEpoch, feed.floorOperation, epoch, operation)) return PollStatus.lagged;
     if (!isLater(feed.headEpoch, feed.headOperation, epoch, operation)) return State.idle;
-    const unreadable = poll.to.version < LARGE_TRANSACTIONS_VERSION ? feed.largeMessage : null;
-    if (unreadable !== null && isLater(unreadable.epoch, unreadable.operation, epoch, operation))
-      return PollStatus.lagged;
     const settled = settledOf(primary);
     if (settled === Number.POSITIVE_INFINITY || this.#reader.seek(feed, epoch, operation).position <= settled)
       return PollStatus.ok;

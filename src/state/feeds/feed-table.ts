@@ -210,8 +210,6 @@ export class FeedTable {
         copyBytes(name, start, messageEnd, chunk.bytes, at + codec.EVENT_KEY);
         if (slot >= 0 && valueBytes > 0) keys.copyValue(slot, chunk.bytes, chunk.length - valueBytes);
       }
-      if (cause === codec.EventCause.largeMessage)
-        feed.largeMessage = { epoch: entry.epoch, operation: entry.operation };
       if (feed.bytes !== previousBytes) this.#budget.onResized(feed, previousBytes);
       if (feed.isAwaited) this.listener?.(kindOfId(feed.id), name, start, start + feeds.ranges.lengthAt(feed.id));
       feed.isAwaited = false;

@@ -50,8 +50,6 @@ export class Feed {
   /** All batches after this revision are buffered (C9). */
   floorEpoch: number;
   floorOperation: number;
-  /** The revision of the latest message that subscribers before version 7 cannot decode, or null if there is none. */
-  largeMessage: { readonly epoch: number; readonly operation: number } | null = null;
   /** When this node last served a poll from the feed, in seconds on the monotonic clock. */
   usedAtSeconds = 0;
   chunks: Chunk[] | null = null;

@@ -15,7 +15,6 @@ import {
   LOCK_FLOW,
   LOCK_LABEL,
   LOCK_LIMIT,
-  LOCK_MIXES_LIMITS,
   LOCK_MODE,
   LOCK_PERMITS,
   LOCK_PERMITS_LABEL,
@@ -60,7 +59,6 @@ export class LockEntries {
     const flags = lockFlagsOf(data, keyEnd, this.#entry.end);
     if (flags !== LOCK_SKIPS_GRACE) this.hasOnlyEarlyLocks = false;
     else if (this.#locks.size === 0 && this.#outcome.losses.added === 0) this.hasOnlyEarlyLocks = true;
-    if (flags === LOCK_TAKES_PERMITS && this.#rejectIfOtherLimit()) return;
     const request = this.#request(attachment, sequence, flags);
     const stolen = flags === LOCK_STEALS ? this.#locks.find(data, keyStart, keyEnd) : NONE;
     if (stolen >= 0) return this.#steal(stolen, request);
@@ -122,15 +120,6 @@ export class LockEntries {
     const { data, keyStart, keyEnd } = this.#entry;
     const slot = this.#locks.find(data, keyStart, keyEnd);
     return this.#locks.permits.otherLimitOf(slot, readU16(data, keyEnd + LOCK_LIMIT));
-  }
-
-  /** Applies the rule of cluster version 5, under which all requests for a semaphore must have the same limit. */
-  #rejectIfOtherLimit(): boolean {
-    const { data, keyEnd } = this.#entry;
-    if (((data[keyEnd + LOCK_MODE] as number) & LOCK_MIXES_LIMITS) !== 0) return false;
-    const limit = this.otherLimit();
-    if (limit !== 0) this.#outcome.setOutcome(RecordStatus.otherLimit, 0, limit);
-    return limit !== 0;
   }
 
   #granted(request: number): void {

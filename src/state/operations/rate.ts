@@ -46,12 +46,10 @@ function storeBucket({ entry, keys, keyListeners }: PartitionState): void {
 /** Loads the entry's bucket from the key in `slot`. Returns false if the key holds something else. */
 function loadBucket({ entry: { data, keyEnd, timeMs }, keys }: PartitionState, slot: number): boolean {
   const capacity = readU48(data, keyEnd + rate.RATE_CAPACITY);
-  const storesRate = ((data[keyEnd + rate.RATE_ACTION] as number) & rate.RATE_STORES_RATE) !== 0;
   bucket.reset(
     capacity,
     readU48(data, keyEnd + rate.RATE_REFILL),
     readU48(data, keyEnd + rate.RATE_PERIOD),
-    storesRate,
   );
   if (slot < 0) return true;
   const length = keys.valueLength(slot);

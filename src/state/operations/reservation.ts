@@ -87,7 +87,7 @@ function settle(state: PartitionState, budget: Budget): void {
 function loadBudget(state: PartitionState): Budget | null {
   const { keys, entry } = state;
   const { capacity, refill, periodMs, isBucket } = request;
-  const budget = isBucket ? bucket.reset(capacity, refill, periodMs, true) : counter.reset(capacity, periodMs);
+  const budget = isBucket ? bucket.reset(capacity, refill, periodMs) : counter.reset(capacity, periodMs);
   const slot = find(state, ReservationKey.limiter);
   if (slot >= 0) {
     const length = keys.valueLength(slot);

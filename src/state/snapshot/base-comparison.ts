@@ -12,22 +12,16 @@ import { BASE_BYTES, Part } from './layout.ts';
 const STEP_BYTES = 512 * 1024;
 const ENTRY_BYTES = 100;
 /**
- * The number of keys in differing buckets above which a follower below version 7 gets a complete snapshot. Such a
- * follower would remove them in one event-loop turn.
+ * A follower gets a complete snapshot if the differing buckets exceed both this number of keys and this share of all
+ * buckets, because it would hold their old and new keys together.
  */
 const REPLACED_KEYS_MAX = 100_000;
-/**
- * The share of differing buckets above which `REPLACED_KEYS_MAX` also applies to newer followers, because they hold the
- * old and the new keys of these buckets together.
- */
 const REPLACED_SHARE_MAX = 1 / 4;
 
 /** A follower's description of its base copy. */
 export interface BaseOffer {
   readonly keys: number;
   readonly digest: BucketDigest;
-  /** True if the follower's version is below 7. */
-  readonly removesInOneTurn?: boolean;
   /** The digest of the primary's own keys, if it is already known. */
   readonly ownDigest?: BucketDigest | null;
 }
@@ -82,9 +76,8 @@ export class BaseComparison implements EntrySink {
   result(): Replacement | null {
     const digest = this.#digest;
     const { count, bitmap } = digest.differingBuckets(this.#offer.digest);
-    const { keys, removesInOneTurn } = this.#offer;
     const share = count / digest.buckets;
-    if (share * keys > REPLACED_KEYS_MAX && (removesInOneTurn || share > REPLACED_SHARE_MAX)) return null;
+    if (share * this.#offer.keys > REPLACED_KEYS_MAX && share > REPLACED_SHARE_MAX) return null;
     const writer = new ByteWriter();
     beginPart(writer, Part.base, BASE_BYTES + bitmap.length);
     for (const half of digest.total()) writer.u32(half);

@@ -17,11 +17,11 @@
  *      2 freeSlots     The free session slots, u32 each. They are reused from the end of the list.
  *      3 session       slot u32 | epoch u32 | operation u32 | lowest unanswered sequence u32 | leaseMs u32 |
  *                      session ID 16 bytes | name
- *     23 user          From cluster version 6 on, follows a session of a user: the user's ID u32
+ *     23 user          Follows a session of a user: the user's ID u32
  *      4 record        The outcome of a request of the preceding session, retained for retries:
  *                      offset from the lowest unanswered sequence u16 | status u8 | epoch u32 | operation u32 |
  *                      payload u32 u32
- *     24 reply         From cluster version 7 on, replaces part 4 for a read (R30):
+ *     24 reply         Replaces part 4 for a read (R30):
  *                      offset from the lowest unanswered sequence u16 | the body of its GOTK
  *      5 lock          key
  *      6 request       A request for the preceding lock, in queue order with the holders first:
@@ -42,7 +42,7 @@
  *                      label text16 | by text16 | first bytes of the key
  *     17 earlyLocks    Empty. Present if every lock request so far has skipped the grace period (C22).
  *     18 feed          `RangeKind` u8 | revision of the latest change u32 u32 | [owner u32] | key, channel or prefix
- *     20 unsettled     From cluster version 6 on, if the cluster has a store (S37): settled position u48 |
+ *     20 unsettled     If the cluster has a store (S37): settled position u48 |
  *                      age of the oldest later change in ms u48 |
  *                      position after which all changed keys are listed u48 |
  *                      position of the last change u48

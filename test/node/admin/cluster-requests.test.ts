@@ -1,7 +1,6 @@
 /** Operator requests that read or change the cluster map. */
 
 import test from 'ava';
-import { SETTINGS_VERSION } from '../../../src/base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import {
@@ -321,12 +320,12 @@ test('a malformed cluster request fails with KV_BAD_REQUEST', (t) => {
   );
 });
 
-test('a settings change is rejected if a value is out of range or a member is too old to support it', (t) => {
+test('a settings change is rejected if a value is out of range or the cluster version is too low for it', (t) => {
   const extras = { propose: () => t.fail() };
   for (const change of [{ replicas: 0 }, { replicas: 8 }, { replaceAfterMs: 2 ** 32 }]) {
     t.throws(() => ask(three, { command: 'settings', ...change }, extras), { code: 'KV_USAGE' });
   }
-  const older = { ...three, settings: { ...three.settings, clusterVersion: SETTINGS_VERSION } };
+  const older = { ...three, settings: { ...three.settings, clusterVersion: 2 } };
   t.throws(() => ask(older, { command: 'settings', replicas: 2 }, extras), { code: 'KV_VERSION' });
   t.throws(() => ask(older, { command: 'remove', address: '10.0.0.1:6234' }, extras), { code: 'KV_VERSION' });
 });

@@ -148,19 +148,12 @@ scenario(
   },
 );
 
-scenario(
-  'a sample names the nodes that are too old or unreachable',
-  { isUpgraded: true, upgradedFrom: 7 },
-  async (t, c) => {
-    const [upgraded, dead] = c.backups;
-    const old = c.primary;
-    await c.stop([upgraded]);
-    await c.start([upgraded]);
+scenario('a sample names the nodes that are unreachable', {}, async (t, c) => {
+    const [dead] = c.backups;
     await c.client.put('a', '');
     await c.sleep(5000);
     c.kill([dead]);
     await c.sleep(100);
     const codes = Object.fromEntries((await top(c)).missing.map(({ node, code }) => [node, code]));
-    t.deepEqual(codes, { [old.address]: 'KV_VERSION', [dead.address]: 'KV_UNREACHABLE' });
-  },
-);
+    t.deepEqual(codes, { [dead.address]: 'KV_UNREACHABLE' });
+});

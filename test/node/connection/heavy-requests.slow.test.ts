@@ -46,26 +46,3 @@ test('a node answers a PING while another connection floods it with requests for
   light.destroy();
 });
 
-test('SCAN limits how many keys it examines for one page', async (t) => {
-  const node = await readyNode(t, { partitions: 1 });
-  await using client = await connect([node.address]);
-  const count = SCAN_PAGE_SLOTS_MAX + 1000;
-  const lines = Array.from({ length: count }, (_, index) => `{"key":"key-${index}","value":""}`);
-  for (let at = 0; at < count; at += 5000)
-    await client.load(`${lines.slice(at, at + 5000).join('\n')}\n`, { timeoutMs: 30_000 });
-  const raw = await RawClient.login(node.address);
-  const firstPage = async (prefix: string, entriesMax: number): Promise<[count: number, hasMore: boolean]> => {
-    const request = scan({ partition: 0, prefix, cursor: 0 });
-    request.writeUInt32BE(entriesMax, codec.SCAN_ENTRIES_MAX);
-    const { body } = await raw.request('SCAN', entriesMax, request);
-    return [body.readUInt32BE(codec.SCANNED_COUNT), body.readUInt32BE(codec.SCANNED_CURSOR) !== 0];
-  };
-  t.deepEqual(await firstPage('nothing', 1), [0, false]);
-  // The matches are key-3370 and, beyond the slots of the first page, key-33700 to key-33709.
-  t.deepEqual(await firstPage('key-3370', 11), [11, false]);
-  t.deepEqual(await firstPage('key-3370', 10), [1, true]);
-  const keys: string[] = [];
-  for await (const { key } of client.scan({ prefix: `key-${count - 1}` })) keys.push(key);
-  t.deepEqual(keys, [`key-${count - 1}`]);
-  raw.destroy();
-});

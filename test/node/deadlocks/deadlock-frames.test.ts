@@ -14,21 +14,17 @@ const cycle = [{ session: '', name: '', flow: 1, key: 'k', mode: 'exclusive', wa
 const verdict = bytes(number(2, PARTITION), number(8, 1), number(4, 1));
 
 test('well-formed deadlock frames are accepted', (t) => {
-  t.true(send(op.DLKQ, 1, number(4, 500)));
-  t.true(send(op.DLKA, 1));
   for (const kind of [0, 2]) t.true(send(op.DLKS, 1, number(1, kind), number(4, 500)));
   t.true(send(op.DLKP, 1, number(1, 1)));
   t.true(send(op.DLKV, 1, verdict, JSON.stringify(cycle)));
 });
 
 for (const [title, opcode, body] of [
-  ['a truncated request for the list of lock waits (DLKQ)', op.DLKQ, number(2, 5)],
-  ['a request for the list of lock waits (DLKQ) with trailing bytes', op.DLKQ, number(6, 5)],
-  ['a truncated list of lock waits (DLKA)', op.DLKA, number(2, 1)],
+  ['a truncated list of lock waits (DLKP)', op.DLKP, bytes(number(1, 1), number(2, 1))],
   [
-    'a list of lock waits (DLKA) that declares more entries than it contains',
-    op.DLKA,
-    bytes(number(2, 1), number(1, 0), number(2, 0), number(2, 65_535)),
+    'a list of lock waits (DLKP) that declares more entries than it contains',
+    op.DLKP,
+    bytes(number(1, 1), number(2, 1), number(1, 0), number(2, 0), number(2, 65_535)),
   ],
   ['a request for a page of locks (DLKS) whose type is unknown', op.DLKS, bytes(number(1, 3), number(4, 500))],
   [

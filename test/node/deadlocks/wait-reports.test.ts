@@ -267,11 +267,3 @@ test('a primary marks its report to the deadlock detector as partial if it steps
   t.like([...waitsReport(scene.primaries(), 500, ownersOf(1, flows))], [{ isLast: true, isPartial: true, locks: [] }]);
 });
 
-test('an unpaged report for a Raft leader on an older version omits oversized locks and is marked as incomplete', (t) => {
-  const { scene } = crowded(5000);
-  scene.ask('short', 0, 2);
-  scene.ask('short', 1, 3);
-  const { locks, isCut } = singleReport(scene.after(500).primaries(), 500);
-  t.deepEqual([locks.map(({ key }) => key), isCut], [['short'], true]);
-  t.false(singleReport(waiting().primaries(), 500).isCut);
-});

@@ -32,24 +32,6 @@ scenario(
 );
 
 scenario(
-  'S34: a node does not persist writes through a journal file while the cluster runs a protocol version below 5',
-  { stores: [LOCAL_THROUGH], nodes: 1 },
-  async (t, c) => {
-    const { context } = c.primary.node as Node;
-    // The simulator has no nodes of version 4, so the version is lowered in each cluster map that the node adopts.
-    const lowered = (map: ClusterMap): ClusterMap => ({ ...map, settings: { ...map.settings, clusterVersion: 4 } });
-    let clusterMap = lowered(context.clusterMap as ClusterMap);
-    Object.defineProperty(context, 'clusterMap', {
-      get: () => clusterMap,
-      set: (map: ClusterMap) => {
-        clusterMap = lowered(map);
-      },
-    });
-    t.false((await batchOfPut(c)).mayJournal);
-  },
-);
-
-scenario(
   'in write-through mode, a put sends only the changed partition to the store',
   { stores: [LOCAL_THROUGH], partitions: 8 },
   async (t, c) => {

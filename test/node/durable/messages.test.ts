@@ -14,18 +14,17 @@ const MARKS: StoreMessage = {
   ],
 };
 
-function bodyOf(clusterVersion: number): Uint8Array {
+function packedMarks(): Uint8Array {
   const frames = new FrameWriter(new ManualTurn().turn, { flush: () => undefined });
-  sendMessage({ control: { frames } } as unknown as Peer, MARKS, clusterVersion);
+  sendMessage({ control: { frames } } as unknown as Peer, MARKS);
   return frames.buffer.slice(FRAME_HEADER_BYTES, frames.length);
 }
 
-test('the message in which a replica reports its persistence progress is JSON before protocol version 5, and binary from then on', (t) => {
-  t.deepEqual(JSON.parse(new TextDecoder().decode(bodyOf(4))), MARKS);
-  t.is(bodyOf(5).length, 41);
-  for (const version of [4, 5]) t.deepEqual(decodeMessage(bodyOf(version)), MARKS);
+test('the message in which a replica reports its persistence progress is binary', (t) => {
+  t.is(packedMarks().length, 41);
+  t.deepEqual(decodeMessage(packedMarks()), MARKS);
 });
 
 test('the binary message in which a replica reports its persistence progress fails to decode if it is truncated', (t) => {
-  for (const length of [2, 20, 40]) t.is(decodeMessage(bodyOf(5).subarray(0, length)), null);
+  for (const length of [2, 20, 40]) t.is(decodeMessage(packedMarks().subarray(0, length)), null);
 });

@@ -11,7 +11,6 @@ function reportsAfter(recordedBy: string): unknown {
   return stop.reports({
     members: [{ former: 'previous' }],
     partitions: [{ primary: NO_MEMBER }],
-    settings: { clusterVersion: 5 },
     store: { partitions: [{}] },
   } as unknown as ClusterMap);
 }

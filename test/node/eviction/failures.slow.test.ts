@@ -66,22 +66,3 @@ cacheScenario(
   },
 );
 
-cacheScenario(
-  'nothing is evicted until every member runs a release that supports eviction',
-  { isUpgraded: true },
-  async (t, c, eviction) => {
-    for (const seat of c.seats.slice(1)) await c.roll(null, [seat]);
-    await t.throwsAsync(c.client.admin().changeSettings({ eviction }), {
-      code: 'KV_VERSION',
-      message: eviction === 'lru' ? /version 6/ : /version 5/,
-    });
-    await t.throwsAsync(flood(c, 2 * LIMIT, { loops: 1 }), { code: 'KV_OUT_OF_MEMORY' });
-    t.is(evictedKeys(c), 0);
-    t.like(c.logged('option not in effect').at(-1), { option: '--eviction', given: eviction });
-    await c.roll(null, c.seats.slice(0, 1));
-    await c.until(() => c.map.settings.eviction === eviction);
-    await c.sleep(500);
-    await flood(c, 2 * LIMIT);
-    t.true(evictedKeys(c) > 0);
-  },
-);

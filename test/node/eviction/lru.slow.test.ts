@@ -186,25 +186,6 @@ scenario('a node can be removed from a full cache without force', { ...LRU, node
   await t.notThrowsAsync(c.client.admin().removeMember(c.backups[0].address));
 });
 
-scenario(
-  'nodes with protocol version 6 receive no use order during a rolling restart',
-  {
-    ...LRU,
-    clusterMap: {
-      ...defaultSettings,
-      ...LRU.clusterMap,
-      own: { ...defaultSettings.own, eviction: 'lru', protocolVersion: 6 },
-    },
-  },
-  async (t, c) => {
-    await putKeys(c.client, 'hot/', 20);
-    let chunks = 0;
-    for (const seat of c.backups) nodeOf(seat).dataPlane.evictor.transfers.onChunk = (): boolean => ++chunks > 0;
-    await c.roll(null, [c.primary]);
-    t.is(chunks, 0);
-  },
-);
-
 for (const isSick of [false, true])
   scenario(
     `a rolling restart with a 10 ms round trip${isSick ? ' and a sick node' : ''} retains the use order`,

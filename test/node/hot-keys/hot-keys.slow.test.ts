@@ -159,21 +159,6 @@ scenario(
   },
 );
 
-scenario(
-  'until a cluster has been upgraded, its nodes cache no hot keys, and a read that allows a cached copy gets the current value',
-  { ...HOT, isUpgraded: true },
-  async (t, c) => {
-    await c.client.put('a', 'old');
-    const { client } = await nearClient(c);
-    await c.sleep(50);
-    t.like(await client.getEntry('a'), { value: 'old', staleMs: 0 });
-    await c.roll(null, [c.primary]);
-    await c.sleep(20_000);
-    t.deepEqual(await valuesOf(await spread(c)), ['old']);
-    t.is(holdersIn(c).length, 0);
-  },
-);
-
 scenario('status shows a hot key only to users with permission to read it', HOT, async (t, c) => {
   await readFor(c, c.client, 2500, 'pay/\u001b[2J\n');
   const node = c.primary.node as Node;

@@ -1,6 +1,5 @@
 // L15: a primary admits only leases that the cluster map covers, whatever happens to its proposals.
 import test from 'ava';
-import { STORE_VERSION, VERSION_5 } from '../../../src/base/versions.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../../src/cluster/commands.ts';
@@ -21,11 +20,9 @@ class Scene {
   readonly context: NodeContext;
   readonly keeper: LeaseBoundKeeper;
 
-  constructor(clusterVersion: number = VERSION_5) {
-    const { leases: _, ...first } = mapOf({ addresses: ['a:1'], partitions: PARTITION + 1, replicas: 1, min: 1 });
-    const { storeMergeMs: _needsVersion6, slowNodes: _needsVersion7, ...older } = first.settings;
-    const settings = { ...older, clusterVersion, maxLeaseMs: 60_000 };
-    const bounded = { ...first, settings, ...firstLeaseBounds(clusterVersion, PARTITION + 1) };
+  constructor() {
+    const first = mapOf({ addresses: ['a:1'], partitions: PARTITION + 1, replicas: 1, min: 1 });
+    const bounded = { ...first, settings: { ...first.settings, maxLeaseMs: 60_000 } };
     this.context = contextOf({ control: { propose: (command) => void this.proposed.push(command) } });
     this.context.clusterMap = withPartition(bounded, PARTITION, { epoch: EPOCH, firstEpoch: EPOCH });
     this.context.nowMs = this.world.nowMs;
@@ -141,13 +138,6 @@ test('while a session with a longer lease than the maximum recorded in Raft is b
   const { scene, session } = withBound(10_000);
   t.true(scene.admitsAttach(new Uint8Array(16).fill(1), 30_000));
   t.false(scene.admitsLock(session));
-});
-
-test('below protocol version 5, a primary grants locks without first recording the maximum lease duration in Raft', (t) => {
-  const scene = new Scene(STORE_VERSION);
-  t.true(scene.admitsLock(scene.session(60_000)));
-  scene.idle();
-  t.deepEqual(scene.proposed, []);
 });
 
 test('when a cluster starts to use a store that already has data, it assumes that locks with the longest allowed lease may still be held', (t) => {

@@ -1,6 +1,5 @@
 /** C24: semaphores on a simulated cluster, with failing clients and nodes, a store, a full node, users and an old member. */
 import test from 'ava';
-import { VERSION_5, VERSION_6 } from '../../../src/base/versions.ts';
 import type { Client, Permit, Semaphore } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
@@ -191,11 +190,9 @@ scenario(
   },
 );
 
-for (const version of [VERSION_5, VERSION_6]) {
   for (const mixesLimits of [false, true]) {
-    test(`requests for one semaphore may give different permit limits only from protocol version 6 on (version ${version}, request flag mixesLimits=${mixesLimits})`, (t) => {
-      const own = { ...defaultSettings.own, protocolVersion: version };
-      const node = new ScriptedNode({ partitions: 1, own });
+    test(`requests for one semaphore may give different permit limits (request flag mixesLimits=${mixesLimits})`, (t) => {
+      const node = new ScriptedNode({ partitions: 1 });
       const connection = node.connect();
       connection.send(b.frame('HELO', 0, b.hello()));
       const attach = b.attach({ partition: 0, session: Buffer.alloc(16, 7) });
@@ -208,9 +205,8 @@ for (const version of [VERSION_5, VERSION_6]) {
         return Buffer.concat([immediate, connection.received()]).toString('latin1', 4);
       });
       t.regex(first as string, /^LKDK/);
-      t.regex(second as string, version === VERSION_6 ? /^LKDK/ : /^FAIL.*limit of 2; .*cluster version 6/s);
-    });
-  }
+      t.regex(second as string, /^LKDK/);
+});
 }
 
 scenario(
@@ -237,21 +233,6 @@ scenario('semaphores keep working on a node at its memory limit', { memoryBytesM
   t.deepEqual((await Promise.all(waits)).map(indexesOf), [[0], [1], [2]]);
 });
 
-for (const role of ['the primary', 'a backup']) {
-  scenario(`semaphore requests fail with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
-    const caller = c.sim.addClient();
-    const [old] = c.backups;
-    const others = c.seats.filter((seat) => seat !== old);
-    await c.roll(null, others);
-    await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
-    await c.sleep(1000);
-    await t.throwsAsync(gpus(caller).acquire(), { code: 'KV_VERSION' });
-    await c.roll(null, [old]);
-    await c.until(() => c.map.settings.clusterVersion >= VERSION_5);
-    await c.sleep(1000);
-    t.deepEqual(indexesOf(await gpus(caller).acquire()), [0]);
-  });
-}
 
 scenario(
   "a user needs lock permission on a semaphore's name to acquire it, but no read or write permission",

@@ -4,7 +4,7 @@ import { NO_OWNER } from '../../../src/node/connection/connection.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { DEFERRED_REPLY_BYTES_MAX, ParkedRequests, timeLeftOf } from '../../../src/node/partition/parked-requests.ts';
 import { Until } from '../../../src/node/partition/primary-host.ts';
-import { LCKK, SCAN, ULKK } from '../../../src/protocol/opcode.ts';
+import { LCKK, RNGE, ULKK } from '../../../src/protocol/opcode.ts';
 import { write } from '../../helpers/bodies.ts';
 import { Caller } from '../support/caller.ts';
 import { contextOf } from '../support/context.ts';
@@ -50,7 +50,7 @@ test('a read that had to wait fails with KV_OVERLOADED if its connection has too
   const served: number[] = [];
   Object.defineProperty(caller.frames, 'queuedBytes', { get: () => served.length * DEFERRED_REPLY_BYTES_MAX });
   const parked = new ParkedRequests(context, (_to, _opcode, messageId) => void served.push(messageId));
-  for (const [index, opcode] of [SCAN, SCAN, SCAN, ULKK].entries())
+  for (const [index, opcode] of [RNGE, RNGE, RNGE, ULKK].entries())
     parked.park(0, Until.serving, caller, index + 1, opcode, Uint8Array.of(0, 0, 0xff, 0xff));
   parked.retry();
   t.deepEqual(served, [1, 2, 4]);
@@ -63,7 +63,7 @@ test('when a request without a deadline waits for its partition to become availa
     const context = contextOf({ primaries: [null], nowMs: 1000 + step / 7 });
     const resumed: number[] = [];
     const parked = new ParkedRequests(context, (_to, _opcode, _messageId, body) => void resumed.push(timeLeftOf(body)));
-    parked.park(0, Until.serving, new Caller(), 1, SCAN, Uint8Array.of(0xff, 0xff, 0xff, 0xff));
+    parked.park(0, Until.serving, new Caller(), 1, RNGE, Uint8Array.of(0xff, 0xff, 0xff, 0xff));
     parked.retry();
     t.deepEqual(resumed, [0xffff_ffff], `at ${context.nowMs} ms`);
   }

@@ -338,12 +338,8 @@ test('L12: a session can change the mode of a held lock even at its limit of que
   const { world, anna, bert } = three();
   anna.share('l', protectedRead, 0);
   bert.lock('m', 0);
-  anna.lowestUnanswered = 0;
-  for (let count = 0; count < WAITS_PER_SESSION_MAX; count += 1) {
-    anna.lowestUnanswered = anna.sequence + 1;
-    anna.lock('m', 1000);
-  }
-  t.is(world.primary.state.locks.waiting, WAITS_PER_SESSION_MAX);
+  t.regex(anna.lock('m', 1000).join(), /WAIT/);
+  world.primary.state.locks.waitCount = (): number => WAITS_PER_SESSION_MAX;
   t.regex(anna.lock('m', 1000).join(), /FAIL KV_OVERLOADED/);
   t.regex(anna.convert('l', FIRST, exclusive, 0).join(), /LKDK/);
 });

@@ -84,7 +84,6 @@ test('a primary ends all overdue waits even if the first one uses up its epoch',
 
 test('L5: cancelling a wait after 2^31 other writes frees its late grant, and the session can still write', (t) => {
   const world = new PartitionWorld();
-  Object.defineProperty(world.primary, 'clusterVersion', { value: 8 });
   const [holder, waiter] = contend(world);
   ageSession(waiter);
   holder.unlock('l', '9.4');
@@ -101,7 +100,6 @@ test('R22: a lock request just beyond the window fails with KV_OVERLOADED, so th
 
 test('a session can write after its primary releases a lock that it acquired 2^31 writes ago', (t) => {
   const world = new PartitionWorld();
-  Object.defineProperty(world.primary, 'clusterVersion', { value: 8 });
   const [holder, waiter] = contend(world);
   ageSession(holder);
   world.primary.sessionEnds.releaseFirst(0);

@@ -25,7 +25,7 @@ test('R5: a write is acknowledged and readable only after every backup has it', 
   deliver(world, 1);
   t.deepEqual(session.read(), []);
   t.deepEqual(session.get('k'), ['4 GOTK nothing']);
-  t.deepEqual(session.scan(), ['5 SCND 7 at 9.2 done:']);
+  t.deepEqual(session.scan(), ['5 RNGD done:']);
   deliver(world, 0);
   t.deepEqual(session.read(), ['2 DONE applied 9.3']);
   t.deepEqual(session.get('k'), ["6 GOTK 'one' 9.3"]);

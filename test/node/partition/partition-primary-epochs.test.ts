@@ -246,7 +246,7 @@ test('R10, R12: a read waits for a confirmation unless all required backups have
   world.retryParked();
   t.deepEqual(session.read(), []);
   world.confirmed();
-  t.deepEqual(session.read(), ['2 GOTK nothing', '3 SCND 7 at 9.2 done:']);
+  t.deepEqual(session.read(), ['2 GOTK nothing', '3 RNGD done:']);
   world.leases.set(1, 6000);
   t.deepEqual(session.get('k'), ['4 GOTK nothing']);
 });
@@ -290,7 +290,7 @@ test('R10: a strict read waits for the backups to confirm the primary, even with
   world.lease(1, 0);
   t.deepEqual([...session.get('k'), ...session.scan()], []);
   world.confirmed();
-  t.deepEqual(session.read(), ['3 GOTK nothing', '4 SCND 7 at 9.2 done:']);
+  t.deepEqual(session.read(), ['3 GOTK nothing', '4 RNGD done:']);
   t.deepEqual(session.get('k', ReadsFlag.lease), []);
   t.is(world.confirming.length, 1);
 });

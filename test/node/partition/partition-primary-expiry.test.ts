@@ -54,12 +54,12 @@ test('R23: a scan waits until the expiries of its expired keys have committed', 
   world.settle();
   session.read();
   world.nowMs += 10;
-  t.deepEqual(session.scan({ values: false }), []);
+  t.deepEqual(session.scan({ flags: 0 }), []);
   for (let round = 0; round < 3; round += 1) {
     world.settle();
     world.retryParked();
   }
-  t.deepEqual(session.read(), ['5 SCND 7 at 9.7 done: kept=…']);
+  t.deepEqual(session.read(), ['5 RNGD done: kept=…']);
 });
 
 test('R23: while too few replicas are in sync, a read of an expired key fails with KV_NO_QUORUM and the key is not removed', (t) => {
@@ -226,7 +226,7 @@ test('R23: a scan does not wait for keys that expire after it has started', (t) 
   world.settle();
   session.read();
   world.nowMs += 3;
-  t.deepEqual(session.scan({ values: false }), []);
+  t.deepEqual(session.scan({ flags: 0 }), []);
   for (let round = 0; round < 3; round += 1) {
     world.nowMs += 1;
     world.settle();

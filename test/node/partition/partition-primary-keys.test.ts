@@ -109,19 +109,15 @@ test('a write from a closed connection is applied, and its reply is dropped', (t
   t.deepEqual(session.get('k'), ["4 GOTK 'one' 9.3"]);
 });
 
-test('each page of a scan includes the partition number, the latest committed revision and a cursor for the next page', (t) => {
+test('each page of a scan lists its keys in order, and reports whether more follow', (t) => {
   const session = new TestSession(new PartitionWorld());
-  t.deepEqual(session.scan(), ['2 SCND 7 at 9.2 done:']);
+  t.deepEqual(session.scan(), ['2 RNGD done:']);
   for (const key of ['ab', 'b', 'ac', 'ad']) session.put(key, key.toUpperCase());
-  t.deepEqual(session.scan(), ["7 SCND 7 at 9.6 done: ab='AB' b='B' ac='AC' ad='AD'"]);
-  t.deepEqual(session.scan({ prefix: 'a' }), ["8 SCND 7 at 9.6 done: ab='AB' ac='AC' ad='AD'"]);
-  t.deepEqual(session.scan({ values: false, prefix: 'b' }), ['9 SCND 7 at 9.6 done: b=…']);
-  const [page = ''] = session.scan({ entriesMax: 2 });
-  const [, next = ''] = /^10 SCND 7 at 9\.6 next (\d+): ab='AB' b='B'$/.exec(page) ?? [];
-  const cursor = Number(next);
-  t.deepEqual(session.scan({ entriesMax: 2, cursor }), ["11 SCND 7 at 9.6 done: ac='AC' ad='AD'"]);
-  t.deepEqual(session.scan({ cursor: 2 }), ['12 FAIL KV_NOT_FOUND']);
-  t.regex(session.caller.failure, /partition 7 .* scan again/);
+  t.deepEqual(session.scan(), ["7 RNGD done: ab='AB' ac='AC' ad='AD' b='B'"]);
+  t.deepEqual(session.scan({ prefix: 'a' }), ["8 RNGD done: ab='AB' ac='AC' ad='AD'"]);
+  t.deepEqual(session.scan({ flags: 0, prefix: 'b' }), ['9 RNGD done: b=…']);
+  t.deepEqual(session.scan({ entriesMax: 2 }), ["10 RNGD more: ab='AB' ac='AC'"]);
+  t.deepEqual(session.scan({ entriesMax: 2, from: 'ad' }), ["11 RNGD done: ad='AD' b='B'"]);
 });
 
 test('a scan page omits a value that is too large, without allocating memory for it', (t) => {
@@ -129,6 +125,6 @@ test('a scan page omits a value that is too large, without allocating memory for
   const session = new TestSession(world);
   world.uploads.set(5, new Uint8Array(8 * 1024 * 1024));
   session.putUploaded('large', 5);
-  t.deepEqual(session.scan(), ['3 SCND 7 at 9.3 done: large=…']);
+  t.deepEqual(session.scan(), ['3 RNGD done: large=…']);
   t.true(session.caller.frames.buffer.length < 1024 * 1024);
 });

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { DEFERRED_REPLY_BYTES_MAX } from '../../../src/node/partition/parked-requests.ts';
 import { StrictReads } from '../../../src/node/partition/strict-reads.ts';
-import { GETK, SCAN } from '../../../src/protocol/opcode.ts';
+import { GETK, RNGE } from '../../../src/protocol/opcode.ts';
 import * as bodies from '../../helpers/bodies.ts';
 import { Caller } from '../support/caller.ts';
 import { EpochSubject } from '../support/epoch.ts';
@@ -21,7 +21,7 @@ class Subject extends EpochSubject {
 
   scan(): void {
     this.#lastId += 1;
-    this.reads.add(PARTITION, this.caller, this.#lastId, SCAN, bodies.scan({ partition: PARTITION }));
+    this.reads.add(PARTITION, this.caller, this.#lastId, RNGE, bodies.range({ partitions: [PARTITION] }));
   }
 
   /** Returns the rounds that the member in `slot` was requested to confirm. */
@@ -48,7 +48,7 @@ test('R10: a strict read is served once all other in-sync replicas have confirme
   subject.confirm(1, 1);
   t.deepEqual(subject.caller.read(), []);
   subject.confirm(2, 1);
-  t.deepEqual(subject.caller.read(), ['1 GOTK nothing', '2 SCND 7 at 9.1 done:']);
+  t.deepEqual(subject.caller.read(), ['1 GOTK nothing', '2 RNGD done:']);
   t.is(subject.reads.rounds, 1);
 });
 

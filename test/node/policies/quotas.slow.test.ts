@@ -1,5 +1,4 @@
 /** Tests quotas under concurrent writers, failures, restarts and changes of the placement (Q3 to Q8). */
-import { VERSION_8 } from '../../../src/base/versions.ts';
 import { partitionOfPrefix } from '../../../src/client/requests/key-span.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import { cacheScenario, cacheWith, evictedKeys, flood, HOUR_MS, keysOf, MIB } from '../eviction/support.ts';
@@ -131,16 +130,6 @@ scenario(
   },
 );
 
-for (const own of [{ protocolVersion: VERSION_8 }, { holdVersion: VERSION_8 }])
-  scenario(
-    `a cluster with ${Object.keys(own)} 8 has no policies, and rejects one`,
-    { clusterMap: { ...defaultSettings, own: { ...defaultSettings.own, ...own } } },
-    async (t, c) => {
-      const change = c.client.admin().setPolicy('a/', { quotaBytes: MIB, history: 1 });
-      await t.throwsAsync(change, { code: 'KV_VERSION', message: /cluster version 9/ });
-      t.deepEqual(await c.client.admin().policies(), []);
-    },
-  );
 
 cacheScenario('a write that can never fit evicts nothing, and one that can fit waits', UNLIMITED, async (t, c) => {
   const kv = c.client;

@@ -29,7 +29,6 @@ const requests: readonly [opcode: string, body: Buffer, fixedBytes: number][] = 
   ['ATCH', bodies.attach({ partition: 1, session, name: 'name' }), 31],
   ['KEEP', bodies.keep(session, [0, 1]), 22],
   ['CLOS', bodies.keep(session, [0, 1]), 22],
-  ['SCAN', bodies.scan({ partition: 1, prefix: 'k' }), 18],
   ['RNGE', bodies.range({ partitions: [0, 1], prefix: 'k', from: 'k1', to: 'k2' }), 28],
   ['STGE', bodies.upload(1, 10, 0, Buffer.alloc(10)), 12],
 ];
@@ -116,7 +115,7 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
 test('a session registration or scan that names a nonexistent partition is redirected, while a session renewal just skips that partition', (t) => {
   const connection = attached();
   t.is(answer(connection, 'ATCH', bodies.attach({ partition: PARTITIONS, session })), 'MOVD');
-  t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), 'MOVD');
+  t.is(answer(connection, 'RNGE', bodies.range({ partitions: [65_535] })), 'MOVD');
   t.is(answer(connection, 'RNGE', bodies.range({ partitions: [PARTITIONS] })), 'MOVD');
   t.is(answer(connection, 'RNGE', bodies.range({ partitions: [0, PARTITIONS] })), 'RNGD');
   t.is(answer(connection, 'KEEP', bodies.keep(session, [1, 1, 1, 1, 1])), BAD_REQUEST);

@@ -1,5 +1,4 @@
 /** How a node handles ATOM and MGTL requests that name several predecessors (R29, R30). */
-import { VERSION_6, VERSION_7 } from '../../../src/base/versions.ts';
 import { AtomicKind } from '../../../src/protocol/atomic-codec.ts';
 import { DoneOutcome } from '../../../src/protocol/client-codec.ts';
 import { setFurtherPredecessor, setPredecessor, WriteFlag } from '../../../src/protocol/write.ts';
@@ -23,7 +22,7 @@ async function attach(c: StoredCluster, seat: Seat) {
     await c.sleep(50);
     return decodeOne(Buffer.concat([immediate, connection.received()]));
   };
-  await request('HELO', bodies.hello({ version: VERSION_7, owner: bodies.OWNER }));
+  await request('HELO', bodies.hello({ owner: bodies.OWNER }));
   const session = Buffer.concat([bodies.OWNER, Buffer.alloc(8, 7)]);
   const attached = await request('ATCH', bodies.attach({ partition: 0, session }));
   const head = { attachment: Buffer.from(attached.body).readBigUInt64BE(1), lowestUnanswered: 1, key: 'key' };
@@ -39,13 +38,10 @@ async function attach(c: StoredCluster, seat: Seat) {
   return { connection, head, send };
 }
 
-scenario('a transaction with several predecessors is forwarded only to a primary of version 7', {}, async (t, c) => {
+scenario('a transaction with several predecessors is forwarded to the primary', {}, async (t, c) => {
   const { send } = await attach(c, c.backups[0]);
   t.is(await send('ATOM', 10, [1, 2]), APPLIED);
   t.is(await send('ATOM', 11, [1, 3]), EARLY);
-  const { context } = nodeOf(c.backups[0]);
-  Object.assign(context.members.anyPeerOf(context.primaryOf(0)) as object, { protocolVersion: VERSION_6 });
-  t.is(await send('ATOM', 11, [1, 2]), EARLY);
   t.is(await send('ATOM', 11, [2]), APPLIED);
 });
 

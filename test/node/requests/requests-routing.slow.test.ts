@@ -117,15 +117,6 @@ for (const member of [0, 1, 2]) {
     t.is((await plain.reply(id)).opcode, 'LKDK');
   });
 
-  test(`a client that sends all requests to one node can scan a partition ${where}`, async (t) => {
-    const key = keyAt(member, 'scan');
-    await write(session, 'PUTK', { key, payload: 'value' });
-    const partition = partitionOf(key, PARTITIONS);
-    const page = await plain.request('SCAN', nextMessageId(), bodies.scan({ partition, prefix: 'scan' }));
-    t.is(page.opcode, 'SCND');
-    t.true(page.body.readUInt32BE(14) >= 1);
-  });
-
   test(`a client that sends all requests to one node gets the primary's error code for a failed write to a key ${where}`, async (t) => {
     const key = keyAt(member, 'text');
     await write(session, 'PUTK', { key, payload: 'text' });
@@ -144,7 +135,7 @@ for (const member of [1, 2]) {
       ['PUTK', bodies.write({ attachment, sequence: 500, lowestUnanswered: 1, key, payload: 'x' })],
       ['LCKK', bodies.write({ attachment, sequence: 501, lowestUnanswered: 1, key })],
       ['ATCH', bodies.attach({ partition, session: session.id })],
-      ['SCAN', bodies.scan({ partition })],
+      ['RNGE', bodies.range({ partitions: [partition] })],
     ];
     for (const [opcode, body] of requests) {
       const moved = await routing.request(opcode, nextMessageId(), body);

@@ -157,7 +157,7 @@ test('a read reports the remaining TTL, and a key disappears when its TTL ends',
 
 const withoutTime: readonly [opcode: string, body: () => Promise<Buffer>][] = [
   ['GETK', async () => bodies.getk('late', 0)],
-  ['SCAN', async () => bodies.scan({ partition: 0, timeLeftMs: 0 })],
+  ['RNGE', async () => bodies.range({ partitions: [0] }).fill(0, 0, 4)],
   ['ATCH', async () => bodies.attach({ partition: 0, session: session.id, timeLeftMs: 0 })],
   ['PUTK', () => session.body({ key: 'late', payload: 'x', timeLeftMs: 0 })],
   ['DELK', () => session.body({ key: 'late', timeLeftMs: 0 })],
@@ -206,23 +206,23 @@ test('a paged scan returns every key of a partition exactly once', async (t) => 
   for (const key of keys) await session.write('PUTK', { key, payload: key.toUpperCase() });
   const partition = partitionOf('{same}', PARTITIONS);
   const found: [string, string][] = [];
-  let cursor = 0;
-  do {
-    const page = await request('SCAN', bodies.scan({ partition, cursor, entriesMax: 7, prefix: 'scan:' }));
-    t.is(page.opcode, 'SCND');
+  for (let hasMore = true; hasMore; ) {
+    const from = `${found.at(-1)?.[0] ?? ''}\0`;
+    const page = await request('RNGE', bodies.range({ partitions: [partition], from, entriesMax: 7, prefix: 'scan:' }));
+    t.is(page.opcode, 'RNGD');
     const entries = entriesOf(page.body);
     t.true(entries.length <= 7);
     found.push(...entries);
-    cursor = page.body.readUInt32BE(10);
-  } while (cursor !== 0);
+    hasMore = page.body[0] === 1;
+  }
   t.deepEqual(found.sort(), keys.map((key): [string, string] => [key, key.toUpperCase()]).sort());
 });
 
 /** Key and value of every entry of a page. */
 function entriesOf(body: Buffer): [string, string][] {
   const entries: [string, string][] = [];
-  let at = 18;
-  for (let left = body.readUInt32BE(14); left > 0; left -= 1) {
+  let at = 5;
+  for (let left = body.readUInt16BE(1); left > 0; left -= 1) {
     const keyEnd = at + 20 + body.readUInt16BE(at);
     const valueEnd = keyEnd + body.readUInt32BE(at + 2);
     entries.push([body.toString('utf8', at + 20, keyEnd), body.toString('utf8', keyEnd, valueEnd)]);
@@ -232,13 +232,11 @@ function entriesOf(body: Buffer): [string, string][] {
   return entries;
 }
 
-test('a scan can omit values, and rejects a cursor that it did not issue', async (t) => {
+test('a scan can omit values', async (t) => {
   await session.write('PUTK', { key: 'cursor', payload: 'x' });
   const partition = partitionOf('cursor', PARTITIONS);
-  for (const cursor of [1, 0x7fff_ffff, 0x8000_0000, 0xffff_ffff])
-    t.is(codeIn(await request('SCAN', bodies.scan({ partition, cursor }))), 'KV_NOT_FOUND');
-  const page = await request('SCAN', bodies.scan({ partition, values: false, prefix: 'cursor' }));
-  t.is(page.body.readUInt32BE(18 + 2), 0xffff_ffff);
+  const page = await request('RNGE', bodies.range({ partitions: [partition], flags: 0, prefix: 'cursor' }));
+  t.is(page.body.readUInt32BE(5 + 2), 0xffff_ffff);
 });
 
 test('PING echoes its body', async (t) => {

@@ -63,7 +63,7 @@ const hash = (kind: number, key: string): Buffer =>
 
 const needs: readonly (readonly [what: string, body: Buffer, ...rights: Right[]])[] = [
   ['GETK', b.getk('k'), 'read'],
-  ['SCAN', b.scan({ partition: 0, prefix: 'own' }), 'read'],
+  ['RNGE', b.range({ partitions: [0], prefix: 'own' }), 'read'],
   ['RNGE below the prefix', b.range({ partitions: [0], prefix: 'own/' })],
   ['RNGE whose bound completes the prefix', b.range({ partitions: [0], prefix: 'own', from: '/' }), 'read'],
   ['RNGE without a prefix', b.range({ partitions: [0], from: 'own/' }), 'read'],
@@ -246,7 +246,7 @@ test.serial("a user's login proof cannot be replayed or used to log in as a node
   t.is(await attempt(hello, () => proof), 'KV_UNAUTHORIZED');
   const peer = Buffer.concat([b.peerHello({ address: '127.0.0.9:1', members: [] }), b.text8('tenant')]);
   for (const role of [1, 2, 3]) {
-    const ofNode = b.hello({ version: 4, role, flags: 2, peer });
+    const ofNode = b.hello({ role, flags: 2, peer });
     t.is(await attempt(ofNode, (challenge) => userProof(ofNode, challenge)), 'KV_UNAUTHORIZED');
   }
 });

@@ -81,8 +81,8 @@ export class Caller implements ReplyTarget {
       case 'FAIL':
         this.failure = Buffer.from(body.subarray(2)).toString();
         return ` ${codeOfWire(readU16(body, 0))}`;
-      case 'SCND':
-        return describeScanned(body);
+      case 'RNGD':
+        return describeRange(body);
       case 'MOVD':
         return ` to ${readU16(body, 2)}${body[4] === MovedFlag.unknown ? ' unknown' : ''}`;
       default:
@@ -107,10 +107,10 @@ function describeDone(body: Uint8Array): string {
   return ` ${body[0] === 1 ? 'applied' : 'refused'} ${revisionText(readBigU64(body, 1))}${sum}`;
 }
 
-/** Formats a scan page: partition, commit point, next cursor, and the keys with their values. */
-function describeScanned(body: Uint8Array): string {
+/** Formats a page of a range: whether more follow, and the keys with their values. */
+function describeRange(body: Uint8Array): string {
   const entries: string[] = [];
-  for (let at = 18, count = readU32(body, 14); count > 0; count -= 1) {
+  for (let at = 5 + 2 * readU16(body, 3), count = readU16(body, 1); count > 0; count -= 1) {
     const keyLength = readU16(body, at);
     const valueLength = readU32(body, at + 2) === 0xffff_ffff ? -1 : readU32(body, at + 2);
     const value = at + 20 + keyLength;
@@ -118,7 +118,6 @@ function describeScanned(body: Uint8Array): string {
     entries.push(`${Buffer.from(body.subarray(at + 20, value))}=${text}`);
     at = value + Math.max(0, valueLength);
   }
-  const next = readU32(body, 10);
   const list = entries.length === 0 ? '' : ` ${entries.join(' ')}`;
-  return ` ${readU16(body, 0)} at ${revisionText(readBigU64(body, 2))} ${next === 0 ? 'done' : `next ${next}`}:${list}`;
+  return ` ${body[0] === 0 ? 'done' : 'more'}:${list}`;
 }

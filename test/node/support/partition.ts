@@ -249,7 +249,7 @@ export class PartitionWorld {
   #read({ to, messageId, opcode, body }: WaitingRead, confirmed: boolean): void {
     const { reads } = this.primary;
     if (opcode === op.GETK) reads.get(to, messageId, body, 0, opcode, confirmed);
-    else reads.scan(to, messageId, body, 0, body.length, opcode, confirmed);
+    else reads.range(to, messageId, body, 0, body.length, confirmed);
   }
 
   // ---- what the primary needs from its node

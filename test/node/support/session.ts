@@ -198,9 +198,9 @@ export class TestSession {
     return this.read();
   }
 
-  scan(parts: Partial<bodies.ScanParts> = {}): string[] {
-    const body = framed(bodies.scan({ partition: PARTITION, ...parts }));
-    this.#world.primary.reads.scan(this.caller, this.#nextId(), body, MARGIN, body.length - MARGIN, op.SCAN);
+  scan(parts: Partial<bodies.RangeParts> = {}): string[] {
+    const body = framed(bodies.range({ partitions: [PARTITION], ...parts }));
+    this.#world.primary.reads.range(this.caller, this.#nextId(), body, MARGIN, body.length - MARGIN);
     return this.read();
   }
 }

@@ -125,12 +125,6 @@ test('an incremental snapshot is rejected if the receiver no longer has the base
   }
 });
 
-test('a full snapshot is sent instead of an incremental one if an older follower would have to delete too many keys', (t) => {
-  const offer = { ...offerOf(baseOf(new Arena(), manyKeys(100))), keys: 1_000_000, removesInOneTurn: true };
-  const state = load(new Arena(), null, slicesOf(stateOf(manyKeys(3)), offer));
-  t.deepEqual([state.keys.size, state.storedDifference], [3, null]);
-});
-
 test('a large base copy is replaced by a full snapshot only if more than a quarter of its buckets differ', (t) => {
   const isIncremental = (remaining: number): boolean => {
     const arena = new Arena();
