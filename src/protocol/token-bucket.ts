@@ -244,11 +244,7 @@ export class TokenBucket implements BucketShape {
     target[at] = SPACE;
     at = writeNumber(target, at + 1, isBlocked ? this.#rateCode : this.#spareUnits);
     target[at] = SPACE;
-    return writeNumber(
-      target,
-      at + 1,
-      isBlocked ? this.ttlMs - this.#blockedForMs : this.#rateCode,
-    );
+    return writeNumber(target, at + 1, isBlocked ? this.ttlMs - this.#blockedForMs : this.#rateCode);
   }
 
   /** The TTL of the key. When it ends, the bucket is full and not blocked. */

@@ -110,8 +110,7 @@ export class StoreDuties {
    * new commander first waits long enough to have received all offers.
    */
   #deferOffers({ members }: ClusterMap): void {
-    if (this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS)
-      return;
+    if (this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS) return;
     for (const member of members) {
       if (member !== null && this.#offers.has(member.incarnation)) this.#send(member.slot, { kind: 'offer-deferred' });
     }

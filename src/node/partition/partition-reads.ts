@@ -185,7 +185,14 @@ export class PartitionReads {
   }
 
   /** Serves one page of a range (RNGE) whose first partition is this one. */
-  range(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number, confirmed: boolean = false): void {
+  range(
+    to: ReplyTarget,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    confirmed: boolean = false,
+  ): void {
     if (!this.#mayServe(to, messageId, bytes, start, end, RNGE, confirmed)) return;
     const { state, replica } = this.#partition;
     const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? this.#partition.logTimeMs();

@@ -159,8 +159,7 @@ export class SessionEnds {
   #appendRelease(slot: number, request: number): void {
     const sequence = this.#locks.requests.sequence(request);
     // The session may continue, and recording the outcome of a very old request would move its window.
-    const isOld =
-      isVeryOld(sequence, this.#attachments.outcomes.lowestUnanswered(slot));
+    const isOld = isVeryOld(sequence, this.#attachments.outcomes.lowestUnanswered(slot));
     this.#appendCancel(slot, sequence, isOld ? ReleaseGrant.unrecorded : ReleaseGrant.yes);
   }
 

@@ -28,8 +28,7 @@ const utf8 = new TextDecoder();
  * on every replica. Returns the body unchanged if there is no user.
  */
 export function withUser({ access }: NodeContext, from: Connection, body: Uint8Array): Uint8Array {
-  if (!access.hasUsers || from.peer >= 0)
-    return body;
+  if (!access.hasUsers || from.peer >= 0) return body;
   const user = access.userIdOf(from.user, utf8.decode(body.subarray(codec.ATTACH_NAME)));
   if (user === NO_USER) return body;
   const extended = new Uint8Array(body.length + codec.ATTACH_USER_BYTES);

@@ -46,11 +46,7 @@ function storeBucket({ entry, keys, keyListeners }: PartitionState): void {
 /** Loads the entry's bucket from the key in `slot`. Returns false if the key holds something else. */
 function loadBucket({ entry: { data, keyEnd, timeMs }, keys }: PartitionState, slot: number): boolean {
   const capacity = readU48(data, keyEnd + rate.RATE_CAPACITY);
-  bucket.reset(
-    capacity,
-    readU48(data, keyEnd + rate.RATE_REFILL),
-    readU48(data, keyEnd + rate.RATE_PERIOD),
-  );
+  bucket.reset(capacity, readU48(data, keyEnd + rate.RATE_REFILL), readU48(data, keyEnd + rate.RATE_PERIOD));
   if (slot < 0) return true;
   const length = keys.valueLength(slot);
   if (length > rate.BUCKET_BYTES_MAX) return false;

@@ -149,11 +149,11 @@ scenario(
 );
 
 scenario('a sample names the nodes that are unreachable', {}, async (t, c) => {
-    const [dead] = c.backups;
-    await c.client.put('a', '');
-    await c.sleep(5000);
-    c.kill([dead]);
-    await c.sleep(100);
-    const codes = Object.fromEntries((await top(c)).missing.map(({ node, code }) => [node, code]));
-    t.deepEqual(codes, { [dead.address]: 'KV_UNREACHABLE' });
+  const [dead] = c.backups;
+  await c.client.put('a', '');
+  await c.sleep(5000);
+  c.kill([dead]);
+  await c.sleep(100);
+  const codes = Object.fromEntries((await top(c)).missing.map(({ node, code }) => [node, code]));
+  t.deepEqual(codes, { [dead.address]: 'KV_UNREACHABLE' });
 });

@@ -45,4 +45,3 @@ test('a node answers a PING while another connection floods it with requests for
   heavy.destroy();
   light.destroy();
 });
-

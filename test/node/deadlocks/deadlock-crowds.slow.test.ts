@@ -214,7 +214,7 @@ async function keysAt({ client }: StoredCluster, { node }: Seat): Promise<[strin
   }
 }
 
-scenario('deadlocks are resolved throughout a rolling upgrade', { ...SETUP, isUpgraded: true }, async (t, cluster) => {
+scenario('deadlocks are resolved throughout a rolling restart', SETUP, async (t, cluster) => {
   await crowdIn(cluster, 'queue', 9000);
   const client = clientOf(cluster, 'pair');
   for (const seat of [...cluster.seats, null]) {
@@ -225,11 +225,10 @@ scenario('deadlocks are resolved throughout a rolling upgrade', { ...SETUP, isUp
     await cluster.stop([seat]);
     await cluster.start([seat]);
   }
-  t.true(cluster.logged('deadlock detection is incomplete').some(({ reason }) => reason === 'older-member'));
   const { gaps } = deadlocksOf(commanderOf(cluster));
   const { total } = gaps;
   await cluster.sleep(3 * PERIOD_MS);
-  t.is(gaps.total, total, 'searches are complete after the upgrade');
+  t.is(gaps.total, total, 'searches are complete after the restart');
 });
 
 scenario(

@@ -266,4 +266,3 @@ test('a primary marks its report to the deadlock detector as partial if it steps
   scene.leased = false;
   t.like([...waitsReport(scene.primaries(), 500, ownersOf(1, flows))], [{ isLast: true, isPartial: true, locks: [] }]);
 });
-

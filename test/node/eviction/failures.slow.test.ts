@@ -65,4 +65,3 @@ cacheScenario(
     t.is(evictedKeys(c), evicted);
   },
 );
-

@@ -190,23 +190,23 @@ scenario(
   },
 );
 
-  for (const mixesLimits of [false, true]) {
-    test(`requests for one semaphore may give different permit limits (request flag mixesLimits=${mixesLimits})`, (t) => {
-      const node = new ScriptedNode({ partitions: 1 });
-      const connection = node.connect();
-      connection.send(b.frame('HELO', 0, b.hello()));
-      const attach = b.attach({ partition: 0, session: Buffer.alloc(16, 7) });
-      const attachment = Buffer.from(decodeOne(connection.send(b.frame('ATCH', 1, attach))).body).readBigUInt64BE(1);
-      const [first, second] = [2, 3].map((limit) => {
-        const payload = b.permitsOf(1, limit, { mixesLimits });
-        const body = b.write({ attachment, sequence: limit, lowestUnanswered: 1, key: 'gpu', payload });
-        const immediate = connection.send(b.frame('LCKK', limit, body));
-        node.advance(200); // The first grant waits until the cluster map records a bound on leases.
-        return Buffer.concat([immediate, connection.received()]).toString('latin1', 4);
-      });
-      t.regex(first as string, /^LKDK/);
-      t.regex(second as string, /^LKDK/);
-});
+for (const mixesLimits of [false, true]) {
+  test(`requests for one semaphore may give different permit limits (request flag mixesLimits=${mixesLimits})`, (t) => {
+    const node = new ScriptedNode({ partitions: 1 });
+    const connection = node.connect();
+    connection.send(b.frame('HELO', 0, b.hello()));
+    const attach = b.attach({ partition: 0, session: Buffer.alloc(16, 7) });
+    const attachment = Buffer.from(decodeOne(connection.send(b.frame('ATCH', 1, attach))).body).readBigUInt64BE(1);
+    const [first, second] = [2, 3].map((limit) => {
+      const payload = b.permitsOf(1, limit, { mixesLimits });
+      const body = b.write({ attachment, sequence: limit, lowestUnanswered: 1, key: 'gpu', payload });
+      const immediate = connection.send(b.frame('LCKK', limit, body));
+      node.advance(200); // The first grant waits until the cluster map records a bound on leases.
+      return Buffer.concat([immediate, connection.received()]).toString('latin1', 4);
+    });
+    t.regex(first as string, /^LKDK/);
+    t.regex(second as string, /^LKDK/);
+  });
 }
 
 scenario(
@@ -232,7 +232,6 @@ scenario('semaphores keep working on a node at its memory limit', { memoryBytesM
   await held.release();
   t.deepEqual((await Promise.all(waits)).map(indexesOf), [[0], [1], [2]]);
 });
-
 
 scenario(
   "a user needs lock permission on a semaphore's name to acquire it, but no read or write permission",

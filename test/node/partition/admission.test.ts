@@ -35,4 +35,3 @@ test('a node allows more uncommitted bytes on a long link than on a LAN, up to 4
   t.deepEqual([isCongestedAt(500_000, 0.1), isCongestedAt(1_000_000, 0.1)], [false, true]);
   t.deepEqual([isCongestedAt(4_000_000, 10), isCongestedAt(5_000_000, 80)], [false, true]);
 });
-

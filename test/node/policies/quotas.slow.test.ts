@@ -130,7 +130,6 @@ scenario(
   },
 );
 
-
 cacheScenario('a write that can never fit evicts nothing, and one that can fit waits', UNLIMITED, async (t, c) => {
   const kv = c.client;
   await kv.admin().setPolicy('cache/', { quotaBytes: MIB });

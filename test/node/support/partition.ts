@@ -260,6 +260,9 @@ export class PartitionWorld {
       get nowMs() {
         return world.nowMs;
       },
+      get primaries() {
+        return Object.assign([], { [PARTITION]: world.primary });
+      },
       touch: () => this.nowMs + this.sleptMs,
       primaryOf: () => this.primaryMember,
       memory: { admitLock: () => false },
