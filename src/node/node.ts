@@ -173,7 +173,7 @@ export class Node implements ControlHost, PeerHost {
     const { durability } = this.dataPlane;
     return [
       durability.notReadyReason(),
-      this.memoryReport.copyObstacle(),
+      ...this.memoryReport.copyObstacles(),
       ...readiness(this.context, isForBalancer),
       needsPrimary ? noPartitionServed(this.context.clusterMap, durability) : null,
     ].filter((reason) => reason !== null);

@@ -18,14 +18,6 @@
 import { compareBytes } from '../base/byte-order.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
 import { hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
-import {
-  BULK_TRANSACTIONS_VERSION,
-  EXPIRY_CHECKS_VERSION,
-  LARGE_TRANSACTIONS_VERSION,
-  PATCH_VERSION,
-  TRANSACTION_TTL_VERSION,
-  TRANSACTIONS_VERSION,
-} from '../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
 import {
   hasValidParts,
@@ -56,18 +48,17 @@ export const AtomicKind = {
   increment: 8,
   /** message; the key is the name of a channel (C31) */
   publish: 9,
-  // The remaining kinds require cluster version 6 (C44).
-  /** revision u64 | deadline u48, as `getEntry` returned them */
+  /** revision u64 | deadline u48, as `getEntry` returned them (C44) */
   checkEntry: 10,
-  /** empty or, from version 7, valueBytesMax u32; only in MGET */
+  /** empty or valueBytesMax u32; only in MGET */
   getEntry: 11,
   /** value; the key retains its TTL */
   putKeepingTtl: 12,
   /** ttlMs u48, where 0 removes the TTL; it has no effect if the key does not exist */
   expire: 13,
-  /** Builds a value from parts of the old one (patch-codec.ts). It requires cluster version 7. */
+  /** Builds a value from parts of the old one (patch-codec.ts). */
   patch: 14,
-  // The remaining kinds require cluster version 9. They also pass if the key is gone and the deadline has passed (C44).
+  // The remaining kinds also pass if the key is gone and the deadline has passed (C44).
   /** revision u64 | deadline u48; otherwise like `checkRevision` */
   checkRevisionOrExpired: 15,
   /** revision u64 | deadline u48; otherwise like `checkEntry` */
@@ -115,32 +106,17 @@ export interface AtomicLimits {
   readonly valueBytes: number;
 }
 
-// The limits that every cluster version supports.
+// The size of a small transaction, to which the gateways limit their batches. The last also limits an ephemeral value.
 export const ATOMIC_OPERATIONS_MAX = 128;
 export const ATOMIC_BYTES_MAX: number = 1024 * 1024;
 export const ATOMIC_VALUE_BYTES_MAX: number = INLINE_VALUE_BYTES_MAX;
-const BASE_LIMITS: AtomicLimits = {
-  operations: ATOMIC_OPERATIONS_MAX,
-  bytes: ATOMIC_BYTES_MAX,
-  valueBytes: ATOMIC_VALUE_BYTES_MAX,
-};
-/** The limits from cluster version 7. The operations fit a client's frame together with the longest key and fence. */
+/** The limits for clients. The operations fit a client's frame together with the longest key and fence. */
 export const ATOMIC_LIMITS: AtomicLimits = { operations: 4096, bytes: 1792 * 1024, valueBytes: 1024 * 1024 };
 /**
- * The limits for the Redis gateway from cluster version 8. They allow for 4 MiB of values in 10,000 checked keys with
- * names of 128 bytes. Other clients cannot use them, because only the gateway paces such transactions (X14).
+ * The limits for the Redis gateway. They allow for 4 MiB of values in 10,000 checked keys with names of 128 bytes.
+ * Other clients cannot use them, because only the gateway paces such transactions (X14).
  */
 export const BULK_LIMITS: AtomicLimits = { ...ATOMIC_LIMITS, operations: 10_240, bytes: 7 * 1024 * 1024 };
-
-/** Returns true for the limits of cluster version 7 or later, which also has patches and gets with a value limit. */
-export function allowsLargeValues(limits: AtomicLimits): boolean {
-  return limits.operations > ATOMIC_OPERATIONS_MAX;
-}
-
-export function atomicLimitsAt(clusterVersion: number): AtomicLimits {
-  if (clusterVersion >= BULK_TRANSACTIONS_VERSION) return BULK_LIMITS;
-  return clusterVersion >= LARGE_TRANSACTIONS_VERSION ? ATOMIC_LIMITS : BASE_LIMITS;
-}
 
 export const ATOMIC_COUNT_BYTES = 2;
 export const OPERATION_HEAD_BYTES = 7;
@@ -252,15 +228,6 @@ export function operationsIn(bytes: Uint8Array, start: number, limit: number): A
   return reader.reset(bytes, start, limit);
 }
 
-/** Returns the oldest cluster version that has all kinds of the operations in `bytes[start, limit)`. */
-export function versionOfOperations(bytes: Uint8Array, start: number, limit: number): number {
-  let kind = 0;
-  for (const operation = operationsIn(bytes, start, limit); operation.next(); ) kind = Math.max(kind, operation.kind);
-  if (allowsExpiry(kind)) return EXPIRY_CHECKS_VERSION;
-  if (kind >= AtomicKind.patch) return PATCH_VERSION;
-  return kind >= AtomicKind.checkEntry ? TRANSACTION_TTL_VERSION : TRANSACTIONS_VERSION;
-}
-
 /** Returns the total length of the values that the patches among the valid operations at `bytes[start]` build. */
 export function patchedBytesIn(bytes: Uint8Array, start: number, limit: number): number {
   let total = 0;
@@ -272,36 +239,11 @@ export function patchedBytesIn(bytes: Uint8Array, start: number, limit: number):
 /** Returns whether the valid operations at `bytes[start]` exceed ATOMIC_LIMITS. */
 export function isBulk(bytes: Uint8Array, start: number, limit: number): boolean {
   if (limit - start <= ATOMIC_LIMITS.bytes && readU16(bytes, start) <= ATOMIC_LIMITS.operations) return false;
-  return describeExcess(LARGE_TRANSACTIONS_VERSION, bytes, start, limit) !== null;
-}
-
-/** Returns the error message if the valid operations at `bytes[start]` exceed a limit of `version`, or else null. */
-export function describeExcess(version: number, bytes: Uint8Array, start: number, limit: number): string | null {
-  const limits = atomicLimitsAt(version);
-  if (limits === BULK_LIMITS) return null;
   const operation = operationsIn(bytes, start, limit);
   let writes = 0;
-  let valueBytes = 0;
-  while (operation.next()) {
-    if (operation.isWrite) writes += 1;
-    // The argument of a patch can be longer than the value that it builds.
-    if (operation.kind === AtomicKind.patch && allowsLargeValues(limits)) continue;
-    const ttlBytes = operation.kind === AtomicKind.put ? TTL_BYTES : 0;
-    valueBytes = Math.max(valueBytes, operation.end - operation.keyEnd - ttlBytes);
-  }
-  return (
-    excessText(writes, limits, 'operations', 'writes') ??
-    excessText(operation.index + 1 - writes, limits, 'operations', 'reads and checks') ??
-    excessText(valueBytes, limits, 'valueBytes', 'bytes in one value or message') ??
-    excessText(operation.end - start, limits, 'bytes', 'bytes')
-  );
-}
-
-function excessText(count: number, limits: AtomicLimits, name: keyof AtomicLimits, unit: string): string | null {
-  const limit = limits[name];
-  if (count <= limit) return null;
-  const version = limits === BASE_LIMITS ? LARGE_TRANSACTIONS_VERSION : BULK_TRANSACTIONS_VERSION;
-  return `the request has ${count} ${unit}, but the limit is ${limit} below cluster version ${version}; split it, or upgrade all nodes`;
+  while (operation.next()) if (operation.isWrite) writes += 1;
+  const reads = operation.index + 1 - writes;
+  return Math.max(writes, reads) > ATOMIC_LIMITS.operations || operation.end - start > ATOMIC_LIMITS.bytes;
 }
 
 /** Encodes a list of operations that only checks that `key` exists. */

@@ -12,7 +12,7 @@ import type { FrameWriter } from './frame-writer.ts';
  *
  *   timeLeftMs u32 | flags u8 | keyLength u16 | key
  *
- * Bits 4 and 5 of the flags of GETK and SCAN select the read consistency.
+ * Bits 4 and 5 of the flags of GETK and RNGE select the read consistency.
  */
 export const ReadsFlag = {
   mask: 0x30,
@@ -96,17 +96,7 @@ export const KEEP_SESSION = 0;
 export const KEEP_COUNT = 16;
 export const KEEP_PARTITIONS = 18;
 
-/**
- * The body of SCAN, the request for one page of a partition's keys:
- *
- *   timeLeftMs u32 | flags u8 | partition u16 | cursor u32 | entriesMax u32 | prefixLength u16 | prefix
- */
-export const SCAN_FLAGS = 4;
-export const SCAN_PARTITION = 5;
-export const SCAN_CURSOR = 7;
-export const SCAN_ENTRIES_MAX = 11;
-export const SCAN_PREFIX_LENGTH = 15;
-export const SCAN_PREFIX = 17;
+/** The flag of RNGE that includes the values. */
 export const ScanFlag = { values: 1 } as const;
 
 /**
@@ -236,19 +226,7 @@ export const MovedFlag = {
 export const FAIL_CODE = 0;
 export const FAIL_TEXT = 2;
 
-/**
- * The body of SCND, one page of a scan:
- *
- *   partition u16 | revision u64 | cursor u32 (0 on the partition's last page) | count u32 | entry × count
- *   entry: keyLength u16 | valueLength u32 | revision u64 | ttlMs u48 | key | value
- *
- * A `valueLength` of 2^32 − 1 means that the value is omitted, because it was not requested or is too large.
- */
-export const SCANNED_PARTITION = 0;
-export const SCANNED_EPOCH = 2;
-export const SCANNED_CURSOR = 10;
-export const SCANNED_COUNT = 14;
-export const SCANNED_ENTRIES = 18;
+/** The `valueLength` of an entry in RNGD whose value is omitted, because it was not requested or is too large. */
 export const VALUE_NOT_INCLUDED = 0xffff_ffff;
 
 export function writeGet(

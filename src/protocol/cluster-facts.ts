@@ -25,7 +25,7 @@ export type ClusterRequest =
       readonly from: number;
       readonly of?: string;
       readonly lost?: boolean;
-      /** The most partitions to return. Nodes before version 5 ignore it. */
+      /** The most partitions to return. */
       readonly limit?: number;
     }
   /** Transfers a partition to another primary. If `to` is omitted, the node chooses the new primary. */
@@ -69,7 +69,7 @@ export interface EpochsChange {
   readonly above: number;
   /** If true, the epochs must also exceed the current Unix time, in seconds, of the node that receives the request. */
   readonly isAboveClock: boolean;
-  /** If true, the node only reports whether it has applied the change. Nodes below version 8 ignore this field. */
+  /** If true, the node only reports whether it has applied the change. */
   readonly isTrial?: boolean;
 }
 
@@ -110,18 +110,18 @@ export interface SettingsChange {
   readonly ttlDowntime?: 'count' | 'pause';
   /**
    * Which keys with a TTL a node evicts near its memory limit: the least recently used ones (`lru`, which is recommended
-   * for caches and needs cluster version 6), or those closest to expiry (`ttl`). The default is `none`.
+   * for caches), or those closest to expiry (`ttl`). The default is `none`.
    */
   readonly eviction?: 'none' | 'lru' | 'ttl';
   /**
    * How long a SQLite store under heavy load may log changes before it merges them into its tables: 0, or from 1 second
-   * to 5 minutes. A longer delay is cheaper, but programs that read the tables with SQL see older data. It needs
-   * cluster version 6. With `size` (version 7), a log is merged only when it is large, which writes least.
+   * to 5 minutes. A longer delay is cheaper, but programs that read the tables with SQL see older data. With
+   * `size`, a log is merged only when it is large, which writes least.
    */
   readonly storeMergeMs?: number | 'size';
   /**
    * This policy applies to a node whose only fault is its latency. New clusters set the node aside, and upgraded ones
-   * warn. Use `ignore` if a replica is far away on purpose. The setting needs cluster version 7.
+   * warn. Use `ignore` if a replica is far away on purpose.
    */
   readonly slowNodes?: 'set-aside' | 'warn' | 'ignore';
 }
@@ -172,8 +172,8 @@ export interface NodeInCluster {
   readonly bookVersion: number;
   /** The path of the node's state directory, or '' if it has none. */
   readonly directory: string;
-  /** The newest protocol version that the node supports. Nodes at version 1 omit this field. */
-  readonly protocolVersion?: number;
+  /** The newest protocol version that the node supports. */
+  readonly protocolVersion: number;
 }
 
 /**
@@ -210,8 +210,8 @@ export interface ClusterSummary {
     readonly belowMin: number;
     readonly withoutPrimary: number;
     readonly lost: number;
-    /** The number of new replicas that are still catching up. Older nodes omit this field. */
-    readonly copying?: number;
+    /** The number of new replicas that are still catching up. */
+    readonly copying: number;
   };
   /** The cluster-wide settings that are in effect. */
   readonly settings: {
@@ -223,30 +223,25 @@ export interface ClusterSummary {
     readonly maxLeaseMs: number;
     /** The policy for a partition that has lost all replicas: `stop`, `empty` or `load`. */
     readonly onLoss: string;
-    /**
-     * The placement of primaries: `together` or `spread`. Nodes at version 1 omit this field and always use `spread`.
-     */
-    readonly primaries?: string;
-    /** How long a member may be down, in milliseconds, before its replicas are moved. Older nodes omit this field. */
-    readonly replaceAfterMs?: number;
-    /** `count` or `pause`. Nodes older than version 5 omit it, and pause TTLs. */
-    readonly ttlDowntime?: string;
-    /** `none`, `lru` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
-    readonly eviction?: string;
-    /**
-     * The `store-merge` setting in milliseconds, or 2³² − 1 with `mergesBySize`. Nodes older than version 6 omit it,
-     * and merge immediately.
-     */
-    readonly storeMergeMs?: number;
+    /** The placement of primaries: `together` or `spread`. */
+    readonly primaries: string;
+    /** How long a member may be down, in milliseconds, before its replicas are moved. */
+    readonly replaceAfterMs: number;
+    /** `count` or `pause`. */
+    readonly ttlDowntime: string;
+    /** `none`, `lru` or `ttl`. */
+    readonly eviction: string;
+    /** The `store-merge` setting in milliseconds, or 2³² − 1 with `mergesBySize`. */
+    readonly storeMergeMs: number;
     /** Present with `store-merge=size`. */
     readonly mergesBySize?: true;
-    /** The `slow-nodes` setting: `set-aside`, `warn` or `ignore`. Nodes older than version 7 omit it. */
-    readonly slowNodes?: string;
+    /** The `slow-nodes` setting: `set-aside`, `warn` or `ignore`. */
+    readonly slowNodes: string;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
-    readonly asked?: readonly string[];
+    readonly asked: readonly string[];
   };
-  /** The protocol version in use, which every member supports. Nodes at version 1 omit this field. */
-  readonly clusterVersion?: number;
+  /** The protocol version in use, which every member supports. */
+  readonly clusterVersion: number;
   /** The members that were started with `--hold-version`. The field is omitted if there are none. */
   readonly holds?: readonly VersionHold[];
   /** The number of arbitrary nodes that can fail without the loss of any committed write. */
@@ -255,9 +250,9 @@ export interface ClusterSummary {
   readonly goesOnWithout: number;
   /**
    * The zones whose failure would leave Raft without a majority. The list is empty unless the cluster spans several
-   * zones. Older nodes omit this field.
+   * zones.
    */
-  readonly criticalZones?: readonly string[];
+  readonly criticalZones: readonly string[];
   /** The members that the commander has found to be sick. The field is omitted if there are none. */
   readonly sick?: readonly SickMember[];
 }
@@ -274,7 +269,7 @@ export interface SickMember {
   readonly isInSync: boolean;
   /**
    * Why writes wait for a member that is set aside. Without it, a partition would have fewer than `min` in-sync
-   * replicas, could not complete a move, or would lack a second replica or zone. Nodes before version 8 omit the field.
+   * replicas, could not complete a move, or would lack a second replica or zone.
    */
   readonly neededFor?: 'min' | 'move' | 'replica' | 'zone';
   /** The member's round-trip time when the commander found the reason, or the duration of one of its stalls. */
@@ -322,9 +317,9 @@ export interface MemberFacts {
   readonly joinedAt: number;
   /**
    * The number of partitions that must still move to other members before this member's removal completes, or null if
-   * it is not being removed. Older nodes omit this field.
+   * it is not being removed.
    */
-  readonly leavesWith?: number | null;
+  readonly leavesWith: number | null;
   /** The reason for which the member is set aside, if it is. */
   readonly asideFor?: SickMember['reason'];
 }
@@ -397,13 +392,13 @@ export interface SettingsAnswer {
    * again.
    */
   readonly isDone: boolean;
-  /** Repeats the `ttlDowntime` of the request. A node older than version 5 ignores that field and omits this one. */
+  /** Repeats the `ttlDowntime` of the request. Clients of release 0.5.0 require this and the next three fields. */
   readonly ttlDowntime?: string;
-  /** Repeats the `eviction` of the request, for the same reason. */
+  /** Repeats the `eviction` of the request. */
   readonly eviction?: string;
-  /** Repeats the `storeMergeMs` of the request, which a node older than version 6 ignores. */
+  /** Repeats the `storeMergeMs` of the request. */
   readonly storeMergeMs?: number | 'size';
-  /** Repeats the `slowNodes` of the request, which a node older than version 7 ignores. */
+  /** Repeats the `slowNodes` of the request. */
   readonly slowNodes?: string;
 }
 

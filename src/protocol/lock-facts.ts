@@ -23,7 +23,7 @@ export interface LocksCursor {
   readonly partition: number;
   /** The slot in the partition's lock table at which the listing continues. */
   readonly slot: number;
-  /** The partition's epoch when the cursor was produced. Nodes of the first release omit this field. */
+  /** The partition's epoch when the cursor was produced. A first request omits it. */
   readonly epoch?: number;
 }
 
@@ -36,20 +36,17 @@ export type LockRequest =
       readonly limit: number;
       /** Selects only the locks whose key starts with this prefix. */
       readonly prefix?: KeyName;
-      /** Selects only the locks that this `LockSearch` finds. Nodes older than protocol version 5 ignore this field. */
+      /** Selects only the locks that this `LockSearch` finds. */
       readonly search?: string;
       /**
        * Selects only the locks that have waiters. They are returned unsorted, each with up to NAMED_PER_LOCK_MAX
        * holders and waiters.
        */
       readonly waited?: boolean;
-      /**
-       * Returns all selected locks in the form that `waited` uses, regardless of `limit`. Nodes older than protocol
-       * version 5 ignore this field.
-       */
+      /** Returns all selected locks in the form that `waited` uses, regardless of `limit`. */
       readonly detailed?: boolean;
     }
-  /** Inspects one lock. With `page`, the reply is `{ page }`. Nodes older than protocol version 5 ignore that field. */
+  /** Inspects one lock. With `page`, the reply is `{ page }`. */
   | { readonly command: 'lock'; readonly name: KeyName; readonly page?: LockPageRequest }
   /** Forcibly releases the lock for the holders that have these fencing tokens. */
   | { readonly command: 'break-lock'; readonly name: KeyName; readonly tokens: readonly string[] };
@@ -175,11 +172,8 @@ export interface LocksAnswer {
   readonly matching: number;
   /** The number of partitions that were scanned to the end for this reply. */
   readonly partitions: number;
-  /**
-   * The partitions that were examined, each with its number of matching locks. Nodes of the first release omit this
-   * field.
-   */
-  readonly walked?: readonly (readonly [partition: number, matching: number])[];
+  /** The partitions that were examined, each with its number of matching locks. */
+  readonly walked: readonly (readonly [partition: number, matching: number])[];
   /** Present if the node has applied the request's `search`. */
   readonly searched?: true;
   /** The cursor for the next page, or null on the last page. */

@@ -1,5 +1,5 @@
 /**
- * Defines which locks a search finds (L14). Primaries apply it, and clients apply it to the replies of older nodes.
+ * Defines which locks a search finds (L14). The primaries apply it.
  *
  * A listing is limited and omits waiters, so a filter in the caller alone would miss locks.
  */

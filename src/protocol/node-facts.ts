@@ -59,7 +59,7 @@ export interface WorkerFacts {
  */
 export type MemoryState = 'ok' | 'high' | 'full';
 
-/** The memory usage of a node. Nodes of older releases send only the first three fields. */
+/** The memory usage of a node. */
 export interface MemoryFacts {
   /** The memory that counts against --max-memory. */
   readonly usedBytes: number;
@@ -68,17 +68,17 @@ export interface MemoryFacts {
   /** The resident set size of the node's process. */
   readonly residentBytes: number;
   /** How close the node is to its memory limit. */
-  readonly state?: MemoryState;
+  readonly state: MemoryState;
   /** The number of requests that the node has rejected with KV_OUT_OF_MEMORY since it started. */
-  readonly rejectedRequests?: number;
+  readonly rejectedRequests: number;
   /** The cluster's `eviction` setting: `none`, `lru` or `ttl`. */
-  readonly eviction?: string;
+  readonly eviction: string;
   /** The number of keys that the node has evicted as a primary since it started. */
-  readonly evictedKeys?: number;
+  readonly evictedKeys: number;
   /** With eviction, the part of the used memory that evicting keys cannot free. */
   readonly unevictableBytes?: number;
   /** The number of partitions that are assigned to the node but do not fit in its memory. */
-  readonly partitionsWithoutMemory?: number;
+  readonly partitionsWithoutMemory: number;
   /**
    * The used share of the node's fixed capacity for keys and small values. It is present only if it is at least a half
    * and above the used share of --max-memory, and `state` then refers to it.
@@ -149,22 +149,22 @@ export interface ConnectionFacts {
    * share.
    */
   readonly paused: boolean;
-  /** True if the connection uses TLS. Older nodes omit this field. */
-  readonly tls?: boolean;
-  /** The protocol of the connection. Older nodes omit this field, and list only native connections. */
-  readonly protocol?: 'native' | 'redis' | 'http';
+  /** True if the connection uses TLS. */
+  readonly tls: boolean;
+  /** The protocol of the connection. */
+  readonly protocol: 'native' | 'redis' | 'http';
   /** The user that has logged in, or that sent the latest HTTP request. Absent if there is none, as with the secret. */
   readonly user?: string;
-  /** The rate at which `framesIn` rose in the last one to two seconds. Older nodes omit this field. */
-  readonly framesPerSecond?: number;
+  /** The rate at which `framesIn` rose in the last one to two seconds. */
+  readonly framesPerSecond: number;
 }
 
 /** What the server of a protocol reports about one of its connections. */
-export type ConnectionDescription = Omit<ConnectionFacts, 'id' | 'framesIn'> & { readonly id?: number };
+export type ConnectionDescription = Omit<ConnectionFacts, 'id' | 'framesIn' | 'framesPerSecond'> & {
+  readonly id?: number;
+};
 
-/**
- * An element of a node's reply. Older clients require an array, so its first element counts the omitted connections.
- */
+/** An element of a node's reply. The reply is an array, so its first element counts the omitted connections. */
 export type ListedConnection = ConnectionFacts & { readonly omitted?: number };
 
 /** How far a node has got with reading the partitions that it needs from its store. */
@@ -234,10 +234,7 @@ export interface OptionMismatch {
 export interface HotKeyFacts {
   /** The key, formatted for display: truncated if it is long, and without control characters. */
   readonly key: string;
-  /**
-   * The exact key in base64, if `key` may differ from it. It is absent for a key above 1,024 bytes, and nodes before
-   * protocol version 5 omit it.
-   */
+  /** The exact key in base64, if `key` may differ from it. It is absent for a key above 1,024 bytes. */
   readonly key64?: string;
   /** Whether this node is the key's primary or holds a cached copy. */
   readonly role: 'primary' | 'copy';
@@ -314,7 +311,7 @@ export interface CertificateFacts {
   readonly expiresSoon: boolean;
   /**
    * The CA of the certificate's chain that expires first, preferring one that is due for renewal. Absent if the node
-   * knows no issuer of its certificate, and on nodes before protocol version 8.
+   * knows no issuer of its certificate.
    */
   readonly authority?:
     | {

@@ -22,7 +22,6 @@ export const WNTD = 0x574e5444;
 export const LOST = 0x4c4f5354;
 export const LMTS = 0x4c4d5453;
 export const KEPT = 0x4b455054;
-export const SCND = 0x53434e44;
 export const RNGD = 0x524e4744;
 export const MGOT = 0x4d474f54;
 export const PLLD = 0x504c4c44;

@@ -51,12 +51,11 @@ export interface OperationSpec {
   readonly keys: KeyList | null;
   readonly permission: Permission;
   /**
-   * The oldest protocol version that understands the request. The client requires it of the node that it sends to. For
-   * a write, the node also requires it of the whole cluster, because every replica must apply the entry.
+   * The protocol version that added the request, unless every supported version has it. The client requires it of the
+   * node that it sends to. For a write, the node also requires it of the whole cluster, because every replica must apply
+   * the entry.
    */
-  readonly minVersion: number;
-  /** Replaces `minVersion` for a write whose span field (its TTL) is not zero. */
-  readonly minVersionWithSpan: number;
+  readonly minVersion?: number;
   /** The opcode of the successful reply, or null if the request has no reply of its own. */
   readonly reply: number | null;
   /** The minimum length of the body of a successful reply. */

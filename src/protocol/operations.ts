@@ -2,21 +2,10 @@
  * The operation table: one row for each request that a client can send. Permissions, the version gate, the durability
  * gate, memory admission, retries, forwarding and metrics all read this table, and keep no lists of opcodes.
  *
- * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
- * docs/internals/adding-an-operation.md.
+ * Every field but `minVersion` is required, and an opcode in request-opcodes.ts without a row fails the type check.
+ * See docs/internals/adding-an-operation.md.
  */
 
-import {
-  EXPIRE_VERSION,
-  GOSSIP_VERSION,
-  LOGGED_READS_VERSION,
-  RANGE_VERSION,
-  RESERVATIONS_VERSION,
-  ROW_BATCHES_VERSION,
-  TOKEN_BUCKETS_VERSION,
-  TRANSACTIONS_VERSION,
-  WATCH_VERSION,
-} from '../base/versions.ts';
 import { FAILED_BYTES, FAILED_REASON, multiGetKeys, transactionKeys } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
@@ -63,7 +52,7 @@ const REMAINING_BYTES = 8;
 const specs: Readonly<Record<RequestName, OperationSpec>> = {
   GETK: {
     feature: 'get', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.READ_KEY, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.READ_KEY, keys: null, permission: 'read',
     reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read', delaysClose: 'always',
@@ -71,35 +60,35 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The client sends a GETK in this form if it is pipelined with writes of its key (R30).
   GETL: {
     feature: 'a read with a log entry', entryKind: WriteKind.read, payload: Payload.none, flags: follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: null, permission: 'read', minVersion: LOGGED_READS_VERSION, minVersionWithSpan: LOGGED_READS_VERSION,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read',
     reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'read', delaysClose: 'always',
   },
   PUTK: {
     feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | group | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   CASK: {
     feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | group | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   PUTS: {
     feature: 'writing a batch of rows', entryKind: WriteKind.putRows, payload: Payload.keys, flags: 0,
-    keyOffset: WRITE_KEY, keys: rowKeys, permission: 'write', minVersion: ROW_BATCHES_VERSION, minVersionWithSpan: ROW_BATCHES_VERSION,
+    keyOffset: WRITE_KEY, keys: rowKeys, permission: 'write',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + PUT_COUNTS_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   DELK: {
     feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | group | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'none', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
@@ -107,42 +96,42 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The reply contains the new value, so the user must also be allowed to read the key.
   INCR: {
     feature: 'incr', entryKind: WriteKind.increment, payload: Payload.summand, flags: fenced | group | follows,
-    keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: 1, minVersionWithSpan: EXPIRE_VERSION,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read-write',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   TTLK: {
     feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | group | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   RATE: {
     feature: 'a token bucket or a block of a rate limiter', entryKind: WriteKind.rate, payload: Payload.rate, flags: follows,
-    keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: TOKEN_BUCKETS_VERSION, minVersionWithSpan: TOKEN_BUCKETS_VERSION,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read-write',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'write', delaysClose: 'always',
   },
   RSRV: {
     feature: 'a reservation in a rate limiter', entryKind: WriteKind.reservation, payload: Payload.keys, flags: follows,
-    keyOffset: WRITE_KEY, keys: reservationKeys, permission: 'per-key', minVersion: RESERVATIONS_VERSION, minVersionWithSpan: RESERVATIONS_VERSION,
+    keyOffset: WRITE_KEY, keys: reservationKeys, permission: 'per-key',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   ATOM: {
     feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | group | follows,
-    keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key', minVersion: TRANSACTIONS_VERSION, minVersionWithSpan: TRANSACTIONS_VERSION,
+    keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key',
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   MGET: {
     feature: 'a transaction', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.READ_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: TRANSACTIONS_VERSION, minVersionWithSpan: TRANSACTIONS_VERSION,
+    keyOffset: codec.READ_KEY, keys: multiGetKeys, permission: 'per-key',
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
@@ -150,14 +139,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The client sends an MGET in this form if it is pipelined with writes of its keys (R30).
   MGTL: {
     feature: 'a read with a log entry', entryKind: WriteKind.multiRead, payload: Payload.keys, flags: follows | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: LOGGED_READS_VERSION, minVersionWithSpan: LOGGED_READS_VERSION,
+    keyOffset: WRITE_KEY, keys: multiGetKeys, permission: 'per-key',
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'per-key', delaysClose: 'always',
   },
   POLL: {
     feature: 'watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: POLL_RANGE, keys: null, permission: 'read', minVersion: WATCH_VERSION, minVersionWithSpan: WATCH_VERSION,
+    keyOffset: POLL_RANGE, keys: null, permission: 'read',
     reply: op.PLLD, replyBytesMin: POLLED_SECTIONS, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
     mayFailFast: 'never', callerRetries: 'if-rejected', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
@@ -165,14 +154,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // UNPL refers only to a poll on the same connection.
   UNPL: {
     feature: 'closing a watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'none', minVersion: WATCH_VERSION, minVersionWithSpan: WATCH_VERSION,
+    keyOffset: null, keys: null, permission: 'none',
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   LCKK: {
     feature: 'lock', entryKind: WriteKind.acquire, payload: Payload.lock, flags: wantsValue | onlyAttempt,
-    keyOffset: WRITE_KEY, keys: null, permission: 'lock', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'lock',
     reply: op.LKDK, replyBytesMin: TOKEN_BYTES, metric: 'lock', mutates: true,
     writesKey: 'never', memory: 'lock', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'if-timed', callerRetries: 'never', keepsProcess: 'always', callOrder: 'lock', delaysClose: 'never',
@@ -180,7 +169,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // A holder may always release its lock, even after it has lost the permission to lock the key.
   ULKK: {
     feature: 'unlock', entryKind: WriteKind.release, payload: Payload.release, flags: store | uploaded | follows | namesGrant | givenBack,
-    keyOffset: WRITE_KEY, keys: null, permission: 'write-if-storing', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write-if-storing',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: true,
     writesKey: 'if-storing', memory: 'key', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'release', delaysClose: 'if-storing',
@@ -188,56 +177,49 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // CNCL and WANT refer only to the session's own waits and locks, so they need no permission.
   CNCL: {
     feature: 'cancelling a wait', entryKind: null, payload: Payload.sequence, flags: 0,
-    keyOffset: WRITE_KEY, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'none',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'none', delaysClose: 'never',
   },
   WANT: {
     feature: 'watching a lock', entryKind: null, payload: Payload.sequence, flags: 0,
-    keyOffset: WRITE_KEY, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'none',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'briefly', callOrder: 'none', delaysClose: 'never',
   },
   ATCH: {
     feature: 'attaching a session', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.ATTACH_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.ATTACH_SESSION, keys: null, permission: 'own-session',
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'if-rerouted', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   KEEP: {
     feature: 'renewing a session', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session',
     reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
     mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   CLOS: {
     feature: 'closing a session', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session',
     reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
-  SCAN: {
-    feature: 'scan', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.SCAN_PREFIX, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
-    reply: op.SCND, replyBytesMin: codec.SCANNED_ENTRIES, metric: 'other', mutates: false,
-    writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
-    mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
-  },
   RNGE: {
     feature: 'range', entryKind: null, payload: null, flags: 0,
-    keyOffset: RANGE_PREFIX, keys: null, permission: 'read', minVersion: RANGE_VERSION, minVersionWithSpan: RANGE_VERSION,
+    keyOffset: RANGE_PREFIX, keys: null, permission: 'read',
     reply: op.RNGD, replyBytesMin: RANGED_SKIPPED, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   XPRT: {
     feature: 'export', entryKind: null, payload: null, flags: 0,
-    keyOffset: EXPORT_PREFIX, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: EXPORT_PREFIX, keys: null, permission: 'read',
     reply: op.XPRD, replyBytesMin: EXPORTED_TEXT, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
@@ -245,7 +227,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // A request for the digest of a partition has an empty key, which needs the permission to read all keys.
   HASH: {
     feature: 'digest', entryKind: null, payload: null, flags: 0,
-    keyOffset: HASH_KEY, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: HASH_KEY, keys: null, permission: 'read',
     reply: op.HSHD, replyBytesMin: HASHED_DIGEST, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'check', delaysClose: 'always',
@@ -253,14 +235,14 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The key is checked when a write refers to the upload.
   STGE: {
     feature: 'uploading a value', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'write-any-key',
     reply: op.STGD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
     mayFailFast: 'always', callerRetries: 'if-rerouted', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   DROP: {
     feature: 'dropping an upload', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none',
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
@@ -268,7 +250,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The node turns the rows into writes, which are checked, admitted and gated like any other.
   LOAD: {
     feature: 'import', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'write-any-key',
     reply: op.LODD, replyBytesMin: LOADED_FAILURES, metric: 'other', mutates: true,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
@@ -276,35 +258,35 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // Each frame in the batch is checked separately.
   BTCH: {
     feature: 'batching', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none',
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   PING: {
     feature: 'ping', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none',
     reply: op.PONG, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
     mayFailFast: 'never', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
   },
   STAT: {
     feature: 'status', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'status', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'status',
     reply: op.STAD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   TABL: {
     feature: 'fetching the routing table', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none',
     reply: op.TABL, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',
   },
   VINE: {
     feature: 'vine', entryKind: null, payload: null, flags: 0,
-    keyOffset: VINE_KEY, keys: null, permission: 'gossip', minVersion: GOSSIP_VERSION, minVersionWithSpan: GOSSIP_VERSION,
+    keyOffset: VINE_KEY, keys: null, permission: 'gossip',
     reply: op.VIND, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-gossip-read',
     mayFailFast: 'never', callerRetries: 'if-overloaded', keepsProcess: 'always', callOrder: 'none', delaysClose: 'never',
@@ -312,7 +294,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // node/admin/command-rights.ts checks the permission for each command.
   CLUS: {
     feature: 'cluster administration', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none',
     reply: op.CLUD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
     mayFailFast: 'always', callerRetries: 'never', keepsProcess: 'always', callOrder: 'none', delaysClose: 'always',

@@ -3,7 +3,8 @@
  *
  *   RNGE   timeLeftMs u32 | flags u8 | entriesMax u16 | partitionCount u16 | fromLength u32 | toLength u32 |
  *          prefixLength u16 | prefix | from | to | partition u16 …
- *   RNGD   flags u8 | count u16 | skippedCount u16 | skipped partition u16 … | entries as in SCND
+ *   RNGD   flags u8 | count u16 | skippedCount u16 | skipped partition u16 … | entry × count
+ *   entry  keyLength u16 | valueLength u32 | revision u64 | ttlMs u48 | key | value
  *
  * The request is routed by its first partition. The node adds the other partitions that it can read immediately, and
  * lists the rest as skipped.

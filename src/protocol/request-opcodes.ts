@@ -22,7 +22,6 @@ export const WANT = 0x57414e54;
 export const ATCH = 0x41544348;
 export const KEEP = 0x4b454550;
 export const CLOS = 0x434c4f53;
-export const SCAN = 0x5343414e;
 export const RNGE = 0x524e4745;
 export const XPRT = 0x58505254;
 export const HASH = 0x48415348;

@@ -113,8 +113,8 @@ scenario(
     await c.stop([backup]);
     backup.arenaBytes = ARENA_BYTES / 2;
     c.boot();
-    await c.until(() => typeof backup.node?.memoryReport.copyObstacle() === 'string');
-    t.regex(nodeOf(backup).memoryReport.copyObstacle() ?? '', ARENA_FULL.message);
+    await c.until(() => backup.node?.memoryReport.copyObstacles().length === 1);
+    t.regex(nodeOf(backup).memoryReport.copyObstacles().join(), ARENA_FULL.message);
   },
 );
 

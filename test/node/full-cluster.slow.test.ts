@@ -1,4 +1,5 @@
 /** Simulated clusters at their memory limit: they recover, they still lock, and they report their state (H6, H9). */
+
 import type { ExecutionContext } from 'ava';
 import { KeyvalError } from '../../src/errors.ts';
 import { metricsText } from '../../src/node/admin/metrics-text.ts';
@@ -6,6 +7,7 @@ import { nodeStatus } from '../../src/node/admin/status.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { ROUND_TRIP_10_MS, setAside } from './support/conditions.ts';
+import { recordSliceTimes } from './support/slices.ts';
 import { BEHIND, LOCAL_BEHIND, type StoredCluster, scenario } from './support/stored-cluster.ts';
 
 const LIMIT = 2 ** 21;
@@ -149,11 +151,9 @@ scenario(
     const node = nodeOf(lacking() as Seat);
     t.regex(node.obstacles().join(), /partitions? do(es)? not fit into this node's memory/);
     t.regex(metricsText(node), /^keyval_partitions_without_memory [1-9]/m);
-    const attempts = new Set<string>();
-    for (let tick = 0; tick < 600; tick += 1) {
-      await c.sleep(100);
-      attempts.add(`${node.dataPlane.catchUp.receiver.lastSliceMs}`);
-    }
+    const times = recordSliceTimes(node);
+    await c.sleep(60_000);
+    const attempts = new Set(times.map((ms) => Math.floor(ms / 100)));
     t.true(
       attempts.size <= 2 * node.dataPlane.catchUp.receiver.partitionsWithoutMemory.size + 1,
       `${attempts.size} attempts`,

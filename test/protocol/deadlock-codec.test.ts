@@ -4,7 +4,7 @@ import type { ReportedLock } from '../../src/lock/messages.ts';
 import { decodeReport, decodeVictim, encodeReport, encodeVictim } from '../../src/protocol/deadlock-codec.ts';
 import { decodeCycle, describeCycle, encodeCycle, failText, toDisplayText } from '../../src/protocol/deadlock-cycle.ts';
 import { decodeFail } from '../../src/protocol/login.ts';
-import { DLKA, DLKV } from '../../src/protocol/opcode.ts';
+import { DLKP, DLKV } from '../../src/protocol/opcode.ts';
 import { decodeOne } from '../helpers/decode.ts';
 import { encoded } from '../helpers/encode.ts';
 import fc from '../helpers/fast-check.ts';
@@ -47,7 +47,7 @@ const step: DeadlockStep = { session, name: 'c', flow: 1, key: 'k', mode: 'exclu
 function reportBody(): Uint8Array {
   return decodeOne(
     encoded((writer) => {
-      writer.begin(DLKA, 1);
+      writer.begin(DLKP, 1);
       encodeReport(writer, locks);
       writer.end();
     }),

@@ -95,7 +95,7 @@ test("the authentication proofs in the golden node login are HMACs that cover th
 });
 
 const requests =
-  'GETK PUTK CASK DELK INCR TTLK RATE RSRV ATOM MGET POLL LCKK ULKK CNCL ATCH KEEP CLOS RNGE SCAN XPRT HASH BTCH PING STAT CLUS TABL'.split(
+  'GETK PUTK CASK DELK INCR TTLK RATE RSRV ATOM MGET POLL LCKK ULKK CNCL ATCH KEEP CLOS RNGE XPRT HASH BTCH PING STAT CLUS TABL'.split(
     ' ',
   );
 /** The error codes with which a node rejects a request that it cannot parse. */

@@ -8,17 +8,14 @@ import test from 'ava';
 import { putRows } from '../../src/client/bulk/put-rows.ts';
 import type { Client, Lock } from '../../src/index.ts';
 import type { Right } from '../../src/node/access/user.ts';
-import { defaultSettings } from '../../src/node/settings.ts';
 import { operationOfEntry, operations, WriteKind } from '../../src/protocol/operations.ts';
 import { PutMode } from '../../src/protocol/put-rows-codec.ts';
 import { EntryKind } from '../../src/replication/entry-kind.ts';
 import * as b from '../helpers/bodies.ts';
-import { decodeOne } from '../helpers/decode.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { RawClient } from '../helpers/raw-client.ts';
 import { codeIn } from '../helpers/raw-session.ts';
-import { ScriptedNode } from '../helpers/scripted-node.ts';
 import { rawUser, usersText } from '../helpers/users.ts';
 import { scenario, THROUGH } from '../node/support/stored-cluster.ts';
 
@@ -27,7 +24,6 @@ interface Write {
   readonly variant?: string;
   readonly parts: Partial<b.WriteParts>;
   readonly rights: readonly Right[];
-  readonly version: number;
   readonly waitsForStore: boolean;
   /** Sends the write for the key `k`, which exists and whose lock the client holds. */
   send(kv: Client, lock: Lock): Promise<unknown>;
@@ -35,9 +31,9 @@ interface Write {
 
 const value = { payload: Buffer.from('2') };
 const one = { payload: b.i64(1n) };
-const keyWrite = { rights: ['write'], version: 1, waitsForStore: true } as const;
+const keyWrite = { rights: ['write'], waitsForStore: true } as const;
 const increment = { ...keyWrite, opcode: 'INCR', rights: ['read', 'write'] } as const;
-const lockOnly = { parts: {}, version: 1, waitsForStore: false } as const;
+const lockOnly = { parts: {}, waitsForStore: false } as const;
 
 const WRITES: readonly Write[] = [
   { ...keyWrite, opcode: 'PUTK', parts: value, send: (kv) => kv.put('k', '2') },
@@ -51,24 +47,21 @@ const WRITES: readonly Write[] = [
     ...keyWrite,
     opcode: 'PUTS',
     parts: { payload: b.rowsPayload([['k', '2']]) },
-    version: 5,
     send: (kv) => putRows(kv.dispatcher, b.wireRows([['k', '2']]), PutMode.overwrite, kv.timeoutMs),
   },
   { ...keyWrite, opcode: 'DELK', parts: {}, send: (kv) => kv.delete('k') },
-  { ...keyWrite, opcode: 'TTLK', parts: { span: 1 }, version: 2, send: (kv) => kv.expire('k', 600_000) },
+  { ...keyWrite, opcode: 'TTLK', parts: { span: 1 }, send: (kv) => kv.expire('k', 600_000) },
   { ...increment, parts: one, send: (kv) => kv.incr('k') },
   {
     ...increment,
     variant: ' with a TTL',
     parts: { ...one, span: 1 },
-    version: 2,
     send: (kv) => kv.incr('k', 1, { ttlMs: 600_000 }),
   },
   {
     ...keyWrite,
     opcode: 'ATOM',
     parts: { payload: b.operationsPayload([[5, 'k', b.u48(0)]]) },
-    version: 5,
     send: (kv) => kv.atomic([{ put: 'k', value: '2' }]),
   },
   {
@@ -81,21 +74,18 @@ const WRITES: readonly Write[] = [
         [7, 'k'],
       ]),
     },
-    version: 5,
     send: (kv) => kv.atomic([{ check: 'k', exists: true }, { delete: 'k' }]),
   },
   {
     ...increment,
     opcode: 'RATE',
     parts: { payload: b.rateOf(0) },
-    version: 6,
     send: (kv) => kv.rateLimiter('k', { algorithm: 'token-bucket', limit: 1, windowMs: 600_000 }).consume('a'),
   },
   {
     ...increment,
     opcode: 'RSRV',
     parts: { payload: b.reservationOf(0) },
-    version: 9,
     send: (kv) => kv.rateLimiter('k', { limit: 1, windowMs: 600_000 }).reserve('a'),
   },
   {
@@ -103,7 +93,6 @@ const WRITES: readonly Write[] = [
     opcode: 'GETL',
     parts: {},
     rights: ['read'],
-    version: 7,
     send: (kv) => Promise.race([kv.put('k', '2'), kv.get('k')]),
   },
   {
@@ -111,7 +100,6 @@ const WRITES: readonly Write[] = [
     opcode: 'MGTL',
     parts: { payload: b.operationsPayload([[4, 'k']]) },
     rights: ['read'],
-    version: 7,
     send: (kv) => Promise.race([kv.put('k', '2'), kv.atomic([{ get: 'k' }])]),
   },
   { ...lockOnly, opcode: 'LCKK', rights: ['lock'], send: (kv) => kv.lock('another') },
@@ -130,7 +118,7 @@ test("every write request type in the protocol's table of operations has a test 
   t.deepEqual([...new Set(WRITES.map(({ opcode }) => opcode))].sort(), writes.sort());
 });
 
-for (const { opcode, variant = '', parts, rights, version, waitsForStore, send } of WRITES) {
+for (const { opcode, variant = '', parts, rights, waitsForStore, send } of WRITES) {
   const name = `${opcode}${variant}`;
   const body = (attachment: bigint): Buffer =>
     b.write({ attachment, sequence: 1, lowestUnanswered: 1, key: 'k', ...parts });
@@ -151,24 +139,6 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
     t.is(await codeFor('exact'), 'KV_NO_SESSION');
     for (const right of all)
       t.is(await codeFor(right), rights.includes(right) ? 'KV_FORBIDDEN' : 'KV_NO_SESSION', right);
-  });
-
-  test(`the ${name} request is available only if the cluster runs at least protocol version ${version}`, (t) => {
-    for (let protocolVersion = 1; protocolVersion <= defaultSettings.own.protocolVersion; protocolVersion += 1) {
-      const connection = new ScriptedNode({
-        partitions: 1,
-        own: { ...defaultSettings.own, protocolVersion },
-      }).connect();
-      connection.send(b.frame('HELO', 0, b.hello()));
-      const attach = b.attach({ partition: 0, session: Buffer.alloc(16, 7) });
-      const attachment = Buffer.from(decodeOne(connection.send(b.frame('ATCH', 1, attach))).body).readBigUInt64BE(1);
-      const text = Buffer.from(connection.send(b.frame(opcode, 2, body(attachment)))).toString();
-      t.is(
-        text.includes(`requires cluster version ${version}`),
-        protocolVersion < version,
-        `${protocolVersion}: ${text}`,
-      );
-    }
   });
 
   scenario(

@@ -88,10 +88,10 @@ export class MemoryReport {
   }
 
   /**
-   * Returns the memory-related reason why this node is not receiving partitions that are assigned to it, or null.
-   * Stand-ins do not count, because the failure of another node must not take this one out of a load balancer.
+   * Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. Stand-ins are
+   * not among them, because the failure of another node must not take this one out of a load balancer.
    */
-  copyObstacle(): string | null {
+  copyObstacles(): string[] {
     const count = this.countWithoutMemory(false);
     const remedy = this.#context.clusterMap?.members.some((member) => member?.health === 'down')
       ? 'restart the nodes that are down, or add a node'
@@ -99,7 +99,7 @@ export class MemoryReport {
     const problem = this.#receiver.isLimitedByArena
       ? `this node, which ${fullText('arena')}`
       : `this node's memory; ${remedy}`;
-    return count === 0 ? null : `${counted(count, 'partition does', 'partitions do')} not fit into ${problem}`;
+    return count === 0 ? [] : [`${counted(count, 'partition does', 'partitions do')} not fit into ${problem}`];
   }
 
   /** Logs changes in the memory state. Call it on every tick. */

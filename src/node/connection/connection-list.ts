@@ -51,7 +51,7 @@ export class ConnectionList {
     return listed.map((facts, at) => (at === 0 ? { ...facts, omitted: all.length - LISTED_MAX } : facts));
   }
 
-  #describeAll(nowMs: number): (ConnectionFacts & { readonly framesPerSecond: number })[] {
+  #describeAll(nowMs: number): ConnectionFacts[] {
     const { frames, atMs } = this.#previous;
     const seconds = Math.max(1, (nowMs - (atMs ?? nowMs)) / SECOND_MS);
     return this.#sources.flatMap((source) =>

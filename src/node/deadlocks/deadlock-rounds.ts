@@ -207,7 +207,6 @@ export class DeadlockRounds {
     });
   }
 
-  // biome-ignore lint/correctness/useYield: like the other analyses, it runs only while the commander is confirmed.
   *#afterHolders(search: Search, { holders }: ReportRound): Steps<void> {
     if (holders.buckets.length === 0) return this.#finish(search);
     this.#startRound(search, holders, (round) => this.#afterSuspects(search, round));

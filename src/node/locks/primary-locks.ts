@@ -19,7 +19,7 @@ import {
 import type { Attachment } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
-import { isBeyondWindow, isVeryOld, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
+import { isBeyondWindow, isVeryOld, RECORDS_MAX } from '../../replication/outcomes.ts';
 import { Connection } from '../connection/connection.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';

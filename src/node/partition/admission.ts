@@ -23,7 +23,6 @@ import {
 } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { selfContainedKey } from '../../state/operations/ephemeral.ts';
-import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { WritePace } from '../replication/write-pace.ts';
 import type { PartitionPrimary } from './partition-primary.ts';

@@ -259,7 +259,7 @@ export class SnapshotReceiver {
 
   /** Aborts a snapshot for lack of memory, logs a warning and returns the status to send to the primary. */
   #reject(loading: Loading): number {
-    const { memory, settings, log, nowMs, clusterMap } = this.#context;
+    const { memory, settings, log, nowMs } = this.#context;
     this.isLimitedByArena = memory.isLimitedByArena;
     if (nowMs - this.#warnedAtMs >= WARN_AGAIN_MS) {
       this.#warnedAtMs = nowMs;

@@ -2,10 +2,8 @@
  * Expensive requests are charged by their cost, so that many of them on one connection do not delay other connections.
  */
 import test from 'ava';
-import * as codec from '../../../src/protocol/client-codec.ts';
 import * as exported from '../../../src/protocol/export-codec.ts';
-import { SCAN_PAGE_SLOTS_MAX } from '../../../src/protocol/limits.ts';
-import { frame, scan } from '../../helpers/bodies.ts';
+import { frame } from '../../helpers/bodies.ts';
 import { connect } from '../../helpers/connect.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { RawClient } from '../../helpers/raw-client.ts';

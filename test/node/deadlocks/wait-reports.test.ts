@@ -6,13 +6,7 @@ import { OwnerFilter } from '../../../src/base/owner-filter.ts';
 import { LockTable } from '../../../src/lock/lock-table.ts';
 import type { ReportedLock } from '../../../src/lock/messages.ts';
 import { ReportRound } from '../../../src/node/deadlocks/report-round.ts';
-import {
-  entriesOf,
-  holdersReport,
-  PAGE_ENTRIES_MAX,
-  singleReport,
-  waitsReport,
-} from '../../../src/node/deadlocks/wait-reports.ts';
+import { entriesOf, holdersReport, PAGE_ENTRIES_MAX, waitsReport } from '../../../src/node/deadlocks/wait-reports.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 
 const { exclusive, protectedRead, null: nullMode } = LockMode;

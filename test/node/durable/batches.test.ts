@@ -1,7 +1,6 @@
 /** The batches that a node passes to its store for one write. */
 
 import { statusText } from '../../../src/cli/commands/status.ts';
-import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { decodeMap, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import type { Batch, Store } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';

@@ -20,7 +20,7 @@ for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
 }
 
 scenario(
-  'S25: one rolling restart can both upgrade from the oldest release and enable a store',
+  'S25: one rolling restart can both upgrade to the next release and enable a store',
   { isUpgraded: true },
   async (t, c) => {
     await c.client.put('a', '1');

@@ -3,7 +3,6 @@
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { metricsText } from '../../../src/node/admin/metrics-text.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { ROUND_TRIP_10_MS, setAside } from '../support/conditions.ts';
 import { nodeOf, stateOf } from '../support/coordination.ts';

@@ -3,7 +3,7 @@ import test from 'ava';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../../src/cluster/commands.ts';
-import { firstLeaseBounds, leaseBoundOf } from '../../../src/cluster/lease-bounds.ts';
+import { leaseBoundOf } from '../../../src/cluster/lease-bounds.ts';
 import { applyCommand } from '../../../src/cluster/reducer.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { LeaseBoundKeeper, LOWER_AFTER_MS } from '../../../src/node/locks/lease-bound-keeper.ts';

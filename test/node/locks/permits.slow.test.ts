@@ -2,7 +2,6 @@
 import test from 'ava';
 import type { Client, Permit, Semaphore } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';
 import * as b from '../../helpers/bodies.ts';

@@ -1,6 +1,5 @@
 /** Tests quotas under concurrent writers, failures, restarts and changes of the placement (Q3 to Q8). */
 import { partitionOfPrefix } from '../../../src/client/requests/key-span.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import { cacheScenario, cacheWith, evictedKeys, flood, HOUR_MS, keysOf, MIB } from '../eviction/support.ts';
 import { beforeSending, nodeOf, rebuild } from '../support/coordination.ts';
 import { LOCAL_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';

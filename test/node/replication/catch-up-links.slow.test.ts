@@ -1,8 +1,10 @@
 /** The speed of snapshot transfers on long and on thin links (H8). All times are simulated. */
+
 import zlib from 'node:zlib';
 import { hostPairsOf, impair } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf } from '../support/coordination.ts';
+import { recordSliceTimes } from '../support/slices.ts';
 import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const PARTITIONS = 32;
@@ -25,8 +27,8 @@ async function catchUp(c: StoredCluster): Promise<{ bytesPerMs: number; roundTri
   impair(c.sim.network, hostPairsOf(c.sim, seat.host), { roundTripMs: 80, jitterMs: 8, loss: 0 });
   c.boot([seat]);
   const node = nodeOf(seat);
-  const { receiver } = node.dataPlane.catchUp;
-  await c.until(() => receiver.lastSliceMs > 0);
+  const slices = recordSliceTimes(node);
+  await c.until(() => slices.length > 0);
   const startMs = c.sim.world.nowMs;
   let roundTripMs = 0;
   await c.until(() => {

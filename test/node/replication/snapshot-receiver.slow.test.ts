@@ -1,9 +1,11 @@
 /** A backup discards its state for a snapshot that does not fit alongside it, but only if that is safe (R21). */
+
 import test from 'ava';
 import { FollowerState } from '../../../src/replication/follower.ts';
 import { PARTITION } from '../support/partition.ts';
 import { Planes } from '../support/planes.ts';
 import { TestSession } from '../support/session.ts';
+import { recordSliceTimes } from '../support/slices.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, scenario } from '../support/stored-cluster.ts';
 
 const VALUE = 'x'.repeat(16_000);
@@ -27,9 +29,10 @@ for (const laterWrites of [0, 3])
     context.backups[PARTITION]?.announce(planes.nowMs);
     for (let key = 0; key < laterWrites; key += 1) session.put(`later${key}`, 'v');
     planes.change({ isr: [0, 1, 2] }, [0, 1]);
+    const slices = recordSliceTimes({ context, dataPlane });
     planes.holdsBulk = false;
     planes.settle();
-    t.is(dataPlane.catchUp.receiver.lastSliceMs, planes.nowMs);
+    t.is(slices.at(-1), planes.nowMs);
     t.deepEqual([replica?.replacements, replica?.log.next], [0, planes.primary.log.next]);
     t.is(dataPlane.catchUp.bytes, 0);
   });

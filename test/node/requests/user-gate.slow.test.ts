@@ -67,7 +67,7 @@ const needs: readonly (readonly [what: string, body: Buffer, ...rights: Right[]]
   ['RNGE below the prefix', b.range({ partitions: [0], prefix: 'own/' })],
   ['RNGE whose bound completes the prefix', b.range({ partitions: [0], prefix: 'own', from: '/' }), 'read'],
   ['RNGE without a prefix', b.range({ partitions: [0], from: 'own/' }), 'read'],
-  ['XPRT', b.scan({ partition: 0, values: false }), 'read'],
+  ['XPRT', Buffer.concat([b.u32(1000), b.u8(0), b.u16(0), b.u32(0), b.u32(0), b.u16(0)]), 'read'],
   ['HASH of a key', hash(0, 'k'), 'read'],
   ['HASH of a partition', hash(1, ''), 'read'],
   ['PUTK', write(), 'write'],

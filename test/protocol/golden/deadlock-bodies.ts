@@ -1,32 +1,10 @@
 /** Bodies of the deadlock detection frames. */
 
 import { OwnerFilter } from '../../../src/base/owner-filter.ts';
-import type { ReportedLock, ReportPage } from '../../../src/lock/messages.ts';
+import type { ReportPage } from '../../../src/lock/messages.ts';
 import * as codec from '../../../src/protocol/deadlock-codec.ts';
 import * as pages from '../../../src/protocol/deadlock-page-codec.ts';
-import { type BodyCodec, type Fields, type FieldValue, ofLayout } from './layout.ts';
-
-export const asked: BodyCodec = ofLayout([['after', 'u32', codec.DEADLOCK_AFTER]]);
-
-/** The manifest stores the decoded locks unchanged, except that a null `converts` is stored as 0. */
-export const reported: BodyCodec = {
-  read: (body) => {
-    const locks = codec.decodeReport(body, 0, body.length);
-    if (locks === null) throw new Error('refused as malformed');
-    const shown = locks.map((lock) => ({
-      ...lock,
-      waits: lock.waits.map((wait) => ({ ...wait, converts: wait.converts ?? 0 })),
-    }));
-    return { locks: shown as unknown as FieldValue };
-  },
-  write: (writer, { locks }) => {
-    const meant = (locks as unknown as readonly ReportedLock[]).map((lock) => ({
-      ...lock,
-      waits: lock.waits.map((wait) => ({ ...wait, converts: (wait.converts as unknown) === 0 ? null : wait.converts })),
-    }));
-    codec.encodeReport(writer, meant);
-  },
-};
+import type { BodyCodec, Fields, FieldValue } from './layout.ts';
 
 export const condemned: BodyCodec = {
   read: (body) => {

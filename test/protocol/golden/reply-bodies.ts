@@ -7,19 +7,7 @@ import * as polling from '../../../src/protocol/poll-codec.ts';
 import * as ranging from '../../../src/protocol/range-codec.ts';
 import { decodeOne } from '../../helpers/decode.ts';
 import { encoded } from '../../helpers/encode.ts';
-import {
-  type BodyCodec,
-  exact,
-  type Fields,
-  type Layout,
-  numberOf,
-  ofLayout,
-  put,
-  readFields,
-  textOf,
-  unhex,
-  writeFields,
-} from './layout.ts';
+import { type BodyCodec, type Layout, numberOf, ofLayout, put, textOf, unhex } from './layout.ts';
 
 export const got: BodyCodec = ofLayout([
   ['flags', 'u8', codec.GOT_FLAGS],
@@ -153,54 +141,9 @@ export const fail: BodyCodec = {
   },
 };
 
-const pageHead: Layout = [
-  ['partition', 'u16', codec.SCANNED_PARTITION],
-  ['revision', 'u64', codec.SCANNED_EPOCH],
-  ['cursor', 'u32', codec.SCANNED_CURSOR],
-  ['count', 'u32', codec.SCANNED_COUNT],
-];
-
-const entryHead: Layout = [
-  ['keyLength', 'u16', 0],
-  ['valueLength', 'u32'],
-  ['revision', 'u64'],
-  ['ttlMs', 'u48'],
-];
-
-export const scanned: BodyCodec = {
-  read: (body) => {
-    const { fields } = readFields(pageHead, body);
-    const entries: Fields[] = [];
-    let at: number = codec.SCANNED_ENTRIES;
-    for (let index = 0; index < numberOf(fields, 'count'); index += 1) {
-      const entry = readEntry(body, at);
-      entries.push(entry.fields);
-      at = entry.end;
-    }
-    return exact(body, { fields: { ...fields, entries }, end: at });
-  },
-  write: (writer, fields) => {
-    put(writer, writeFields(pageHead, fields));
-    for (const entry of fields.entries as Fields[]) {
-      put(writer, writeFields([...entryHead, ['key', numberOf(entry, 'keyLength')], ['value', 'rest']], entry));
-    }
-  },
-};
-
 export const ranged: BodyCodec = ofLayout([
   ['flags', 'u8', ranging.RANGED_FLAGS],
   ['count', 'u16', ranging.RANGED_COUNT],
   ['skippedCount', 'u16', ranging.RANGED_SKIPPED_COUNT],
   ['skippedAndEntries', 'rest', ranging.RANGED_SKIPPED],
 ]);
-
-function readEntry(body: Uint8Array, at: number): { fields: Fields; end: number } {
-  const head = readFields(entryHead, body, at);
-  const length = numberOf(head.fields, 'valueLength');
-  const layout: Layout = [
-    ['key', numberOf(head.fields, 'keyLength'), 0],
-    ['value', length === codec.VALUE_NOT_INCLUDED ? 0 : length],
-  ];
-  const rest = readFields(layout, body, head.end);
-  return { fields: { ...head.fields, ...rest.fields }, end: rest.end };
-}

@@ -84,15 +84,6 @@ export const attach: BodyCodec = {
   write: (writer, fields) => ofLayout(firstAttach.filter(([name]) => name in fields)).write(writer, fields),
 };
 
-export const scan: BodyCodec = ofLayout([
-  ['timeLeftMs', 'u32', 0],
-  ['flags', 'u8', codec.SCAN_FLAGS],
-  ['partition', 'u16', codec.SCAN_PARTITION],
-  ['cursor', 'u32', codec.SCAN_CURSOR],
-  ['entriesMax', 'u32', codec.SCAN_ENTRIES_MAX],
-  ['prefix', 'bytes16', codec.SCAN_PREFIX_LENGTH],
-]);
-
 export const range: BodyCodec = ofLayout([
   ['timeLeftMs', 'u32', 0],
   ['flags', 'u8', ranging.RANGE_FLAGS],
