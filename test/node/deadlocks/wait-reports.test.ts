@@ -10,6 +10,7 @@ import { entriesOf, holdersReport, PAGE_ENTRIES_MAX, waitsReport } from '../../.
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 
 const { exclusive, protectedRead, null: nullMode } = LockMode;
+const EVERY_OWNER = { has: () => true } as unknown as OwnerFilter;
 
 /** A partition with three sessions. Each request names its flow. */
 class Scene {
@@ -49,7 +50,9 @@ class Scene {
   }
 
   report(afterMs = 500): ReportedLock[] {
-    return singleReport(this.primaries(), afterMs).locks;
+    const round = new ReportRound(1, [0], 0);
+    for (const page of waitsReport(this.primaries(), afterMs, EVERY_OWNER)) round.add(0, page, 0);
+    return round.locks;
   }
 
   primaries(): (PartitionPrimary | null)[] {
@@ -240,7 +243,8 @@ test("a report for deadlock detection is reassembled intact when one lock's wait
   }
   t.deepEqual(sizes, [PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX, 6002 - 2 * PAGE_ENTRIES_MAX]);
   t.true(round.isOver);
-  t.deepEqual(round.locks, scene.report());
+  t.deepEqual(round.locks.map(entriesOf), scene.report().map(entriesOf));
+  t.is(new Set(round.locks.map(({ key }) => key)).size, round.locks.length, 'each lock is reassembled');
 });
 
 test('a primary marks its report to the deadlock detector as partial if it steps down or loses its read lease', (t) => {

@@ -1,9 +1,11 @@
 // S18: TTLs of keys that are loaded from the store.
-import { VERSION_5 } from '../../../src/base/versions.ts';
+
 import type { Call } from '../../../src/http/call.ts';
 import { readLocalPage } from '../../../src/http/local-keys.ts';
 import { PageBuilder } from '../../../src/http/paging.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { writeOldDirectories } from '../support/old-directories.ts';
 import {
   BEHIND,
   LOCAL_BEHIND,
@@ -139,12 +141,17 @@ scenario(
 
 scenario(
   'S18: a cluster upgraded from an older release pauses TTLs during downtime by default',
-  { isUpgraded: true, prepare: exactClocks },
+  {
+    clusterMap: { ...defaultSettings, onLoss: 'empty', own: { ...defaultSettings.own, onLoss: 'empty' } },
+    prepare: (c) => {
+      exactClocks(c);
+      writeOldDirectories(c);
+    },
+  },
   async (t, c) => {
-    await c.roll(null, c.seats.slice(0, 2));
-    await t.throwsAsync(c.client.admin().changeSettings({ ttlDowntime: 'count' }), { code: 'KV_VERSION' });
     await c.roll(LOCAL_BEHIND);
-    await c.until(() => c.map.settings.clusterVersion >= VERSION_5 && c.map.store !== undefined);
+    await c.until(() => c.map.store !== undefined);
+    await c.client.admin().changeSettings({ onLoss: 'auto' });
     const excessMs = await putLongKey(c);
     c.kill();
     await c.sleep(100_000);

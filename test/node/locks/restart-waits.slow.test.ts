@@ -6,6 +6,7 @@ import type { KeyvalError } from '../../../src/errors.ts';
 import { LOWER_AFTER_MS } from '../../../src/node/locks/lease-bound-keeper.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { writeOldDirectories } from '../support/old-directories.ts';
 import {
   LOCAL_BEHIND,
   LOCAL_THROUGH,
@@ -212,10 +213,8 @@ scenario(
 
 scenario(
   'L15: after the first restart following an upgrade, new locks wait for the longest possible lease',
-  { ...IN_MEMORY, nodes: 1, isUpgraded: true },
+  { ...IN_MEMORY, nodes: 1, prepare: writeOldDirectories },
   async (t, c) => {
-    await c.stop();
-    await c.start();
     t.true(isWaitFor(await waitSeconds(c), MAX_LEASE_MS));
     await c.sleep(90_000);
     await c.stop();

@@ -18,10 +18,10 @@ function clientOf(own: { protocolVersion: number; holdVersion?: number }): Scrip
 
 test('a write with a minVersion is rejected while the cluster version is lower, and other writes are not', (t) => {
   const client = clientOf({ protocolVersion: PROTOCOL_VERSION });
-  const { opcode, body } = client.write('PUTK', { key: 'k', payload: 'v' });
-  t.is(opcode, 'FAIL');
+  const { kind, body } = client.write('PUTK', { key: 'k', payload: 'v' });
+  t.is(kind, 'KV_VERSION');
   t.regex(`${body}`, new RegExp(`put requires cluster version ${NEXT_VERSION}; upgrade all nodes first`));
-  t.is(client.write('DELK', { key: 'k' }).opcode, 'DONE');
+  t.is(client.write('DELK', { key: 'k' }).kind, 'DONE');
 });
 
 test('the rejection of a write with a minVersion names the hold that blocks it', (t) => {
@@ -30,5 +30,5 @@ test('the rejection of a write with a minVersion names the hold that blocks it',
 });
 
 test('a write with a minVersion is applied once the cluster has that version', (t) => {
-  t.is(clientOf({ protocolVersion: NEXT_VERSION }).write('PUTK', { key: 'k', payload: 'v' }).opcode, 'DONE');
+  t.is(clientOf({ protocolVersion: NEXT_VERSION }).write('PUTK', { key: 'k', payload: 'v' }).kind, 'DONE');
 });
