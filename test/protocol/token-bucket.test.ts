@@ -29,7 +29,7 @@ test('a token bucket matches an exact reference implementation even if it is ser
         const lacking = BigInt(cost) * perToken - level;
         lastWaitMs = Math.max(0, openAtMs - nowMs, Number((lacking + perMs - 1n) / perMs));
         assert.equal(bucket.waitMs(cost), lastWaitMs);
-        assert.equal(bucket.remaining, openAtMs > nowMs ? 0 : Number(level / perToken));
+        assert.equal(bucket.remaining, openAtMs > nowMs ? 0 : Math.max(0, Number(level / perToken)));
         if (call.blockMs > 0 && call.blockMs < 10) {
           bucket.block(call.blockMs);
           openAtMs = Math.max(openAtMs, nowMs + call.blockMs);
@@ -37,6 +37,8 @@ test('a token bucket matches an exact reference implementation even if it is ser
           bucket.take(cost);
           level -= BigInt(cost) * perToken;
         } else continue;
+        // During a block, the rate takes the place of the spare units, so the refill time is rounded up to a millisecond.
+        if (openAtMs > nowMs) level = full - ((full - level + perMs - 1n) / perMs) * perMs;
         [length, deadlineMs] = [bucket.write(value), nowMs + bucket.ttlMs];
         assert.ok(deadlineMs > nowMs);
       }

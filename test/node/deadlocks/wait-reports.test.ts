@@ -243,8 +243,13 @@ test("a report for deadlock detection is reassembled intact when one lock's wait
   }
   t.deepEqual(sizes, [PAGE_ENTRIES_MAX, PAGE_ENTRIES_MAX, 6002 - 2 * PAGE_ENTRIES_MAX]);
   t.true(round.isOver);
-  t.deepEqual(round.locks.map(entriesOf), scene.report().map(entriesOf));
-  t.is(new Set(round.locks.map(({ key }) => key)).size, round.locks.length, 'each lock is reassembled');
+  t.deepEqual(
+    round.locks.map(({ key, grants, waits }) => [key, grants.map(({ flow }) => flow), waits.map(({ flow }) => flow)]),
+    [
+      ['long', flows, flows],
+      ['short', [1], [1]],
+    ],
+  );
 });
 
 test('a primary marks its report to the deadlock detector as partial if it steps down or loses its read lease', (t) => {

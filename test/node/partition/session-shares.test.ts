@@ -33,10 +33,9 @@ for (const [names, share] of [
   test(`in a cluster with ${names.length} user accounts, one user can fill ${share} of a partition's quota of queued lock requests`, (t) => {
     const { context, state } = setUp(names);
     attach(state, 1);
-    // Millions of real waits would take too long, so the session only claims to have the first ones.
-    const claimed = WAITS_MAX * share - 100;
-    state.locks.waitCount = (): number => claimed;
-    let waiting = claimed;
+    // Millions of real waits would take too long, so the session only claims to have them.
+    let waiting = WAITS_MAX * share - 100;
+    state.locks.waitCount = (): number => waiting;
     while (waiting < WAITS_MAX && context.shares.admitWait(1, state, waiting)) waiting += 1;
     t.is(waiting, WAITS_MAX * share);
     t.true(context.shares.admitWait(2, state, waiting));
