@@ -56,7 +56,7 @@ export const LOCK_SHAPES = {
     matching: 'count',
     /** True if matching locks are or may be missing, for any reason. */
     truncated: 'flag',
-    /** The number of locks on older nodes that could not be searched completely. */
+    /** Always 0, because every node searches all of its locks. */
     unsearched: 'count',
     '...': 'missing',
   },

@@ -14,7 +14,7 @@ export const SCHEDULE_SHAPES = {
     last: 'attempt | null',
     nextAtMs: 'ms | null',
     overdue: 'flag',
-    // Nodes of version 0.3.0 omit these fields.
+    // These fields are optional in the client's `ScheduleInfo`, which the routes send as it is.
     'failed?': 'flag',
     'pausedAtMs?': 'ms | null',
     'manual?': 'manual | null',

@@ -97,15 +97,14 @@ export const STATUS_SHAPES = {
     uptimeMs: 'count',
     memory: { usedBytes: 'number', maxBytes: 'number', state: 'memoryState | null', eviction: 'evictionPolicy' },
     store: 'store | null',
-    /** All keys that the node holds, as a primary or a backup. Null on a node of an older release that has backups. */
-    heldKeys: 'count | null',
+    /** All keys that the node holds, as a primary or a backup. */
+    heldKeys: 'count',
     /** The keys, locks and waiters in the partitions of which the node is the primary. */
     keys: 'count',
     locks: 'count',
     waiters: 'count',
-    /** Null on a node of an older release, as is `counters`. */
-    clients: 'count | null',
-    counters: 'counters | null',
+    clients: 'count',
+    counters: 'counters',
   },
   /** Why and since when a node is set aside. `SickMember` in protocol/cluster-facts.ts explains the fields. */
   aside: { reason: ['latency', 'leases', 'flapping', 'disk'], roundTripMs: 'number', sinceMs: 'number' },

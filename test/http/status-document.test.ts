@@ -21,6 +21,8 @@ const STORE: StoreFacts = {
   failure: null,
 };
 const MEMORY = { usedBytes: 95, maxBytes: 100, residentBytes: 0 };
+const HISTOGRAM = { boundsMs: [1], counts: [0, 0] };
+const COUNTERS = { reads: 0, writes: 0, lockRequests: 0, errors: 0, latency: HISTOGRAM, lockWaits: HISTOGRAM };
 const PARTITIONS = { total: 3, ok: 3, incomplete: 0, belowMin: 0, withoutPrimary: 0, lost: 0 };
 
 /** How a cluster differs from three healthy nodes. `member` and `facts` apply to the node `c`. */
@@ -34,7 +36,6 @@ interface Changes {
 }
 
 function memberOf(address: string, changes: Changes = {}): SurveyedMember {
-  // Like a node of an older release, it reports no counters, clients or memory state.
   const facts = {
     ...{
       endpoint: address,
@@ -42,6 +43,9 @@ function memberOf(address: string, changes: Changes = {}): SurveyedMember {
       incarnation: '1',
       protocol: PROTOCOL_VERSION,
       uptimeMs: 1,
+      heldKeys: 0,
+      clients: 0,
+      counters: COUNTERS,
       keys: 0,
       locks: 0,
       waiters: 0,
@@ -193,9 +197,6 @@ test('the status document never reveals a key name, not even of a hot key or a k
   t.false(JSON.stringify(status).includes('payroll'));
 });
 
-test('the status shows how many keys a node stores (heldKeys), or null if an older node does not report it', (t) => {
-  const heldKeysOf = (facts: Partial<UpNode>): unknown => statusOf({ facts }).nodes[2]?.report?.heldKeys;
-  t.is(heldKeysOf({ keys: 0, heldKeys: 137 }), 137);
-  t.is(heldKeysOf({ keys: 5 }), null);
-  t.is(heldKeysOf({ keys: 5, partitions: { total: 3, primary: 3, backup: 0, serving: 3 } }), 5);
+test('the status shows how many keys a node stores (heldKeys)', (t) => {
+  t.is(statusOf({ facts: { keys: 0, heldKeys: 137 } }).nodes[2]?.report?.heldKeys, 137);
 });

@@ -6,7 +6,7 @@
  * counters exclude status queries, listings, watches, releases and lease renewals.
  */
 import { counted } from '../../base/counted.ts';
-import { canLoseText, heldKeysOf, type UpNode } from '../../client/admin/health.ts';
+import { canLoseText, type UpNode } from '../../client/admin/health.ts';
 import { quotasOfNodes } from '../../client/admin/quota-use.ts';
 import type {
   HealthDocument,
@@ -161,18 +161,7 @@ function nodeDocument(member: SurveyedMember, summary: ClusterSummary | null): N
 }
 
 function reportOf(facts: UpNode): NodeReport {
-  const {
-    version,
-    incarnation,
-    uptimeMs,
-    memory,
-    store,
-    keys,
-    locks,
-    waiters,
-    clients = null,
-    counters = null,
-  } = facts;
+  const { version, incarnation, uptimeMs, memory, store, heldKeys, keys, locks, waiters, clients, counters } = facts;
   return {
     version,
     incarnation,
@@ -184,7 +173,7 @@ function reportOf(facts: UpNode): NodeReport {
       eviction: memory.eviction ?? 'none',
     },
     store: store === undefined ? null : { mode: store.mode, lagMs: store.lagMs, failure: store.failure },
-    heldKeys: heldKeysOf(facts),
+    heldKeys,
     keys,
     locks,
     waiters,
