@@ -7,7 +7,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
 import { Turn } from '../../../src/base/turn.ts';
-import { VERSION_5 } from '../../../src/base/versions.ts';
 import { WireRowWriter } from '../../../src/base/wire-rows.ts';
 import type { RescueFolder } from '../../../src/durable/rescue-port.ts';
 import { type BatchPart, StoreError } from '../../../src/durable/store-port.ts';
@@ -62,7 +61,7 @@ const frames = new FrameWriter(new Turn(() => undefined), { flush: () => undefin
 
 function encodeMessage(message: StoreMessage): Uint8Array {
   frames.length = 0;
-  sendMessage({ control: { frames } } as Peer, message, VERSION_5);
+  sendMessage({ control: { frames } } as Peer, message);
   return (readStream(frames.buffer.subarray(0, frames.length), 2 ** 24).frames[0] as PlainFrame).body;
 }
 
