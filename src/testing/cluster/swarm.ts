@@ -32,8 +32,6 @@ export interface ClusterSettings {
   readonly diskStepMs: number;
   /** If true, the initial members run the next release (builds.ts) from their first restart, and so do added nodes. */
   readonly isUpgraded: boolean;
-  /** Has no effect. */
-  readonly upgradedFrom?: number;
   /** How the nodes hold the current version with `isUpgraded`. By default, they do not. */
   readonly hold?: HoldKind;
   /** Clients dial only a round-robin load balancer. */
