@@ -7,7 +7,6 @@
 import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
-import { blockingHolds } from '../cluster/upgrade.ts';
 import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
 import { PROTOCOL_VERSION_OLDEST } from '../protocol/limits.ts';
 import { FeedBudget, feedBytesFor } from '../state/feeds/feed-budget.ts';
@@ -177,11 +176,6 @@ export class NodeContext {
       this.#table = tableOf(this.clusterMap, this.members.self, this.settings);
     }
     return this.#table;
-  }
-
-  /** Returns a clause that names the holds that block a feature of the version `needed`, or '' if there are none. */
-  blockingHolds(needed: number): string {
-    return blockingHolds(this.clusterMap, needed);
   }
 
   /** The identity that this node presents to other nodes during login. */

@@ -8,22 +8,13 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { Shares } from '../../base/shares.ts';
-import {
-  FAST_REJECTION_VERSION,
-  FURTHER_PREDECESSORS_VERSION,
-  PIPELINING_VERSION,
-  TURNS_VERSION,
-} from '../../base/versions.ts';
 import { codeOfWire } from '../../errors.ts';
 import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
 import { writeHex } from '../../protocol/control-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { FAIL, LCKK, MGET, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
-import type { OperationRow } from '../../protocol/operation-row.ts';
+import { FAIL, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
 import { operationOf } from '../../protocol/operations.ts';
-import { removeTurn } from '../../protocol/turn-codec.ts';
-import { clearOnlyAttempt, hasFlag, hasFurtherPredecessor, WriteFlag } from '../../protocol/write.ts';
 import { NO_OWNER } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
@@ -141,26 +132,6 @@ export class Forwarder {
     this.#callers[number] = null;
     this.#free.push(number);
   }
-}
-
-/**
- * Removes from the request in `bytes[start, end)` the optional parts that `version` lacks, and returns its new end.
- * Returns −1 for a write that names a predecessor, which it could overtake if the flag were removed (R29).
- */
-export function downgradeRequest(
-  row: OperationRow,
-  version: number,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): number {
-  if (version >= FURTHER_PREDECESSORS_VERSION) return end;
-  // In a lock request, the same bit is `wantsValue`.
-  const follows = row.payload !== null && row.opcode !== LCKK && hasFlag(bytes, start, WriteFlag.follows);
-  if (follows && (version < PIPELINING_VERSION || hasFurtherPredecessor(row, bytes, start, 0))) return -1;
-  if (version >= TURNS_VERSION) return end;
-  if (version < FAST_REJECTION_VERSION && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
-  return row.opcode === MGET ? removeTurn(bytes, start, end) : end;
 }
 
 /** Writes the OWNR frame, which identifies the client that sent the next request on the link. */
