@@ -11,7 +11,7 @@ import { KeyvalError, usage } from '../errors.ts';
 import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
 import { ATOMIC_LIMITS } from '../protocol/atomic-codec.ts';
 import { bytesField } from './key-json.ts';
-import type { DocumentOf } from './schema.ts';
+import { base64, type DocumentOf, digits, flag, positive, signedDigits, text } from './schema.ts';
 
 /** The maximum size of a document. It exceeds that of a transaction to allow for base64 and escape sequences. */
 export const ATOMIC_JSON_BYTES_MAX: number = 4 * 1024 * 1024;
@@ -20,14 +20,13 @@ const TOKENS_MAX: number = 2 * ATOMIC_LIMITS.operations * 24;
 const EXAMPLE = '[{"put":"KEY","value":"TEXT"}]';
 const NOT_A_LIST = `a transaction must be a list of at least one operation, as in ${EXAMPLE} or {"operations":[...]}`;
 
-const boolean = v.boolean(mustBe('true or false'));
+const boolean = v.message(flag, mustBe('true or false'));
 const ttlForms = [
   v.pipe(
-    v.string(),
-    v.regex(/^[0-9]+$/),
+    digits,
     v.check((ms) => /^[1-9]\d{0,14}$/.test(ms)),
   ),
-  v.pipe(v.number(), v.gtValue(0), v.check<number>(Number.isFinite)),
+  v.pipe(positive, v.check<number>(Number.isFinite)),
 ] as const;
 const ttlMessage = mustBe('a positive number of milliseconds');
 const ttlMs = v.message(v.pipe(v.union(ttlForms), v.transform(Number)), ttlMessage);
@@ -68,16 +67,17 @@ const envelope = v.strictObject({ operations }, ({ expected, input }) =>
   expected === 'never' ? `unknown field ${describe(input)}; a transaction has only the field operations` : NOT_A_LIST,
 );
 
-export const TRANSACTION_SCHEMAS: v.ObjectEntries = { Transaction: v.union([operations, envelope]), Operation };
+const binary = v.object({ value64: base64 });
+/** A value is null for a missing key, and binary if it is not valid UTF-8. */
+const readValue = v.union([text, v.null(), binary]);
 
-export const ATOMIC_SHAPES = {
-  Committed: { revision: 'digits', sum: 'signedDigits | null', values: 'value[]' },
-  /** A value is null for a missing key, and binary if it is not valid UTF-8. */
-  value: 'text | null | binary',
-  binary: { value64: 'base64' },
-} as const;
+export const ATOMIC_SCHEMAS = {
+  Transaction: v.union([operations, envelope]),
+  Operation,
+  Committed: v.object({ revision: digits, sum: v.nullable(signedDigits), values: v.array(readValue) }),
+};
 
-type Committed = DocumentOf<typeof ATOMIC_SHAPES, 'Committed'>;
+type Committed = DocumentOf<typeof ATOMIC_SCHEMAS.Committed>;
 
 /**
  * Parses a list of operations, or an object with that list as `operations`. Bytes are UTF-8, or UTF-16 with a byte order
@@ -177,8 +177,7 @@ function optional(fields: Readonly<Record<string, v.GenericSchema>>): v.ObjectEn
 /** Returns the schema of an integer in a string or a JSON number. The parser returns a large number as a bigint. */
 function integerBetween(min: bigint, max: bigint): v.GenericSchema {
   const quoted = v.pipe(
-    v.string(),
-    v.regex(/^-?[0-9]+$/),
+    signedDigits,
     v.check((decimal) => !/\d{21}/.test(decimal)),
   );
   const exact = v.pipe(

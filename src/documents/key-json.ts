@@ -1,84 +1,79 @@
 /** The JSON documents about keys. Bytes that are not valid UTF-8 are in the fields whose names end in 64. */
+
 import { isUtf8 } from 'node:buffer';
-import type { DocumentOf } from './schema.ts';
+import * as v from 'valibot';
+import { count, type DocumentOf, digits, flag, text, textOrBase64 } from './schema.ts';
 
-/** The responses to writes and listings. */
-export const KEY_SHAPES = {
-  Stored: { revision: 'digits' },
-  Accepted: { accepted: 'flag' },
-  Updated: { updated: 'flag' },
-  Deleted: { deleted: 'count', 'ephemeral?': 'count' },
-  Listing: 'listed[]',
-  listed: 'text | row',
-  row: {
-    'key?': 'text',
-    'key64?': 'base64',
-    'value?': 'text',
-    'value64?': 'base64',
-    'revision?': 'digits',
-    'ttlMs?': 'count',
-    'bytes?': 'count',
-    'type?': ['string', 'json', 'bytes'],
-    /** In a listing with a delimiter, the row represents all keys with this prefix. */
-    'prefix?': 'text',
-    'prefix64?': 'base64',
-  },
-} as const;
+const row = v.object({
+  ...textOrBase64('key'),
+  ...textOrBase64('value'),
+  revision: v.exactOptional(digits),
+  ttlMs: v.exactOptional(count),
+  bytes: v.exactOptional(count),
+  type: v.exactOptional(v.picklist(['string', 'json', 'bytes'])),
+  /** In a listing with a delimiter, the row represents all keys with this prefix. */
+  ...textOrBase64('prefix'),
+});
+const listed = v.union([text, row]);
+const version = v.object({
+  /** The revision of the saved value, or 0 if the key was absent. */
+  revision: digits,
+  /** The Unix time at which a write replaced this version. */
+  replacedAtMs: count,
+  /** The size of the value. Absent if the key was absent. */
+  bytes: v.exactOptional(count),
+  /** Present only if it was requested and is small enough. */
+  ...textOrBase64('value'),
+});
+const hotKey = v.object({
+  ...textOrBase64('key'),
+  /** The reads that all nodes together served in the last second. */
+  readsPerSecond: count,
+  /** The address of the key's primary, or null if that node did not report the key. */
+  primary: v.nullable(text),
+  /** The number of other nodes that hold a cached copy. */
+  nodeCopies: count,
+  /** The number of clients whose near caches hold a copy from the primary. */
+  nearCaches: count,
+});
 
-/** The responses that describe keys. */
-export const KEY_DETAIL_SHAPES = {
-  keyName: { 'key?': 'text', 'key64?': 'base64' },
-  KeyDetails: {
-    '...': 'keyName',
+export const KEY_SCHEMAS = {
+  Stored: v.object({ revision: digits }),
+  Accepted: v.object({ accepted: flag }),
+  Updated: v.object({ updated: flag }),
+  Deleted: v.object({ deleted: count, ephemeral: v.exactOptional(count) }),
+  Listing: v.array(listed),
+  listed,
+  row,
+  KeyDetails: v.object({
+    ...textOrBase64('key'),
     /** The size of the value. */
-    bytes: 'count',
-    revision: 'digits',
+    bytes: count,
+    revision: digits,
     /** The remaining time to live. Absent if the key does not expire. */
-    'ttlMs?': 'count',
+    ttlMs: v.exactOptional(count),
     /** Present only if it was requested and has at most 64 KiB. */
-    'value?': 'text',
-    'value64?': 'base64',
-  },
-  version: {
-    /** The revision of the saved value, or 0 if the key was absent. */
-    revision: 'digits',
-    /** The Unix time at which a write replaced this version. */
-    replacedAtMs: 'count',
-    /** The size of the value. Absent if the key was absent. */
-    'bytes?': 'count',
-    /** Present only if it was requested and is small enough. */
-    'value?': 'text',
-    'value64?': 'base64',
-  },
-  History: {
+    ...textOrBase64('value'),
+  }),
+  version,
+  History: v.object({
     /** True if a policy currently saves the key's values. */
-    recording: 'flag',
+    recording: flag,
     /** The newest version comes first. The current state is not listed. */
-    versions: 'version[]',
-  },
+    versions: v.array(version),
+  }),
   /** The new revision, or 0 if the key is now absent. */
-  RolledBack: { revision: 'digits' },
-  hotKey: {
-    '...': 'keyName',
-    /** The reads that all nodes together served in the last second. */
-    readsPerSecond: 'count',
-    /** The address of the key's primary, or null if that node did not report the key. */
-    primary: 'text | null',
-    /** The number of other nodes that hold a cached copy. */
-    nodeCopies: 'count',
-    /** The number of clients whose near caches hold a copy from the primary. */
-    nearCaches: 'count',
-  },
-  HotKeys: {
+  RolledBack: v.object({ revision: digits }),
+  hotKey,
+  HotKeys: v.object({
     /** The most frequently read key comes first. */
-    keys: 'hotKey[]',
+    keys: v.array(hotKey),
     /** The addresses of the nodes that did not reply, whose reads are missing. */
-    unreachable: 'text[]',
-  },
-} as const;
+    unreachable: v.array(text),
+  }),
+};
 
-type Shapes = typeof KEY_SHAPES & typeof KEY_DETAIL_SHAPES;
-export type KeyJson<Name extends keyof Shapes> = DocumentOf<Shapes, Name>;
+export type KeyJson<Name extends keyof typeof KEY_SCHEMAS> = DocumentOf<(typeof KEY_SCHEMAS)[Name]>;
 export type KeyDetails = KeyJson<'KeyDetails'>;
 export type KeyVersion = KeyJson<'version'>;
 export type HistoryDocument = KeyJson<'History'>;

@@ -1,8 +1,14 @@
 /** The JSON document of the route `/limits`. */
-import type { DocumentOf } from './schema.ts';
+import * as v from 'valibot';
+import { count, type DocumentOf, flag, text } from './schema.ts';
 
-export const LIMIT_SHAPES = {
-  RateLimit: { allowed: 'flag', remaining: 'count', retryAfterMs: 'count', 'receipt?': 'text | null' },
-} as const;
+export const LIMIT_SCHEMAS = {
+  RateLimit: v.object({
+    allowed: flag,
+    remaining: count,
+    retryAfterMs: count,
+    receipt: v.exactOptional(v.nullable(text)),
+  }),
+};
 
-export type RateLimitJson = DocumentOf<typeof LIMIT_SHAPES, 'RateLimit'>;
+export type RateLimitJson = DocumentOf<typeof LIMIT_SCHEMAS.RateLimit>;

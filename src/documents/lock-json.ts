@@ -2,106 +2,137 @@
  * The JSON documents about locks, for the routes `/lock` and `/locks`, the dashboard and `keyval locks`. Times are
  * durations in milliseconds. protocol/lock-facts.ts explains the fields of holders, waiters and losses.
  */
+
+import * as v from 'valibot';
 import { ELECTION_PREFIX } from '../base/protected-keys.ts';
 import type { LockInfo, LockList, PastLoss } from '../client/admin/lock-admin.ts';
 import { bytesField } from './key-json.ts';
-import type { DocumentOf } from './schema.ts';
+import { count, type DocumentOf, digits, flag, ms, text, textOrBase64 } from './schema.ts';
 
-export const LOCK_SHAPES = {
-  Lock: { token: 'digits', session: 'text', leaseMs: 'count', 'waitedMs?': 'count', 'slot?': 'count' },
-  mode: ['null', 'concurrent-read', 'concurrent-write', 'protected-read', 'protected-write', 'exclusive'],
-  kind: ['lock', 'semaphore', 'leader', 'registration', 'barrier'],
-  keyName: { 'key?': 'text', 'key64?': 'base64' },
-  /** A lock's key, or only its start if `isKeyTruncated` is true. `keyBytes` is the length of the complete key. */
-  listedKey: { '...': 'keyName', keyBytes: 'count', isKeyTruncated: 'flag' },
-  client: { session: 'text', name: 'text', flow: 'count', mode: 'mode', label: 'text' },
-  request: { '...': 'client', from: 'text | null', 'permits?': 'count', 'limit?': 'count' },
-  holder: {
-    '...': 'request',
-    token: 'digits',
-    heldMs: 'ms',
-    leaseMs: 'ms | null',
-    leaseLeftMs: 'ms | null',
-    delayMs: 'ms',
-    abandonedForMs: 'ms | null',
-  },
-  waiter: { '...': 'request', waitedMs: 'ms', holds: 'digits | null' },
-  HeldLock: {
-    '...': 'listedKey',
-    kind: 'kind',
-    partition: 'count',
-    'limit?': 'count',
-    'permitsHeld?': 'count',
-    holders: 'holder[]',
-    holderCount: 'count',
-    waiters: 'waiter[]',
-    waiterCount: 'count',
-  },
-  LockLoss: {
-    '...': 'client',
-    cause: ['expired', 'closed', 'given-back', 'broken', 'delay-ended'],
-    token: 'digits',
-    lostMs: 'ms',
-    heldMs: 'ms',
-    delayMs: 'ms',
-    by: 'text',
-  },
-  /** The partitions and nodes that are missing from a listing. */
-  missing: { silentPartitions: 'count', errors: 'nodeError[]' },
-  nodeError: { endpoint: 'text', code: 'text', message: 'text' },
-  LockQuery: 'LockList | LockState',
-  LockList: {
-    locks: 'HeldLock[]',
-    /** The number of matching locks, including those beyond the limit. */
-    matching: 'count',
-    /** True if matching locks are or may be missing, for any reason. */
-    truncated: 'flag',
-    /** Always 0, because every node searches all of its locks. */
-    unsearched: 'count',
-    '...': 'missing',
-  },
-  LockState: {
-    '...': 'keyName',
-    partition: 'count',
-    lock: 'HeldLock | null',
-    losses: 'LockLoss[]',
-    lossesKnownMs: 'ms',
-  },
-  BrokenLock: { '...': 'keyName', broken: 'LockLoss[]', lock: 'HeldLock | null' },
-  /** One flow of one session, which `id` identifies. */
-  owner: { id: 'text', name: 'text', flow: 'count' },
-  /** An edge of the wait-for graph. */
-  wait: {
-    '...': 'listedKey',
-    kind: 'kind',
-    from: 'owner',
-    /** The holder or the request ahead in the queue, or null if a lock-delay blocks the lock. */
-    to: 'owner | null',
-    wanted: 'mode',
-    /** The mode in which `to` holds the lock, and for how long. Both are null if `to` is ahead in the queue. */
-    held: 'mode | null',
-    heldMs: 'ms | null',
-    waitedMs: 'ms',
-    /** The 1-based index in `cycles` of the cycle that contains this edge, or null. */
-    cycle: 'count | null',
-  },
-  cycle: { length: 'count', isCertain: 'flag' },
-  WaitGraph: {
+const mode = v.picklist([
+  'null',
+  'concurrent-read',
+  'concurrent-write',
+  'protected-read',
+  'protected-write',
+  'exclusive',
+]);
+const kind = v.picklist(['lock', 'semaphore', 'leader', 'registration', 'barrier']);
+/** A lock's key, or only its start if `isKeyTruncated` is true. `keyBytes` is the length of the complete key. */
+const lockKey = v.object({ ...textOrBase64('key'), keyBytes: count, isKeyTruncated: flag });
+const client = v.object({ session: text, name: text, flow: count, mode, label: text });
+const request = v.object({
+  ...client.entries,
+  from: v.nullable(text),
+  permits: v.exactOptional(count),
+  limit: v.exactOptional(count),
+});
+const holder = v.object({
+  ...request.entries,
+  token: digits,
+  heldMs: ms,
+  leaseMs: v.nullable(ms),
+  leaseLeftMs: v.nullable(ms),
+  delayMs: ms,
+  abandonedForMs: v.nullable(ms),
+});
+const waiter = v.object({ ...request.entries, waitedMs: ms, holds: v.nullable(digits) });
+const heldLock = v.object({
+  ...lockKey.entries,
+  kind,
+  partition: count,
+  limit: v.exactOptional(count),
+  permitsHeld: v.exactOptional(count),
+  holders: v.array(holder),
+  holderCount: count,
+  waiters: v.array(waiter),
+  waiterCount: count,
+});
+const lockLoss = v.object({
+  ...client.entries,
+  cause: v.picklist(['expired', 'closed', 'given-back', 'broken', 'delay-ended']),
+  token: digits,
+  lostMs: ms,
+  heldMs: ms,
+  delayMs: ms,
+  by: text,
+});
+const nodeError = v.object({ endpoint: text, code: text, message: text });
+/** The partitions and nodes that are missing from a listing. */
+const missing = v.object({ silentPartitions: count, errors: v.array(nodeError) });
+const lockList = v.object({
+  locks: v.array(heldLock),
+  /** The number of matching locks, including those beyond the limit. */
+  matching: count,
+  /** True if matching locks are or may be missing, for any reason. */
+  truncated: flag,
+  /** Always 0, because every node searches all of its locks. */
+  unsearched: count,
+  ...missing.entries,
+});
+const lockState = v.object({
+  ...textOrBase64('key'),
+  partition: count,
+  lock: v.nullable(heldLock),
+  losses: v.array(lockLoss),
+  lossesKnownMs: ms,
+});
+/** One flow of one session, which `id` identifies. */
+const owner = v.object({ id: text, name: text, flow: count });
+/** An edge of the wait-for graph. */
+const wait = v.object({
+  ...lockKey.entries,
+  kind,
+  from: owner,
+  /** The holder or the request ahead in the queue, or null if a lock-delay blocks the lock. */
+  to: v.nullable(owner),
+  wanted: mode,
+  /** The mode in which `to` holds the lock, and for how long. Both are null if `to` is ahead in the queue. */
+  held: v.nullable(mode),
+  heldMs: v.nullable(ms),
+  waitedMs: ms,
+  /** The 1-based index in `cycles` of the cycle that contains this edge, or null. */
+  cycle: v.nullable(count),
+});
+const cycle = v.object({ length: count, isCertain: flag });
+
+export const LOCK_SCHEMAS = {
+  Lock: v.object({
+    token: digits,
+    session: text,
+    leaseMs: count,
+    waitedMs: v.exactOptional(count),
+    slot: v.exactOptional(count),
+  }),
+  kind,
+  listedKey: lockKey,
+  holder,
+  waiter,
+  HeldLock: heldLock,
+  LockLoss: lockLoss,
+  missing,
+  LockQuery: v.union([lockList, lockState]),
+  LockList: lockList,
+  LockState: lockState,
+  BrokenLock: v.object({ ...textOrBase64('key'), broken: v.array(lockLoss), lock: v.nullable(heldLock) }),
+  owner,
+  wait,
+  WaitGraph: v.object({
     /** The edges of the cycles in their order, then the first edges of every lock, then the others. */
-    waits: 'wait[]',
+    waits: v.array(wait),
     /** The number of edges, including those beyond the limit. */
-    waitCount: 'count',
+    waitCount: count,
     /** The cycles that have an edge in `waits`, each with its total number of edges. */
-    cycles: 'cycle[]',
-    cycleCount: 'count',
+    cycles: v.array(cycle),
+    cycleCount: count,
     /** False if some locks, holders or waiters could not be read, so that cycles may be missing. */
-    isComplete: 'flag',
-    '...': 'missing',
-  },
-  Released: { released: 'flag' },
-} as const;
+    isComplete: flag,
+    ...missing.entries,
+  }),
+  Released: v.object({ released: flag }),
+};
 
-export type LockJson<Name extends keyof typeof LOCK_SHAPES> = DocumentOf<typeof LOCK_SHAPES, Name>;
+export type LockJson<Name extends keyof typeof LOCK_SCHEMAS> = DocumentOf<(typeof LOCK_SCHEMAS)[Name]>;
 export type HolderDocument = LockJson<'holder'>;
 export type WaiterDocument = LockJson<'waiter'>;
 export type LossDocument = LockJson<'LockLoss'>;

@@ -1,19 +1,20 @@
 /** The use of a memory quota, as `GET /status`, `GET /usage` and `keyval usage` report it. */
-import type { DocumentOf } from './schema.ts';
+import * as v from 'valibot';
+import { count, type DocumentOf, text } from './schema.ts';
 
-export const QUOTA_SHAPES = {
-  Quota: {
-    prefix: 'text',
-    quotaBytes: 'count',
+export const QUOTA_SCHEMAS = {
+  Quota: v.object({
+    prefix: text,
+    quotaBytes: count,
     /** The node on which the prefix uses the most. `usedBytes` and `unevictableBytes` are from that node. */
-    node: 'text',
-    usedBytes: 'count',
+    node: text,
+    usedBytes: count,
     /** The part of `usedBytes` that eviction cannot free, which is all of it while eviction is off. */
-    unevictableBytes: 'count',
+    unevictableBytes: count,
     /** The sum over the nodes since each has started, as is `rejectedWrites`. */
-    evictedKeys: 'count',
-    rejectedWrites: 'count',
-  },
-} as const;
+    evictedKeys: count,
+    rejectedWrites: count,
+  }),
+};
 
-export type QuotaDocument = DocumentOf<typeof QUOTA_SHAPES, 'Quota'>;
+export type QuotaDocument = DocumentOf<typeof QUOTA_SCHEMAS.Quota>;

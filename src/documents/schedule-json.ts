@@ -1,28 +1,38 @@
 /** The JSON documents of the routes under `/schedules`. client/admin/schedule-info.ts explains their fields. */
-import type { DocumentOf } from './schema.ts';
+import * as v from 'valibot';
+import { count, type DocumentOf, flag, ms, text } from './schema.ts';
 
-export const SCHEDULE_SHAPES = {
-  result: ['running', 'succeeded', 'failed'],
-  manualResult: ['requested', 'running', 'succeeded', 'failed'],
-  attemptFields: { scheduledAtMs: 'ms', attempt: 'count', durationMs: 'ms | null', error: 'text | null' },
-  attempt: { '...': 'attemptFields', result: 'result' },
-  manual: { '...': 'attemptFields', result: 'manualResult', requestedAtMs: 'ms' },
-  run: { '...': 'attempt', startedAtMs: 'ms | null', process: 'text | null', manual: 'flag' },
-  schedule: {
-    name: 'text',
-    spec: 'text',
-    last: 'attempt | null',
-    nextAtMs: 'ms | null',
-    overdue: 'flag',
-    // These fields are optional in the client's `ScheduleInfo`, which the routes send as it is.
-    'failed?': 'flag',
-    'pausedAtMs?': 'ms | null',
-    'manual?': 'manual | null',
-  },
-  Schedules: { schedules: 'schedule[]', truncated: 'flag' },
-  ScheduleHistory: { '...': 'schedule', runs: 'run[]' },
-  SchedulePause: { name: 'text', paused: 'flag' },
-  ScheduleRequest: { name: 'text', manual: 'manual' },
-} as const;
+const result = v.picklist(['running', 'succeeded', 'failed']);
+const manualResult = v.picklist(['requested', 'running', 'succeeded', 'failed']);
+const attemptFields = v.object({
+  scheduledAtMs: ms,
+  attempt: count,
+  durationMs: v.nullable(ms),
+  error: v.nullable(text),
+});
+const attempt = v.object({ ...attemptFields.entries, result });
+const manual = v.object({ ...attemptFields.entries, result: manualResult, requestedAtMs: ms });
+const run = v.object({ ...attempt.entries, startedAtMs: v.nullable(ms), process: v.nullable(text), manual: flag });
+const schedule = v.object({
+  name: text,
+  spec: text,
+  last: v.nullable(attempt),
+  nextAtMs: v.nullable(ms),
+  overdue: flag,
+  // These fields are optional in the client's `ScheduleInfo`, which the routes send as it is.
+  failed: v.exactOptional(flag),
+  pausedAtMs: v.exactOptional(v.nullable(ms)),
+  manual: v.exactOptional(v.nullable(manual)),
+});
 
-export type ScheduleJson<Name extends keyof typeof SCHEDULE_SHAPES> = DocumentOf<typeof SCHEDULE_SHAPES, Name>;
+export const SCHEDULE_SCHEMAS = {
+  manualResult,
+  run,
+  schedule,
+  Schedules: v.object({ schedules: v.array(schedule), truncated: flag }),
+  ScheduleHistory: v.object({ ...schedule.entries, runs: v.array(run) }),
+  SchedulePause: v.object({ name: text, paused: flag }),
+  ScheduleRequest: v.object({ name: text, manual }),
+};
+
+export type ScheduleJson<Name extends keyof typeof SCHEDULE_SCHEMAS> = DocumentOf<(typeof SCHEDULE_SCHEMAS)[Name]>;

@@ -1,46 +1,48 @@
 /** The JSON document of `keyval usage` and `GET /usage`, and the choice of the prefixes that it lists. */
+
+import * as v from 'valibot';
 import type { Usage } from '../client/admin/usage-survey.ts';
 import { type Amounts, shareOf, type UsageTree } from '../protocol/usage-tree.ts';
 import { bytesField } from './key-json.ts';
-import type { QUOTA_SHAPES, QuotaDocument } from './quota-json.ts';
-import type { DocumentOf } from './schema.ts';
+import { QUOTA_SCHEMAS, type QuotaDocument } from './quota-json.ts';
+import { count, type DocumentOf, flag, text, textOrBase64 } from './schema.ts';
 
 export const USAGE_LIMIT = { default: 20, max: 200 } as const;
 /** A folder with this share of the keys or bytes is listed at any depth, and regardless of the limit. */
 const LARGE_SHARE = 0.04;
 
-export const USAGE_SHAPES = {
-  /**
-   * The number and size of some keys. The bytes are the lengths of the keys and values, without replicas and overhead.
-   */
-  usageAmounts: { keys: 'count', bytes: 'count', keysWithoutTtl: 'count', bytesWithoutTtl: 'count' },
-  usageRest: { '...': 'usageAmounts', estimated: 'flag' },
-  usagePrefix: {
-    '...': 'usageAmounts',
-    'prefix?': 'text',
-    'prefix64?': 'base64',
-    /** The number of listed prefixes that contain this one. */
-    depth: 'count',
-    /** True if the amounts may be too low. */
-    estimated: 'flag',
-  },
-  usageKey: { 'key?': 'text', 'key64?': 'base64', bytes: 'count', hasTtl: 'flag', truncated: 'flag' },
-  usageGap: { node: 'text | null', partitions: 'count', code: 'text', message: 'text' },
-  Usage: {
-    total: 'usageAmounts',
-    /** The listed prefixes. The largest comes first, and each is followed by its large subfolders. */
-    prefixes: 'usagePrefix[]',
-    /** The keys that have none of the listed prefixes. */
-    other: 'usageRest',
-    largestKeys: 'usageKey[]',
-    complete: 'flag',
-    missing: 'usageGap[]',
-    /** The quotas that apply to keys with the prefix, if the caller may read their prefixes. Absent if there are none. */
-    'quotas?': 'Quota[]',
-  },
-} as const;
+/**
+ * The number and size of some keys. The bytes are the lengths of the keys and values, without replicas and overhead.
+ */
+const usageAmounts = v.object({ keys: count, bytes: count, keysWithoutTtl: count, bytesWithoutTtl: count });
+const usageRest = v.object({ ...usageAmounts.entries, estimated: flag });
+const usagePrefix = v.object({
+  ...usageAmounts.entries,
+  ...textOrBase64('prefix'),
+  /** The number of listed prefixes that contain this one. */
+  depth: count,
+  /** True if the amounts may be too low. */
+  estimated: flag,
+});
+const usageKey = v.object({ ...textOrBase64('key'), bytes: count, hasTtl: flag, truncated: flag });
+const usageGap = v.object({ node: v.nullable(text), partitions: count, code: text, message: text });
 
-export type UsageDocument = DocumentOf<typeof USAGE_SHAPES & typeof QUOTA_SHAPES, 'Usage'>;
+export const USAGE_SCHEMAS = {
+  Usage: v.object({
+    total: usageAmounts,
+    /** The listed prefixes. The largest comes first, and each is followed by its large subfolders. */
+    prefixes: v.array(usagePrefix),
+    /** The keys that have none of the listed prefixes. */
+    other: usageRest,
+    largestKeys: v.array(usageKey),
+    complete: flag,
+    missing: v.array(usageGap),
+    /** The quotas that apply to keys with the prefix, if the caller may read their prefixes. Absent if there are none. */
+    quotas: v.exactOptional(v.array(QUOTA_SCHEMAS.Quota)),
+  }),
+};
+
+export type UsageDocument = DocumentOf<typeof USAGE_SCHEMAS.Usage>;
 type UsagePrefix = UsageDocument['prefixes'][number];
 
 /** Returns the document with the `limit` largest folders directly below the prefix, and all large ones. */

@@ -1,41 +1,41 @@
 /** The JSON form of the updates of watches and subscriptions. `keyval watch` shares the former with HTTP. */
+
+import * as v from 'valibot';
 import type { SubscriptionUpdate } from '../client/watch/subscription.ts';
 import type { EventCause, WatchEvent, WatchUpdate } from '../client/watch/updates.ts';
 import { bytesField } from './key-json.ts';
-import type { DocumentOf } from './schema.ts';
+import { count, type DocumentOf, digits, flag, text, textOrBase64 } from './schema.ts';
 
-export const WATCH_SHAPES = {
-  WatchUpdate: {
-    type: ['reset', 'changes', 'synced', 'stale'],
-    cursor: 'text',
-    'reason?': ['start', 'lagged', 'data-loss'],
-    'isLagging?': 'flag',
-    'events?': 'event[]',
-  },
-  event: {
-    type: ['put', 'delete'],
-    'key?': 'text',
-    'key64?': 'base64',
-    'value?': 'text',
-    'value64?': 'base64',
-    'size?': 'count',
-    revision: 'digits',
-    cause: ['write', 'list', 'delete', 'expire', 'evict', 'release'],
-  },
-  SubscriptionUpdate: {
-    type: ['live', 'message', 'gap', 'stale'],
-    cursor: 'text',
-    'reason?': ['lagged', 'data-loss'],
-    'channel?': 'text',
-    'channel64?': 'base64',
-    'value?': 'text',
-    'value64?': 'base64',
-    'revision?': 'digits',
-  },
-  Published: { revision: 'digits' },
-} as const;
+const event = v.object({
+  type: v.picklist(['put', 'delete']),
+  ...textOrBase64('key'),
+  ...textOrBase64('value'),
+  size: v.exactOptional(count),
+  revision: digits,
+  cause: v.picklist(['write', 'list', 'delete', 'expire', 'evict', 'release']),
+});
 
-export type WatchJson<Name> = DocumentOf<typeof WATCH_SHAPES, Name>;
+export const WATCH_SCHEMAS = {
+  WatchUpdate: v.object({
+    type: v.picklist(['reset', 'changes', 'synced', 'stale']),
+    cursor: text,
+    reason: v.exactOptional(v.picklist(['start', 'lagged', 'data-loss'])),
+    isLagging: v.exactOptional(flag),
+    events: v.exactOptional(v.array(event)),
+  }),
+  event,
+  SubscriptionUpdate: v.object({
+    type: v.picklist(['live', 'message', 'gap', 'stale']),
+    cursor: text,
+    reason: v.exactOptional(v.picklist(['lagged', 'data-loss'])),
+    ...textOrBase64('channel'),
+    ...textOrBase64('value'),
+    revision: v.exactOptional(digits),
+  }),
+  Published: v.object({ revision: digits }),
+};
+
+export type WatchJson<Name extends keyof typeof WATCH_SCHEMAS> = DocumentOf<(typeof WATCH_SCHEMAS)[Name]>;
 
 export function watchUpdateToJson(update: WatchUpdate<Uint8Array>): WatchJson<'WatchUpdate'> {
   return update.type === 'changes' ? { ...update, events: update.events.map(watchEventToJson) } : update;

@@ -1,9 +1,11 @@
 /** Handles `POST /limits/NAME`, which calls the rate limiter that Node.js and Redis clients also use (C27). */
+
+import * as v from 'valibot';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { DURATION_MS_MAX } from '../client/recipes/names.ts';
 import type { RateLimiterOptions } from '../client/recipes/rate-limiter.ts';
 import type { RateLimitJson } from '../documents/limit-json.ts';
-import { PRIMITIVES } from '../documents/schema.ts';
+import { count, positiveCount, text } from '../documents/schema.ts';
 import { usage } from '../errors.ts';
 import { LIMIT_ACTIONS, type LimitRequest, prepareLimitCall } from '../gateway/limits.ts';
 import { RATE_FIELD_MAX } from '../protocol/token-bucket.ts';
@@ -12,20 +14,17 @@ import { type Call, requireEmptyBody } from './call.ts';
 import { sendJson } from './responses.ts';
 import type { Route } from './routes.ts';
 
-const { text, count } = PRIMITIVES;
-const positive = { ...count, minimum: 1 };
-
 const parameters = {
   id: { schema: text, description: 'Whose calls are counted, such as a user name.', required: true },
-  limit: { schema: positive, description: 'How much each ID may consume per window.', required: true },
-  windowMs: { schema: positive, description: 'The length of a window in milliseconds.', required: true },
-  algorithm: { schema: { enum: ['fixed-window', 'token-bucket'] }, description: 'The default is fixed-window.' },
-  capacity: { schema: positive, description: 'The number of tokens in a full bucket; default limit.' },
+  limit: { schema: positiveCount, description: 'How much each ID may consume per window.', required: true },
+  windowMs: { schema: positiveCount, description: 'The length of a window in milliseconds.', required: true },
+  algorithm: { schema: v.picklist(['fixed-window', 'token-bucket']), description: 'The default is fixed-window.' },
+  capacity: { schema: positiveCount, description: 'The number of tokens in a full bucket; default limit.' },
   cost: {
     schema: count,
     description: 'The cost of the call; default 1. settle requires the real cost, which may be 0.',
   },
-  action: { schema: { enum: LIMIT_ACTIONS }, description: 'The default is consume.' },
+  action: { schema: v.picklist(LIMIT_ACTIONS), description: 'The default is consume.' },
   receipt: { schema: text, description: 'For settle, the receipt that reserve has returned.' },
 } as const;
 

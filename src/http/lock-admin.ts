@@ -5,6 +5,7 @@
  * safe to repeat. Listings show a permit with the mode `concurrent-write`, and a read lock with `protected-read`.
  */
 
+import * as v from 'valibot';
 import type { ClusterAdmin } from '../client/admin/cluster-admin.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { bytesField } from '../documents/key-json.ts';
@@ -16,7 +17,7 @@ import {
   lossDocument,
   missingNodes,
 } from '../documents/lock-json.ts';
-import { PRIMITIVES } from '../documents/schema.ts';
+import { digits, limitUpTo, text } from '../documents/schema.ts';
 import { type KeyvalError, usage } from '../errors.ts';
 import { queryAllowanceMs } from '../node/peers/peer.ts';
 import { LOCKS_LISTED_MAX } from '../protocol/lock-facts.ts';
@@ -42,8 +43,7 @@ const REUSE_MS_PER_EDGE = 1;
 const REUSE_MS_MAX = 10_000;
 const NO_PREFIX: Buffer = Buffer.alloc(0);
 
-const { count, digits, text } = PRIMITIVES;
-const limitSchema = { ...count, minimum: 1, maximum: LOCKS_LISTED_MAX, default: LOCKS_DEFAULT_LIMIT };
+const limitSchema = limitUpTo(LOCKS_LISTED_MAX, LOCKS_DEFAULT_LIMIT);
 const prefixParameter = { schema: text, description: 'Includes only the locks whose key starts with this prefix.' };
 
 /** The rows of the route table for `/locks`. The read routes accept `lock` or `admin`, which their handlers check. */
@@ -57,7 +57,7 @@ export const lockAdminRoutes: Readonly<Record<string, Methods>> = {
       parameters: {
         prefix: prefixParameter,
         search: {
-          schema: { ...text, maxLength: SEARCH_LENGTH_MAX },
+          schema: v.pipe(text, v.maxLength(SEARCH_LENGTH_MAX)),
           description: 'Lists only the locks with this text in the key, a label or a client name, ignoring case.',
         },
         limit: { schema: limitSchema, description: 'The maximum number of locks to return.' },

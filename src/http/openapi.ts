@@ -1,20 +1,19 @@
-/** Generates the OpenAPI 3.1 document of the HTTP API from the route table and the shapes in documents/. */
+/** Generates the OpenAPI 3.1 document of the HTTP API from the route table and the schemas in documents/. */
 
 import { type ConversionConfig, toJsonSchemaDefs } from '@valibot/to-json-schema';
-import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
-import { ATOMIC_SHAPES, TRANSACTION_SCHEMAS } from '../documents/atomic-json.ts';
-import { ERROR_SHAPES } from '../documents/error-json.ts';
-import { KEY_DETAIL_SHAPES, KEY_SHAPES } from '../documents/key-json.ts';
-import { LIMIT_SHAPES } from '../documents/limit-json.ts';
-import { LOCK_SHAPES } from '../documents/lock-json.ts';
-import { QUOTA_SHAPES } from '../documents/quota-json.ts';
-import { SCHEDULE_SHAPES } from '../documents/schedule-json.ts';
-import { componentsOf, PRIMITIVES, schemaOf } from '../documents/schema.ts';
-import { STATUS_SHAPES, WARNING_SEVERITIES } from '../documents/status-json.ts';
-import { TOP_SHAPES } from '../documents/top-json.ts';
-import { USAGE_SHAPES } from '../documents/usage-json.ts';
-import { WATCH_SHAPES } from '../documents/watch-json.ts';
-import { codes } from '../errors.ts';
+import * as v from 'valibot';
+import { ATOMIC_SCHEMAS } from '../documents/atomic-json.ts';
+import { ERROR_SCHEMAS } from '../documents/error-json.ts';
+import { KEY_SCHEMAS } from '../documents/key-json.ts';
+import { LIMIT_SCHEMAS } from '../documents/limit-json.ts';
+import { LOCK_SCHEMAS } from '../documents/lock-json.ts';
+import { QUOTA_SCHEMAS } from '../documents/quota-json.ts';
+import { SCHEDULE_SCHEMAS } from '../documents/schedule-json.ts';
+import { count, digits, flag, limitUpTo, positive, positiveCount, text } from '../documents/schema.ts';
+import { STATUS_SCHEMAS } from '../documents/status-json.ts';
+import { TOP_SCHEMAS } from '../documents/top-json.ts';
+import { USAGE_SCHEMAS } from '../documents/usage-json.ts';
+import { WATCH_SCHEMAS } from '../documents/watch-json.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
 
 export interface RouteDescription {
@@ -33,12 +32,24 @@ export interface RouteDescription {
   readonly watch?: RouteDescription;
 }
 
-type Fields = Readonly<
-  Record<string, { readonly schema: object; readonly description: string; readonly required?: boolean }>
->;
+type Field = { readonly schema: v.GenericSchema; readonly description: string; readonly required?: boolean };
+type Fields = Readonly<Record<string, Field>>;
 
-const { text, flag, count, digits, positive } = PRIMITIVES;
-const valueType = schemaOf(KEY_SHAPES.row['type?']);
+const DOCUMENTS = [
+  ERROR_SCHEMAS,
+  ATOMIC_SCHEMAS,
+  WATCH_SCHEMAS,
+  KEY_SCHEMAS,
+  LOCK_SCHEMAS,
+  LIMIT_SCHEMAS,
+  SCHEDULE_SCHEMAS,
+  USAGE_SCHEMAS,
+  QUOTA_SCHEMAS,
+  TOP_SCHEMAS,
+  STATUS_SCHEMAS,
+];
+
+const valueType = KEY_SCHEMAS.row.entries.type;
 
 const parameters: Fields = {
   offset: { schema: count, description: 'The number of matching entries to skip.' },
@@ -52,7 +63,7 @@ const parameters: Fields = {
     description: 'The prefix of the keys or channels. In a path, it includes the trailing slash.',
   },
   local: { schema: flag, description: "Reads only from this node's replicas, which may be stale." },
-  ttlMs: { schema: { ...count, minimum: 1 }, description: 'Time to live in milliseconds.' },
+  ttlMs: { schema: positiveCount, description: 'Time to live in milliseconds.' },
   persist: { schema: flag, description: 'Removes the time to live.' },
   strict: { schema: flag, description: 'Responds with 404 if there was nothing to delete.' },
   all: {
@@ -62,7 +73,7 @@ const parameters: Fields = {
   },
   overwrite: { schema: flag, description: 'Replaces the value if the key exists.' },
   limit: {
-    schema: { ...count, minimum: 1, maximum: LIMIT_MAX, default: DEFAULT_LIMIT },
+    schema: limitUpTo(LIMIT_MAX, DEFAULT_LIMIT),
     description: 'The maximum number of entries to return.',
   },
   from: { schema: text, description: 'Lists only this key and greater ones.' },
@@ -94,7 +105,7 @@ const parameters: Fields = {
     description: 'How long to wait for the lock, in milliseconds or as a duration such as 30s; default 0, at most 1h.',
   },
   lease: { schema: text, description: 'How long the lock lasts without renewal, 100ms to 60s; default 10s.' },
-  mode: { schema: { enum: ['exclusive', 'read'] }, description: 'Readers share the lock; default exclusive.' },
+  mode: { schema: v.picklist(['exclusive', 'read']), description: 'Readers share the lock; default exclusive.' },
   label: { schema: text, description: 'A text of up to 255 bytes that lock listings show with the request.' },
   session: { schema: text, description: 'An alternative to the Lock-Session header.' },
   'Lock-Session': { schema: text, description: 'The session returned when the lock was acquired.' },
@@ -123,7 +134,7 @@ const headers: Fields = {
   Link: { schema: text, description: 'The URL of the next page, if there is one.' },
   Allow: { schema: text, description: 'With 405: the methods that the target supports.' },
   Location: { schema: text, description: 'The URL of the created key, unless it is longer than 8,000 characters.' },
-  'X-Accel-Buffering': { schema: { enum: ['no'] }, description: 'Stops nginx from buffering server-sent events.' },
+  'X-Accel-Buffering': { schema: v.picklist(['no']), description: 'Stops nginx from buffering server-sent events.' },
   'Retry-After': { schema: count, description: 'The number of seconds to wait before retrying.' },
 };
 
@@ -196,7 +207,7 @@ export function openApi(
     },
     components: {
       schemas: schemas(),
-      headers,
+      headers: Object.fromEntries(Object.entries(headers).map(([name, header]) => [name, fieldOf(header)])),
       securitySchemes: {
         basic: { type: 'http', scheme: 'basic' },
         bearer: { type: 'http', scheme: 'bearer', bearerFormat: 'NAME:PASSWORD, or :SECRET' },
@@ -207,26 +218,16 @@ export function openApi(
 }
 
 function schemas(): object {
-  return {
-    ...componentsOf({ ...ERROR_SHAPES, code: Object.keys(codes) }),
-    ...toJsonSchemaDefs(TRANSACTION_SCHEMAS, CONVERSION),
-    ...componentsOf(ATOMIC_SHAPES),
-    ...componentsOf(WATCH_SHAPES),
-    ...componentsOf(KEY_SHAPES),
-    ...componentsOf(LOCK_SHAPES),
-    ...componentsOf(LIMIT_SHAPES),
-    ...componentsOf(SCHEDULE_SHAPES),
-    ...componentsOf({ ...USAGE_SHAPES, ...QUOTA_SHAPES }),
-    ...componentsOf(TOP_SHAPES),
-    ...componentsOf({
-      ...STATUS_SHAPES,
-      ...QUOTA_SHAPES,
-      warningCode: Object.keys(WARNING_SEVERITIES),
-      evictionPolicy: EVICTION_POLICIES,
-    }),
-    ...componentsOf(KEY_DETAIL_SHAPES),
-    Description: { type: 'object' },
-  };
+  const components = DOCUMENTS.flatMap(Object.entries).filter(([name]) => /^[A-Z]/.test(name));
+  return { ...toJsonSchemaDefs(Object.fromEntries(components), CONVERSION), Description: { type: 'object' } };
+}
+
+function jsonSchemaOf(schema: v.GenericSchema): object {
+  return toJsonSchemaDefs({ schema }, CONVERSION).schema;
+}
+
+function fieldOf(field: Field): object {
+  return { ...field, schema: jsonSchemaOf(field.schema) };
 }
 
 type Entry = readonly [target: string, methods: Readonly<Record<string, RouteDescription>>];
@@ -270,7 +271,7 @@ function parametersIn(location: string, names: readonly string[], own: Fields = 
     name,
     in: location,
     required: location === 'path',
-    ...(own[name] ?? parameters[name]),
+    ...fieldOf((own[name] ?? parameters[name]) as Field),
   }));
 }
 
@@ -307,9 +308,9 @@ function contentOf(kind: string): object {
   if (kind === 'events' || kind === 'messages') {
     const update = kind === 'events' ? 'WatchUpdate' : 'SubscriptionUpdate';
     const description = `Server-sent events whose data is a ${update}, or an Error in a final event named error.`;
-    return { 'text/event-stream': { schema: { ...text, description } } };
+    return { 'text/event-stream': { schema: { type: 'string', description } } };
   }
   if (kind !== 'form') return { 'application/json': { schema: { $ref: `#/components/schemas/${kind}` } } };
-  const form = { schema: schemaOf({ key: 'text', value: 'text' }) };
+  const form = { schema: jsonSchemaOf(v.object({ key: text, value: text })) };
   return { 'application/x-www-form-urlencoded': form, 'multipart/form-data': form };
 }

@@ -2,7 +2,7 @@
  * The table of all authenticated HTTP routes. It drives request dispatch, permission checks and the OpenAPI document.
  */
 
-import { PRIMITIVES } from '../documents/schema.ts';
+import { digits, flag, limitUpTo, text } from '../documents/schema.ts';
 import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/admin/metrics-text.ts';
 import { PERMITS_MAX } from '../protocol/write.ts';
@@ -132,8 +132,8 @@ const history: Methods = {
     serve: getHistory,
     query: ['revision', 'values'],
     parameters: {
-      revision: { schema: PRIMITIVES.digits, description: 'Returns the saved value of this revision as raw bytes.' },
-      values: { schema: PRIMITIVES.flag, description: 'Adds values of up to 64 KiB each, and 1 MiB in total.' },
+      revision: { schema: digits, description: 'Returns the saved value of this revision as raw bytes.' },
+      values: { schema: flag, description: 'Adds values of up to 64 KiB each, and 1 MiB in total.' },
     },
     responses: { 200: 'versions', 404: 'Error' },
   },
@@ -146,7 +146,7 @@ const rollback: Methods = {
     serve: postRollback,
     query: ['to'],
     parameters: {
-      to: { schema: PRIMITIVES.digits, required: true, description: 'The revision to restore. 0 deletes the key.' },
+      to: { schema: digits, required: true, description: 'The revision to restore. 0 deletes the key.' },
     },
     headers: [...CONDITION, ...FENCE],
     responses: { 200: 'RolledBack', 404: 'Error', 412: 'Error' },
@@ -167,7 +167,7 @@ const lock: Methods = {
     query: ['wait', 'lease', 'mode', 'limit', 'label'],
     parameters: {
       limit: {
-        schema: { type: 'integer', minimum: 1, maximum: PERMITS_MAX },
+        schema: limitUpTo(PERMITS_MAX),
         description: 'Acquires one permit of a semaphore that admits this many holders.',
       },
     },
@@ -187,7 +187,7 @@ const limiter: Methods = { POST: limitRoute };
 const subscribed = {
   right: 'read',
   query: ['after'],
-  parameters: { after: { schema: { type: 'string' }, description: 'The cursor to resume after.' } },
+  parameters: { after: { schema: text, description: 'The cursor to resume after.' } },
   headers: ['Last-Event-ID'],
   responses: { 200: 'messages' },
 } as const;
@@ -370,8 +370,8 @@ export function isStreamTarget(path: string, search: string): boolean {
 }
 
 async function metrics(call: Call): Promise<void> {
-  const text = metricsText(call.node, call.caller, await recentSchedules(call));
-  sendBytes(call.exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(text));
+  const body = metricsText(call.node, call.caller, await recentSchedules(call));
+  sendBytes(call.exchange, 200, 'text/plain; version=0.0.4; charset=utf-8', Buffer.from(body));
 }
 
 async function describe({ exchange, node }: Call): Promise<void> {

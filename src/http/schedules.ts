@@ -16,7 +16,7 @@ import { formatKey } from '../client/input/key-in-errors.ts';
 import { nameProblem } from '../client/recipes/names.ts';
 import { scheduleKeys } from '../client/recipes/schedule-state.ts';
 import type { ScheduleJson } from '../documents/schedule-json.ts';
-import { PRIMITIVES } from '../documents/schema.ts';
+import { count, flag, text } from '../documents/schema.ts';
 import { KeyvalError, usage } from '../errors.ts';
 import { LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import { auditAction, auditWrite } from './audit.ts';
@@ -26,13 +26,13 @@ import { sendError, sendJson } from './responses.ts';
 import type { Methods } from './routes.ts';
 
 const parameters = {
-  name: { schema: PRIMITIVES.text, required: true, description: 'The full name of the schedule.' },
+  name: { schema: text, required: true, description: 'The full name of the schedule.' },
   scheduledAtMs: {
-    schema: PRIMITIVES.count,
+    schema: count,
     description: 'The Unix time of the failed or missed occurrence to run, in milliseconds; default: the current time.',
   },
   force: {
-    schema: PRIMITIVES.flag,
+    schema: flag,
     description: 'Runs the occurrence although no record shows whether it has succeeded.',
   },
 };

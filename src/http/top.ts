@@ -1,7 +1,10 @@
 /** Serves `GET /top`, and classifies HTTP requests for its samples. */
+
+import * as v from 'valibot';
 import { sampleCluster } from '../client/admin/top.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { bytesField } from '../documents/key-json.ts';
+import { limitUpTo, text } from '../documents/schema.ts';
 import type { TopJson } from '../documents/top-json.ts';
 import { usage } from '../errors.ts';
 import { SUPERUSER } from '../node/access/access.ts';
@@ -20,10 +23,10 @@ export const topRoute: Route = {
   serve: getTop,
   query: ['duration', 'by', 'limit'],
   parameters: {
-    duration: { schema: { type: 'string' }, description: 'How long to sample, 100ms to 30s; default 2s.' },
-    by: { schema: { enum: TOP_ORDERS }, description: 'The requests to sort by; default all.' },
+    duration: { schema: text, description: 'How long to sample, 100ms to 30s; default 2s.' },
+    by: { schema: v.picklist(TOP_ORDERS), description: 'The requests to sort by; default all.' },
     limit: {
-      schema: { type: 'integer', minimum: 1, maximum: TOP_LIMIT.max, default: TOP_LIMIT.default },
+      schema: limitUpTo(TOP_LIMIT.max, TOP_LIMIT.default),
       description: 'The maximum number of rows in each list.',
     },
   },

@@ -1,6 +1,6 @@
 /** Serves `GET /usage`. Like a listing, it requires the `read` permission for the entire prefix. */
 import { quotasOfUsage } from '../client/admin/quota-use.ts';
-import { PRIMITIVES } from '../documents/schema.ts';
+import { limitUpTo, text } from '../documents/schema.ts';
 import { USAGE_LIMIT, usageDocument } from '../documents/usage-json.ts';
 import { type Call, requirePermission } from './call.ts';
 import { sendJson } from './responses.ts';
@@ -13,9 +13,9 @@ export const usageRoute: Route = {
   serve: getUsage,
   query: ['prefix', 'delimiters', 'limit'],
   parameters: {
-    delimiters: { schema: PRIMITIVES.text, description: 'Each of these bytes ends a folder; default: /:' },
+    delimiters: { schema: text, description: 'Each of these bytes ends a folder; default: /:' },
     limit: {
-      schema: { type: 'integer', minimum: 1, maximum: USAGE_LIMIT.max, default: USAGE_LIMIT.default },
+      schema: limitUpTo(USAGE_LIMIT.max, USAGE_LIMIT.default),
       description: 'The number of top-level folders to list. Large folders are always listed.',
     },
   },

@@ -1,36 +1,26 @@
 import test from 'ava';
-import { componentsOf, type DocumentOf, PRIMITIVES, schemaOf } from '../../src/documents/schema.ts';
+import * as v from 'valibot';
+import { bytesField } from '../../src/documents/key-json.ts';
+import { type DocumentOf, text, textOrBase64 } from '../../src/documents/schema.ts';
 
-const SHAPES = {
-  named: { name: 'text', 'note?': 'text' },
-  state: ['up', 'down'],
-  Member: { '...': 'named', state: 'state | null' },
-  Group: { members: 'Member[]' },
-} as const;
+const member = v.object({ ...textOrBase64('name'), state: v.nullable(v.picklist(['up', 'down'])) });
+const group = v.object({ title: text, members: v.array(member) });
 
-test('componentsOf() generates a JSON Schema for each named type, with $ref links between them', (t) => {
-  const { text } = PRIMITIVES;
-  const state = { oneOf: [{ enum: ['up', 'down'] }, { type: 'null' }] };
-  const members = { type: 'array', items: { $ref: '#/components/schemas/Member' } };
-  t.deepEqual(componentsOf(SHAPES), {
-    Member: { type: 'object', required: ['name', 'state'], properties: { name: text, state, note: text } },
-    Group: { type: 'object', required: ['members'], properties: { members } },
-  });
+test('textOrBase64() declares the fields that bytesField() writes for text and for binary data', (t) => {
+  for (const bytes of [Buffer.from('é'), Buffer.of(0xff)]) {
+    const document = { ...bytesField('name', bytes), state: null };
+    t.deepEqual(v.parse(member, document), document);
+  }
+  t.false(v.is(member, { name64: 'é', state: null }));
 });
 
-test('schemaOf() throws on a reference to an unknown type name', (t) => {
-  t.throws(() => schemaOf({ members: 'Membre[]' }, SHAPES), { message: 'the table has no shape named Membre' });
-});
-
-// The type check verifies that `DocumentOf` accepts exactly the documents of a shape.
-type Group = DocumentOf<typeof SHAPES, 'Group'>;
-void ({
-  members: [
-    { name: 'a', state: null },
-    { name: 'b', state: 'up', note: '' },
-  ],
-} satisfies Group);
-// @ts-expect-error: the included field `name` is required.
-void ({ members: [{ state: 'up' }] } satisfies Group);
+// The type check verifies that `DocumentOf` accepts exactly the documents of a schema.
+type Group = DocumentOf<typeof group>;
+const members = [{ state: null }, { name: 'b', state: 'up' }] as const;
+void ({ title: '', members } satisfies Group);
+// @ts-expect-error: `title` is required.
+void ({ members } satisfies Group);
 // @ts-expect-error: `state` has only two values.
-void ({ members: [{ name: 'a', state: 'gone' }] } satisfies Group);
+void ({ title: '', members: [{ state: 'gone' }] } satisfies Group);
+// @ts-expect-error: an optional field is absent, and never undefined.
+void ({ title: '', members: [{ name64: undefined, state: null }] } satisfies Group);
