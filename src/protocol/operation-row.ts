@@ -52,8 +52,8 @@ export interface OperationSpec {
   readonly permission: Permission;
   /**
    * The protocol version that added the request, unless every supported version has it. The client requires it of the
-   * node that it sends to. For a write, the node also requires it of the whole cluster, because every replica must apply
-   * the entry.
+   * node that it sends to. For a write, the node also requires it of the whole cluster, because every replica must
+   * apply the entry.
    */
   readonly minVersion?: number;
   /** The opcode of the successful reply, or null if the request has no reply of its own. */

@@ -68,10 +68,3 @@ export function isQueued(bytes: Uint8Array, end: number, index: number): boolean
 export function clearQueued(body: Uint8Array): void {
   body.fill(0, body.length - QUEUED_BYTES);
 }
-
-/** Removes the turn from the MGET body in `bytes[start, end)`, for an older node. Returns the new end of the body. */
-export function removeTurn(bytes: Uint8Array, start: number, end: number): number {
-  const operationsEnd = operationsEndOf(bytes, start, end);
-  bytes[start + READ_FLAGS] = (bytes[start + READ_FLAGS] as number) & ~TurnFlag.mask;
-  return operationsEnd;
-}

@@ -217,11 +217,6 @@ export function hasFlag(bytes: Uint8Array, start: number, flag: number): boolean
   return ((bytes[start + WRITE_FLAGS] as number) & flag) !== 0;
 }
 
-/** Clears `onlyAttempt` in a request that is forwarded to a node older than version 5. */
-export function clearOnlyAttempt(bytes: Uint8Array, start: number): void {
-  bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) & ~WriteFlag.onlyAttempt;
-}
-
 /** Returns the offset at which the key of a write request ends. */
 export function keyEndOf(bytes: Uint8Array, start: number): number {
   return start + WRITE_KEY + readU16(bytes, start + WRITE_KEY_LENGTH);
