@@ -15,9 +15,10 @@ const CLUSTERS = [
   ['0.5.0 that hold version 8', '6f80eaa', { KEYVAL_HOLD_VERSION: '8' }],
 ] as const;
 const REPLACEMENTS = [
-  { name: 'one node', count: 1, forget: false },
-  { name: 'two of three nodes', count: 2, forget: false },
-  { name: 'a node with an empty directory', count: 1, forget: true },
+  { name: 'one node', count: 1, launch: {} },
+  // Without a hold of their own, these two are a majority that would like to raise the version.
+  { name: 'two of three nodes', count: 2, launch: { env: {} } },
+  { name: 'a node with an empty directory', count: 1, launch: { forget: true } },
 ] as const;
 
 for (const [name, commit, env] of CLUSTERS)
@@ -38,13 +39,13 @@ for (const [name, commit, env] of CLUSTERS)
           (await client.admin().partitions()).every(({ inSync }) => inSync.length === 3);
         await until(isInSync, { goal: 'all replicas are in sync', timeoutMs: 60_000, intervalMs: 100 });
       };
-      for (const { name, count, forget } of REPLACEMENTS) {
+      for (const { name, count, launch } of REPLACEMENTS) {
         const replaced = stored.cluster.nodes.slice(0, count);
         const expectExit = async (node: ClusterNode): Promise<void> => {
-          node.launch({ ...stored.launchOf(present), forget });
+          node.launch({ ...stored.launchOf(present), ...launch });
           t.regex(`${await node.untilReady()}`, /exited: code 1$/, `${name}: ${node.logTail()}`);
           t.regex(node.logLines().join('\n'), /KV_VERSION.*0\.5\.0.*stop all nodes/, name);
-          t.log(`${name}: ${node.logLines().at(-1)}`);
+          t.log(`${name}: ${node.logLines().find((line) => line.includes('KV_VERSION'))}`);
         };
         await untilInSync();
         for (const node of replaced) await node.signal('SIGTERM');

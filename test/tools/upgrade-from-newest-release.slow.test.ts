@@ -1,9 +1,11 @@
 /** The upgrade from the newest release and the way back to it. `npm run upgrade` covers more stores. Port 29820. */
 import { loopbackAddresses } from '../../tools/cluster/addresses.ts';
+import { compareCommands } from '../../tools/upgrade/commands.ts';
 import { upgradeAndRollBack } from '../../tools/upgrade/rolling.ts';
 import { openStores } from '../../tools/upgrade/stores.ts';
 import { present, released } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
+import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 
 const test = needs('git-history').serial;
@@ -20,6 +22,13 @@ test('a rolling upgrade and its rollback fail no call of the clients and the com
     checks.filter(({ held }) => !held),
     [],
   );
+});
+
+test('the released command works with a current node, and the current command prints all that it prints', async (t) => {
+  t.timeout(180_000);
+  await using release = await released();
+  const { address } = await readyNode(t);
+  t.deepEqual(await compareCommands(release, { KEYVAL_ENDPOINTS: address }), []);
 });
 
 test('after a rollback, the release opens the directory, the store and the backups of a killed node', async (t) => {

@@ -1,6 +1,6 @@
 /**
  * The data that any release has stored opens after all its nodes have stopped. The tests start together, because a
- * forced recovery must wait for 32 s, but only one of them works at a time.
+ * cluster waits 32 s for missing nodes, but only one of them works at a time.
  */
 import { cpSync, globSync, readFileSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -61,13 +61,24 @@ function saveDirectories(t: ExecutionContext, { cluster }: StoredCluster): () =>
   };
 }
 
+/** Waits until the cluster has given up on a missing node, and every partition has a primary again. */
+async function untilLoaded(stored: StoredCluster): Promise<void> {
+  await using client = await stored.connect(present);
+  const isLoaded = async (): Promise<boolean> =>
+    (await client.admin().views()).some(
+      (view) => 'answer' in view && view.answer.cluster?.partitions.withoutPrimary === 0,
+    );
+  await sleep(ALL_STOPPED_MS);
+  await until(isLoaded, { goal: 'every partition has a primary', timeoutMs: 180_000, intervalMs: 1000 });
+}
+
 /** Starts only the first node in `version`, and makes it the survivor of a forced recovery. */
 async function recover(stored: StoredCluster, version: Version): Promise<void> {
   const survivor = stored.cluster.node(0);
   survivor.launch(stored.launchOf(version));
   await Promise.race([sleep(ALL_STOPPED_MS), survivor.untilExit()]);
   await using client = await stored.connect(version);
-  // `recover` has this name in the first build.
+  // The oldest releases call it `reform`.
   const admin = client.admin();
   const force = (admin.recover ?? Reflect.get(admin, 'reform')).bind(admin);
   const isAllowed = async (): Promise<boolean> => (await force(survivor.address, true)).obstacle === null;
@@ -94,8 +105,9 @@ for (const commit of RELEASES) {
     });
     const { nodes } = stored.cluster;
     const putBack = saveDirectories(t, stored);
+    for (const node of nodes.slice(0, 2)) node.launch(stored.launchOf(present));
+    await untilLoaded(stored);
     await inTurn(async () => {
-      await Promise.all(nodes.slice(0, 2).map((node) => node.start(stored.launchOf(present))));
       t.deepEqual(await stored.changes(), [], 'without the third node');
       await stored.cluster.node(2).start(stored.launchOf(present));
       t.deepEqual(await stored.changes(), [], 'after the third node has returned');

@@ -1,7 +1,6 @@
 /** Checks that scripts which use the `keyval` command of a release keep working, with that command and the current one. */
 
 import { execFile } from 'node:child_process';
-import { type Check, expectNone } from '../chaos/check.ts';
 import { programEntry } from '../cluster/checkout.ts';
 import { present, type Version } from './versions.ts';
 
@@ -50,13 +49,15 @@ export async function runCommands({ root }: Version, variables: Environment): Pr
   return results;
 }
 
-/** Checks that the current `keyval` command ends and prints as the released one did in `before`. */
-export async function compareCommands(before: readonly Result[], variables: Environment): Promise<Check> {
-  const found = (await runCommands(present, variables)).flatMap(({ stdout, failures }, index) => {
-    const missing = missingIn(before[index]?.stdout ?? '', stdout);
-    return missing === null ? failures : [...failures, `keyval ${COMMANDS[index]?.[0]} ${missing}`];
+/** Runs the released and the current `keyval` command, and lists the failures and what the current one does not print. */
+export async function compareCommands(released: Version, variables: Environment): Promise<string[]> {
+  const before = await runCommands(released, variables);
+  const after = await runCommands(present, variables);
+  const omissions = COMMANDS.flatMap(([command], index) => {
+    const missing = missingIn((before[index] as Result).stdout, (after[index] as Result).stdout);
+    return missing === null ? [] : [`keyval ${command} ${missing}`];
   });
-  return expectNone(`${COMMANDS.length} commands end and print as in the release`, found);
+  return [...[...before, ...after].flatMap(({ failures }) => failures), ...omissions];
 }
 
 /**

@@ -17,7 +17,7 @@ import { PARTITIONS, type Say, Scene } from '../chaos/scene.ts';
 import { nodeEntry } from '../cluster/checkout.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { rounded } from '../figures.ts';
-import { compareCommands, runCommands } from './commands.ts';
+import { runCommands } from './commands.ts';
 import { createPreservedState } from './preserved-state.ts';
 import { present, type Version } from './versions.ts';
 
@@ -71,12 +71,11 @@ export async function upgradeAndRollBack(released: Version, options: RollingOpti
   const loads = [releasedLoad, scene.load];
   await Promise.all(loads.map((load) => load.begin()));
 
-  const before = await runCommands(released, variables);
-  const [upgrading] = await Promise.all([runCommands(released, variables), restartAs(present, scene, options)]);
-  const upgraded = await runCommands(released, variables);
-  const comparison = await compareCommands(before, variables);
-  const [rollingBack] = await Promise.all([runCommands(released, variables), restartAs(released, scene, options)]);
-  const commands = [...before, ...upgrading, ...upgraded, ...rollingBack];
+  const commands = [];
+  for (const version of [present, released]) {
+    const [results] = await Promise.all([runCommands(released, variables), restartAs(version, scene, options)]);
+    commands.push(...results);
+  }
 
   const complaints = await programs.end(END_MS_MAX);
   const ends = await Promise.all(loads.map((load) => load.end()));
@@ -92,7 +91,6 @@ export async function upgradeAndRollBack(released: Version, options: RollingOpti
       `${commands.length} runs of the released keyval command: none failed`,
       commands.flatMap(({ failures }) => failures),
     ),
-    comparison,
     expectNone('no complaint of a node or a program', [...complaints, ...scene.cluster.complaints]),
   ];
 }

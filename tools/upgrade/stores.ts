@@ -18,6 +18,8 @@ import { library, present, type Version } from './versions.ts';
 
 /** The lease is short, because a restarted cluster waits for earlier leases to expire. */
 const LEASE_MS = 2000;
+/** This is short too, because a restarted cluster waits that much longer for a missing node. */
+const REPLACE_AFTER_MS = 5000;
 const TIMEOUT_MS = 60_000;
 const CLIENT = { codec: 'buffer', leaseMs: LEASE_MS, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS } as const;
 const ARGS = ['--partitions', '4', '--max-lease', `${LEASE_MS}ms`];
@@ -83,7 +85,7 @@ export class StoredCluster implements AsyncDisposable {
     await using client = await this.connect(this.#writer);
     const admin = client.admin();
     // The first builds cannot change their settings.
-    if (this.#hasStore) await admin.changeSettings({ replaceAfterMs: 3_600_000 });
+    if (this.#hasStore) await admin.changeSettings({ replaceAfterMs: REPLACE_AFTER_MS });
     // The cluster map must differ from the one that the nodes would compute anew.
     if (this.cluster.nodes.length > 1) await admin.transfer(0);
     await this.#untilStored(client);
