@@ -7,7 +7,7 @@
  * missing final newline are accepted.
  */
 import { isUtf8 } from 'node:buffer';
-import { copyBytes } from '../base/bytes.ts';
+import { copyBytes, startsWith } from '../base/bytes.ts';
 import { hashSlot } from '../base/hash-slot.ts';
 import { type WireRowReader, WireRowWriter } from '../base/wire-rows.ts';
 import type { Code } from '../errors.ts';
@@ -74,7 +74,7 @@ export function slotOf(row: WireRowReader): number {
 }
 
 function afterByteOrderMark(text: Uint8Array): number {
-  return BYTE_ORDER_MARK.every((byte, at) => text[at] === byte) ? BYTE_ORDER_MARK.length : 0;
+  return startsWith(text, BYTE_ORDER_MARK) ? BYTE_ORDER_MARK.length : 0;
 }
 
 /**

@@ -6,6 +6,7 @@
  * Losses that leave the buffer stay in an archive, whose capacity the partitions of a node share. Snapshots omit it.
  */
 import { assert } from '../base/assert.ts';
+import { startsWith } from '../base/bytes.ts';
 
 /** The reasons for losing a lock. These numbers are stored in snapshots and must never change. */
 export const LossCause = {
@@ -198,5 +199,5 @@ function truncateText(text: string): string {
 
 /** Returns true if a loss concerns the key `wanted`. A truncated key is compared by its prefix and its full length. */
 function matchesKey({ key, keyLength }: Loss, wanted: Uint8Array): boolean {
-  return keyLength === wanted.length && key.every((byte, at) => byte === wanted[at]);
+  return keyLength === wanted.length && startsWith(wanted, key);
 }

@@ -9,6 +9,7 @@
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../base/byte-reader.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
+import { startsWith } from '../base/bytes.ts';
 import type { Disk, DiskStep } from '../base/ports.ts';
 import type { NodeId } from './messages.ts';
 import { DISK_FORMAT } from './segment.ts';
@@ -68,8 +69,7 @@ export function readIdentity(disk: Disk): Identity | null {
 }
 
 function decodeIdentity(path: string, bytes: Uint8Array): Identity {
-  const magic = bytes.subarray(0, MAGIC.length);
-  if (bytes.length < FORMAT_AT + 2 || magic.some((byte, at) => byte !== MAGIC[at])) {
+  if (bytes.length < FORMAT_AT + 2 || !startsWith(bytes, MAGIC)) {
     throw damaged(path, IDENTITY_FILE, 0, 'the file header is invalid');
   }
   const reader = new ByteReader(bytes, FORMAT_AT, bytes.length - 4);

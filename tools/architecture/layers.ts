@@ -252,6 +252,7 @@ export const layers: readonly Layer[] = [
       'base/history-keys.ts',
       'base/packed-preview.ts',
       'base/printable.ts',
+      'base/quantities.ts',
       'base/raw-text.ts',
       'base/arrays.ts',
     ],

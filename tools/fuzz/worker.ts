@@ -3,6 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { parentPort, workerData } from 'node:worker_threads';
 import { Prng } from '../../src/base/prng.ts';
+import { mebibytesText } from '../../src/base/quantities.ts';
 import { describeError, type Finding } from './finding.ts';
 import { Fuzzer } from './runner.ts';
 import type { Target } from './target.ts';
@@ -50,7 +51,7 @@ function turnsOf(target: Target): (ms: number) => Promise<void> {
     if (growth <= GROWTH_BYTES_MAX) return;
     report({
       kind: 'memory',
-      message: `memory has grown by ${Math.round(growth / 2 ** 20)} MiB`,
+      message: `memory has grown by ${mebibytesText(growth)}`,
       stack: '',
       inputs: [],
     });

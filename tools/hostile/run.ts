@@ -6,6 +6,7 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { mebibytesText } from '../../src/base/quantities.ts';
 import { Certificates } from '../certificates.ts';
 import { judgeHistories } from '../chaos/judging.ts';
 import { loadFailures } from '../chaos/report.ts';
@@ -190,7 +191,7 @@ class AttackRunner implements AsyncDisposable {
       ...loadFailures(recorded, await judgeHistories(recorded.histories)),
       ...honest.errors.map(({ code, count, message }) => `honest clients: ${count} × ${code}: ${message}`),
       ...(honest.p99Ms <= (attack.honestP99Ms ?? HONEST_P99_MS) ? [] : [`honest p99 ${honest.p99Ms.toFixed(1)} ms`]),
-      ...(growthBytes > GROWTH_BYTES ? [`memory grew by ${Math.round(growthBytes / 2 ** 20)} MiB`] : []),
+      ...(growthBytes > GROWTH_BYTES ? [`memory grew by ${mebibytesText(growthBytes)}`] : []),
       ...(this.#demotions > demotions ? ['a node was marked down or set aside'] : []),
       ...(crashes > 0 ? ['a node has ended'] : []),
       ...this.#watches.flatMap((watch) => watch.complaints()),
@@ -208,7 +209,7 @@ class AttackRunner implements AsyncDisposable {
     await pause(QUIET_STEP_MS);
     const uncollected = this.#growth('residentBytes');
     if (uncollected <= GROWTH_BYTES) return uncollected;
-    notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were asked to collect garbage`);
+    notes.push(`${mebibytesText(uncollected)} of growth before the nodes were asked to collect garbage`);
     for (const node of this.#nodes) void node.signal('SIGUSR2');
     const limits = { timeoutMs: QUIET_MS_MAX, intervalMs: QUIET_STEP_MS };
     return await poll(

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { promisify } from 'node:util';
+import { quoteForShell } from '../../src/cli/shared/shell.ts';
 import { attempt } from '../../src/io/process/proc-files.ts';
 import { listProcesses } from '../../src/io/process/process-table.ts';
 import { reservePort } from '../reserve-port.ts';
@@ -83,7 +84,7 @@ function startGroup(
 function prepareCommand(launcher: Launcher, node: string[], cwd: string): string[] {
   if (launcher === 'shell') return ['sh', '-c', WRAPPER, 'sh', ...node];
   if (launcher === 'process-1') return ['unshare', '--map-root-user', '--pid', '--fork', '--mount-proc', ...node];
-  const start = node.map((word) => `'${word.replaceAll("'", "'\\''")}'`).join(' ');
+  const start = node.map(quoteForShell).join(' ');
   writeFileSync(join(cwd, 'package.json'), JSON.stringify({ scripts: { start } }));
   return ['npm', 'start', '--silent', '--no-update-notifier', '--script-shell', launcher.replace('npm-', '')];
 }

@@ -6,8 +6,9 @@
 import { counted } from '../../base/counted.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { printable } from '../../base/printable.ts';
+import { bytesText } from '../../base/quantities.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
-import { bytesText, durationText } from '../shared/table.ts';
+import { durationText } from '../shared/table.ts';
 
 export interface Terminal {
   readonly isTTY?: boolean;

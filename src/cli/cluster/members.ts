@@ -36,7 +36,7 @@ export function membersText(members: readonly MemberFacts[]): string {
 
 function rowOf(member: MemberFacts): string[] {
   const { slot, address, zone, role, incarnation, isCommander, isVoter, primaries, replicas, learning } = member;
-  const upText = member.leavesWith != null ? 'removing' : member.asideFor ? 'set-aside' : 'up';
+  const upText = member.leavesWith !== null ? 'removing' : member.asideFor ? 'set-aside' : 'up';
   const health = member.health === 'up' ? upText : member.health;
   const raft = isCommander ? 'commander' : isVoter ? 'voter' : 'learner';
   const counts = role === 'witness' ? ['-', '-', '-'] : [primaries, replicas, learning].map(String);

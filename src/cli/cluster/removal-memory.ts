@@ -1,7 +1,8 @@
 /** Warns about the nodes that can run out of memory while they take over the replicas of a removed member (H10). */
+
+import { bytesText } from '../../base/quantities.ts';
 import { lastingShortages, type MemoryInfo, type Shortage, shortageOf } from '../../client/admin/memory-forecast.ts';
 import { note } from '../shared/streams.ts';
-import { bytesText } from '../shared/table.ts';
 
 /**
  * Warns on standard error about the nodes that removing `address` can fill. `to` is the successor, if one was named.
@@ -25,7 +26,7 @@ export function shortagesDuringRemoval(info: MemoryInfo, address: string, to?: s
   const { members, partitions, memory } = info;
   if (members.find((member) => member.address === address)?.leavesWith != null) return [];
   const isStaying = ({ address: own, role, health, leavesWith }: MemoryInfo['members'][number]): boolean =>
-    own !== address && role === 'data' && health !== 'down' && leavesWith == null;
+    own !== address && role === 'data' && health !== 'down' && leavesWith === null;
   // For each staying node, the most that it can receive.
   const growth = new Map(members.filter(isStaying).map((member) => [member.address, 0]));
   const replicaBytes = bytesPerReplica(info);

@@ -40,7 +40,7 @@ function oneOf<T extends string>(
  * Returns the `origin` function for a setting that is derived from the number of members unless an operator has set it.
  */
 function explicitOrDerived(name: string): (settings: Settings) => string {
-  return ({ asked = [] }) => (asked.includes(name) ? 'set explicitly' : 'derived from the number of members');
+  return ({ asked }) => (asked.includes(name) ? 'set explicitly' : 'derived from the number of members');
 }
 
 const clusterSettings: readonly ClusterSetting[] = [
@@ -73,8 +73,8 @@ const clusterSettings: readonly ClusterSetting[] = [
       const replaceAfterMs = parseDurationMs(value);
       return replaceAfterMs !== null && replaceAfterMs >= MS_PER_SECOND ? { replaceAfterMs } : null;
     },
-    shown: ({ replaceAfterMs }) => (replaceAfterMs === undefined ? '-' : `${replaceAfterMs / MS_PER_SECOND}s`),
-    origin: ({ asked = [] }) => (asked.includes('replace-after') ? 'set explicitly' : 'default'),
+    shown: ({ replaceAfterMs }) => `${replaceAfterMs / MS_PER_SECOND}s`,
+    origin: ({ asked }) => (asked.includes('replace-after') ? 'set explicitly' : 'default'),
   },
   {
     name: 'primaries',
@@ -82,7 +82,7 @@ const clusterSettings: readonly ClusterSetting[] = [
     summary:
       'whether partitions on the same nodes share one primary, which halves the number of messages, or primaries are spread evenly',
     change: oneOf(['together', 'spread'], (primaries) => ({ primaries })),
-    shown: ({ primaries = 'spread' }) => primaries,
+    shown: ({ primaries }) => primaries,
   },
   {
     name: 'replicas',
@@ -96,7 +96,7 @@ const clusterSettings: readonly ClusterSetting[] = [
     rule: 'count or pause',
     summary: 'whether TTLs keep running while the cluster is down and its keys exist only in the store',
     change: oneOf(['count', 'pause'], (ttlDowntime) => ({ ttlDowntime })),
-    shown: ({ ttlDowntime = 'pause' }) => ttlDowntime,
+    shown: ({ ttlDowntime }) => ttlDowntime,
   },
   {
     name: 'eviction',
@@ -104,7 +104,7 @@ const clusterSettings: readonly ClusterSetting[] = [
     summary:
       'which keys with a TTL a node evicts near its memory limit: the least recently used (lru, for caches) or those closest to expiry (ttl)',
     change: oneOf(EVICTION_POLICIES, (eviction) => ({ eviction })),
-    shown: ({ eviction = 'none' }) => eviction,
+    shown: ({ eviction }) => eviction,
   },
   {
     name: 'store-merge',
@@ -122,7 +122,7 @@ const clusterSettings: readonly ClusterSetting[] = [
     rule: 'set-aside, warn or ignore',
     summary: 'what to do about a node that replies much later than the others',
     change: oneOf(['set-aside', 'warn', 'ignore'], (slowNodes) => ({ slowNodes })),
-    shown: ({ slowNodes = '-' }) => slowNodes,
+    shown: ({ slowNodes }) => slowNodes,
   },
 ];
 
@@ -158,7 +158,7 @@ export const settingsAction: Action = {
     const before = await summary();
     if (operand !== '') await admin.changeSettings(parseSettingChange(operand), { force: values.flag('force') });
     const after = operand === '' ? before : await summary();
-    const { settings, clusterVersion = 1 } = after;
+    const { settings, clusterVersion } = after;
     const warning = warningText(before, after, startsEmptying(before, after) && (await hasStore()));
     await printReport(format, { ...settings, clusterVersion }, joinParagraphs([settingsText(after), warning]));
 
@@ -179,7 +179,7 @@ export const settingsAction: Action = {
   },
 };
 
-export function settingsText({ settings, partitions, clusterVersion = 1, holds = [] }: ClusterSummary): string {
+export function settingsText({ settings, partitions, clusterVersion, holds = [] }: ClusterSummary): string {
   const holders = holds.filter(({ version }) => version <= clusterVersion).map(({ address }) => address);
   const fixed = 'fixed at bootstrap';
   return table([

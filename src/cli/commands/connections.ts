@@ -1,13 +1,14 @@
 /** `keyval connections` lists the connections of each node with their traffic and memory use. */
 import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
+import { bytesText } from '../../base/quantities.ts';
 import type { NodeConnections } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
-import { bytesText, durationText, fittedTable, joinParagraphs } from '../shared/table.ts';
+import { durationText, fittedTable, joinParagraphs } from '../shared/table.ts';
 
 const HEADINGS = [
   'NODE',
@@ -53,7 +54,7 @@ export function connectionsText(found: readonly NodeConnections[]): string {
   const hasTls = found.some((node) => node.connections.some(({ tls }) => tls));
   const rows = found.flatMap(({ endpoint, connections: list }) =>
     list
-      .toSorted((a, b) => (b.framesPerSecond ?? 0) - (a.framesPerSecond ?? 0))
+      .toSorted((a, b) => b.framesPerSecond - a.framesPerSecond)
       .map((connection) => [
         endpoint,
         connection.from,
@@ -61,8 +62,8 @@ export function connectionsText(found: readonly NodeConnections[]): string {
         connection.role,
         durationText(connection.ageMs),
         connection.user ?? '-',
-        connection.protocol ?? 'native',
-        `${connection.framesPerSecond ?? '-'}`,
+        connection.protocol,
+        `${connection.framesPerSecond}`,
         `${connection.framesIn}`,
         bytesText(connection.bytesIn),
         bytesText(connection.unsentBytes),

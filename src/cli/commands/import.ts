@@ -1,5 +1,6 @@
 /** `keyval import` loads keys from a file, standard input or a Redis server into the cluster. */
 import { counted } from '../../base/counted.ts';
+import { mebibytesText } from '../../base/quantities.ts';
 import { redactCredentials } from '../../base/secret.ts';
 import { type Code, ExitCode, KeyvalError, usage } from '../../errors.ts';
 import { fileInfo, namesIn, readChunks } from '../../io/fs/long-files.ts';
@@ -62,7 +63,7 @@ The format ndjson has one key per line, {"key":"seat-1","value":"ada","ttlMs":60
 
 The other formats are json (one flat object, {"host":"db1","port":5432}), listing (keyval scan --output json or ndjson, and GET /kv/?values), consul (consul kv export), etcd (etcdctl get -w json), csv and tsv (the columns key and value, and optionally ttlMs), and env (NAME=VALUE lines).
 
-Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists any input that was skipped.
+Every format except ndjson is limited to ${mebibytesText(CONVERTED_BYTES_MAX)} and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists any input that was skipped.
 
 
 If FILE is redis://[USER:PASSWORD@]HOST[:PORT][/DB], or rediss:// for TLS, the import copies that database's strings, hashes, lists, sets and sorted sets with their TTLs. It only reads the server, and can be repeated. It takes no snapshot, so stop the writers first. Each skipped key is listed on standard error and counts as an invalid line. With --dry-run, it also gives a verdict on whether the application can move, from the server's command statistics, configuration and keys. The verdict does not affect the exit code.

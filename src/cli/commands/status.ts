@@ -1,11 +1,11 @@
 /** `keyval status` shows the state and statistics that each node reports about itself. */
 import { counted } from '../../base/counted.ts';
+import { bytesText } from '../../base/quantities.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
 import { type HotRow, hotGroups } from '../../client/admin/cluster-status.ts';
 import {
   canLoseText,
   countPartitions,
-  heldKeysOf,
   NO_COMMANDER,
   obstacleText,
   type UpNode,
@@ -25,15 +25,7 @@ import { flag } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { type Document, printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
-import {
-  bytesText,
-  durationText,
-  joinParagraphs,
-  reportWidth,
-  shortened,
-  splitTable,
-  wrapLines,
-} from '../shared/table.ts';
+import { durationText, joinParagraphs, reportWidth, shortened, splitTable, wrapLines } from '../shared/table.ts';
 
 export const status: Command = {
   name: 'status',
@@ -169,11 +161,10 @@ const HEADINGS = [
 function rowOf(node: NodeStatus): string[] {
   if (node.state === 'down') return [node.endpoint, 'down', ...HEADINGS.slice(2).map(() => '-')];
   const { primary, backup, serving } = node.partitions;
-  const held = heldKeysOf(node) ?? '-';
   return [
     node.endpoint,
     'up',
-    ...[held, node.keys, node.locks, node.waiters, node.sessions, node.clients ?? '-', node.connections].map(String),
+    ...[node.heldKeys, node.keys, node.locks, node.waiters, node.sessions, node.clients, node.connections].map(String),
     memoryText(node),
     `${serving} of ${primary} serving`,
     `${backup}`,

@@ -1,6 +1,7 @@
 /** `keyval usage` shows which prefixes and keys take up the cluster's memory. */
 import { counted } from '../../base/counted.ts';
 import { printable } from '../../base/printable.ts';
+import { bytesText } from '../../base/quantities.ts';
 import { quotasOfUsage } from '../../client/admin/quota-use.ts';
 import { USAGE_LIMIT, type UsageDocument, usageDocument } from '../../documents/usage-json.ts';
 import { ExitCode } from '../../errors.ts';
@@ -12,7 +13,7 @@ import { keyOf } from '../shared/key.ts';
 import { oneLine, printReport } from '../shared/output.ts';
 import { quoteForShell } from '../shared/shell.ts';
 import { note } from '../shared/streams.ts';
-import { bytesText, joinParagraphs, table } from '../shared/table.ts';
+import { joinParagraphs, table } from '../shared/table.ts';
 
 export const usage: Command = {
   name: 'usage',

@@ -4,6 +4,7 @@
  */
 import { createHash } from 'node:crypto';
 import { legacyHookDecode } from '@exodus/bytes/encoding.js';
+import { mebibytesText } from '../../base/quantities.ts';
 import { KeyvalError, usage } from '../../errors.ts';
 import { countText } from '../bulk/progress.ts';
 import { RowLines } from '../bulk/row-lines.ts';
@@ -157,7 +158,7 @@ export class ImportSource {
   async #readAll(format: ConvertedFormat): Promise<Buffer> {
     do {
       if (Math.max(this.#input.size ?? 0, this.#length) <= CONVERTED_BYTES_MAX) continue;
-      const limit = `${CONVERTED_BYTES_MAX / 1024 / 1024} MiB, the limit for ${formatNames[format]}`;
+      const limit = `${mebibytesText(CONVERTED_BYTES_MAX)}, the limit for ${formatNames[format]}`;
       const fix = 'split it, or use NDJSON as keyval export writes it, which has no limit';
       throw new KeyvalError('KV_TOO_LARGE', `the input is larger than ${limit}, so nothing was stored; ${fix}`);
     } while (await this.#readChunk());

@@ -1,7 +1,9 @@
 /** Formats the use of quotas for `keyval policy ls`, `keyval status` and `keyval usage`. */
+
+import { bytesText } from '../../base/quantities.ts';
 import type { PolicyInfo } from '../../client/admin/policies.ts';
 import type { QuotaDocument } from '../../documents/quota-json.ts';
-import { bytesText, durationText, reportWidth, splitTable } from '../shared/table.ts';
+import { durationText, reportWidth, splitTable } from '../shared/table.ts';
 
 const HEADINGS = ['PREFIX', 'QUOTA', 'USED', 'UNEVICTABLE', 'EVICTED', 'REJECTED', 'FULLEST NODE'];
 

@@ -135,20 +135,6 @@ export function shortened(text: string): string {
   return characters.length > CELL_LENGTH_MAX ? `${characters.slice(0, CELL_LENGTH_MAX - 1).join('')}…` : text;
 }
 
-const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'] as const;
-const STEP = 1024;
-
-/** Formats a byte count with a binary unit, for example 794640 as `776.0 KiB`. */
-export function bytesText(bytes: number): string {
-  let size = bytes;
-  let unit = 0;
-  while (size >= STEP && unit < UNITS.length - 1) {
-    size /= STEP;
-    unit += 1;
-  }
-  return `${unit === 0 ? size : size.toFixed(1)} ${UNITS[unit]}`;
-}
-
 const SPANS = [
   ['d', 86_400],
   ['h', 3600],

@@ -144,7 +144,7 @@ function quotaWarnings(nodes: readonly UpNode[]): WarningDocument[] {
 }
 
 function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
-  const { lost, withoutPrimary, belowMin, incomplete, copying = 0 } = summary.partitions;
+  const { lost, withoutPrimary, belowMin, incomplete, copying } = summary.partitions;
   const have = (count: number): string => counted(count, 'partition has', 'partitions have');
   const found: WarningDocument[] = [];
   const add = (code: WarningCode, message: string, action: string): void =>

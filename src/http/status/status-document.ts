@@ -169,8 +169,8 @@ function reportOf(facts: UpNode): NodeReport {
     memory: {
       usedBytes: memory.usedBytes,
       maxBytes: memory.maxBytes,
-      state: memory.state ?? null,
-      eviction: memory.eviction ?? 'none',
+      state: memory.state,
+      eviction: memory.eviction,
     },
     store: store === undefined ? null : { mode: store.mode, lagMs: store.lagMs, failure: store.failure },
     heldKeys,

@@ -2,6 +2,8 @@
  * Lists the locks in the partitions of which this node is primary (L14). The listing is paginated so that it never
  * blocks the node. It is not a snapshot, so changes between two pages may or may not appear.
  */
+
+import { startsWith } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { LockFacts, LocksAnswer, LocksCursor } from '../../protocol/lock-facts.ts';
 import type { LockSearch } from '../../protocol/lock-search.ts';
@@ -117,7 +119,7 @@ class Walk {
     if (length < prefix.length) return false;
     if (length > this.#key.length) this.#key = new Uint8Array(length * 2);
     locks.copyKey(slot, this.#key, 0);
-    if (!prefix.every((byte, at) => byte === this.#key[at])) return false;
+    if (!startsWith(this.#key, prefix)) return false;
     if (search === undefined) return true;
     this.#left -= (length * search.costPerByte) / SEARCHED_BYTES_PER_VISIT;
     return search.isInKey(this.#key.subarray(0, length)) || this.#isInOwners(search, partition, slot);

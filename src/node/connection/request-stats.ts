@@ -4,7 +4,7 @@
  * requests are tracked in a fixed-size hash table. A request that is evicted by a collision is counted but not timed.
  */
 
-import { bytesEqual, readI32, readU16, readU32 } from '../../base/bytes.ts';
+import { rangeStartsWith, readI32, readU16, readU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import { QUOTA_TEXT_START } from '../../protocol/error-texts.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
@@ -145,8 +145,7 @@ export class RequestStats {
 /** Returns whether the FAIL frame at `bytes[frame]` reports a quota, which says nothing about the node's health. */
 function isQuotaFailure(bytes: Uint8Array, frame: number): boolean {
   const text = frame + FRAME_HEADER_BYTES + 2;
-  const { length } = QUOTA_TEXT_BYTES;
-  return text + length <= frame + 4 + readU32(bytes, frame) && bytesEqual(QUOTA_TEXT_BYTES, 0, bytes, text, length);
+  return rangeStartsWith(bytes, text, frame + 4 + readU32(bytes, frame), QUOTA_TEXT_BYTES);
 }
 
 function slotOffset(connection: number, messageId: number): number {

@@ -12,7 +12,7 @@
  */
 import { crc32 } from 'node:zlib';
 import * as v from 'valibot';
-import { bytesEqual, readU16, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
+import { readU16, readU32, startsWith, writeU16, writeU32 } from '../../base/bytes.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import { EPOCH_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
@@ -122,7 +122,7 @@ export class RescueReader {
 
   async readHeader(): Promise<RescueHeader> {
     const opening = await this.#read(0, OPENING_BYTES);
-    if (!bytesEqual(opening, 0, MAGIC, 0, MAGIC.length)) throw this.#damage('is not a rescue file');
+    if (!startsWith(opening, MAGIC)) throw this.#damage('is not a rescue file');
     const format = readU16(opening, MAGIC.length);
     if (format !== FORMAT)
       throw this.#damage(`has format ${format}, but this version of keyval reads format ${FORMAT}`);

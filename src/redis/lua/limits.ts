@@ -1,4 +1,6 @@
 /** The limits of a script, and the errors that report them (X14). */
+
+import { mebibytesText } from '../../base/quantities.ts';
 import { threadCpuMs } from '../../io/lua/timers.ts';
 import { TooLargeError } from '../reply.ts';
 
@@ -121,7 +123,7 @@ export class TimeLimit {
 }
 
 export function outOfMemory(): ScriptLimitError {
-  return stopped(`exceeded the memory limit of ${MEMORY_BYTES_MAX / 2 ** 20} MiB`, 'handle less data in one script');
+  return stopped(`exceeded the memory limit of ${mebibytesText(MEMORY_BYTES_MAX)}`, 'handle less data in one script');
 }
 
 /** Is thrown to end a run that must be repeated after the node has done other work. */

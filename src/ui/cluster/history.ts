@@ -91,8 +91,7 @@ export function hasAllPrimaries({ nodes, partitions }: Status): boolean {
 }
 
 function intervalOf(previous: NodeReport | undefined, current: NodeReport): Interval | null {
-  if (previous?.incarnation !== current.incarnation || previous.counters === null || current.counters === null)
-    return null;
+  if (previous?.incarnation !== current.incarnation) return null;
   const ms = current.uptimeMs - previous.uptimeMs;
   return ms > 0 && ms <= GAP_MS ? { seconds: ms / 1000, before: previous.counters, after: current.counters } : null;
 }

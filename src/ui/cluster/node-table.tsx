@@ -53,7 +53,7 @@ function NodeRow({ node, isServing }: { readonly node: NodeDocument; readonly is
       <td>{report ? <Memory {...report.memory} /> : NONE}</td>
       <td class="number">{report?.store ? <StoreLag {...report.store} /> : NONE}</td>
       <td class="number">{formatCount(partitions.primary)}</td>
-      <td class="number">{typeof report?.heldKeys === 'number' ? formatCount(report.heldKeys) : NONE}</td>
+      <td class="number">{report ? formatCount(report.heldKeys) : NONE}</td>
       <td class="number">{report ? formatCount(report.keys) : NONE}</td>
       <td class="number">{report ? formatCount(report.locks) : NONE}</td>
       <td class="number">{report ? formatDuration(report.uptimeMs - (report.uptimeMs % 1000)) : NONE}</td>

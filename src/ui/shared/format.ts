@@ -1,6 +1,6 @@
 /** Formats numbers, sizes and times for the dashboard. */
+import { bytesText } from '../../base/quantities.ts';
 
-const BYTE_UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 const TIME_UNITS = [
   ['d', 86_400],
   ['h', 3600],
@@ -23,9 +23,7 @@ export function counted(count: number, noun: string): string {
 
 /** @example formatBytes(1536) === '1.5 KiB' */
 export function formatBytes(bytes: number): string {
-  const power = bytes < 1024 ? 0 : Math.min(Math.floor(Math.log2(bytes) / 10), BYTE_UNITS.length - 1);
-  const scaled = bytes / 1024 ** power;
-  return `${(scaled < 100 ? threeDigits : integer).format(scaled)} ${BYTE_UNITS[power]}`;
+  return bytesText(bytes, (size) => (size < 100 ? threeDigits : integer).format(size));
 }
 
 /** Formats a duration with at most two units, such as `0.25 ms`, `4.2 s` or `3 min 4 s`. */

@@ -1,14 +1,6 @@
 /** Tests the formatting of tables, sizes and durations. */
 import test from 'ava';
-import {
-  bytesText,
-  durationText,
-  fittedTable,
-  shortened,
-  splitTable,
-  table,
-  wrapLines,
-} from '../../../src/cli/shared/table.ts';
+import { durationText, fittedTable, shortened, splitTable, table, wrapLines } from '../../../src/cli/shared/table.ts';
 
 test('table pads each column except the last to its widest cell', (t) => {
   t.is(
@@ -80,19 +72,6 @@ test('a table cell longer than 64 characters is truncated with an ellipsis', (t)
   t.is(shortened('😀'.repeat(64)), '😀'.repeat(64));
   t.is(shortened('😀'.repeat(3000)), `${'😀'.repeat(63)}…`);
 });
-
-for (const [bytes, text] of [
-  [0, '0 B'],
-  [1023, '1023 B'],
-  [1024, '1.0 KiB'],
-  [794_640, '776.0 KiB'],
-  [2 ** 30 * 1.5, '1.5 GiB'],
-  [2 ** 52, '4096.0 TiB'],
-] as const) {
-  test(`bytesText formats ${bytes} bytes as ${text}`, (t) => {
-    t.is(bytesText(bytes), text);
-  });
-}
 
 for (const [ms, text] of [
   [0, '0s'],

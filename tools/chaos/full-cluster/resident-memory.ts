@@ -2,6 +2,8 @@
  * Checks that the resident memory of nodes that evict keys stops growing under continuous writes, and stays within the
  * process size that the documentation recommends for their memory limit.
  */
+
+import { mebibytesText } from '../../../src/base/quantities.ts';
 import { processBytesFor } from '../../../src/node/memory-limits.ts';
 
 const MIB = 1024 * 1024;
@@ -39,19 +41,15 @@ export function checkResidentMemory(residentBytes: readonly number[], maxMemory:
   const allowedBytes = earlierBytes + VARIATION_BYTES + VARIATION_SHARE * maxMemory;
   if (lastBytes > allowedBytes) {
     throw new Error(
-      `resident memory grew from ${mibText(earlierBytes)} to ${mibText(lastBytes)} in the last third of the run, expected at most ${mibText(allowedBytes)}; repeat with more --rounds to tell a leak from a slow warm-up`,
+      `resident memory grew from ${mebibytesText(earlierBytes)} to ${mebibytesText(lastBytes)} in the last third of the run, expected at most ${mebibytesText(allowedBytes)}; repeat with more --rounds to tell a leak from a slow warm-up`,
     );
   }
   const highestBytes = Math.max(earlierBytes, lastBytes);
   const advisedBytes = processBytesFor(maxMemory);
   if (highestBytes > advisedBytes) {
     throw new Error(
-      `resident memory reached ${mibText(highestBytes)}, but "Choosing the limit" in docs/operations/cluster.md advises ${mibText(advisedBytes)}`,
+      `resident memory reached ${mebibytesText(highestBytes)}, but "Choosing the limit" in docs/operations/cluster.md advises ${mebibytesText(advisedBytes)}`,
     );
   }
   return { earlierBytes, lastBytes };
-}
-
-export function mibText(bytes: number): string {
-  return `${Math.round(bytes / MIB)} MiB`;
 }

@@ -3,12 +3,14 @@
  * intervention. With `--eviction`, it checks that a cache accepts many times its memory limit, and that its resident
  * memory reaches a plateau. A failed check throws, because each step depends on the previous one.
  */
+
+import { mebibytesText } from '../../../src/base/quantities.ts';
 import { STORE_KINDS } from '../../cluster/store.ts';
 import { bytes, flag, integer, someOf, type Tool, text } from '../../options.ts';
 import { present, released } from '../../upgrade/versions.ts';
 import { type EvictionOptions, overfillCache, type Round } from '../full-cluster/eviction.ts';
 import { type RecoveryOptions, recoverFullCluster, type Step } from '../full-cluster/recovery.ts';
-import { checkResidentMemory, mibText, ROUNDS_MIN } from '../full-cluster/resident-memory.ts';
+import { checkResidentMemory, ROUNDS_MIN } from '../full-cluster/resident-memory.ts';
 import type { Outcome } from '../report.ts';
 
 const MIB = 1024 * 1024;
@@ -41,7 +43,7 @@ export async function runFullCluster(options: Options): Promise<Outcome> {
     const resident = results.map(({ residentBytes }) => residentBytes);
     const { earlierBytes, lastBytes } = checkResidentMemory(resident, maxMemory);
     const text = `No write was rejected, and no lock or key without a TTL was lost.
-Resident memory is flat: at most ${mibText(lastBytes)} in the last third, and ${mibText(earlierBytes)} before.`;
+Resident memory is flat: at most ${mebibytesText(lastBytes)} in the last third, and ${mebibytesText(earlierBytes)} before.`;
     return { title, text, failures: [] };
   }
   await using release = filledBy === null ? null : await released(filledBy);
@@ -55,13 +57,13 @@ Resident memory is flat: at most ${mibText(lastBytes)} in the last third, and ${
 function printRound({ valueBytes, writes, seconds, fullest, peak, residentBytes, evictedKeys }: Round): void {
   const rate = `${Math.round(writes / seconds)}`.padStart(7);
   const used = `${(100 * fullest).toFixed(1)} % of the limit (peak ${(100 * peak).toFixed(1)} %)`;
-  const resident = `${mibText(residentBytes)} resident`;
+  const resident = `${mebibytesText(residentBytes)} resident`;
   console.log(
     `  ${`${valueBytes}`.padStart(8)} B values ${rate} writes/s; ${used}, ${resident}; ${evictedKeys} evicted`,
   );
 }
 
 function printStep({ name, seconds, keys, fullest, residentBytes }: Step): void {
-  const memory = `${(100 * fullest).toFixed(1)} % of the limit, ${mibText(residentBytes)} resident`;
+  const memory = `${(100 * fullest).toFixed(1)} % of the limit, ${mebibytesText(residentBytes)} resident`;
   console.log(`  ${name.padEnd(20)}${seconds.toFixed(1).padStart(6)} s; ${keys} keys read; fullest node ${memory}`);
 }

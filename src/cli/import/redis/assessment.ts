@@ -1,6 +1,7 @@
 /** Collects what a dry run learns about a Redis server, and concludes whether its application can move to keyval. */
 import { COLLECTION_BYTES_MAX } from '../../../base/packed.ts';
 import { printable } from '../../../base/printable.ts';
+import { mebibytesText } from '../../../base/quantities.ts';
 import { ATOMIC_LIMITS } from '../../../protocol/atomic-codec.ts';
 import { countText } from '../../bulk/progress.ts';
 import { JobQueues } from './job-queues.ts';
@@ -46,7 +47,7 @@ class LargeKeys {
   *findings(topic: Finding['topic'], noun: string, scope: string, advice: string): Generator<Finding> {
     for (const { key, type, bytes } of this.#named) {
       const percent = Math.floor((100 * bytes) / this.#limit);
-      const message = `${describeKey(key)} is a ${type} at ${percent} % of the limit of ${this.#limit / 2 ** 20} MiB${scope}; ${advice}`;
+      const message = `${describeKey(key)} is a ${type} at ${percent} % of the limit of ${mebibytesText(this.#limit)}${scope}; ${advice}`;
       yield { level: 'warning', topic, message };
     }
     if (this.#unnamedCount === 0) return;

@@ -5,6 +5,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { COLLECTION_BYTES_MAX, HEADER_BYTES, hasMark, headerOf, pack, type ValueType } from '../../../base/packed.ts';
+import { mebibytesText } from '../../../base/quantities.ts';
 import type { Code } from '../../../errors.ts';
 import { DISCARDED, type RedisClient, RedisError, type RedisReply } from '../../../io/net/redis-client.ts';
 import { VALUE_BYTES_MAX } from '../../../protocol/limits.ts';
@@ -202,7 +203,7 @@ export class KeyReader {
   }
 
   #skipOversized({ key, type }: Candidate): void {
-    this.#skip(key, 'KV_TOO_LARGE', `the ${type} exceeds the limit of ${bytesMaxOf(type) / 2 ** 20} MiB; split it`);
+    this.#skip(key, 'KV_TOO_LARGE', `the ${type} exceeds the limit of ${mebibytesText(bytesMaxOf(type))}; split it`);
   }
 }
 
