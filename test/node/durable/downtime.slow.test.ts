@@ -3,9 +3,8 @@
 import type { Call } from '../../../src/http/call.ts';
 import { readLocalPage } from '../../../src/http/local-keys.ts';
 import { PageBuilder } from '../../../src/http/paging.ts';
-import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
-import { writeOldDirectories } from '../support/old-directories.ts';
+import { storedAt } from '../support/old-directories.ts';
 import {
   BEHIND,
   LOCAL_BEHIND,
@@ -142,10 +141,10 @@ scenario(
 scenario(
   'S18: a cluster upgraded from an older release pauses TTLs during downtime by default',
   {
-    clusterMap: { ...defaultSettings, onLoss: 'empty', own: { ...defaultSettings.own, onLoss: 'empty' } },
+    ...storedAt(1),
     prepare: (c) => {
       exactClocks(c);
-      writeOldDirectories(c);
+      storedAt(1).prepare?.(c);
     },
   },
   async (t, c) => {

@@ -6,7 +6,7 @@ import type { KeyvalError } from '../../../src/errors.ts';
 import { LOWER_AFTER_MS } from '../../../src/node/locks/lease-bound-keeper.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
-import { writeOldDirectories } from '../support/old-directories.ts';
+import { storedAt } from '../support/old-directories.ts';
 import {
   LOCAL_BEHIND,
   LOCAL_THROUGH,
@@ -213,7 +213,7 @@ scenario(
 
 scenario(
   'L15: after the first restart following an upgrade, new locks wait for the longest possible lease',
-  { ...IN_MEMORY, nodes: 1, prepare: writeOldDirectories },
+  { ...storedAt(1), ...IN_MEMORY, nodes: 1 },
   async (t, c) => {
     t.true(isWaitFor(await waitSeconds(c), MAX_LEASE_MS));
     await c.sleep(90_000);

@@ -1,8 +1,13 @@
-import type { Draws } from '../../../tools/simulate/worlds/draws.ts';
+/** Lets a scenario start from the state directories that an earlier release has left. */
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { drawOldDirectories } from '../../../tools/simulate/worlds/old-directories.ts';
-import type { StoredCluster } from './stored-cluster.ts';
+import type { Setup } from './stored-cluster.ts';
 
-/** Gives the machines the state directories of a stopped cluster of the first release. Call it before the first start. */
-export function writeOldDirectories({ sim }: StoredCluster): void {
-  drawOldDirectories({ pick: () => 1 } as unknown as Draws, sim, []);
+/** The cluster has no store, so it accepts the loss of its empty partitions. */
+export function storedAt(version: number): Setup {
+  const own = { ...defaultSettings.own, onLoss: 'empty' } as const;
+  return {
+    clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, onLoss: 'empty', own },
+    prepare: ({ sim }) => drawOldDirectories({ pick: () => version } as never, sim, []),
+  };
 }
