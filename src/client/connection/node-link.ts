@@ -238,7 +238,7 @@ export class NodeLink implements ConnectionReader {
     this.version = welcome.version;
     this.roundTripMs = connection.roundTripMs;
     this.clusterId = welcome.clusterId;
-    this.commanderAtLogin = welcome.commander ?? '';
+    this.commanderAtLogin = welcome.commander;
     this.#awaitsMembers = welcome.address !== this.endpoint && welcome.table.members.length === 0;
     this.relayedBy = welcome.relayedBy ?? null;
     this.routes.onLogin(connection.route.endpoint, this.relayedBy !== null);
