@@ -316,7 +316,7 @@ export class ClusterAdmin {
     const { members } = await this.members();
     const { force, ...change } = options;
     const { incarnation, role, health, leavesWith } = members.find((member) => member.address === address) ?? {};
-    const isServing = role === 'data' && health !== 'down' && leavesWith == null;
+    const isServing = role === 'data' && health !== 'down' && leavesWith === null;
     if (isServing && !force && !change.stays && !change.isLost)
       requireCapacity(await this.memoryInfo(), { removed: address });
     const removal: RemovalChange = { address, ...(incarnation === undefined ? {} : { incarnation }), ...change };

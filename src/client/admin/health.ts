@@ -204,7 +204,7 @@ export function excessWritesText({ endpoint, store }: UpNode): string | null {
 }
 
 export function memoryProblems({ endpoint, memory }: UpNode): MemoryProblem[] {
-  const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
+  const { usedBytes, maxBytes, state, rejectedRequests, partitionsWithoutMemory } = memory;
   const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;
   const limit = memory.arenaShare === undefined ? '--max-memory' : ARENA_NAME;
   const uses = `${endpoint} uses ${Math.floor(100 * (memory.arenaShare ?? share))} % of ${limit}`;
@@ -227,14 +227,15 @@ export function upgradeLines(
   cluster: ClusterSummary | null,
   nodes: readonly Pick<NodeInCluster, 'address' | 'protocolVersion'>[],
 ): string[] {
-  const clusterVersion = cluster?.clusterVersion ?? 1;
+  if (cluster === null) return [];
+  const { clusterVersion } = cluster;
   const newest = largestOf(
-    nodes.map(({ protocolVersion = 1 }) => protocolVersion),
-    1,
+    nodes.map(({ protocolVersion }) => protocolVersion),
+    clusterVersion,
   );
-  if (newest <= clusterVersion) return [];
-  const older = nodes.filter(({ protocolVersion = 1 }) => protocolVersion < newest).map(({ address }) => address);
-  if (cluster?.holds?.some(({ version }) => version < newest))
+  if (newest === clusterVersion) return [];
+  const older = nodes.filter(({ protocolVersion }) => protocolVersion < newest).map(({ address }) => address);
+  if (cluster.holds?.some(({ version }) => version < newest))
     return older.length === 0
       ? []
       : [`an upgrade is in progress: the earlier release still runs on ${older.join(', ')}`];
@@ -243,7 +244,7 @@ export function upgradeLines(
       ? 'every member has reported its version'
       : `${older.join(', ')} ${older.length === 1 ? 'is' : 'are'} upgraded`;
   const text = `an upgrade is in progress: the cluster uses protocol version ${clusterVersion} until ${condition}, then ${newest}`;
-  if (!cluster?.members.down) return [text];
+  if (!cluster.members.down) return [text];
   const end =
     cluster.partitions.withoutPrimary > 0
       ? 'as long as it holds the last replica of a partition'

@@ -80,7 +80,7 @@ export function mergeListings(replies: readonly (readonly LocksAnswer[])[]): Mer
   let matching = 0;
   for (const pages of replies) {
     const own = new Set<number>();
-    for (const { locks: listed, walked = [] } of pages) {
+    for (const { locks: listed, walked } of pages) {
       for (const lock of listed) if (!counted.has(lock.partition)) locks.push(lock);
       for (const [partition, count] of walked) {
         if (counted.has(partition)) continue;

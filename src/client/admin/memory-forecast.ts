@@ -36,7 +36,7 @@ export function lastingShortages({ members, partitions, memory }: MemoryInfo, ch
     ({ address, role, health, leavesWith }) =>
       address !== change.removed &&
       role === 'data' &&
-      leavesWith == null &&
+      leavesWith === null &&
       (health !== 'down' || partitions.some(({ target }) => target.includes(address))),
   );
   const currentCopies = partitions.reduce((most, { target }) => Math.max(most, target.length), 0);
@@ -46,7 +46,7 @@ export function lastingShortages({ members, partitions, memory }: MemoryInfo, ch
   for (const { address, replicas } of members) {
     const own = memory.get(address);
     if (own === undefined || replicas === 0) continue;
-    const bytes = (own.eviction ?? 'none') === 'none' ? own.usedBytes : own.unevictableBytes;
+    const bytes = own.eviction === 'none' ? own.usedBytes : own.unevictableBytes;
     totalBytes += bytes ?? 0;
     totalReplicas += bytes === undefined ? 0 : replicas;
   }

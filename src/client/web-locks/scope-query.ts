@@ -67,7 +67,7 @@ export class ScopeQuery {
     for (let from: LocksCursor | null = { partition, slot: 0 }; from?.partition === partition; ) {
       const page: LocksAnswer | null = await this.#listPage(from);
       if (page === null) return null;
-      if (!page.walked?.some(([walked]) => walked === partition)) return null;
+      if (!page.walked.some(([walked]) => walked === partition)) return null;
       if (page.next?.partition === partition && !(page.next.slot > from.slot))
         throw new RangeError('the cursor did not advance');
       for (const lock of page.locks) locks.push(lock);
