@@ -14,7 +14,7 @@ export interface MemoryInfo {
   >[];
   readonly partitions: readonly Pick<PartitionFacts, 'target' | 'inSync'>[];
   /** The memory of the nodes that have replied, by address. */
-  readonly memory: ReadonlyMap<string, Omit<MemoryFacts, 'residentBytes'>>;
+  readonly memory: ReadonlyMap<string, Pick<MemoryFacts, 'usedBytes' | 'maxBytes' | 'eviction' | 'unevictableBytes'>>;
 }
 
 export interface PlacementChange {

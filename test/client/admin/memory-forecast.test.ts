@@ -13,6 +13,7 @@ function clusterOf(names: string, targets: readonly string[], replicaBytes: numb
       role: 'data',
       health: 'up',
       replicas: replicasOf(address),
+      leavesWith: null,
     })),
     partitions: targets.map((target) => ({ target: [...target], inSync: [...target] })),
     memory: new Map(
@@ -38,7 +39,7 @@ test('the forecast for removing a node shows no memory shortage if its replicas 
 test('the memory forecast for replacing a node depends only on the memory limit of the new node', (t) => {
   const facts = clusterOf('abcde', FOUR_NODES, 300);
   t.deepEqual(shortagesDuringRemoval(facts, 'd', 'e'), []);
-  const memory = new Map([...facts.memory, ['e', { usedBytes: 0, maxBytes: 800 }]]);
+  const memory = new Map([...facts.memory, ['e', { usedBytes: 0, maxBytes: 800, eviction: 'none' }]]);
   t.like(shortagesDuringRemoval({ ...facts, memory }, 'd', 'e'), [{ address: 'e', neededBytes: 900 }]);
 });
 
