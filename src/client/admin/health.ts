@@ -251,11 +251,3 @@ export function upgradeLines(
       : 'until replace-after has passed';
   return [text, `the upgrade waits for a member that is down ${end}`];
 }
-
-/**
- * Returns the number of keys that a node holds as a primary or a backup, or null if it is unknown. A node of an older
- * release counts only the keys of which it is the primary.
- */
-export function heldKeysOf({ heldKeys, keys, partitions }: UpNode): number | null {
-  return heldKeys ?? (partitions.backup === 0 ? keys : null);
-}
