@@ -4,7 +4,7 @@
  * that is written many times has a single record. Positions count applied log entries, so the state at position p
  * includes every change recorded at p or earlier.
  *
- * A store never has an ephemeral key, so writing or removing one is normally not a change (C21).
+ * A store never has an ephemeral key, so writing or removing one is not a change (C21).
  */
 
 import { copyInto } from '../base/arrays.ts';
@@ -60,7 +60,6 @@ export interface ChangeSummary {
 
 const listedSlots = new Int32Array(LISTED_SLOTS_MAX);
 const examinedSlots = listedSlots.subarray(0, EXAMINED_KEYS_MAX);
-const never = (): boolean => false;
 
 export class ChangeTracker {
   /** The log position that is recorded for subsequent changes. */
@@ -104,12 +103,9 @@ export class ChangeTracker {
   readonly #hashes: ChangedHashes | null;
   /** Covers the changes after `#knownSince` that have neither a slot nor a removal record, and maybe others. */
   readonly #prefixes: ChangedPrefixes = new ChangedPrefixes();
-  /** Returns true while every write and removal of an ephemeral key must count as a change. */
-  readonly tracksEphemeral: () => boolean;
 
   /** If `indexesRemovals` is false, removed keys are not indexed and every absent key counts as changed. */
-  constructor(position: number, indexesRemovals: boolean, tracksEphemeral: () => boolean = never) {
-    this.tracksEphemeral = tracksEphemeral;
+  constructor(position: number, indexesRemovals: boolean) {
     this.#knownSince = position;
     this.#hashes = indexesRemovals ? new ChangedHashes() : null;
     this.position = position;
@@ -119,7 +115,7 @@ export class ChangeTracker {
 
   /** Returns an empty change tracker with the same options, for a table that replaces this one at `position`. */
   restartedAt(position: number): ChangeTracker {
-    return new ChangeTracker(position, this.#hashes !== null, this.tracksEphemeral);
+    return new ChangeTracker(position, this.#hashes !== null);
   }
 
   /** Lists the keys of `table` that changed after log position `position`, as far as this tracker knows them. */
@@ -206,11 +202,6 @@ export class ChangeTracker {
     this.#removalsEnd = at + needed;
     this.#hashes?.add(key, start, end, this.position);
     if (at - this.#summarizedEnd > UNSUMMARIZED_BYTES_MAX) this.#summarizeRemovals(at);
-  }
-
-  /** Reports a write or removal of the ephemeral key `key[start, end)`. To a store, both are a removal. */
-  ephemeralChanged(key: Uint8Array, start: number, end: number): void {
-    if (this.tracksEphemeral()) this.removed(key, start, end);
   }
 
   #moveRemovals(spareBytes: number): void {

@@ -478,8 +478,6 @@ export class KeyTable {
   }
 
   #setEphemeral(slot: number, isEphemeral: boolean): void {
-    const start = this.keyOffset(slot);
-    this.notes?.ephemeralChanged(this.keyChunk(slot), start, start + this.keyLength(slot));
     if (isEphemeral) this.#ephemeralSlots.add(slot);
     else this.#ephemeralSlots.delete(slot);
     this.ephemeralCount = this.#ephemeralSlots.size;

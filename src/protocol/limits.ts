@@ -60,8 +60,6 @@ export const EXPORTS_MAX = 8;
 export const EXPORT_IDLE_MS = 30_000;
 /** The maximum number of partition digests that a node computes concurrently. */
 export const DIGESTS_MAX = 32;
-/** The maximum number of key table slots examined for one page of a scan. This bounds the work when few keys match. */
-export const SCAN_PAGE_SLOTS_MAX = 32_768;
 /** The maximum size of the NDJSON text in one import request (LOAD). */
 export const LOAD_BYTES_MAX: number = 1024 * 1024;
 /** The maximum number of failed lines that an import reply describes. Further failures are only counted. */

@@ -126,7 +126,7 @@ export class TokenBucket implements BucketShape {
   #at = 0;
 
   /** Makes this a full bucket that is not blocked. */
-  reset(capacity: number, refill: number, periodMs: number, _storesRate?: true): this {
+  reset(capacity: number, refill: number, periodMs: number): this {
     this.capacity = capacity;
     this.refill = this.#callerRefill = refill;
     this.periodMs = this.#callerPeriodMs = periodMs;

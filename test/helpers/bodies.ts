@@ -228,21 +228,6 @@ export function keep(session: Uint8Array, partitions: readonly number[]): Buffer
   return Buffer.concat([session, u16(partitions.length), ...partitions.map(u16)]);
 }
 
-export interface ScanParts {
-  readonly partition: number;
-  readonly values?: boolean;
-  readonly cursor?: number;
-  readonly entriesMax?: number;
-  readonly prefix?: string;
-  readonly timeLeftMs?: number;
-}
-
-export function scan(parts: ScanParts): Buffer {
-  const { partition, values = true, cursor = 0, entriesMax = 0, prefix = '', timeLeftMs = PLENTY_MS } = parts;
-  const numbers = [u32(timeLeftMs), u8(values ? 1 : 0), u16(partition), u32(cursor), u32(entriesMax)];
-  return Buffer.concat([...numbers, bytes16(Buffer.from(prefix))]);
-}
-
 export interface RangeParts {
   readonly partitions: readonly number[];
   readonly flags?: number;

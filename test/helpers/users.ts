@@ -24,7 +24,7 @@ export function usersText(users: readonly UserEntry[]): string {
 }
 
 export function userHello(name: string, owner: Uint8Array = OWNER): Buffer {
-  return Buffer.concat([hello({ version: 4, flags: 2, owner }), text8(name)]);
+  return Buffer.concat([hello({ flags: 2, owner }), text8(name)]);
 }
 
 export function userProof(helloBody: Buffer, challenge: Buffer): Uint8Array {

@@ -20,10 +20,19 @@ const STORE: StoreFacts = {
   refusedKeys: [],
   failure: null,
 };
-const MEMORY = { usedBytes: 95, maxBytes: 100, residentBytes: 0 };
+const MEMORY = {
+  usedBytes: 95,
+  maxBytes: 100,
+  residentBytes: 0,
+  state: 'ok',
+  rejectedRequests: 0,
+  eviction: 'none',
+  evictedKeys: 0,
+  partitionsWithoutMemory: 0,
+} as const;
 const HISTOGRAM = { boundsMs: [1], counts: [0, 0] };
 const COUNTERS = { reads: 0, writes: 0, lockRequests: 0, errors: 0, latency: HISTOGRAM, lockWaits: HISTOGRAM };
-const PARTITIONS = { total: 3, ok: 3, incomplete: 0, belowMin: 0, withoutPrimary: 0, lost: 0 };
+const PARTITIONS = { total: 3, ok: 3, incomplete: 0, belowMin: 0, withoutPrimary: 0, lost: 0, copying: 0 };
 
 /** How a cluster differs from three healthy nodes. `member` and `facts` apply to the node `c`. */
 interface Changes {
@@ -56,7 +65,15 @@ function memberOf(address: string, changes: Changes = {}): SurveyedMember {
   } as UpNode;
   return {
     ...{ address, slot: 0, zone: '', role: 'data', health: 'up', state: 'up', incarnation: '1', joinedAt: 1, facts },
-    ...{ isCommander: false, isVoter: true, isReachable: true, primaries: 1, replicas: 3, learning: 0 },
+    ...{
+      isCommander: false,
+      isVoter: true,
+      isReachable: true,
+      primaries: 1,
+      replicas: 3,
+      learning: 0,
+      leavesWith: null,
+    },
     ...changes.member,
   };
 }
@@ -71,9 +88,21 @@ function statusOf(changes: Changes): StatusDocument {
       voters: ['a', 'b', 'c'],
       clusterVersion: PROTOCOL_VERSION,
     },
-    ...{ partitions: PARTITIONS, canLose: 2, goesOnWithout: 1 },
+    ...{ partitions: PARTITIONS, canLose: 2, goesOnWithout: 1, criticalZones: [] },
     members: { total: 3, up: 3, down: 0, leaving: 0, witnesses: 0 },
-    settings: { replicas: 3, min: 2, maxLeaseMs: 1, onLoss: 'stop' },
+    settings: {
+      replicas: 3,
+      min: 2,
+      maxLeaseMs: 1,
+      onLoss: 'stop',
+      primaries: 'spread',
+      replaceAfterMs: 60_000,
+      ttlDowntime: 'count',
+      eviction: 'none',
+      storeMergeMs: 0,
+      slowNodes: 'warn',
+      asked: [],
+    },
     ...changes.summary,
   };
   const base = { clusterName: 'test', unixMs: 0, summary };

@@ -226,7 +226,7 @@ export class RateLimiter {
     const key = this.#keyOf(id);
     const entry = await this.#view.getEntry(key, request);
     if (this.#bucket === null) return this.#evaluateCounter(key, entry, cost);
-    const bucket = new TokenBucket().reset(this.capacity, this.#bucket.refill, this.#bucket.periodMs, true);
+    const bucket = new TokenBucket().reset(this.capacity, this.#bucket.refill, this.#bucket.periodMs);
     const value = Buffer.from(entry?.value ?? '');
     if (entry !== null && !bucket.read(value, 0, value.length, entry.ttlMs ?? 0)) throw foreignValueError(key);
     const { remaining } = bucket;

@@ -6,7 +6,7 @@ import fc from '../../helpers/fast-check.ts';
 
 function member(address: string, primaries: number, health: MemberFacts['health'] = 'up'): MemberFacts {
   const rest = { slot: 0, zone: '', role: 'data', incarnation: '', isCommander: false, isVoter: true } as const;
-  return { ...rest, address, primaries, health, replicas: 0, learning: 0, joinedAt: 1 };
+  return { ...rest, address, primaries, health, replicas: 0, learning: 0, joinedAt: 1, leavesWith: null };
 }
 
 function partition(index: number, primary: string | null, inSync: readonly string[]): PartitionFacts {

@@ -135,7 +135,7 @@ test('a reply for a closed connection is dropped, and its message ID is reused',
 
 test('R24: when the peer connection breaks, forwarded reads fail with KV_NO_QUORUM and writes with KV_AMBIGUOUS', (t) => {
   const forwarding = new Forwarding();
-  const opcodes = [op.GETK, op.SCAN, op.PUTK, op.CASK, op.DELK, op.INCR, op.TTLK, op.LCKK, op.ULKK, op.ATCH];
+  const opcodes = [op.GETK, op.MGET, op.PUTK, op.CASK, op.DELK, op.INCR, op.TTLK, op.LCKK, op.ULKK, op.ATCH];
   for (const [index, opcode] of opcodes.entries()) forwarding.forward(index, opcode, put);
   forwarding.forwarder.linkLost(PRIMARY, '10.0.0.2:6234');
   const [first, second, ...others] = forwarding.caller.read();
