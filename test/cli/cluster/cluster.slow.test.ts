@@ -333,6 +333,7 @@ const facts = {
     cpuMicros: 1,
   },
   memory: { usedBytes: 1, maxBytes: 0, residentBytes: 1 },
+  ...{ heldKeys: 0, clients: 1 },
   workers: { threads: 0, threadsMax: 0, tasks: 0, failed: 0, inline: 0, queued: 0, refused: 0 },
   ...{ keptIn: 'memory', keys: 0, locks: 0, waiters: 0, sessions: 0, connections: 1, connectionBytes: 0 },
   ...{ partitions: { total: 4, primary: 4, backup: 0, serving: 4 }, obstacle: null, peers: [] },
