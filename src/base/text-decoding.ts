@@ -34,5 +34,7 @@ export function decodeText(bytes: Uint8Array, decoder: Decoder = createDecoder(b
     throw new EncodingError(`is not valid ${decoder.encoding.toUpperCase()}; save it as UTF-8`, { cause });
   }
   if (!text.includes('\0')) return text;
-  throw new EncodingError('contains a NUL character, as UTF-16 without a byte order mark does; save it as UTF-8');
+  throw new EncodingError(
+    'contains a NUL character, so it may be UTF-16 without a byte order mark, or UTF-32; save it as UTF-8',
+  );
 }

@@ -154,13 +154,14 @@ needs('linux', 'script').serial('on a terminal, values are escaped unless --raw 
     pack('hash', [
       { member: 'name', value: 'Zo\xc3\xab' },
       { member: '\n', value: '\x1b\xff' },
+      { member: Buffer.from('名前').toString('latin1'), value: 'x' },
     ]),
   );
   const rows = [hash, hash.subarray(0, -1)].map((value, at) => ({ key: `h${at}`, value64: value.toString('base64') }));
   await keyval(t, address, ['import', '-'], { input: JSON.stringify(rows) });
   t.regex(
     await onTerminal('get h0 h1'),
-    /^Redis hash with 2 fields\n {2}name {2}Zoë\n {2}\\n {4}\\x1b\\xff\nDamaged .*\n$/,
+    /^Redis hash with 3 fields\n {2}name {2}Zoë\n {2}\\n {4}\\x1b\\xff\n {2}名前 {2}x\nDamaged .*\n$/,
   );
   t.is((await keyval(t, address, ['get', 'h0'])).stdout, `${hash}\n`);
 });

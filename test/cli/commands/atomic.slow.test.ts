@@ -47,7 +47,7 @@ test.serial(
 test.serial('`keyval atomic` rejects an invalid transaction before contacting a node', async (t) => {
   const cases: [string[], string | Buffer, RegExp][] = [
     [['-'], '[{"get":"a"},\n]', /line 2, column 1/],
-    [[], Buffer.from([0xff, 0xfe, 0x5b]), /neither UTF-8 nor UTF-16/],
+    [[], Buffer.from([0xff, 0xfe, 0x5b]), /is not valid UTF-16LE; save it as UTF-8/],
     [[join(folderFor(t), 'absent')], '', /absent does not exist/],
     [['[{"get":"a"}]'], '', /pass JSON with --operations/],
     [['--fence', '1'], '[{"get":"a"}]', /requires --lock-key/],

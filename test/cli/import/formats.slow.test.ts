@@ -242,7 +242,7 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
   [`${consulEntry}\r${consulEntry}\r\n[${consulEntry},\n[]]`, /line 4: an entry must be an object/],
   ['{"kvs":{}}', /'kvs' must be an array/, { format: 'etcd' }],
   ['{"kvs":[{"key":"YQ==","kvs":[]},\n{}]}', /line 2: the key is not valid base64/],
-  [Buffer.from('key,value\na,1\n', 'utf16le'), /line 1: .* UTF-16 without a byte order mark .* --encoding utf-16le/],
+  [Buffer.from('key,value\na,1\n', 'utf16le'), /line 1: .* UTF-16 without a byte order mark.* --encoding utf-16le/],
   [Buffer.from('A=1\n', 'utf16le').swap16(), /line 1: .* UTF-16 without a byte order mark/, { path: '.env' }],
   [Buffer.from('\ufeffkey,value\na,\ud800\n', 'utf16le'), /line 2: the text is not valid UTF-16LE/],
   [Buffer.from(`\ufeff{"key":"a","value":"\ud800"}\n`, 'utf16le'), /the input is not valid UTF-16/],

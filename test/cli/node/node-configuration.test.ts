@@ -320,7 +320,7 @@ const mistakes: readonly (readonly [unknown, string])[] = [
   [[], 'FILE:1:1: the configuration must be a JSON object, got []'],
   ['"x"', 'FILE:1:1: the configuration must be a JSON object, got "x"'],
   ['{\n  "port": 1,\n}', 'FILE:3:1: JSON does not allow a trailing comma'],
-  [Uint8Array.of(0x7b, 0xff), '--config: FILE is not UTF-8'],
+  [Uint8Array.of(0x7b, 0xff), '--config: FILE is not valid UTF-8; save it as UTF-8'],
   [' '.repeat(65_537), '--config: FILE has more than 65536 bytes'],
   [{ 'secret-file': 'no' }, 'FILE: secret-file: /no does not exist'],
   [{ peers: ['a', 'a'] }, '--peers lists a:6234 twice (--peers is from file FILE)'],

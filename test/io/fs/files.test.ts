@@ -65,7 +65,7 @@ test('a configuration file is read correctly in UTF-8 or UTF-16, but rejected in
 test('a users, policy or PEM file that is not valid text is rejected with the cause, and never misread', (t) => {
   const cases = [
     [Buffer.from('"grün"', 'latin1'), /is not valid UTF-8; save it as UTF-8$/],
-    [Buffer.from('{}', 'utf16le'), /UTF-16 without a byte order mark does; save it as UTF-8$/],
+    [Buffer.from('{}', 'utf16le'), /UTF-16 without a byte order mark, or UTF-32; save it as UTF-8$/],
     [Buffer.from('{}', 'utf16le').swap16(), /UTF-16 without a byte order mark/],
     [Buffer.from('\ufeff{}', 'utf16le').subarray(0, -1), /is not valid UTF-16LE/],
   ] as const;

@@ -24,8 +24,8 @@ test('the build loads every declared dependency, so that npm ls names only code 
 
 test('the package lists the installed version of every library that the build contains', (t) => {
   t.true(files.includes('.dist/EMBEDDED.txt'));
-  const listed: string[] = read('.dist/EMBEDDED.txt').match(/^[a-z][\w.-]* \d+\.\d+\.\d+$/gm) ?? [];
-  const contained = new Set(code.match(/(?<=\/\*! )[a-z][\w.-]* \d+\.\d+\.\d+/g));
+  const listed: string[] = read('.dist/EMBEDDED.txt').match(/^[@a-z][\w./-]* \d+\.\d+\.\d+$/gm) ?? [];
+  const contained = new Set(code.match(/(?<=\/\*! )[@a-z][\w./-]* \d+\.\d+\.\d+/g));
   t.deepEqual(
     listed.filter((library) => !/^(diff|preact|uplot) /.test(library)),
     [...contained].sort(),
