@@ -4,7 +4,7 @@
  */
 import { readFileSync, type Stats, statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
-import { decodeText } from '../../base/text-decoding.ts';
+import { createDecoder, decodeText } from '../../base/text-decoding.ts';
 import { describeFileError, unusableFile } from './file-errors.ts';
 
 const POLL_MS = 1000;
@@ -15,6 +15,13 @@ export interface NamedFile {
   /** The option that specified the file, such as `--tls-cert`. Used in error messages. */
   readonly option: string;
   readonly path: string;
+  /** The encoding of a file without a byte order mark. Default: UTF-8. */
+  readonly encoding?: string;
+}
+
+/** Describes a PEM file. Its blocks are ASCII, and Latin-1 accepts the comments between them in any encoding. */
+export function pemFile(option: string, path: string): NamedFile {
+  return { option, path, encoding: 'latin1' };
 }
 
 export interface Watch<T> {
@@ -134,7 +141,7 @@ function stillApplies(rejection: Rejection, texts: readonly string[], nowMs: num
 export function readNamedFile(file: NamedFile): string {
   try {
     checkSmallRegularFile(statSync(file.path));
-    return decodeText(readFileSync(file.path));
+    return textOf(file, readFileSync(file.path));
   } catch (cause) {
     throw unusableFile(file.option, describeFileError(file.path, cause), cause);
   }
@@ -143,10 +150,14 @@ export function readNamedFile(file: NamedFile): string {
 async function readAgain(file: NamedFile): Promise<string> {
   try {
     checkSmallRegularFile(await stat(file.path));
-    return decodeText(await readFile(file.path));
+    return textOf(file, await readFile(file.path));
   } catch (cause) {
     throw unusableFile(file.option, describeFileError(file.path, cause), cause);
   }
+}
+
+function textOf({ encoding }: NamedFile, bytes: Uint8Array): string {
+  return decodeText(bytes, createDecoder(bytes, encoding));
 }
 
 /** Throws unless the file is small and regular. Pipes are rejected because a second read would block forever. */
