@@ -47,7 +47,7 @@ const CLIENT: Kind = [
    rollback`,
   'batch atomic transaction load ping status connections close drain',
 ];
-const ADMIN = `views members partitions transfer changeSettings removeMember loadFromStore recover reform locks
+const ADMIN = `views members partitions transfer changeSettings removeMember loadFromStore recover locks
   waitedLocks schedules policies setPolicy`;
 const KINDS = new Map<unknown, Kind>([
   [Namespace, CLIENT],

@@ -96,9 +96,6 @@ export const KEEP_SESSION = 0;
 export const KEEP_COUNT = 16;
 export const KEEP_PARTITIONS = 18;
 
-/** The flag of RNGE that includes the values. */
-export const ScanFlag = { values: 1 } as const;
-
 /**
  * The values of the one-byte body of a STAT request, which selects the status to return. An empty body means `node`.
  */

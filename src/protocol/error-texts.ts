@@ -156,11 +156,6 @@ export function appendKey(message: string, key: string): string | null {
   return message.includes(key) ? null : `${message} (key ${key})`;
 }
 
-/** Returns the message with `clause` appended, unless a node has appended it already. */
-export function withClause(message: string, clause: string): string {
-  return message.includes(clause) ? message : message + clause;
-}
-
 /** Returns the names of the command-line options that a message mentions, without their dashes. */
 export function optionsNamedIn(message: string): string[] {
   return [...new Set(message.match(/(?<=--)[a-z-]+/g))];

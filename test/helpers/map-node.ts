@@ -133,6 +133,7 @@ export class MapNode implements ClusterHost {
       ...[number(2, PROTOCOL_VERSION), INCARNATION, new Uint8Array(32)],
       encodedBody((frames) => encodeTable(frames, table)),
       ...[number(6, self + 1), number(1, clusterId.length), clusterId, number(1, this.address.length), this.address],
+      ...[number(1, 0), number(4, 10_000)],
     );
   }
 

@@ -1,10 +1,12 @@
 /** Implements `scan` and `range`. Both read the nodes' ordered indexes (range-pages.ts). */
+
 import { keyAfter } from '../../base/byte-order.ts';
 import { bytes, flag, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import { type KeyvalError, usage } from '../../errors.ts';
-import { isCachedRead, ReadsFlag, ScanFlag } from '../../protocol/client-codec.ts';
+import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
 import { RNGE } from '../../protocol/opcode.ts';
+import { RangeFlag } from '../../protocol/range-codec.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -145,7 +147,7 @@ function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlag
     throw usage(`pageSize must be an integer from 1 to ${SCAN_PAGE_ENTRIES_MAX}, got ${pageSize}`);
   }
   return {
-    flags: (readFlags & ReadsFlag.mask) | (values ? ScanFlag.values : 0),
+    flags: (readFlags & ReadsFlag.mask) | (values ? RangeFlag.values : 0),
     pageSize,
     request: (partition, body) =>
       requestBody(dispatcher, {

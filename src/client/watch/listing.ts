@@ -1,7 +1,9 @@
 /** Lists the existing keys of a watch after a reset, one page at a time (C14, C15). */
+
 import { readBigU64, readU32 } from '../../base/bytes.ts';
-import { GOT_EPOCH, GOT_VALUE, GotFlag, LISTING_FLAG, OmitFlag, ScanFlag } from '../../protocol/client-codec.ts';
+import { GOT_EPOCH, GOT_VALUE, GotFlag, LISTING_FLAG, OmitFlag } from '../../protocol/client-codec.ts';
 import { GETK, RNGE } from '../../protocol/opcode.ts';
+import { RangeFlag } from '../../protocol/range-codec.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
 import { keyText } from '../input/key-buffer.ts';
@@ -88,7 +90,7 @@ export class Listing<V> {
   #reader(): PageReader<Uint8Array> {
     const { dispatcher, codec, readFlags } = this.#parts;
     return {
-      flags: readFlags | (codec === null ? 0 : ScanFlag.values),
+      flags: readFlags | (codec === null ? 0 : RangeFlag.values),
       pageSize: this.#pageSize,
       request: (partition, body) =>
         requestBody(dispatcher, { opcode: RNGE, partition, body, signal: this.#signal, deadlineMs: this.#deadlineMs }),
