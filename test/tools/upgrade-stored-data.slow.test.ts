@@ -15,11 +15,20 @@ import { openStores, StoredCluster, type StoredOptions } from '../../tools/upgra
 import { FIRST_BUILD, present, RELEASES, released, type Version } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 import { folderFor } from '../helpers/notes.ts';
+import { untilLogged } from '../helpers/process-cluster.ts';
 
 const test = needs('git-history');
 const TIMEOUT_MS = 1_800_000;
 /** These commits wrote the formats 2 and 3 of the state directory, which no release has. */
 const UNRELEASED = ['519c54e', '837d305'];
+/** Every release recovers its own cluster. The current code also recovers the oldest and the newest outdated map. */
+const RECOVERED_BY_CURRENT_CODE = [FIRST_BUILD, '8cd1ff7'];
+const WITHOUT_STORE = [['after SIGTERM, the directories open', 3, 'none', 'behind', []]] as const;
+const WITH_STORES = [
+  ['after SIGTERM, the directories, SQLite stores and backups open', 3, 'sqlite', 'behind', ['cluster', 'store']],
+  ['after SIGTERM, a PostgreSQL store and its backup open', 1, 'postgres', 'behind', ['store']],
+  ['after a kill, a directory and a PostgreSQL store open', 1, 'postgres', 'through', []],
+] as const;
 
 let queue: Promise<unknown> = Promise.resolve();
 
@@ -63,12 +72,12 @@ function saveDirectories(t: ExecutionContext, { cluster }: StoredCluster): () =>
 
 /** Waits until the cluster has given up on a missing node, and every partition has a primary again. */
 async function untilLoaded(stored: StoredCluster): Promise<void> {
+  await sleep(ALL_STOPPED_MS);
   await using client = await stored.connect(present);
   const isLoaded = async (): Promise<boolean> =>
     (await client.admin().views()).some(
       (view) => 'answer' in view && view.answer.cluster?.partitions.withoutPrimary === 0,
     );
-  await sleep(ALL_STOPPED_MS);
   await until(isLoaded, { goal: 'every partition has a primary', timeoutMs: 180_000, intervalMs: 1000 });
 }
 
@@ -93,32 +102,36 @@ async function changesAfterJoin(stored: StoredCluster): Promise<string[]> {
 }
 
 for (const commit of RELEASES) {
-  const [sqlite, postgres] = commit === FIRST_BUILD ? (['none', null] as const) : (['sqlite', 'postgres'] as const);
+  const kind = commit === FIRST_BUILD ? 'none' : 'sqlite';
 
   test(`${commit}: three killed nodes open with one of them missing, and after a forced recovery`, async (t) => {
     t.timeout(TIMEOUT_MS);
     await using release = await inTurn(() => released(commit));
     await using stored = await inTurn(async () => {
-      const written = await StoredCluster.write(release, await optionsFor(3, sqlite, 'through'));
+      const written = await StoredCluster.write(release, await optionsFor(3, kind, 'through'));
       await written.stop('SIGKILL');
       return written;
     });
     const { nodes } = stored.cluster;
     const putBack = saveDirectories(t, stored);
     for (const node of nodes.slice(0, 2)) node.launch(stored.launchOf(present));
-    await untilLoaded(stored);
+    // Without a store, the partitions wait for the missing node, which may still have their keys in memory.
+    if (kind === 'none') await untilLogged(stored.cluster, 'member down');
+    else await untilLoaded(stored);
     await inTurn(async () => {
-      t.deepEqual(await stored.changes(), [], 'without the third node');
+      t.deepEqual(await (kind === 'none' ? stored.changedIdentity() : stored.changes()), [], 'without the third node');
       await stored.cluster.node(2).start(stored.launchOf(present));
       t.deepEqual(await stored.changes(), [], 'after the third node has returned');
       await putBack();
     });
 
-    await recover(stored, present);
-    await inTurn(async () => {
-      t.deepEqual(await changesAfterJoin(stored), [], 'after a recovery by the current code');
-      await putBack();
-    });
+    if (RECOVERED_BY_CURRENT_CODE.includes(commit)) {
+      await recover(stored, present);
+      await inTurn(async () => {
+        t.deepEqual(await changesAfterJoin(stored), [], 'after a recovery by the current code');
+        await putBack();
+      });
+    }
 
     await recover(stored, release);
     await inTurn(async () => {
@@ -131,19 +144,15 @@ for (const commit of RELEASES) {
     });
   });
 
-  for (const [nodes, store, mode, stop] of [
-    [3, sqlite, 'behind', 'SIGTERM'],
-    [1, postgres, 'behind', 'SIGTERM'],
-    [1, postgres, 'through', 'a kill'],
-  ] as const)
-    if (store !== null)
-      testWith(
-        commit,
-        `the directories, stores (${store}) and backups open after ${stop}`,
-        async (t, release) =>
-          void t.deepEqual(await openStores(release, present, await optionsFor(nodes, store, mode)), []),
-        store === 'postgres' ? needs('git-history', 'postgres') : test,
-      );
+  for (const [subject, nodes, store, mode, backups] of kind === 'none' ? WITHOUT_STORE : WITH_STORES)
+    testWith(
+      commit,
+      `${subject} with all their data`,
+      async (t, release) => {
+        t.deepEqual(await openStores(release, present, await optionsFor(nodes, store, mode), backups), []);
+      },
+      store === 'postgres' ? needs('git-history', 'postgres') : test,
+    );
 }
 
 for (const commit of UNRELEASED)

@@ -19,7 +19,8 @@ const COMMANDS: readonly (readonly [command: string, exitCode: number])[] = [
   ['connections --output json', 0],
   ['status --output json', 0],
   ['cluster status --output json', 0],
-  ['cluster settings slow-nodes=warn ttl-downtime=count eviction=none store-merge=immediate', 0],
+  ['cluster settings slow-nodes=warn ttl-downtime=count', 0],
+  ['cluster settings eviction=none store-merge=immediate', 0],
   ['del seat-7 seats', 0],
   ['get seat-7', 3],
 ];

@@ -26,6 +26,8 @@ const ARGS = ['--partitions', '4', '--max-lease', `${LEASE_MS}ms`];
 /** What the settings mean in a cluster whose release did not have them. */
 const ABSENT_SETTINGS = { ttlDowntime: 'pause', slowNodes: 'warn', storeMergeMs: 0, eviction: 'none' };
 
+type BackupSource = 'cluster' | 'store';
+
 export interface StoredOptions {
   readonly addresses: readonly string[];
   readonly store: StoreSetup;
@@ -119,7 +121,14 @@ export class StoredCluster implements AsyncDisposable {
     await using client = await this.connect(reader);
     const token = await freshToken(client, 'job');
     if (token <= this.#token) found.push(`token ${token} follows token ${this.#token}`);
+    return [...found, ...(await this.changedIdentity(reader, isRecovered)), ...this.cluster.complaints];
+  }
+
+  /** Lists the changes of the cluster's ID, members and settings, and reports a version that has not risen. */
+  async changedIdentity(reader: Version = present, isRecovered: boolean = false): Promise<string[]> {
+    await using client = await this.connect(reader);
     const [before, after] = [this.#identity, await identityOf(client)];
+    const found: string[] = [];
     const compare = (name: string, expected: unknown, actual: unknown): void => {
       if (!isDeepStrictEqual(expected, actual))
         found.push(`${name} is ${JSON.stringify(actual)}, expected ${JSON.stringify(expected)}`);
@@ -129,11 +138,11 @@ export class StoredCluster implements AsyncDisposable {
     if (!isRecovered) compare('the list of members', before.members, after.members);
     for (const [name, value] of Object.entries({ ...ABSENT_SETTINGS, ...before.settings }))
       compare(`the setting ${name}`, value, Reflect.get(after.settings, name));
-    return [...found, ...this.cluster.complaints];
+    return found;
   }
 
   /** Backs up the running cluster or the first node's store, and lists the keys that `reader` does not restore. */
-  async changesInBackup(source: 'cluster' | 'store', reader: Version = present): Promise<string[]> {
+  async changesInBackup(source: BackupSource, reader: Version = present): Promise<string[]> {
     const { cluster } = this;
     const file = join(cluster.folder, `${source}.kvb`);
     const args = source === 'store' ? ['--store', this.#store.urlOf(cluster.node(0).directory)] : [];
@@ -160,14 +169,18 @@ export class StoredCluster implements AsyncDisposable {
 
 /**
  * Fills a cluster with `writer`, stops it, and lists what `reader` does not find in its directories and stores, or in
- * its backups. The nodes are killed in write-through mode, and stopped with SIGTERM in write-behind mode.
+ * the `backups`. The nodes are killed in write-through mode, and stopped with SIGTERM in write-behind mode.
  */
-export async function openStores(writer: Version, reader: Version, options: StoredOptions): Promise<string[]> {
+export async function openStores(
+  writer: Version,
+  reader: Version,
+  options: StoredOptions,
+  backups: readonly BackupSource[] = options.store.store === 'none' ? [] : ['cluster', 'store'],
+): Promise<string[]> {
   await using stored = await StoredCluster.write(writer, options);
-  const hasBackups = options.store.store !== 'none';
-  const ofCluster = hasBackups ? await stored.changesInBackup('cluster', reader) : [];
+  const ofCluster = backups.includes('cluster') ? await stored.changesInBackup('cluster', reader) : [];
   await stored.stop(options.store.mode === 'through' ? 'SIGKILL' : 'SIGTERM');
-  const ofStore = hasBackups ? await stored.changesInBackup('store', reader) : [];
+  const ofStore = backups.includes('store') ? await stored.changesInBackup('store', reader) : [];
   await stored.cluster.start(stored.launchOf(reader));
   return [...ofCluster, ...ofStore, ...(await stored.changes(reader))];
 }
