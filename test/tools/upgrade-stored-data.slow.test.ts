@@ -95,9 +95,10 @@ async function recover(stored: StoredCluster, version: Version): Promise<void> {
   await force(survivor.address, false);
 }
 
-/** Adds a current node with an empty directory to the survivor, and lists what the cluster has lost. */
-async function changesAfterJoin(stored: StoredCluster): Promise<string[]> {
-  await stored.cluster.node(1).start({ ...stored.launchOf(present), forget: true });
+/** Adds `count` current nodes with empty directories to the survivor, and lists what the cluster has lost. */
+async function changesAfterJoin(stored: StoredCluster, count: number): Promise<string[]> {
+  const joining = stored.cluster.nodes.slice(1, 1 + count);
+  await Promise.all(joining.map((node) => node.start({ ...stored.launchOf(present), forget: true })));
   return await stored.changes(present, { isRecovered: true });
 }
 
@@ -125,10 +126,11 @@ for (const commit of RELEASES) {
       await putBack();
     });
 
+    const joiningNodes = kind === 'none' ? 2 : 1;
     if (RECOVERED_BY_CURRENT_CODE.includes(commit)) {
       await recover(stored, present);
       await inTurn(async () => {
-        t.deepEqual(await changesAfterJoin(stored), [], 'after a recovery by the current code');
+        t.deepEqual(await changesAfterJoin(stored, joiningNodes), [], 'after a recovery by the current code');
         await putBack();
       });
     }
@@ -140,7 +142,7 @@ for (const commit of RELEASES) {
       const [snapshot = ''] = globSync(join(stored.cluster.node(0).directory, 'snapshot-*'));
       t.regex(readFileSync(snapshot, 'utf8'), commit === FIRST_BUILD ? /^\[1,/ : /^\[\d,/);
       stored.cluster.node(0).launch(stored.launchOf(present));
-      t.deepEqual(await changesAfterJoin(stored), [], 'after a recovery by the release');
+      t.deepEqual(await changesAfterJoin(stored, joiningNodes), [], 'after a recovery by the release');
     });
   });
 
