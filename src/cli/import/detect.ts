@@ -102,7 +102,8 @@ function detectJson(text: string, isFinal: boolean): InputFormat | null {
     else throw new Detection(formatOfEntry(names));
   };
   try {
-    visitJson(text, { onStart, onEnd });
+    // The member that identifies the format may follow an invalid string, which that format's reader then reports.
+    visitJson(text, { onStart, onEnd, skipsStringErrors: true });
     if (!isFinal) return null;
   } catch (error) {
     if (error instanceof Detection) return error.format;

@@ -20,6 +20,8 @@ export interface JsonValue {
 }
 
 export interface JsonVisitor {
+  /** Continues after an invalid escape sequence or character in a string. Such a member name is reported as ''. */
+  readonly skipsStringErrors?: boolean;
   onStart?(value: JsonValue): void;
   onEnd(value: JsonValue): void;
 }
@@ -37,6 +39,7 @@ export class TruncatedJsonError extends InputError {
 const DEPTH_MAX = 1000;
 /** Matches a stretch of text with a bounded number of escape sequences. */
 const ESCAPES = /(?:\\.[^\\]*){1,4096}/gs;
+const STRING_ERRORS: readonly string[] = ['InvalidEscapeCharacter', 'InvalidUnicode', 'InvalidCharacter'];
 const VALID_ESCAPE = /\\(?:["\\/bfnrt]|u(?=[\dA-Fa-f]{4}))/;
 
 /**
@@ -49,6 +52,7 @@ export function visitJson(text: string, visitor: JsonVisitor): void {
   const masked = text.replace(ESCAPES, (stretch) => stretch.split(VALID_ESCAPE).join('__'));
   const open: JsonValue[] = [];
   let name = '';
+  let invalidStringAt = -1;
   /** The offset and the line at which the current document starts, and those of the next one. */
   let base = { offset: 0, line: 1 };
   let next: typeof base | null = base;
@@ -73,7 +77,8 @@ export function visitJson(text: string, visitor: JsonVisitor): void {
     onObjectEnd: onClose,
     onArrayEnd: onClose,
     onObjectProperty(_, offset, length) {
-      name = JSON.parse(text.slice(base.offset + offset, base.offset + offset + length));
+      const at = base.offset + offset;
+      name = at === invalidStringAt ? '' : JSON.parse(text.slice(at, at + length));
     },
     onLiteralValue(literal, offset, length, line) {
       const type = literal === null ? 'null' : typeof literal === 'string' ? 'string' : 'scalar';
@@ -84,6 +89,8 @@ export function visitJson(text: string, visitor: JsonVisitor): void {
       if (printParseErrorCode(code) === 'EndOfFileExpected') next = at;
       else if (open.length > 0 && at.offset + length >= text.length && !/[}\]]/.test(text.charAt(at.offset)))
         throw new TruncatedJsonError(at.line);
+      else if (visitor.skipsStringErrors && STRING_ERRORS.includes(printParseErrorCode(code)))
+        invalidStringAt = at.offset;
       else throw new InputError(at.line, `invalid JSON: ${describeSyntaxError(code, text, at.offset)}`);
     },
   };

@@ -21,7 +21,10 @@ export const CONVERTED_BYTES_MAX: number = 128 * 1024 * 1024;
 const BINARY_FILES: readonly (readonly [start: RegExp, problem: string])[] = [
   [/^1f8b/, 'is compressed with gzip; pipe it through gunzip'],
   [/^(504b0304|d0cf11e0)/, 'is a spreadsheet or a ZIP archive; save the sheet as CSV'],
+  [/^(fffe0000|0000feff)/, 'is in UTF-32; save it as UTF-8'],
 ];
+const NUL_PROBLEM =
+  'starts with a NUL character, as UTF-16 without a byte order mark does; save it as UTF-8, or pass --encoding utf-16le or utf-16be';
 
 export interface Input {
   readonly path: string;
@@ -177,9 +180,11 @@ export class ImportSource {
   }
 }
 
-function rejectBinary(bytes: Buffer, { redisDatabase }: InputOptions): void {
+function rejectBinary(bytes: Buffer, { redisDatabase, encoding }: InputOptions): void {
   rejectRedisFiles(bytes, redisDatabase);
-  const problem = BINARY_FILES.find(([start]) => start.test(bytes.toString('hex', 0, 4)))?.[1];
+  const startsWithNul = legacyHookDecode(bytes.subarray(0, 2), encoding).includes('\0');
+  const known = BINARY_FILES.find(([start]) => start.test(bytes.toString('hex', 0, 4)))?.[1];
+  const problem = known ?? (startsWithNul ? NUL_PROBLEM : undefined);
   if (problem !== undefined) throw new KeyvalError('KV_BAD_REQUEST', `nothing was stored: the input ${problem}`);
 }
 

@@ -4,7 +4,6 @@
  */
 import { parseEnv } from 'node:util';
 import test from 'ava';
-import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
 import fc from '../../helpers/fast-check.ts';
 import { type ReadOptions, read, readText, type StoredRow, sourceOf } from './support.ts';
 
@@ -242,8 +241,8 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
   [`${consulEntry}\r${consulEntry}\r\n[${consulEntry},\n[]]`, /line 4: an entry must be an object/],
   ['{"kvs":{}}', /'kvs' must be an array/, { format: 'etcd' }],
   ['{"kvs":[{"key":"YQ==","kvs":[]},\n{}]}', /line 2: the key is not valid base64/],
-  [Buffer.from('key,value\na,1\n', 'utf16le'), /line 1: .* UTF-16 without a byte order mark.* --encoding utf-16le/],
-  [Buffer.from('A=1\n', 'utf16le').swap16(), /line 1: .* UTF-16 without a byte order mark/, { path: '.env' }],
+  [Buffer.from('key,value\na,1\n', 'utf16le'), /nothing was stored: .* UTF-16 without a byte order mark.* --encoding utf-16le/],
+  [Buffer.from('A=1\n', 'utf16le').swap16(), /nothing was stored: .* UTF-16 without a byte order mark/, { path: '.env' }],
   [Buffer.from('\ufeffkey,value\na,\ud800\n', 'utf16le'), /line 2: the text is not valid UTF-16LE/],
   [Buffer.from(`\ufeff{"key":"a","value":"\ud800"}\n`, 'utf16le'), /the input is not valid UTF-16/],
   [Buffer.from(`\ufeff{"key":"a","value":"1"}\n`, 'utf16le').subarray(0, -1), /the input is not valid UTF-16/],
@@ -261,16 +260,17 @@ test('import stores no row from UTF-16 without a byte order mark or from UTF-32,
   for (const [name, , text] of samples) {
     const utf32 = Buffer.from(Uint32Array.from(`\ufeff${text}`, (one) => one.charCodeAt(0)).buffer);
     for (const bytes of [Buffer.from(text, 'utf16le'), Buffer.from(text, 'utf16le').swap16(), utf32]) {
-      const messages = await readText(sourceOf(bytes)).then(
-        (ndjson) => {
-          const { count, errors } = parseRows(ndjson);
-          t.is(count, 0, name);
-          return errors[0]?.message ?? '';
-        },
-        (error: Error) => error.message,
-      );
-      t.regex(messages, /save (it|the input) as UTF-8/, name);
+      const message =
+        bytes === utf32 ? /is in UTF-32; save it as UTF-8/ : /UTF-16 without a byte order mark.*--encoding/;
+      await t.throwsAsync(readText(sourceOf(bytes)), { code: 'KV_BAD_REQUEST', message }, name);
     }
+  }
+});
+
+test('an invalid string in the first entry does not hide the format from the detection', async (t) => {
+  for (const first of ['"value":"Y\\Q==","flags":0', '"value":"C:\\dir","revision":"1"', '"\\q":"\t","flags":0']) {
+    const input = Buffer.from(`[\n{"key":"a",${first}},\n{"key":"b","value":"Yg=="}\n]`);
+    await t.throwsAsync(readText(sourceOf(input)), { code: 'KV_BAD_REQUEST', message: /line 2.*invalid JSON/ }, first);
   }
 });
 
