@@ -15,13 +15,8 @@ export interface NamedFile {
   /** The option that specified the file, such as `--tls-cert`. Used in error messages. */
   readonly option: string;
   readonly path: string;
-  /** The encoding of a file without a byte order mark. Default: UTF-8. */
-  readonly encoding?: string;
-}
-
-/** Describes a PEM file. Its blocks are ASCII, and Latin-1 accepts the comments between them in any encoding. */
-export function pemFile(option: string, path: string): NamedFile {
-  return { option, path, encoding: 'latin1' };
+  /** True for a PEM file. Its blocks are ASCII, so the bytes between them may be anything. */
+  readonly isPem?: boolean;
 }
 
 export interface Watch<T> {
@@ -156,8 +151,8 @@ async function readAgain(file: NamedFile): Promise<string> {
   }
 }
 
-function textOf({ encoding }: NamedFile, bytes: Uint8Array): string {
-  return decodeText(bytes, createDecoder(bytes, encoding));
+function textOf({ isPem }: NamedFile, bytes: Uint8Array): string {
+  return isPem ? createDecoder(bytes, 'latin1').decode(bytes) : decodeText(bytes);
 }
 
 /** Throws unless the file is small and regular. Pipes are rejected because a second read would block forever. */

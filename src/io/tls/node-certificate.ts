@@ -8,7 +8,7 @@ import { connect, createSecureContext, getCACertificates, TLSSocket } from 'node
 import { parseAddress } from '../../base/address.ts';
 import type { NodeTlsFiles, TlsTexts } from '../../base/ports.ts';
 import { KeyvalError, usage } from '../../errors.ts';
-import { type NamedFile, pemFile } from '../fs/watched-file.ts';
+import type { NamedFile } from '../fs/watched-file.ts';
 import { authoritiesByExpiry } from './chain-expiry.ts';
 import {
   certificateFault,
@@ -50,7 +50,7 @@ const CHECKS = ['name', 'trust', 'chain'] as const;
 
 export function namedFilesOf({ cert, key, ca }: NodeTlsFiles): NamedFile[] {
   const all = Object.entries({ '--tls-cert': cert, '--tls-key': key, '--tls-ca': ca });
-  return all.flatMap(([option, path]) => (path === undefined ? [] : pemFile(option, path)));
+  return all.flatMap(([option, path]) => (path === undefined ? [] : { option, path, isPem: true }));
 }
 
 function hasNoPeers({ members, joins = [] }: NodeAddresses): boolean {

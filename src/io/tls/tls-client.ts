@@ -9,7 +9,7 @@ import { isIP, type Socket, type TcpNetConnectOpts } from 'node:net';
 import { connect, type SecureContext, type TLSSocket } from 'node:tls';
 import type { Address, TlsSettings, TlsTexts } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { pemFile, readNamedFile } from '../fs/watched-file.ts';
+import { readNamedFile } from '../fs/watched-file.ts';
 import { certificateFault, checkedContext, nameFault, reasonOf } from './tls-context.ts';
 
 const parts = ['ca', 'cert', 'key'] as const;
@@ -31,7 +31,8 @@ export function loadTls(settings: TlsSettings): SecureContext {
   const texts: TlsTexts = { ...settings.texts };
   for (const part of parts) {
     const path = settings.files[part];
-    if (path !== undefined) texts[part] = readNamedFile(pemFile(`--tls-${part} (tls.${part}File)`, path));
+    if (path !== undefined)
+      texts[part] = readNamedFile({ option: `--tls-${part} (tls.${part}File)`, path, isPem: true });
   }
   return contextOf(settings, texts);
 }

@@ -42,7 +42,7 @@ export function checkedContext(texts: TlsTexts, names: TlsNames): SecureContext 
  */
 export function certificatesIn(text: string, name: string): [X509Certificate, ...X509Certificate[]] {
   const [first, ...more] = text.match(/-----BEGIN CERTIFICATE-----[^-]*(?:-----END CERTIFICATE-----)?/g) ?? [];
-  if (first === undefined) throw usage(`${name} contains no PEM certificate`);
+  if (first === undefined) throw usage(`${name} contains no PEM certificate; expected the Base64 form, saved as UTF-8`);
   try {
     return [new X509Certificate(first), ...more.map((one) => new X509Certificate(one))];
   } catch (cause) {

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { pemFile, readNamedFile, type Watch, WatchedFiles } from '../../../src/io/fs/watched-file.ts';
+import { readNamedFile, type Watch, WatchedFiles } from '../../../src/io/fs/watched-file.ts';
 
 test('a watched file is reloaded when it is rewritten or replaced, but invalid content keeps the previous value', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-watched-'));
@@ -42,11 +42,11 @@ test('a watched file is reloaded when it is rewritten or replaced, but invalid c
 test('a PEM file is read whatever the encoding of its comments, and in UTF-16 with a byte order mark', (t) => {
   const { path } = watchedNumber(t, {});
   const block = '-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n';
-  const text = `friendlyName: Grün\n${block}`;
+  const text = `\0friendlyName: Grün\n${block}`;
   const saved = [Buffer.from(text), Buffer.from(text, 'latin1'), Buffer.from(`\ufeff${text}`, 'utf16le')];
   for (const bytes of saved) {
     writeFileSync(path, bytes);
-    t.true(readNamedFile(pemFile('--tls-ca', path)).endsWith(`\n${block}`));
+    t.true(readNamedFile({ option: '--tls-ca', path, isPem: true }).endsWith(`\n${block}`));
   }
 });
 
