@@ -40,7 +40,7 @@ export class Connection {
     }
     // `instanceof` would reject a client from another copy of the package.
     const client = target as Partial<Client> | null | undefined;
-    if (typeof client?.adapterView !== 'function') {
+    if (typeof client?.adapterView !== 'function' || client.dispatcher?.announcements === undefined) {
       const expected = "a client from await connect() or a URL such as 'keyval://db1,db2,db3'";
       const isNamespace = typeof client?.namespace === 'function' && 'prefix' in client;
       const actual = isNamespace ? 'a namespace; pass the client with the prefix option' : describeValue(target);

@@ -214,7 +214,7 @@ function base64Bytes(name: string): v.GenericSchema {
       const encoded = bytes.toString('base64');
       const standard = unwrapped.replaceAll('-', '+').replaceAll('_', '/');
       if (standard !== encoded && standard !== encoded.replace(/={1,2}$/, ''))
-        addIssue({ message: `is not valid base64, got ${describe(value)}; pass text as ${name}` });
+        addIssue({ message: `is not valid base64; pass text as ${name}` });
       return bytes;
     }),
   );

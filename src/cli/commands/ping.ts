@@ -48,8 +48,7 @@ async function pingOne(client: BytesClient, node: NodeStatus): Promise<Pong> {
     const [answer] = await client.ping(node.endpoint);
     // The connection was opened just now, so the commander named in its handshake reply is still current.
     const named = client.dispatcher.links.find(({ endpoint }) => endpoint === node.endpoint)?.commanderAtLogin;
-    const commander = named === undefined ? {} : { commander: named || null };
-    return { node: node.endpoint, roundTripMs: answer?.roundTripMs ?? null, ...commander, error: null };
+    return { node: node.endpoint, roundTripMs: answer?.roundTripMs ?? null, commander: named || null, error: null };
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
     return { node: node.endpoint, roundTripMs: null, error: { code: error.code, message: error.message } };
@@ -59,6 +58,5 @@ async function pingOne(client: BytesClient, node: NodeStatus): Promise<Pong> {
 function rowOf({ node, roundTripMs, commander, error }: Pong): string[] {
   if (roundTripMs === null) return [node, `${error?.code}: ${error?.message}`];
   const time = `${roundTripMs.toFixed(3)} ms`;
-  if (commander === undefined) return [node, time];
   return [node, `${time}  ${commander === null ? 'no commander' : `commander ${commander}`}`];
 }

@@ -1,4 +1,4 @@
-/** Formats tables, byte sizes and durations for human-readable output. */
+/** Formats tables and durations for human-readable output. */
 import stringWidth from 'string-width';
 import { printable } from '../../base/printable.ts';
 import { terminalWidth } from './streams.ts';

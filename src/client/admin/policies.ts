@@ -82,7 +82,7 @@ export async function requireQuotaAboveUse(
       : { prefix, quotaBytes };
   if (target?.quotaBytes === undefined || (quotaBytes !== 'off' && quotaBytes >= (old?.quotaBytes ?? Infinity))) return;
   const limit = target.quotaBytes;
-  if (nodes.every(({ memory, heldKeys = 0 }) => quotaCostOf(memory.usedBytes, heldKeys) <= limit)) return;
+  if (nodes.every(({ memory, heldKeys }) => quotaCostOf(memory.usedBytes, heldKeys) <= limit)) return;
   const reported = nodes.flatMap(({ quotas = [] }) => {
     const own = quotas.filter((use) => use.prefix === prefix || use.prefix === target.prefix);
     return old !== undefined && own.length > 0 ? [own.reduce((sum, use) => sum + use.usedBytes, 0)] : [];

@@ -49,8 +49,8 @@ export function roundKey(key: string): string {
 
 /**
  * Returns the key with a label after its ID, which no escaped ID contains. The label ends with a number and two
- * characters, which give the result the key's CRC and hash slot. With a hash tag instead, the namespaces of released clients would not
- * recognize the key as a recipe's state. About one number in 17 leads to two word characters.
+ * characters, which give the result the key's CRC and hash slot. With a hash tag instead, namespaces would not recognize
+ * the key as a recipe's state. About one number in 17 leads to two word characters.
  */
 function siblingKey(key: string, label: string): string {
   const stem = key.slice(0, -KEEP_SUFFIX.length);

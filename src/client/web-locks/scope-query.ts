@@ -12,10 +12,9 @@ import {
   type LocksCursor,
   type OwnerFacts,
 } from '../../protocol/lock-facts.ts';
-import { CLUS } from '../../protocol/opcode.ts';
 import { fetchFullLists, isTruncated } from '../admin/lock-pages.ts';
 import { formatKey } from '../input/key-in-errors.ts';
-import { requestBody } from '../requests/body-request.ts';
+import { requestJson } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { nameOfKey } from './names.ts';
 import type { WebLockInfo, WebLockSnapshot } from './types.ts';
@@ -113,14 +112,9 @@ export class ScopeQuery {
     throw this.#incomplete('KV_OVERLOADED', `the queue of ${formatKey(key)} changes too quickly; try again later`);
   }
 
-  async #request<T>(request: LockRequest): Promise<T> {
-    const reply = await requestBody(this.#dispatcher, {
-      opcode: CLUS,
-      body: Buffer.from(JSON.stringify(request)),
-      partition: this.#partition,
-      deadlineMs: this.#dispatcher.ports.clock.monotonicMs() + this.#timeoutMs,
-    });
-    return JSON.parse(new TextDecoder().decode(reply)) as T;
+  #request<T>(request: LockRequest): Promise<T> {
+    const deadlineMs = this.#dispatcher.ports.clock.monotonicMs() + this.#timeoutMs;
+    return requestJson<T>(this.#dispatcher, request, { partition: this.#partition, deadlineMs });
   }
 
   #incomplete(code: KeyvalError['code'], reason: string): KeyvalError {
