@@ -14,6 +14,7 @@ import { type ClusterMap, type MapPartition, NO_MEMBER, SLOW_NODE_POLICIES } fro
 import type { Command, DrainCommand, DropCommand, RaiseEpochsCommand } from '../../cluster/commands.ts';
 import { versionNeededBy } from '../../cluster/commands.ts';
 import { isUpDataMember, memberAt, successorOf } from '../../cluster/electorate.ts';
+import { isTooOld } from '../../cluster/old-versions.ts';
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
@@ -353,6 +354,10 @@ function settings(
  */
 function proposeIfNeeded(host: ClusterHost, command: Command | null, isTrial = false): SettingsAnswer {
   const clusterMap = mapOf(host);
+  if (isTooOld(clusterMap)) {
+    const text = `${host.address} has not joined its cluster yet, whose version must rise first; try again shortly`;
+    throw new KeyvalError('KV_NO_QUORUM', text);
+  }
   if (command === null) return { isDone: true };
   if (clusterMap.settings.clusterVersion < versionNeededBy(command)) {
     const text = `this command requires cluster version ${versionNeededBy(command)}, but the cluster is at version ${clusterMap.settings.clusterVersion}; upgrade every node first (see keyval cluster status)`;
