@@ -31,6 +31,13 @@ export function drawOldDirectories(draws: Draws, cluster: SimCluster, faults: re
   const version = draws.pick('stored-version', [...OLD_VERSIONS, ...times(4 * OLD_VERSIONS.length, ['none'])]);
   if (version === 'none') return;
   const random = cluster.world.random('old directories');
+  writeOldDirectories(cluster, version, random);
+  const timesMs = faults.map(({ atMs }) => atMs).sort((one, other) => one - other);
+  if (timesMs.length > 0) cluster.holdStarts(pick(random, timesMs.slice(0, EARLY_FAULTS)) - LEAD_MS * random.float());
+}
+
+/** Gives every machine the state directory of a cluster that was bootstrapped at `version`. */
+export function writeOldDirectories(cluster: SimCluster, version: number, random: Prng): void {
   const seats = cluster.seats.toSorted((one, other) => (one.address < other.address ? -1 : 1));
   const set = bootstrapSetOf(cluster, seats, version, random);
   const data = encodeMap(firstMap(set));
@@ -39,8 +46,6 @@ export function drawOldDirectories(draws: Draws, cluster: SimCluster, faults: re
     const identity = { node, cluster: set.clusterId, promise: new Uint8Array(0) };
     DurableLog.create(instantDisk(seats[index] as Seat), identity, snapshot, () => undefined);
   }
-  const timesMs = faults.map(({ atMs }) => atMs).sort((one, other) => one - other);
-  if (timesMs.length > 0) cluster.holdStarts(pick(random, timesMs.slice(0, EARLY_FAULTS)) - LEAD_MS * random.float());
 }
 
 /** Returns the proposal with which the machines once bootstrapped the cluster. Some of them held its version. */
