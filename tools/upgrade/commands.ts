@@ -19,8 +19,10 @@ const COMMANDS: readonly (readonly [command: string, exitCode: number])[] = [
   ['connections --output json', 0],
   ['status --output json', 0],
   ['cluster status --output json', 0],
-  ['cluster settings slow-nodes=warn ttl-downtime=count', 0],
-  ['cluster settings eviction=none store-merge=immediate', 0],
+  ['cluster settings slow-nodes=warn', 0],
+  ['cluster settings ttl-downtime=count', 0],
+  ['cluster settings eviction=none', 0],
+  ['cluster settings store-merge=immediate', 0],
   ['del seat-7 seats', 0],
   ['get seat-7', 3],
 ];
