@@ -86,7 +86,9 @@ export class OrderlyStop {
     this.#own?.noteProgress();
     const saved = unstored.length === 0 ? null : await this.#save(unstored);
     const rescue = typeof saved === 'string' ? null : saved;
-    this.#own?.progress.recordStop({ incarnation: hexOf(context.incarnation), held, rescue });
+    // A process that never joined knows nothing, so the record of its predecessor remains valid.
+    if (context.members.self !== NO_MEMBER || held.length > 0)
+      this.#own?.progress.recordStop({ incarnation: hexOf(context.incarnation), held, rescue });
     if (saved === null) return null;
 
     const rescueFile = rescue && (context.ports.rescueFolder?.pathOf(rescue.name) ?? null);

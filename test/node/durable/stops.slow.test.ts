@@ -173,6 +173,21 @@ scenario(
 );
 
 scenario(
+  'S33: a process that stops before it has joined leaves the record of the previous orderly stop intact',
+  { stores: BEHIND },
+  async (t, c) => {
+    await c.client.put('a', '1');
+    await c.stop();
+    for (const seat of c.seats) {
+      c.boot([seat]);
+      await c.sleep(2000);
+      await c.stop([seat]);
+    }
+    t.like(await restart(c), [{ loss: 'none', operationsLostAtLeast: 0 }]);
+  },
+);
+
+scenario(
   'S33: the number of lost writes is reported as unknown if one node stopped cleanly and the rest crashed later',
   { stores: BEHIND },
   async (t, c) => {
