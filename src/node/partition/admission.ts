@@ -58,6 +58,8 @@ const CONTROL_SUFFIX: Uint8Array = new TextEncoder().encode(`/${SCHEDULE_LABELS.
 /** The maximum number of queued lock requests in a partition, per session and in total. */
 export const WAITS_PER_SESSION_MAX = 524_288;
 export const WAITS_MAX = 4_194_304;
+/** From this many queued requests on, a lock request needs an attached session, whose limits `mayWait` can check. */
+export const UNCHECKED_WAITS_MAX = 16_384;
 /**
  * The maximum number of lock holders and waiters in a partition. The lock table has a `Map` for some of their fields,
  * which throws above 2²³ entries if entries are also deleted. The difference covers the uncommitted requests.

@@ -58,7 +58,7 @@ import {
   LOCK_REQUESTS_MAX,
   mayWait,
   reserveOf,
-  WAITS_PER_SESSION_MAX,
+  UNCHECKED_WAITS_MAX,
 } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
@@ -371,7 +371,7 @@ export class PartitionPrimary {
     if (kind === null || !row.mutates || !this.writable || this.isBackedUp || this.paces.length > 0) return false;
     const mustWait =
       kind === WriteKind.acquire
-        ? this.state.locks.waiting >= WAITS_PER_SESSION_MAX ||
+        ? this.state.locks.waiting >= UNCHECKED_WAITS_MAX ||
           this.state.locks.requests.size >= LOCK_REQUESTS_MAX ||
           this.#mustWaitForGrace(bytes, start, end)
         : hasFlag(bytes, start, WriteFlag.follows) || exceedsBatchBacklog(kind, end - start, this.log, this.applied);
