@@ -11,11 +11,8 @@ import { allMembers } from './electorate.ts';
 import type { OwnOptions } from './failure-detector.ts';
 import { upgradeTo } from './upgrade.ts';
 
-/** The remedy for a client or node that supports only older protocol versions. */
-export const OLD_CALLER_ADVICE = 'upgrade the caller to keyval 0.5.0 or later';
-
 const STOPPED_PATH =
-  'if the cluster has a store or a backup, you can instead stop all nodes before you start this release';
+  'a cluster with a store can instead stop all nodes and then start this release, which cannot be rolled back';
 
 export function isTooOld({ settings }: ClusterMap): boolean {
   return settings.clusterVersion < PROTOCOL_VERSION_OLDEST;
@@ -46,7 +43,7 @@ export function oldHoldError(address: string, incarnation: string): KeyvalError 
   if (version >= PROTOCOL_VERSION_OLDEST) return null;
   return new KeyvalError(
     'KV_VERSION',
-    `${address} holds the cluster version at ${version}, but this release needs ${PROTOCOL_VERSION_OLDEST}; start this ` +
+    `${address} runs with a hold of version ${version}, but this release needs ${PROTOCOL_VERSION_OLDEST}; start this ` +
       'node with 0.5.0 again, and finish that upgrade by restarting the nodes one at a time without ' +
       `KEYVAL_HOLD_VERSION or --hold-version; ${STOPPED_PATH}`,
   );

@@ -8,7 +8,7 @@ import { counted } from '../base/counted.ts';
 import { printable } from '../base/printable.ts';
 import { mebibytesText } from '../base/quantities.ts';
 import { type Code, type ErrorReason, KeyvalError, withReason } from '../errors.ts';
-import { LEASE_MS_MAX, LEASE_MS_MIN } from './limits.ts';
+import { LEASE_MS_MAX, LEASE_MS_MIN, PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from './limits.ts';
 
 const TOO_EARLY = /^no lock is granted for another (\d+) s/;
 const LEASE_LIMIT = /^a lease of \d+ ms; \d+ to (\d+) are allowed/;
@@ -19,6 +19,7 @@ const REPEATED_CODE = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 const UNKNOWN_FIELD = /^there is no member '(.*)'/s;
 const CATCHING_UP = /^\d+ partitions? assigned to this node /;
 const OLD_PEER = ' supports only protocol version ';
+const OLD_CALLER = 'upgrade the caller';
 const ORIGINAL_STATE = /; the node at (\S+) is (serving|starting or stopping)$/;
 const MEMORY_ADVICE = '; delete keys or raise the limit';
 const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
@@ -96,9 +97,17 @@ export function oldPeerText(address: string, version: number, clusterVersion: nu
   return `${address}${OLD_PEER}${version}, but the cluster requires version ${clusterVersion}; upgrade that node`;
 }
 
-/** Returns true if a node has rejected a login because the two releases have no protocol version in common. */
-export function lacksCommonVersion({ code, message }: KeyvalError): boolean {
-  return code === 'KV_VERSION' && !message.includes(OLD_PEER);
+/** Returns the rejection of a caller that supports only the given versions. `isOpen` allows it to name the node's own. */
+export function noCommonVersionText(oldest: number, newest: number, isOpen: boolean): string {
+  const range = (from: number, to: number): string => (from === to ? `version ${from}` : `versions ${from} to ${to}`);
+  const own = isOpen ? range(PROTOCOL_VERSION_OLDEST, PROTOCOL_VERSION) : 'none of them';
+  const fix = newest < PROTOCOL_VERSION_OLDEST ? `${OLD_CALLER} to keyval 0.5.0 or later` : 'upgrade this node';
+  return `the caller supports protocol ${range(oldest, newest)}, but this node supports ${own}; ${fix}`;
+}
+
+/** Returns true if a node has rejected a login because it supports only older protocol versions than the caller. */
+export function isFromOldNode({ code, message }: KeyvalError): boolean {
+  return code === 'KV_VERSION' && !message.includes(OLD_PEER) && !message.includes(OLD_CALLER);
 }
 
 export function addressInUseText(address: string): string {

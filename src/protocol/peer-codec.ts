@@ -129,7 +129,7 @@ export const BeatFlag = {
    * replicates in sync to the receiver. The receiver uses this to bound the age of stale reads (R13).
    */
   vouches: 2,
-  /** The frame has the `health` fields. */
+  /** The frame has the `health` fields. It is always set, because release 0.5.0 tests it. */
   health: 4,
   /** The sender honors the lease of this frame for 1,000 ms instead of 600 ms, because the link is slow (R12). */
   longLease: 8,

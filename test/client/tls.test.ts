@@ -6,7 +6,6 @@ import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import type { Client, ConnectOptions } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
-import { codeIn, hello, Wire } from '../../tools/hostile/wire.ts';
 import { until } from '../../tools/until.ts';
 import { connect } from '../helpers/connect.ts';
 import { readyNode } from '../helpers/node.ts';
@@ -58,9 +57,6 @@ test('a TLS-only node rejects plaintext clients but still serves plaintext healt
   const { address } = await readyNode(t, options);
   const message = process.env.TEST_TRANSPORT === 'websocket' ? /accepts only TLS.*wss:/ : /accepts only TLS.*keyvals:/;
   await t.throwsAsync(client(address), { code: 'KV_TLS', message });
-  const old = await Wire.connect(address);
-  t.is(codeIn(await old.request('HELO', 0, hello({ version: 1, owner: null }), 30_000)), 'KV_UNAUTHORIZED');
-  old.destroy();
   t.is((await fetch(`http://${address}/livez`)).status, 200);
 });
 

@@ -20,6 +20,7 @@ import { resolveSettings } from '../../io/store/libpq/settings.ts';
 import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';
 import { parseUsers, wildcardWarning } from '../../node/access/users-document.ts';
 import { optionsNamedIn } from '../../protocol/error-texts.ts';
+import { PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
 import {
   type CheckedNodeOptions,
   checkNodeOptions,
@@ -98,6 +99,7 @@ export async function nodeConfiguration(
     warnings: [
       ...exposedSecrets.map((path) => `${EXPOSED_SECRET} (${path})`),
       ...spacedSecrets.map((flag) => `${SPACED_SECRET} (${flag}); ${SPACED_SECRET_ADVICE}`),
+      ...holdWarnings(options.holdVersion),
       ...users.warnings,
       ...store.warnings,
     ],
@@ -162,6 +164,13 @@ function checkMemoryLimit(found: FoundByName): readonly string[] {
   const bytes = one?.value;
   if (one === undefined || typeof bytes !== 'number' || bytes === 0 || bytes >= MEMORY_BYTES_MIN) return [];
   return [`${optionLabel(one)} must be at least 16M, or 0 for no limit, got ${bytes}`];
+}
+
+function holdWarnings(version: number | undefined): readonly string[] {
+  if (version === undefined || version >= PROTOCOL_VERSION_OLDEST) return [];
+  return [
+    `--hold-version ${version} (KEYVAL_HOLD_VERSION) is not supported and acts as ${PROTOCOL_VERSION_OLDEST}; remove it`,
+  ];
 }
 
 function checkUsers(path: string | undefined): Pick<NodeConfiguration, 'problems' | 'warnings'> {

@@ -153,7 +153,7 @@ function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
     add(
       'partitions-lost',
       `${have(lost)} lost all replicas.`,
-      'Run `keyval cluster partitions --lost` to see where they were hosted. With a store, run `keyval cluster load`. Without one, `keyval cluster settings on-loss=empty` restarts them without their keys, and you can then restore a backup.',
+      'Start the nodes that are down; `keyval cluster partitions --lost` shows where the partitions were hosted. If they cannot return and you have a store, run `keyval cluster load`. Without a store, `keyval cluster settings on-loss=empty` restarts them without their keys, and you can then restore a backup.',
     );
   if (withoutPrimary > 0)
     add(

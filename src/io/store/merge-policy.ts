@@ -6,7 +6,7 @@ import type { LogIndex } from './log-index.ts';
 import type { LogTable } from './log-table.ts';
 import type { MergeProgress, StoreLimits } from './messages.ts';
 
-/** The number of key ranges that one partition's log may have. */
+/** The number of key ranges that one partition's log may have. It bounds the memory that a reader of that log needs. */
 export const RANGES_MAX = 32;
 
 /** What a policy reads from the log, as of the current transaction. */

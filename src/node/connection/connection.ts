@@ -90,8 +90,6 @@ export class Connection implements ChannelHandler, Sharer {
   closed = false;
   /** True if the client routes requests to the primaries itself, so the node redirects it instead of forwarding. */
   routes = false;
-  /** The protocol version that both sides agreed on at the login. */
-  version = 0;
   /** Null until the user's permissions have rejected a write. */
   forbiddenWrites: ForbiddenWrites | null = null;
   pendingAttachment: PendingAttachment | null = null;

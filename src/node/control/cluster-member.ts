@@ -315,7 +315,7 @@ export class ClusterMember {
     const { keeper, peers } = this.#host;
     const leader = this.leaderAddress;
     if (leader !== '' && this.isTooOld)
-      return 'the cluster version to rise, for which every member must be connected or down';
+      return 'the cluster version to rise, for which every member must be connected or stopped';
     if (leader !== '') return `the commander ${leader} to add this node's current incarnation to the cluster map`;
     const absent = this.configuration.voters.filter((id) => id !== keeper.nodeId && peers.withNode(id) === null);
     const names = absent.map((id) => this.nameOf(id)).join(', ');

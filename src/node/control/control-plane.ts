@@ -18,7 +18,6 @@ import type { Command } from '../../cluster/commands.ts';
 import { isTooOld, raiseOf } from '../../cluster/old-versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/control-codec.ts';
-import { lacksCommonVersion } from '../../protocol/error-texts.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
 import { decodeRaftMessage, type RaftMessageType } from '../../protocol/raft-codec.ts';
@@ -161,7 +160,7 @@ export class ControlPlane {
   /** Handles a dial of this node that has failed, with the error if the node at `address` has rejected it. */
   dialFailed(address: string, error: KeyvalError | null): void {
     if (!this.#isBelowFloor) return;
-    this.#floor.onDialFailed(address, error !== null && lacksCommonVersion(error));
+    this.#floor.onDialFailed(address, error);
     this.#enforceFloor();
   }
 

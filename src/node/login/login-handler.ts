@@ -9,9 +9,9 @@
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
-import { OLD_CALLER_ADVICE } from '../../cluster/old-versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
+import { noCommonVersionText } from '../../protocol/error-texts.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Ticket, type Welcome } from '../../protocol/hello-codec.ts';
 import {
   CLIENT_FRAME_LENGTH_MAX,
@@ -178,7 +178,6 @@ export class LoginHandler implements FrameHandler {
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
     const { nodeId, clusterId, address } = identity;
     const version = this.#versionFor(hello);
-    connection.version = version;
     connection.decoder.acceptsLongFrames = connection.actor === null;
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
@@ -333,12 +332,7 @@ function nameOf({ name }: Hello, user: User | null): string {
  */
 function checkHello(hello: Hello, isOpen: boolean): void {
   if (hello.versionOldest > PROTOCOL_VERSION || hello.version < PROTOCOL_VERSION_OLDEST) {
-    const own = isOpen ? `${PROTOCOL_VERSION_OLDEST} to ${PROTOCOL_VERSION}` : 'none of them';
-    const fix = hello.version < PROTOCOL_VERSION_OLDEST ? OLD_CALLER_ADVICE : 'upgrade this node';
-    throw new KeyvalError(
-      'KV_VERSION',
-      `the caller supports protocol versions ${hello.versionOldest} to ${hello.version}, but this node supports ${own}; ${fix}`,
-    );
+    throw new KeyvalError('KV_VERSION', noCommonVersionText(hello.versionOldest, hello.version, isOpen));
   }
   if (hello.role > Role.liveness) throw new KeyvalError('KV_BAD_REQUEST', `HELO: unknown role ${hello.role}`);
 }

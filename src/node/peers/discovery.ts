@@ -13,6 +13,7 @@ import type { JoinSource } from '../../base/join-source.ts';
 import type { Address } from '../../base/ports.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
+import { isFromOldNode } from '../../protocol/error-texts.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 import { CANDIDATES_MAX, type Candidate, Candidates } from './candidates.ts';
@@ -50,6 +51,8 @@ export class Discovery {
   readonly #dialled = new Map<string, number>();
   /** The problems found in the current round, by source or address. */
   readonly #problems = new Map<string, string>();
+  /** The rejections of the current round's probes by nodes that are too old, by address. */
+  readonly #oldNodes = new Map<string, KeyvalError>();
   #round = 0;
   #isSearching = false;
   #pauseMs = FIRST_PAUSE_MS;
@@ -109,6 +112,7 @@ export class Discovery {
   async #runRound(): Promise<void> {
     this.#round += 1;
     this.#problems.clear();
+    this.#oldNodes.clear();
     this.#forgetUnreachable();
     await this.#addresses();
     if (this.#candidates.isOverfull)
@@ -166,15 +170,19 @@ export class Discovery {
       return { ...reply, at };
     } catch (error) {
       this.#problems.set(at.text, (error as Error).message);
-      if (error instanceof KeyvalError && error.code === 'KV_VERSION') this.#context.control.dialFailed(at.text, error);
+      if (error instanceof KeyvalError && isFromOldNode(error)) this.#oldNodes.set(at.text, error);
       return null;
     }
   }
 
   #handleProbeResults(replies: readonly Found[]): void {
-    const { clusterId: ours } = this.#context.identity;
+    const { control, identity } = this.#context;
+    const ours = identity.clusterId;
     const others = replies.filter((one) => this.#isOther(one));
     const clusters = new Set(others.map(({ clusterId }) => clusterId).filter((id) => id !== ''));
+    // Old nodes that are the only cluster in sight must stop this node, or it could bootstrap a second one (H38).
+    if (clusters.size === 0 && ours === '' && this.#oldNodes.size > 0 && control.peers.clusters.length === 0)
+      for (const [address, rejection] of this.#oldNodes) control.dialFailed(address, rejection);
     if (ours === '' && clusters.size > 1) return this.#reportMultipleClusters(others);
     for (const one of others) {
       if (ours === '' || one.clusterId === ours) this.#link(one);

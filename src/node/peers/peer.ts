@@ -163,7 +163,7 @@ export class Peer {
     return Math.max(this.heardAtMs, this.excusedUntilMs);
   }
 
-  /** The typical round-trip time for operators, or null if the peer is not up or too old to measure it. */
+  /** The typical round-trip time for operators, or null if the peer is not up or has not been measured yet. */
   get roundTripMs(): number | null {
     const { sampledAtMs, typicalMs } = this.roundTrips;
     return this.healthy && Number.isFinite(sampledAtMs) ? Math.round(typicalMs * 10) / 10 : null;

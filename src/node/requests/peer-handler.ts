@@ -252,18 +252,17 @@ export class PeerHandler implements FrameHandler {
   #onHeartbeat(peer: Peer, connection: Connection): void {
     if (!this.#hasKnownIncarnation(peer, connection)) return;
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
-    if (bodyEnd - bodyStart < codec.BEAT_BYTES) return this.#malformed(connection, 'BEAT');
+    const healthAt = bodyStart + codec.BEAT_BYTES + codec.BEAT_CAPACITY_BYTES;
+    if (bodyEnd < healthAt) return this.#malformed(connection, 'BEAT');
     const flags = buffer[bodyStart + codec.BEAT_FLAGS] as number;
     peer.memoryFull = (flags & codec.BeatFlag.memoryFull) !== 0;
     peer.receivedOptional = (flags & codec.BeatFlag.optional) !== 0;
     const version = readU32(buffer, bodyStart + codec.BEAT_VERSION);
     const sent = readU48(buffer, bodyStart + codec.BEAT_SENT);
     const echo = codec.readOwnTime(buffer, bodyStart + codec.BEAT_ECHO, this.#context.nowMs);
-    const healthAt = bodyStart + codec.BEAT_BYTES + codec.BEAT_CAPACITY_BYTES;
-    const capacity = healthAt <= bodyEnd ? readU48(buffer, bodyStart + codec.BEAT_BYTES) : codec.CAPACITY_UNLIMITED;
+    const capacity = readU48(buffer, bodyStart + codec.BEAT_BYTES);
     peer.capacityBytes = capacity < codec.CAPACITY_UNLIMITED ? capacity : Number.POSITIVE_INFINITY;
-    const hasHealth = (flags & codec.BeatFlag.health) !== 0;
-    if (hasHealth && !this.#dataPlane.leases.health.read(peer, sent, buffer, healthAt, bodyEnd))
+    if (!this.#dataPlane.leases.health.read(peer, sent, buffer, healthAt, bodyEnd))
       return this.#malformed(connection, 'BEAT');
     this.#dataPlane.onHeartbeat(peer, flags, version, sent, echo);
   }

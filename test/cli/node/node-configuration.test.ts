@@ -399,3 +399,9 @@ test("the one-line summary of a node's configuration omits the cluster size if t
   t.deepEqual(problems, []);
   t.is(summary, 'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret');
 });
+
+test('a hold of an unsupported protocol version causes a warning', async (t) => {
+  const warningsAt = async (version: string) => (await configured({}, { KEYVAL_HOLD_VERSION: version })).warnings;
+  t.regex((await warningsAt('8')).join(), /^--hold-version 8 .* acts as 9; remove it$/);
+  t.deepEqual(await warningsAt('9'), []);
+});

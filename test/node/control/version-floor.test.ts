@@ -3,7 +3,7 @@ import test from 'ava';
 import { markHold } from '../../../src/base/version-hold.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
-import { oldPeerText } from '../../../src/protocol/error-texts.ts';
+import { noCommonVersionText, oldPeerText } from '../../../src/protocol/error-texts.ts';
 import { PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
 import type { SimNode } from './support/sim-node.ts';
 import { World } from './support/world.ts';
@@ -66,6 +66,18 @@ test('the leader changes nothing until it has dialled a missing member, and then
   t.is(versionOf(c), PROTOCOL_VERSION_OLDEST);
 });
 
+test('the version does not rise while a running member rejects the login without revealing its version', (t) => {
+  const world = stoppedAt(8);
+  const [a, b, c] = nodesOf(world);
+  for (const node of [a, b]) {
+    node.start();
+    node.plane?.dialFailed(c.address, null);
+    node.plane?.dialFailed(c.address, new KeyvalError('KV_TLS', 'the node does not use TLS'));
+  }
+  world.run(10_000);
+  t.deepEqual([a, b].map(versionOf), [8, 8]);
+});
+
 test("a follower's failed dial does not raise the version while the map lists that member as up", (t) => {
   const world = stoppedAt(8);
   const [a, b, c] = nodesOf(world);
@@ -102,12 +114,13 @@ for (const hasState of [true, false])
     t.is(a.failure, null);
     linkToHolder(a, 'c:1', 8);
     t.like(a.failure, { code: 'KV_VERSION' });
-    t.regex(`${a.failure?.message}`, /^c:1 holds the cluster version at 8.*without KEYVAL_HOLD_VERSION/);
+    t.regex(`${a.failure?.message}`, /^c:1 runs with a hold of version 8.*without KEYVAL_HOLD_VERSION/);
   });
 
 test('a node without a map waits when a cluster of a newer version rejects it', (t) => {
   const a = new World().add('a:1', { founders: ADDRESSES });
   a.plane?.dialFailed('b:1', new KeyvalError('KV_VERSION', oldPeerText('a:1', 9, 10)));
+  a.plane?.dialFailed('c:1', new KeyvalError('KV_VERSION', noCommonVersionText(1, 8, true)));
   t.is(a.failure, null);
 });
 

@@ -58,7 +58,7 @@ test('a login without a common protocol version fails with KV_VERSION and shows 
   t.regex(
     describe(said),
     new RegExp(
-      `versions ${PROTOCOL_VERSION + 1} to 99, but this node supports 9 to ${PROTOCOL_VERSION}; upgrade this node`,
+      `versions ${PROTOCOL_VERSION + 1} to 99, but this node supports version ${PROTOCOL_VERSION}; upgrade this node`,
     ),
   );
   const old = await refusal(open.address, hello({ versionOldest: 1, version: 8 }));
@@ -97,7 +97,7 @@ test('a node with a secret reveals no cluster name, address or version to an una
     'KV_UNAUTHORIZED',
     'KV_UNAUTHORIZED',
   ]);
-  for (const one of said) t.notRegex(describe(one), /vault|127\.0\.0\.1|this node supports \d/);
+  for (const one of said) t.notRegex(describe(one), /vault|127\.0\.0\.1|this node supports (version|\d)/);
 });
 
 test('a client with the right secret but a wrong cluster name is told the correct cluster name', async (t) => {

@@ -4,7 +4,9 @@ import { formatAddress } from '../../../src/base/address.ts';
 import { type JoinSource, parseJoinSource } from '../../../src/base/join-source.ts';
 import type { Address } from '../../../src/base/ports.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import { KeyvalError } from '../../../src/errors.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
+import { LinkedPeers } from '../../../src/node/control/linked-peers.ts';
 import { Discovery } from '../../../src/node/peers/discovery.ts';
 import type { Peer } from '../../../src/node/peers/peer.ts';
 import type { ProbeReply } from '../../../src/node/peers/probe.ts';
@@ -23,7 +25,9 @@ class Scene {
   /** Maps a host name to its addresses. */
   readonly hosts = new Map<string, readonly string[]>();
   /** Maps an address to its reply to a probe. */
-  readonly nodes = new Map<string, ProbeReply>();
+  readonly nodes = new Map<string, ProbeReply | KeyvalError>();
+  /** The addresses that discovery has reported to the control plane as too old. */
+  readonly tooOld: string[] = [];
   /** The existing and pending links, by address. */
   readonly links = new Map<string, Partial<Peer>>();
   /** The times of the DNS lookups. */
@@ -36,6 +40,8 @@ class Scene {
     const scene = this;
     this.context = contextOf({
       control: {
+        peers: new LinkedPeers(),
+        dialFailed: (address) => void this.tooOld.push(address),
         get commanderHeardMs() {
           return scene.commanderHeardMs;
         },
@@ -76,6 +82,7 @@ class Scene {
     const text = formatAddress(address);
     this.probed.push(text);
     const answer = this.nodes.get(text);
+    if (answer instanceof KeyvalError) return Promise.reject(answer);
     return answer === undefined ? Promise.reject(new Error('nobody answers')) : Promise.resolve(answer);
   }
 
@@ -123,6 +130,16 @@ test('discovery connects to the address that a node advertises, not the one that
   await scene.run(100);
   t.deepEqual([...scene.links.keys()].sort(), ['10.0.0.3:6234', 'kv-1.example:6234']);
   t.is(scene.searchReport, '');
+});
+
+test('H38: a node that is too old stops the search only if no other cluster was found', async (t) => {
+  for (const clusterId of ['', X]) {
+    const scene = new Scene('10.0.0.1', '10.0.0.2');
+    scene.nodes.set('10.0.0.1:6234', new KeyvalError('KV_VERSION', 'upgrade the older one'));
+    scene.node('10.0.0.2:6234', 2, clusterId);
+    await scene.run(100);
+    t.deepEqual(scene.tooOld, clusterId === '' ? ['10.0.0.1:6234'] : []);
+  }
 });
 
 test('a node that discovers two clusters joins neither and reports both', async (t) => {

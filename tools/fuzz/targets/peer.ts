@@ -6,7 +6,7 @@
 import { BucketDigest } from '../../../src/keyspace/bucket-digest.ts';
 import { QUESTION } from '../../../src/node/replication/base-offers.ts';
 import * as op from '../../../src/protocol/opcode.ts';
-import { SnapStatus } from '../../../src/protocol/peer-codec.ts';
+import { BeatFlag, CAPACITY_UNLIMITED, HEALTH_LINKS, SnapStatus } from '../../../src/protocol/peer-codec.ts';
 import { attach, getk, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import type { RecordingChannel } from '../world/channel.ts';
@@ -77,7 +77,8 @@ class Cluster {
 
   /** Sends the heartbeats with which both peers grant the read leases that the fuzzed node has requested. */
   #beat(): void {
-    const beat = [INCARNATION, 0, number(4, 1), number(6, 1), number(6, REQUESTED_MICROS)];
+    const health = [number(6, CAPACITY_UNLIMITED), new Uint8Array(HEALTH_LINKS)];
+    const beat = [INCARNATION, BeatFlag.health, number(4, 1), number(6, 1), number(6, REQUESTED_MICROS), ...health];
     for (const index of [0, 2]) this.#links[index]?.receive(frame(op.BEAT, 0, ...beat));
     this.node.endTurn();
   }
