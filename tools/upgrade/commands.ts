@@ -6,8 +6,10 @@ import { present, type Version } from './versions.ts';
 
 const RUN_MS_MAX = 120_000;
 
-/** The commands and their exit codes. Later commands depend on earlier ones, and the list can be repeated. */
-const COMMANDS: readonly (readonly [command: string, exitCode: number])[] = [
+type Command = readonly [command: string, exitCode: number];
+
+/** The commands that must succeed while nodes restart. Later ones depend on earlier ones, and the list can be repeated. */
+const CALLS: readonly Command[] = [
   ['put seat-7 anna --if-absent --ttl 10m', 0],
   ['put seat-7 anna --if-absent', 4],
   ['get seat-7', 0],
@@ -15,16 +17,18 @@ const COMMANDS: readonly (readonly [command: string, exitCode: number])[] = [
   ['scan --prefix seat --output ndjson', 0],
   ['export --prefix seats', 0],
   ['lock nightly --label night -- sh -c "exit 7"', 7],
-  ['locks ls --output json', 0],
-  ['connections --output json', 0],
-  ['status --output json', 0],
-  ['cluster status --output json', 0],
   ['cluster settings slow-nodes=warn', 0],
   ['cluster settings ttl-downtime=count', 0],
   ['cluster settings eviction=none', 0],
   ['cluster settings store-merge=immediate', 0],
   ['del seat-7 seats', 0],
   ['get seat-7', 3],
+];
+
+/** The reports about all nodes are included here. They may exit with an error while a node is down. */
+const COMMANDS: readonly Command[] = [
+  ...CALLS,
+  ...['locks ls', 'connections', 'status', 'cluster status'].map((name): Command => [`${name} --output json`, 0]),
 ];
 
 /** The `KEYVAL_` variables that select a cluster and log in to it. */
@@ -36,11 +40,15 @@ interface Result {
   readonly failures: readonly string[];
 }
 
-/** Runs all commands in order with the `keyval` command of `version`. */
-export async function runCommands({ root }: Version, variables: Environment): Promise<Result[]> {
+/** Runs the commands in order with the `keyval` command of `version`. */
+export async function runCommands(
+  { root }: Version,
+  variables: Environment,
+  commands: readonly Command[] = CALLS,
+): Promise<Result[]> {
   const results: Result[] = [];
   const options = { env: { ...process.env, ...variables }, timeout: RUN_MS_MAX };
-  for (const [command, expected] of COMMANDS) {
+  for (const [command, expected] of commands) {
     const { promise, resolve } = Promise.withResolvers<Result>();
     const args = ['-c', `exec "$0" "$1" ${command}`, process.execPath, programEntry('keyval', root)];
     execFile('sh', args, options, (error, stdout, stderr) => {
@@ -54,8 +62,8 @@ export async function runCommands({ root }: Version, variables: Environment): Pr
 
 /** Runs the released and the current `keyval` command, and lists the failures and what the current one does not print. */
 export async function compareCommands(released: Version, variables: Environment): Promise<string[]> {
-  const before = await runCommands(released, variables);
-  const after = await runCommands(present, variables);
+  const before = await runCommands(released, variables, COMMANDS);
+  const after = await runCommands(present, variables, COMMANDS);
   const omissions = COMMANDS.flatMap(([command], index) => {
     const missing = missingIn((before[index] as Result).stdout, (after[index] as Result).stdout);
     return missing === null ? [] : [`keyval ${command} ${missing}`];
