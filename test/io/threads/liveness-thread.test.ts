@@ -74,7 +74,7 @@ class Listener {
     this.frames.push(frame);
     if (frame.opcode === 'HELO') {
       this.hello = decodeHello(frame.body);
-      channel.write(encoded((writer) => void callee.hello(frame.body, 1, writer)));
+      channel.write(encoded((writer) => void callee.hello(frame.body, 9, writer)));
     } else if (frame.opcode === 'PROV') {
       const primaries = new Uint16Array(4);
       const table = { version: 1, partitions: 4, self: 0, members: ['127.0.0.1:2'], primaries };

@@ -3,7 +3,7 @@ import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { GUESSES_PER_SOURCE, SOURCE_REFILL_MS } from '../../../src/node/access/guesses.ts';
 import { decodeFail } from '../../../src/protocol/login.ts';
-import { frame, hello, i64, peerHello } from '../../helpers/bodies.ts';
+import { frame, hello, i64, peerHello, text8 } from '../../helpers/bodies.ts';
 import { decodeOne } from '../../helpers/decode.ts';
 import { ScriptedNode } from '../../helpers/scripted-node.ts';
 
@@ -16,8 +16,12 @@ function logIn(node: ScriptedNode, body: Buffer, secret: string, remoteAddress =
   const connection = node.connect();
   Object.assign(connection.channel, { remoteAddress });
   const { body: nonce } = decodeOne(connection.send(frame('HELO', 0, body)));
-  const proof = createHmac('sha256', secret).update('caller').update(body).update(nonce).digest();
-  const answer = connection.send(frame('PROV', 0, proof));
+  // Only the challenge for a node is longer than the nonce, and its proof covers the called address.
+  const called = nonce.length > 16 ? text8(node.node.address) : Buffer.alloc(0);
+  const parts =
+    called.length > 0 ? [Buffer.from('node caller'), nonce, called, body] : [Buffer.from('caller'), body, nonce];
+  const proof = createHmac('sha256', secret).update(Buffer.concat(parts)).digest();
+  const answer = connection.send(frame('PROV', 0, Buffer.concat([proof, called])));
   connection.close();
   const opcode = answer.toString('latin1', 4, 8);
   return opcode === 'FAIL' ? decodeFail(decodeOne(answer).body).code : opcode;

@@ -1,6 +1,7 @@
 // L10: a cycle is a deadlock only if two consecutive rounds both report it.
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
+import { OwnerFilter } from '../../../src/base/owner-filter.ts';
 import type { Deadlock } from '../../../src/lock/deadlock.ts';
 import type { ReportedLock, ReportPage } from '../../../src/lock/messages.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
@@ -31,6 +32,13 @@ function pageOf(locks: readonly ReportedLock[], isLast = true): ReportPage {
   return { isLast, isPartial: false, continuesLock: false, holders: null, locks };
 }
 
+/** Returns the reply to the first round of a search, which names only the holders of the locks. */
+function holdersPageOf(locks: readonly ReportedLock[]): ReportPage {
+  const holders = new OwnerFilter();
+  for (const grant of locks.flatMap(({ grants }) => grants)) holders.addOwner(grant);
+  return { ...pageOf([]), holders };
+}
+
 class Scene implements Inquiry {
   isLeader = true;
   isConfirmed = true;
@@ -45,6 +53,7 @@ class Scene implements Inquiry {
     write: (_, event, fields) => void this.logged.push(`${event} ${fields?.reason ?? ''}`.trim()),
   });
   nextPages = 0;
+  #asksForHolders = false;
 
   constructor() {
     const scene = this;
@@ -64,15 +73,16 @@ class Scene implements Inquiry {
     this.rounds = new DeadlockRounds(this.context, this, this.gaps);
   }
 
-  *report(): Report {
-    yield pageOf(this.own);
+  *report(_afterMs: number, owners: OwnerFilter | null): Report {
+    yield owners === null ? holdersPageOf(this.own) : pageOf(this.own);
   }
 
   reachable(): number[] {
     return this.members;
   }
 
-  request(_: number, round: number): void {
+  request(_: number, round: number, _afterMs: number, owners: OwnerFilter | null): void {
+    this.#asksForHolders = owners === null;
     if (this.asked.at(-1) !== round) this.asked.push(round);
   }
 
@@ -92,7 +102,7 @@ class Scene implements Inquiry {
 
   /** Delivers the reply of slot 1 to the last round. */
   answer(...locks: ReportedLock[]): void {
-    this.rounds.onPage(1, this.asked.at(-1) as number, pageOf(locks));
+    this.rounds.onPage(1, this.asked.at(-1) as number, (this.#asksForHolders ? holdersPageOf : pageOf)(locks));
   }
 
   /** Starts a search and replies to its round of holders. */

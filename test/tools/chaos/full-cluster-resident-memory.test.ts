@@ -16,7 +16,9 @@ test('the resident memory check passes if usage levels off after a warm-up', (t)
 
 test('the resident memory check fails if the process leaks a tenth of the bytes written to it', (t) => {
   const leaking = MEASURED.map((bytes, round) => bytes + ((round + 1) * LIMIT) / 10);
-  t.throws(() => checkResidentMemory(leaking, LIMIT), { message: /grew from 394 MiB to 440 MiB .* at most 431 MiB/ });
+  t.throws(() => checkResidentMemory(leaking, LIMIT), {
+    message: /grew from 394 MiB to 440 MiB .* at most 430\.8 MiB/,
+  });
 });
 
 test('the resident memory check fails if usage is stable but above the RAM that the manual recommends for a node', (t) => {
