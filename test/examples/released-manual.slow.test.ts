@@ -1,6 +1,6 @@
 /**
- * The programs and commands in the manual of the newest release run unchanged with the current package. A page whose
- * examples are all still in the current manual is left to test/docs.slow.test.ts. Port 26415.
+ * The programs and commands in the manual of the newest release run unchanged with the current package. Except for the
+ * README, a page whose examples are all still in the current manual is left to test/docs.slow.test.ts. Port 26415.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -50,7 +50,7 @@ needs('git-history')('the examples from the manual of the newest release run wit
   for (const page of pages ?? []) {
     const examples = examplesIn(page, await git('show', `${NEWEST_RELEASE}:${page}`));
     count.found += examples.length;
-    if (examples.every(({ code }) => current.has(code))) continue;
+    if (page !== 'README.md' && examples.every(({ code }) => current.has(code))) continue;
     for (const { language, code } of examples) {
       const options = { cwd: mkdtempSync(join(installation, 'app-')), timeout: 20_000, killSignal: 'SIGKILL' } as const;
       count.run += 1;
@@ -65,4 +65,5 @@ needs('git-history')('the examples from the manual of the newest release run wit
   }
   t.log(count);
   t.true(count.found >= 60);
+  t.true(count.run > 0);
 });

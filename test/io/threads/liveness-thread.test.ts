@@ -40,14 +40,16 @@ class Listener {
   open = 0;
   hello: Hello | null = null;
   readonly #secret: Uint8Array;
+  readonly #address: string;
   readonly #news: EventEmitter = new EventEmitter();
 
-  private constructor(secret: Uint8Array) {
+  private constructor(secret: Uint8Array, address: string) {
+    this.#address = address;
     this.#secret = secret;
   }
 
   static async on(t: ExecutionContext, port: number, secret: Uint8Array = SECRET): Promise<Listener> {
-    const listener = new Listener(secret);
+    const listener = new Listener(secret, `127.0.0.1:${port}`);
     const acceptor = await listen({ host: '127.0.0.1', port }, (channel) => listener.#accept(channel));
     t.teardown(() => acceptor.close());
     return listener;
@@ -84,7 +86,7 @@ class Listener {
         table,
         nodeId: 1,
         clusterId: 'c1',
-        address: '127.0.0.1:2',
+        address: this.#address,
         commander: '',
         maxLeaseMs: 0,
       };
