@@ -13,7 +13,6 @@ import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { clusterFor } from '../helpers/process-cluster.ts';
 import { keyval, startKeyvalNode } from '../helpers/processes.ts';
-import { inTurn, redisClient } from '../redis/support/clients.ts';
 
 async function prepare(t: ExecutionContext, nodes: number, settings: NodeSettings): Promise<ProcessCluster> {
   t.timeout(240_000);
@@ -70,7 +69,7 @@ needs('postgres')('a clone takes over a PostgreSQL store only after the operator
 test('a hold that is not a number is explained with the version of a release', async (t) => {
   const { code, stderr } = await startKeyvalNode(t, ['--hold-version', '0.4.0', '--check-config']).ended;
   t.is(code, 2);
-  t.regex(stderr, /such as 8 for release 0\.4\.0\), got '0\.4\.0'/);
+  t.regex(stderr, /such as 9 for release 0\.5\.0\), got '0\.4\.0'/);
 });
 
 test('backup, restore and cluster status note endpoints that lead to separate clusters', async (t) => {
@@ -87,13 +86,11 @@ test('backup, restore and cluster status note endpoints that lead to separate cl
   }
 });
 
-test('the status, the settings and a blocked Redis command name the hold', async (t) => {
-  const { address } = await readyNode(t, { holdVersion: 6 });
+test('the status and the settings name the hold', async (t) => {
+  const { address } = await readyNode(t, { holdVersion: 9 });
   const status = await keyval(t, address, ['status']);
   t.is(status.code, 0);
-  t.true(status.stdout.includes(`The cluster version is 6, and --hold-version 6 on ${address} keeps it`));
+  t.true(status.stdout.includes(`The cluster version is 9, and --hold-version 9 on ${address} keeps it`));
   t.notRegex(status.stdout, /upgrade is in progress/);
-  t.regex((await keyval(t, address, ['cluster', 'settings'])).stdout, new RegExp(`protocol +6 +held by ${address}`));
-  const [reply] = await inTurn(await redisClient(t, address), 'HSET h a 1');
-  t.true(`${reply}`.endsWith(`--hold-version on ${address} holds the cluster version back, so remove that option`));
+  t.regex((await keyval(t, address, ['cluster', 'settings'])).stdout, new RegExp(`protocol +9 +held by ${address}`));
 });

@@ -78,7 +78,7 @@ inPlainText("a node does not reveal the Raft leader's address to an unauthentica
   const { address } = await readyNode(t, { secret: SECRET });
   const raw = await RawClient.connect(address);
   t.teardown(() => raw.destroy());
-  const challenge = await raw.request('HELO', 0, hello({ version: 5 }));
+  const challenge = await raw.request('HELO', 0, hello());
   t.deepEqual([challenge.opcode, challenge.body.length], ['CHAL', 16]);
   const rejection = await raw.request('PROV', 0, new Uint8Array(32));
   t.is(rejection.opcode, 'FAIL');

@@ -43,7 +43,7 @@ function relayTo<V>(kv: Client<V>, address: string): string | null | undefined {
 }
 
 function relayHello(target: string): Buffer {
-  return Buffer.concat([hello({ version: 5, flags: 1 | 4, owner: OWNER }), text8(target)]);
+  return Buffer.concat([hello({ flags: 1 | 4, owner: OWNER }), text8(target)]);
 }
 
 test.serial(
