@@ -9,8 +9,8 @@ import { ScriptedClient } from '../support/scripted-client.ts';
 
 const NEXT_VERSION = PROTOCOL_VERSION + 1;
 
-// Each test file has its own copy of the operation table.
-Object.assign(operationOf(PUTK) as object, { minVersion: NEXT_VERSION });
+// A file with this hook gets its own thread, and so its own copy of the operation table.
+test.before(() => void Object.assign(operationOf(PUTK) as object, { minVersion: NEXT_VERSION }));
 
 function clientOf(own: { protocolVersion: number; holdVersion?: number }): ScriptedClient {
   return new ScriptedClient(new ScriptedNode({ partitions: 1, own: { ...defaultSettings.own, ...own } }));
