@@ -142,7 +142,7 @@ export class TokenBucket implements BucketShape {
   /**
    * Loads the value in `bytes[start, end)` of a key that expires in `ttlMs`. Returns false if it is not a bucket. The
    * value has three decimal numbers, separated by spaces: how long before the key's deadline the bucket is full, the
-   * spare units, and how long before the deadline its block ends. Released clients reject a fourth number, so the rate
+   * spare units, and how long before the deadline its block ends. Clients reject a fourth number, so the rate
    * replaces the third one, or during a block the second one.
    */
   read(bytes: Uint8Array, start: number, end: number, ttlMs: number): boolean {

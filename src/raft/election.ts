@@ -16,7 +16,7 @@ export interface RandomSource {
 const TWO_TO_32 = 0x1_0000_0000;
 /** The random part of the timeout grows by two round trips with each split vote, up to this many. */
 const BACKOFF_ROUND_TRIPS_MAX = 6;
-/** The round-trip time that the backoff assumes if none has been measured, as on links to older releases. */
+/** The round-trip time that the backoff assumes if none has been measured. */
 const ASSUMED_ROUND_TRIP_MS = 100;
 
 /**

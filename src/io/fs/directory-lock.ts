@@ -1,6 +1,6 @@
 /**
  * Ensures that only one node uses a state directory at a time. A kernel file lock on `lock.db` is authoritative (see
- * kernel-lock.ts). The text file `lock` identifies the holder, for operators and for older releases, which check only
+ * kernel-lock.ts). The text file `lock` identifies the holder, for operators and for processes that can check only
  * that file:
  *
  *   process ID | process start time | host name (only if the kernel lock is held too)

@@ -1,6 +1,6 @@
 /**
  * The padding of a Raft log that has moved into a spare file (disk-reserve.ts). Appends overwrite the padding, which is
- * zeros and then a label. The last zeros always include a complete sector, so older releases drop it as a torn record.
+ * zeros and then a label. The last zeros always include a complete sector, so it also reads as a torn record.
  */
 
 const END: Buffer = Buffer.concat([Buffer.alloc(1024), Buffer.from('keyval padding\n')]);

@@ -1,7 +1,7 @@
 /**
  * Applies RSRV, which reserves a cost in a rate limiter or settles a reservation, at the entry's log time (C27).
  *
- * Two more keys leave the counter or bucket in the form that released clients know. A *receipt* exists until it is
+ * Two more keys leave the counter or bucket in the form that clients read. A *receipt* exists until it is
  * settled. The ID's *round* expires when the window ends or the bucket is full, and only its own receipts get refunds.
  * Both hold three numbers of 16 digits: the round's number, and in a receipt the reserved cost and the time by which
  * it outlives the round.
