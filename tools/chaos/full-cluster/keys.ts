@@ -4,7 +4,7 @@
  */
 
 import { setTimeout } from 'node:timers/promises';
-import { type Client, KeyvalError } from '../../../src/index.ts';
+import type { Client, KeyvalError } from '../../../src/index.ts';
 import { forEachItem, runLoops } from '../../load.ts';
 import { forEachBackupRow } from '../backups.ts';
 
@@ -35,7 +35,7 @@ export async function tryPut(kv: Client, written: Written, key: string, bytes: n
   try {
     await kv.put(key, valueFor(key, bytes));
   } catch (error) {
-    if (error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY') return false;
+    if ((error as KeyvalError).code === 'KV_OUT_OF_MEMORY') return false;
     throw error;
   }
   written.set(key, bytes);

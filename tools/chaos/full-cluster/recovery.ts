@@ -10,7 +10,7 @@ import { nodeEntry, runKeyval } from '../../cluster/checkout.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
 import { type STORE_KINDS, TestStore } from '../../cluster/store.ts';
 import { until } from '../../until.ts';
-import { present, type Version } from '../../upgrade/versions.ts';
+import { library, present, type Version } from '../../upgrade/versions.ts';
 import { untilStored } from '../durability/filling.ts';
 import { memoriesOf } from './eviction.ts';
 import { fillToLimit, tryPut, verifyBackup, verifyKeys, type Written } from './keys.ts';
@@ -61,9 +61,11 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
   });
   const steps: Step[] = [];
   let written: Written = new Map();
+  /** The release that the nodes run. The current client cannot connect to all earlier ones. */
+  let running = filledBy;
 
   const withClient = async <T>(use: (kv: Client) => Promise<T>): Promise<T> => {
-    await using kv = await cluster.connect({ timeoutMs: TIMEOUT_MS });
+    await using kv = await (await library(running)).connect(cluster.endpoints, { timeoutMs: TIMEOUT_MS });
     return await use(kv);
   };
   const step = async (name: string, run: () => Promise<unknown>): Promise<void> => {
@@ -90,6 +92,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
     await step('upgrade', async () => {
       await cluster.stop(STOP_GRACE_MS);
       await cluster.start({ entry: nodeEntry() });
+      running = present;
     });
   }
   await step('rolling restart', async () => {
