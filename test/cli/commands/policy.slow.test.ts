@@ -55,7 +55,7 @@ test.serial('policy load restores the output of ls, and changes nothing if the f
   writeFileSync(latin1, saved.replace('shop/', 'café/'), 'latin1');
   t.regex(
     (await keyval(t, target.address, ['policy', 'load', latin1])).stderr,
-    /invalid bytes; save the file as UTF-8/,
+    /latin1\.json is not valid UTF-8; save it as UTF-8/,
   );
   const many = Array.from({ length: 65 }, (_, index) => ({ prefix: `${index}/`, quotaBytes: MIB }));
   t.regex((await load(JSON.stringify({ policies: many }))).stderr, /65 policies, but the limit is 64/);
