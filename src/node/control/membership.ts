@@ -53,7 +53,8 @@ export function nextChange(view: MembershipView): Change | null {
   return wanted === null ? promotion(view) : stepTowards(wanted, view);
 }
 
-function removal({ self, configuration, clusterMap, isHeard }: MembershipView): Change | null {
+function removal(view: MembershipView): Change | null {
+  const { self, configuration, clusterMap, isHeard } = view;
   const { voters, learners } = configuration;
   const isGone = (id: NodeId): boolean => memberOf(clusterMap, id) === null;
   const [learner] = learners.filter(isGone);
@@ -64,7 +65,10 @@ function removal({ self, configuration, clusterMap, isHeard }: MembershipView): 
   const remaining = voters.filter((id) => id !== voter);
   const heard = remaining.filter((id) => id === self || isHeard(id));
   // A majority of the remaining voters must be responsive, or Raft could not commit after the removal.
-  return heard.length > remaining.length / 2 ? { kind: 'remove', id: voter } : null;
+  if (heard.length > remaining.length / 2) return { kind: 'remove', id: voter };
+  // The operator may stop the removed node at any time, so replacing a silent voter first could lose the majority.
+  const [successor] = candidatesOf(view);
+  return successor === undefined ? null : { kind: 'add-voter', id: successor };
 }
 
 /**

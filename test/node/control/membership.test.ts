@@ -176,3 +176,9 @@ test('H15: voters are spread over three zones so that no zone has a majority', (
   t.is(votingZones('aab', 1), 'aab');
   t.is(votingZones('aabc', 3, [3]), 'aab', 'no vote moves while a voter is silent');
 });
+
+test('H14: if a silent voter blocks the removal of one that has left the map, a learner is promoted before either goes', (t) => {
+  const given = { clusterMap: [1, -2, 4], askingForVotes: [4], silent: [2], away: [2] };
+  t.is(changeOf({ ...given, voters: [1, 2, 3], learners: [4] }), 'add-voter 4');
+  t.is(changeOf({ ...given, voters: [1, 2, 3, 4] }), 'remove 3');
+});
