@@ -26,14 +26,14 @@ export const LockMode = {
 export const LOCK_MODES = 6;
 
 /** The name of each lock mode, indexed by its number. */
-export const LOCK_MODE_NAMES: readonly string[] = [
+export const LOCK_MODE_NAMES = [
   'null',
   'concurrent-read',
   'concurrent-write',
   'protected-read',
   'protected-write',
   'exclusive',
-];
+] as const;
 
 /** For each lock mode, a bit set of the modes that are compatible with it. */
 const COMPATIBLE: readonly number[] = [0b111111, 0b011111, 0b000111, 0b001011, 0b000011, 0b000001];

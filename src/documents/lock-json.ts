@@ -4,19 +4,13 @@
  */
 
 import * as v from 'valibot';
+import { LOCK_MODE_NAMES } from '../base/lock-mode.ts';
 import { ELECTION_PREFIX } from '../base/protected-keys.ts';
 import type { LockInfo, LockList, PastLoss } from '../client/admin/lock-admin.ts';
 import { bytesField } from './key-json.ts';
 import { count, type DocumentOf, digits, flag, ms, text, textOrBase64 } from './schema.ts';
 
-const mode = v.picklist([
-  'null',
-  'concurrent-read',
-  'concurrent-write',
-  'protected-read',
-  'protected-write',
-  'exclusive',
-]);
+const mode = v.picklist(LOCK_MODE_NAMES);
 const kind = v.picklist(['lock', 'semaphore', 'leader', 'registration', 'barrier']);
 /** A lock's key, or only its start if `isKeyTruncated` is true. `keyBytes` is the length of the complete key. */
 const lockKey = v.object({ ...textOrBase64('key'), keyBytes: count, isKeyTruncated: flag });

@@ -16,7 +16,6 @@ import type { FrameDecoder } from './frame-decoder.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import {
   decodeChallenge,
-  decodeHello,
   decodeProof,
   decodeWelcome,
   encodeChallenge,
@@ -189,15 +188,15 @@ export class Callee {
 
   /**
    * Handles the caller's HELO. Returns true if no authentication is required, or false after sending a challenge.
-   * `version` is the newest protocol version that both sides support, which only the challenge for a node includes.
+   * `version` is the newest protocol version that both sides support if the caller is a node, and null for a client.
    */
-  hello(body: Uint8Array, version: number, writer: FrameWriter): boolean {
+  hello(body: Uint8Array, version: number | null, writer: FrameWriter): boolean {
     if (this.#secret === null) return true;
     const nonce = new Uint8Array(NONCE_BYTES);
     this.#random.fill(nonce);
     writer.begin(CHAL, 0);
     const from = writer.length;
-    encodeChallenge(writer, { nonce, version: decodeHello(body).peer === null ? null : version });
+    encodeChallenge(writer, { nonce, version });
     this.#handshake = { hello: body, challenge: writer.buffer.slice(from, writer.length), called: '' };
     writer.end();
     return false;

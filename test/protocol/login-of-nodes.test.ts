@@ -46,8 +46,9 @@ class Called {
   }
 
   hello({ body }: DecodedFrame): DecodedFrame | null {
-    this.#spoken = Math.min(this.#version, decodeHello(body).version);
-    const bytes = encoded((writer) => void this.#callee.hello(body, this.#spoken, writer));
+    const { version, peer } = decodeHello(body);
+    this.#spoken = Math.min(this.#version, version);
+    const bytes = encoded((writer) => void this.#callee.hello(body, peer === null ? null : this.#spoken, writer));
     return bytes.length === 0 ? null : decodeOne(bytes);
   }
 

@@ -15,8 +15,8 @@ const SECRET = Buffer.from('a secret of the cluster');
 const OTHER_SECRET = Buffer.from('another secret');
 const FIELDS = { role: 0, flags: 1, cluster: 'keyval', name: 'test', owner: null, peer: null };
 const NODE = { nodeId: 7, clusterId: 'c1c2c3c4c5c6c7c8', address: 'a:1' };
-/** The challenge version for clients, which always send the version 1 proof. */
-const PLAIN = 1;
+/** A challenge for a client has no version. */
+const PLAIN = null;
 const TABLE = { version: 1, partitions: 1, self: 0, members: ['a:1'], primaries: Uint16Array.of(0) };
 
 /** Returns a generator that repeats one byte, so that the nonces of the two sides are distinguishable. */

@@ -148,7 +148,8 @@ export class LoginHandler implements FrameHandler {
         ? new UserCallee(hello.user, connection.channel, access, ports.random)
         : new Callee(secret, ports.crypto, ports.random, settings.acceptSecret);
     this.#pending.set(connection.id, { callee, hello, isProven: false });
-    if (callee.hello(body, this.#versionFor(hello), connection.frames)) this.#welcome(connection, callee, hello);
+    const version = hello.peer === null ? null : this.#versionFor(hello);
+    if (callee.hello(body, version, connection.frames)) this.#welcome(connection, callee, hello);
   }
 
   /** Returns the protocol version of the connection. */

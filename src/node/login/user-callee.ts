@@ -32,7 +32,7 @@ export class UserCallee {
    * password challenge.
    * @throws KeyvalError KV_UNAUTHORIZED if the certificate does not identify a user.
    */
-  hello(body: Uint8Array, _version: number, writer: FrameWriter): boolean {
+  hello(body: Uint8Array, _version: number | null, writer: FrameWriter): boolean {
     if (this.#name === BY_CERTIFICATE) {
       this.user = this.#access.byCertificate(this.#channel.certificateName ?? null);
       return true;
