@@ -26,6 +26,8 @@ export class Leader implements Role {
    * process pause, during which another leader may have been elected.
    */
   #actsFromRound = 0;
+  /** The last round that this leader started before a majority had confirmed it. */
+  #unconfirmedRound = 0;
   #heartbeatDueMs: number;
 
   constructor(core: Core) {
@@ -277,6 +279,7 @@ export class Leader implements Role {
 
   #heartbeat(): void {
     const { id, term, log, nowMs, settings } = this.#core;
+    if (!this.#isConfirmed) this.#unconfirmedRound = this.#round + 1;
     this.#round += 1;
     this.#heartbeatDueMs = nowMs + settings.heartbeatMs;
     for (const progress of this.#progress.values()) {
@@ -290,9 +293,11 @@ export class Leader implements Role {
 
   onResume(gapMs: number): void {
     for (const progress of this.#progress.values()) progress.heardMs = this.#core.nowMs;
+    const hasActed = this.#actsFromRound === 0 || this.#round > this.#unconfirmedRound;
     this.#heartbeat();
-    // Pauses that are too short for an election share a round, or frequent ones would prevent every confirmation.
-    if (this.#isConfirmed || gapMs >= stickyMs(this.#core.settings)) this.#actsFromRound = this.#round;
+    // Pauses that are too short for an election share a round until the leader has had time to act on it. Otherwise,
+    // frequent ones would prevent every confirmation, or void each one as soon as it arrives.
+    if (hasActed || gapMs >= stickyMs(this.#core.settings)) this.#actsFromRound = this.#unconfirmedRound = this.#round;
   }
 
   flush(): void {

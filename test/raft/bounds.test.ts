@@ -113,6 +113,24 @@ test('a leader that resumes from a pause rejects proposals until a majority conf
   t.is(node.propose('x'), '2/1');
 });
 
+test('a short pause voids a confirmation only if the leader has had a heartbeat interval to act on it', (t) => {
+  const node = new Single();
+  node.elect();
+  node.acknowledge(2);
+  const pause = (): boolean => {
+    node.nowMs += 250;
+    node.raft.tick(node.nowMs);
+    node.turn();
+    return node.status.mayAct;
+  };
+  t.false(pause());
+  const beat = node.sent.findLast(({ type }) => type === 'heartbeat');
+  node.step({ ...between(2, 1), type: 'heartbeat-reply', round: beat?.type === 'heartbeat' ? beat.round : 0 });
+  t.true(pause());
+  node.wait(100);
+  t.false(pause());
+});
+
 test('a leader that resumes from a pause and gets no replies steps down after an election timeout', (t) => {
   const node = new Single();
   node.elect();
