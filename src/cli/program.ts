@@ -21,7 +21,7 @@ import type { RawValues } from './shared/values.ts';
 const NAME = 'keyval';
 
 const EPILOGUE = `Run keyval COMMAND --help for a command's options and examples.
-Use keyval-node to start a node. Nodes hold keys in memory, and persist them if started with --store.
+Use keyval-node to start a node. Nodes hold keys in memory, and persist them in their state directories.
 
 Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug.
 Errors are printed to standard error as one line: keyval: KV_CODE: message.

@@ -109,6 +109,6 @@ export function missingCopyText({ store }: ClusterMap, { missingMembers }: Adopt
   const others = missingMembers.length > 0 ? ` (missing: ${missingMembers.join(', ')})` : '';
   const fix =
     store?.kind === 'local' ? `${START_ALL}${others}` : "check that --store names the previous cluster's database";
-  const retry = 'if keyval restore --store was interrupted, repeat it with a new store and empty state directories';
+  const retry = 'if keyval restore --store was interrupted, repeat it with a new store and new state directories';
   return `the adopted store has no copy of it; ${others === '' ? `${retry}; otherwise ` : ''}${fix}, or run keyval cluster load --accept-loss to start it empty`;
 }

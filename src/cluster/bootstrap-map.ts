@@ -30,12 +30,16 @@ import {
   SETTINGS_VERSION,
   SICK_MEMBERS_VERSION,
   STORE_MERGE_VERSION,
+  TWO_REPLICAS_VERSION,
 } from './versions.ts';
 
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
 export interface Bootstrap
-  extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'slowNodes'> {
+  extends Omit<
+    MapSettings,
+    'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction' | 'slowNodes' | 'isBornDurable'
+  > {
   readonly primaries?: PrimaryChoice;
   /**
    * True if no earlier cluster existed, so no client can still hold one of its locks. Set by `--new`, or if all state
@@ -119,6 +123,7 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
     countsDowntime: true,
     ...(clusterVersion >= STORE_MERGE_VERSION && storeMergeMs !== 0 && { storeMergeMs }),
     ...(clusterVersion >= SICK_MEMBERS_VERSION && { slowNodes: 'set-aside' }),
+    ...(clusterVersion >= TWO_REPLICAS_VERSION && { isBornDurable: true }),
   };
 }
 

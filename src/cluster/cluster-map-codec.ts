@@ -57,20 +57,21 @@ import {
   STANDBY_VERSION,
   STORE_MERGE_VERSION,
   STORE_VERSION,
+  TWO_REPLICAS_VERSION,
 } from './versions.ts';
 
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 
 const FORMAT_OLDEST = 1;
-const FORMAT: number = GUARDED_UPGRADE_VERSION;
+const FORMAT: number = TWO_REPLICAS_VERSION;
 const LIST_MAX: number = SLOT_MAX;
 
 /**
  * Format 9 has the fields of format 5, and then any policies. Its number makes the releases that cannot join such a
- * cluster reject the map.
+ * cluster reject the map. Format 10 adds a flag before the optional settings.
  */
 function formatOf({ clusterVersion }: MapSettings): number {
-  return clusterVersion >= FORMAT ? FORMAT : Math.min(OPTIONAL_SETTINGS_VERSION, clusterVersion);
+  return Math.min(clusterVersion, clusterVersion < GUARDED_UPGRADE_VERSION ? OPTIONAL_SETTINGS_VERSION : FORMAT);
 }
 
 export function encodeMap(clusterMap: ClusterMap): Uint8Array {
@@ -122,7 +123,8 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
   const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
   if (format < DOWNTIME_VERSION) return withHealing;
-  return [...withHealing, settings.countsDowntime ? 1 : 0, ...itemsOfOptionalSettings(settings)];
+  const birth = format < TWO_REPLICAS_VERSION ? [] : [settings.isBornDurable ? 1 : 0];
+  return [...withHealing, settings.countsDowntime ? 1 : 0, ...birth, ...itemsOfOptionalSettings(settings)];
 }
 
 function readSettings(value: unknown, format: number): MapSettings | null {
@@ -140,6 +142,7 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
     ...(format >= DOWNTIME_VERSION && fields.flag() ? { countsDowntime: true } : {}),
+    ...(format >= TWO_REPLICAS_VERSION && fields.flag() ? { isBornDurable: true } : {}),
     ...(format < OPTIONAL_SETTINGS_VERSION || fields.isAtEnd ? {} : readOptionalSettings(fields, 1)),
   };
   if (settings.storeMergeMs && settings.clusterVersion < STORE_MERGE_VERSION) return null;

@@ -209,6 +209,11 @@ export interface MapSettings {
   readonly slowNodes?: SlowNodePolicy;
   /** Set permanently before the first message from a numbered Redis database (X21). Since cluster version 7. */
   readonly usesRelay?: true;
+  /**
+   * Set if the cluster was bootstrapped at version 10 or later. Its default `min` is then 2 with two data members (R8),
+   * and it starts with its default store (S39).
+   */
+  readonly isBornDurable?: true;
 }
 
 /** The result of applying a command to the cluster map. */

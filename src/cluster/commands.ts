@@ -12,6 +12,7 @@ import { isStoreCommand, type StoreCommand } from './map-store.ts';
 import type { PolicyCommand } from './policy-changes.ts';
 import {
   COMMAND_BATCHES_VERSION,
+  DEFAULT_STORE_VERSION,
   DOWNTIME_VERSION,
   EVICTION_VERSION,
   HEALING_VERSION,
@@ -245,6 +246,7 @@ export type Command =
  * older nodes stop at that log entry on every start.
  */
 export function versionNeededBy(command: Command): number {
+  if (command.kind === 'use-store' && command.choice?.isFilling) return DEFAULT_STORE_VERSION;
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
     case 'policy':

@@ -3,7 +3,7 @@
  * *electorate*), and the number of replicas that a commit requires.
  */
 
-import type { ClusterMap, LossPolicy, MapMember, MapPartition, NodeId } from './cluster-map.ts';
+import type { ClusterMap, LossPolicy, MapMember, MapPartition, MapSettings, NodeId } from './cluster-map.ts';
 import { NO_MEMBER, SICK_REASONS } from './cluster-map.ts';
 import { SETTINGS_VERSION } from './versions.ts';
 
@@ -38,19 +38,23 @@ export function dataMembers(membership: Pick<ClusterMap, 'members'>): MapMember[
   return membership.members.filter((member): member is MapMember => member?.role === 'data');
 }
 
-/** With at least this many data members, a write needs two in-sync replicas by default. */
-const MEMBERS_FOR_TWO = 3;
-
 /**
  * Returns the minimum in-sync set size for commits that follows from the settings and the membership (R8). It never
- * exceeds the replication factor or the number of data members, including those that are down. The default is 2, or 1
- * with fewer than three data members so that a two-node cluster survives the loss of one node.
+ * exceeds the replication factor or the number of data members, including those that are down.
  */
 export function wantedMin(membership: Membership): number {
   const { min, replicas } = membership.settings;
-  const keepers = dataMembers(membership).length;
-  const asked = min === 0 ? (keepers < MEMBERS_FOR_TWO ? 1 : 2) : min;
-  return Math.max(1, Math.min(asked, replicas, keepers));
+  const members = dataMembers(membership);
+  return Math.max(1, Math.min(min || defaultMin(membership.settings, members), replicas, members.length));
+}
+
+/**
+ * Returns 2, unless only one data member stays in the cluster. A cluster that was bootstrapped before version 10 needs
+ * three data members for that, so that it still accepts writes with one of two.
+ */
+function defaultMin({ isBornDurable }: MapSettings, members: readonly MapMember[]): number {
+  if (!isBornDurable) return members.length < 3 ? 1 : 2;
+  return members.filter(({ drainTo }) => drainTo === null).length < 2 ? 1 : 2;
 }
 
 /**

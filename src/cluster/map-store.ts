@@ -4,6 +4,7 @@
  */
 import type { Revision } from '../base/revision.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
+import { DEFAULT_STORE_VERSION } from './versions.ts';
 
 export const STORE_KINDS = ['local', 'shared'] as const;
 export const STORE_MODES = ['behind', 'through'] as const;
@@ -11,6 +12,11 @@ export const STORE_MODES = ['behind', 'through'] as const;
 export interface StoreChoice {
   readonly kind: (typeof STORE_KINDS)[number];
   readonly mode: (typeof STORE_MODES)[number];
+  /**
+   * Set in `behind` mode while a cluster that had no store fills its default stores. It returns to no store if that
+   * fails (S40). Since cluster version 10.
+   */
+  readonly isFilling?: true;
 }
 
 export interface MapStore extends StoreChoice {
@@ -186,10 +192,15 @@ export function isAdopting({ floor }: StoredPartition): boolean {
 }
 
 export function isSameChoice(one: StoreChoice | null | undefined, other: StoreChoice | null | undefined): boolean {
-  return one?.kind === other?.kind && one?.mode === other?.mode;
+  return one?.kind === other?.kind && one?.mode === other?.mode && one?.isFilling === other?.isFilling;
+}
+
+/** Returns true if the cluster's version has the default store, and the default mode `through` (S39). */
+export function hasDurableDefaults({ clusterVersion }: MapSettings): boolean {
+  return clusterVersion >= DEFAULT_STORE_VERSION;
 }
 
 export function choiceText(choice: StoreChoice | null | undefined): string {
-  if (choice === null || choice === undefined) return 'no --store';
+  if (choice === null || choice === undefined) return '--store none';
   return `--store ${choice.kind === 'local' ? 'sqlite:PATH' : 'postgres://…'} --store-mode ${choice.mode}`;
 }

@@ -40,7 +40,7 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
     return `${command.address} supports protocol version ${command.protocolVersion}, but the cluster requires ${clusterVersion}; upgrade that node`;
   }
   if (draft.removed.includes(command.id))
-    return `${command.address} was removed by an operator; it can rejoin only with an empty state directory`;
+    return `${command.address} was removed by an operator; to let it rejoin, move its state directory aside`;
   const known = memberOf(draft, command.id);
   const holder = memberAt(draft, command.address);
   if (holder !== null && holder.id !== command.id) {

@@ -46,7 +46,8 @@ function rejectIfTooFewRemain(draft: MapDraft, { slot, role, address }: MapMembe
   const staying = dataMembers(draft).filter((one) => one.slot !== slot && one.drainTo === null);
   const up = staying.filter((one) => isUpDataMember(draft, one.slot)).length;
   if (staying.length === 0) return `${address} is the last data member; add another node first`;
-  const min = wantedMin(draft);
+  const members = draft.members.map((one) => (one?.slot === slot ? { ...one, drainTo: NO_MEMBER } : one));
+  const min = wantedMin({ members, settings: draft.settings });
   if (up >= min) return null;
   return `without ${address} only ${up} data members would be up, but a write needs ${min}; add a node first, or lower min`;
 }

@@ -82,7 +82,7 @@ function changeEach<T extends InEpoch>(
   change: (one: T, entry: MapPartition, stored: StoredPartition) => Changed,
 ): Applied {
   const { store } = clusterMap;
-  if (store === undefined) return { clusterMap, refused: 'the cluster has no store; start its nodes with --store' };
+  if (store === undefined) return { clusterMap, refused: 'the cluster has no store; keyval status says why' };
   const version = clusterMap.version + 1;
   const partitions = [...clusterMap.partitions];
   const stored = [...store.partitions];
@@ -156,15 +156,18 @@ function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: Use
   if (isSameChoice(before, choice)) return { clusterMap, refused: null };
   const version = clusterMap.version + 1;
   if (before !== undefined && before.kind === choice?.kind) {
-    return { clusterMap: { ...rest, version, store: { ...before, mode: choice.mode } }, refused: null };
+    if (choice.isFilling) return { clusterMap, refused: 'the cluster already has this store' };
+    const settings = before.isFilling ? { ...rest.settings, onLoss } : rest.settings;
+    const store = { ...choice, partitions: before.partitions };
+    return { clusterMap: { ...rest, version, settings, store }, refused: null };
   }
   if (before !== undefined && clusterMap.partitions.some(({ primary }) => primary === NO_MEMBER)) {
     return { clusterMap, refused: 'some partitions still have to be loaded from the previous store' };
   }
   if (choice === null) return { clusterMap: { ...rest, version }, refused: null };
-  // When switching stores, mark each partition as stored, so that it does not restart empty just because the new store
+  // When switching or filling stores, mark each partition as stored, so that it does not restart empty just because the new store
   // has no copy yet (S14).
-  const operation = before === undefined ? 0 : 1;
+  const operation = before === undefined && !choice.isFilling ? 0 : 1;
   const isAdopted = adopts && before === undefined;
   const isMarked = isAdopted && rest.settings.clusterVersion >= ADOPTING_EPOCH_VERSION;
   const stored = rest.partitions.map(({ epoch }) => ({

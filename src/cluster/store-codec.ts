@@ -20,6 +20,8 @@ import { EPOCH_MAX, LOSS_SETTINGS, NODE_ID_MAX, PARTITIONS_MAX, SLOT_MAX, UNIX_M
 /** The bits that encode a source's `isSalvaged` and `isComplete` flags in one array element. */
 const SALVAGED = 1;
 const COMPLETE = 2;
+/** Takes the place of the mode while `isFilling` is set. */
+const FILLING = 'filling';
 
 export function itemsOfStore(store: MapStore | undefined): unknown[] {
   if (store === undefined) return [''];
@@ -130,11 +132,15 @@ function readChanges<T>(fields: JsonFields, rest: (one: JsonFields) => T): (InEp
 }
 
 function itemsOfChoice(choice: StoreChoice | null): unknown[] {
-  return choice === null ? [''] : [choice.kind, choice.mode];
+  return choice === null ? [''] : [choice.kind, choice.isFilling ? FILLING : choice.mode];
 }
 
 function readChoice(fields: JsonFields): StoreChoice | null {
-  return fields.optional(() => ({ kind: fields.choice(STORE_KINDS), mode: fields.choice(STORE_MODES) }));
+  return fields.optional(() => {
+    const kind = fields.choice(STORE_KINDS);
+    const mode = fields.choice([...STORE_MODES, FILLING]);
+    return mode === FILLING ? { kind, mode: 'behind', isFilling: true } : { kind, mode };
+  });
 }
 
 function itemsOfFloor({ epoch, operation, logMs }: Floor): unknown[] {

@@ -47,6 +47,9 @@ export const WARNING_SEVERITIES = {
   'upgrade-in-progress': 'info',
   'version-held': 'info',
   'no-store': 'info',
+  'not-durable-yet': 'info',
+  'both-nodes-needed': 'info',
+  'min-low': 'info',
 } as const;
 
 export type WarningCode = keyof typeof WARNING_SEVERITIES;

@@ -242,6 +242,8 @@ export interface LocalStore extends StorePort {
    * Renames a corrupt database file and returns its new path, or '' if it has vanished. `open` creates a new one (S24).
    */
   setAside(): Promise<string>;
+  /** Deletes the database's files, which frees their space. `open` creates new ones (S40). */
+  discard(): Promise<void>;
   /** Returns the stored rosters (lists of the members that hold data), at most one per cluster (S29). */
   readRosters(): Promise<readonly Roster[]>;
   /** Replaces all stored rosters in one transaction (S29). */

@@ -9,6 +9,10 @@ export type StoreLocation =
   | { readonly kind: 'local'; readonly path: string }
   | { readonly kind: 'shared'; readonly url: string };
 
+/** The value of `--store` with which a node holds its keys only in memory. */
+export const NO_STORE = 'none';
+/** The name of the default store in the state directory. */
+export const DEFAULT_STORE_FILE = 'keys.db';
 export const STORE_URL_SYNTAX = 'sqlite:PATH or postgres://USER@HOST:PORT/DATABASE';
 /** The error text for an invalid store URL. The caller prepends the name of the option. */
 export const INVALID_STORE_URL_TEXT: string = ` must be ${STORE_URL_SYNTAX}; PATH must name a file, and @ / ? # in a password must be percent-encoded`;

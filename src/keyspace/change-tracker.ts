@@ -100,7 +100,9 @@ export class ChangeTracker {
   #knownSince: number;
   /** Writes up to this log position were inherited, so they are recorded by hash instead of by slot. */
   #inheritedUntil = 0;
-  readonly #hashes: ChangedHashes | null;
+  #hashes: ChangedHashes | null;
+  /** The removals up to this log position are missing from `#hashes` and `#prefixes`. */
+  #indexedSince = 0;
   /** Covers the changes after `#knownSince` that have neither a slot nor a removal record, and maybe others. */
   readonly #prefixes: ChangedPrefixes = new ChangedPrefixes();
 
@@ -111,6 +113,13 @@ export class ChangeTracker {
     this.position = position;
     this.since = position;
     this.lastChange = position;
+  }
+
+  /** Starts to index the removed keys, if the tracker does not do so already. */
+  indexRemovals(): void {
+    if (this.#hashes !== null) return;
+    this.#hashes = new ChangedHashes();
+    this.#indexedSince = this.lastChange;
   }
 
   /** Returns an empty change tracker with the same options, for a table that replaces this one at `position`. */
@@ -124,7 +133,7 @@ export class ChangeTracker {
     const hashes: number[] = [];
     const positions: number[] = [];
     const prefixes = new ChangedPrefixes();
-    const knownSince = Math.max(this.#knownSince, Math.min(position, lastChange));
+    const knownSince = Math.max(this.#knownSince, this.#indexedSince, Math.min(position, lastChange));
     this.#hashes?.listAfter(knownSince, hashes, positions, EXAMINED_KEYS_MAX);
     const count = this.#hashes === null ? -1 : this.copySlotsAfter(knownSince, examinedSlots);
     if (count < 0 || count > SUMMARIZED_WRITES_MAX || count + hashes.length > EXAMINED_KEYS_MAX)
@@ -244,12 +253,13 @@ export class ChangeTracker {
 
   /** Returns a log position after which the key `key[start, end)`, which is absent or ephemeral, has not changed. */
   lastRemovalOf(key: Uint8Array, start: number, end: number): number {
-    return Math.max(this.#knownSince, this.#hashes?.positionOf(key, start, end) ?? this.lastChange);
+    const indexed = this.#hashes?.positionOf(key, start, end) ?? this.lastChange;
+    return Math.max(this.#knownSince, this.#indexedSince, indexed);
   }
 
   /** Returns true if a key of `table` within `range` may have been written or removed after log position `position`. */
   isRangeChangedAfter(position: number, range: KeyRange, table: KeyTable): boolean {
-    if (position < this.#knownSince || this.#hashes === null) return true;
+    if (position < Math.max(this.#knownSince, this.#indexedSince) || this.#hashes === null) return true;
     if (this.#removalsEnd - this.#summarizedEnd > SEARCHED_BYTES_MAX) this.#summarizeRemovals(this.#removalsEnd);
     if (this.#prefixes.overlaps(range, position)) return true;
     const count = this.#count > SEARCHED_RECORDS_MAX ? -1 : this.copySlotsAfter(position, examinedSlots);

@@ -7,7 +7,7 @@ import type { Clock, Crypto, Disk, DnsResolver, Log, Multicast, Random, Timers, 
 import type { Turn } from '../base/turn.ts';
 import type { WorkerPool } from '../bulk/worker-pool.ts';
 import type { RescueFolder } from '../durable/rescue-port.ts';
-import type { ProgressFile, Store } from '../durable/store-port.ts';
+import type { LocalStore, ProgressFile, Store } from '../durable/store-port.ts';
 import type { KeyvalError } from '../errors.ts';
 import type { HelloFields } from '../protocol/login.ts';
 import type { CertificateFacts, DiskFacts } from '../protocol/node-facts.ts';
@@ -35,6 +35,10 @@ export interface NodePorts {
   isStateDirectoryMissing?(): boolean;
   /** The durable store for keys. The node opens the store, and the code that created the store closes it. */
   readonly store?: Store;
+  /** The SQLite store with which the state directory was last used, if `store` is absent or shared (S39). */
+  readonly previousStore?: LocalStore;
+  /** Names the store with which the state directory was last used, if `store` is the default and differs from it. */
+  readonly otherStore?: string;
   /**
    * Records how far the partitions have progressed, so that the node can log how many writes are missing after a load
    * from the durable store.

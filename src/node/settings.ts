@@ -74,10 +74,12 @@ export interface NodeSettings extends HotSettings, RotationSettings {
   readonly onLoss: OnLoss;
   readonly reads: Reads;
   /**
-   * Whether writes are acknowledged before they are persisted (`behind`, the default) or after (`through`). Absent if
-   * the node has no durable store.
+   * Whether writes are acknowledged before they are persisted (`behind`) or after (`through`). If it is absent, the
+   * node wants `through` as soon as the cluster version allows it (S39).
    */
   readonly storeMode?: 'behind' | 'through';
+  /** True if the node's store is the SQLite file in its state directory, because it has no `--store` (S39). */
+  readonly isDefaultStore?: boolean;
   /**
    * The maximum number of keys per batch when a partition is compared with its copy in the durable store (S4). The
    * simulator lowers it, because its partitions are small.

@@ -88,7 +88,7 @@ export function sameIdentityText(address: string, original: string, isServing: b
   const problem =
     address === original
       ? addressInUseText(address)
-      : `${address} and ${original} have the same node id: a state directory was copied; give the copy an empty one (--data)`;
+      : `${address} and ${original} have the same node id: a state directory was copied; move the copy aside (--data)`;
   return `${problem}; the node at ${original} is ${isServing ? 'serving' : 'starting or stopping'}`;
 }
 

@@ -7,7 +7,7 @@
  * The newest and the oldest protocol version that this code supports. The version covers everything that nodes must
  * agree on: frames, partition log entries, and the commands and layout of the cluster map (`settings.clusterVersion`).
  */
-export const PROTOCOL_VERSION = 9;
+export const PROTOCOL_VERSION = 10;
 export const PROTOCOL_VERSION_OLDEST = 9;
 
 /** The size of the frame header: length u32, opcode u32 and message id u32. */

@@ -285,6 +285,8 @@ export interface DiskFacts {
   readonly freeInodes: number | null;
   /** True if space or inodes are running out, or a quota is used up. */
   readonly isLow: boolean;
+  /** Set if the file system is tmpfs, which holds its files in memory. */
+  readonly isInMemory?: true;
 }
 
 /** A node that was started from a copy of a member's state directory. */

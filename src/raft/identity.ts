@@ -89,5 +89,7 @@ function decodeIdentity(path: string, bytes: Uint8Array): Identity {
  * still being written when the process exited.
  */
 function isKeyvalFile(name: string): boolean {
-  return /^(?:identity|clone|lock.*|progress|rescued-.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(name);
+  return /^(?:identity|clone|lock.*|progress|store-path|keys\.db.*|rescued-.*|(?:log|snapshot)-\d{8})(?:\.part)?$/.test(
+    name,
+  );
 }

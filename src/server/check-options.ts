@@ -4,13 +4,20 @@
  */
 
 import { availableParallelism } from 'node:os';
+import { join } from 'node:path';
 import { formatAddress, isIp, isLoopback, parseAddress } from '../base/address.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source.ts';
 import { parseStoreMerge } from '../base/merge-delay.ts';
 import type { Address, LogLevel, NodeTlsFiles } from '../base/ports.ts';
 import { normalizeSecret, redactCredentials } from '../base/secret.ts';
 import { isSpacedSecret } from '../base/white-space.ts';
-import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
+import {
+  DEFAULT_STORE_FILE,
+  INVALID_STORE_URL_TEXT,
+  NO_STORE,
+  parseStoreUrl,
+  type StoreLocation,
+} from '../durable/store-url.ts';
 import { usage } from '../errors.ts';
 import type { HttpSettings } from '../http/browsers.ts';
 import { addressOf, type NodeAddresses, resolveAddresses } from '../node/own-address.ts';
@@ -24,7 +31,6 @@ import {
 import type { RedisSettings } from '../redis/gateway.ts';
 import {
   checkOptionTypes,
-  DEFAULT_STORE_MODE,
   explicitValue,
   MEMBERS_MAX,
   NO_DATA,
@@ -42,6 +48,8 @@ export interface CheckedNodeOptions {
   readonly tls: NodeTlsFiles | null;
   /** The path of the state directory, or null if the node has none. */
   readonly data: string | null;
+  /** True if `data` is the default directory. */
+  readonly isDefaultData: boolean;
   readonly store: { readonly location: StoreLocation; readonly adopt: string | null } | null;
   /** The DNS servers to use for discovery. Empty if the system's servers are used. */
   readonly dnsServers: readonly string[];
@@ -76,14 +84,13 @@ export function defaultDataDirectory(address: string): string {
 
 /**
  * Applies the default of `keyval-node` for `data`. Unlike an embedded node, a standalone process gets a state directory
- * even in a single-node cluster. The exception is port 0: the address changes with every start, so the directory would
- * never be used again.
+ * and the default store even with `new`.
  */
 export function withProcessDefaults(options: NodeOptions): NodeOptions {
   if (options.data !== undefined) return options;
   checkNodeOptions(options, '');
   const { configured } = addressesOf(options);
-  return { ...options, data: configured.endsWith(':0') ? NO_DATA : defaultDataDirectory(configured) };
+  return hasRandomPort(configured) ? options : { ...options, data: defaultDataDirectory(configured) };
 }
 
 /**
@@ -108,8 +115,9 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   const { listen, address, configured, members, joins, peerCount } = addressesOf(options);
   const secret = secretOf(options, listen);
   const isAlone = members.length <= 1 && joins.length === 0;
-  const store = storeOf(options);
   const data = dataOf(options, isAlone, configured);
+  const store = storeOf(options, data, configured);
+  const storeMode = explicitValue(options, 'storeMode');
   const lossPolicy = valueOrDefault(options, 'onLoss', 'load');
   // `load` is not an explicit policy, because loading is what a cluster with a store does by default.
   const onLoss = lossPolicy === 'load' ? null : lossPolicy;
@@ -133,7 +141,8 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     minInSync: minOf(explicitValue(options, 'min'), replicas),
     isNew,
     onLoss: onLoss ?? (isAlone ? 'empty' : 'stop'),
-    ...(store !== null && { storeMode: valueOrDefault(options, 'storeMode', DEFAULT_STORE_MODE) }),
+    ...(storeMode !== undefined && { storeMode }),
+    ...(store !== null && options.store === undefined && { isDefaultStore: true }),
     reads: valueOrDefault(options, 'reads'),
     zone: explicitValue(options, 'zone') ?? '',
     isWitness: valueOrDefault(options, 'witness'),
@@ -171,7 +180,8 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     },
     gossip: valueOrDefault(options, 'gossip'),
   };
-  return { settings, listen, ...protocols, data, store, dnsServers, workerThreads, users: options.users, logLevel };
+  const storage = { data, isDefaultData: data === defaultDataDirectory(configured), store };
+  return { settings, listen, ...protocols, ...storage, dnsServers, workerThreads, users: options.users, logLevel };
 }
 
 /**
@@ -186,31 +196,51 @@ function minOf(min: number | undefined, replicas: number): number {
   );
 }
 
-function storeOf(options: NodeOptions): CheckedNodeOptions['store'] {
-  const { store, storeMode, storeMerge, storeAdopt, onLoss, witness } = options;
-  if (store === undefined) {
-    const needs = (what: string): Error => usage(`${what} needs a store; specify one with --store`);
+function storeOf(options: NodeOptions, data: string | null, address: string): CheckedNodeOptions['store'] {
+  const { store, storeMode, storeAdopt, onLoss, witness } = options;
+  const cause = store === undefined ? optionAgainstDefaultStore(options, data, address) : null;
+  if (store === NO_STORE || cause !== null) {
+    const fix = cause === null ? `remove --store ${NO_STORE}` : `name one with --store, because ${cause} implies none`;
+    const needs = (what: string): Error => usage(`${what} needs a store; ${witness ? 'a witness has none' : fix}`);
     if (storeMode !== undefined) throw needs('--store-mode');
-    if (storeMerge !== undefined) throw needs('--store-merge');
     if (storeAdopt !== undefined) throw needs('--store-adopt');
-    if (onLoss === 'load') throw needs('--on-loss load');
+    // A witness may share the option with the data nodes, and holds no keys to load.
+    if (onLoss === 'load' && !witness) throw needs('--on-loss load');
     return null;
   }
-  const location = parseStoreUrl(store);
+  const location =
+    store === undefined
+      ? ({ kind: 'local', path: join(data as string, DEFAULT_STORE_FILE) } as const)
+      : parseStoreUrl(store);
   if (location === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);
   if (witness)
     throw usage('--witness cannot be combined with --store, because a witness holds no keys; remove --store');
   return { location, adopt: explicitValue(options, 'storeAdopt') ?? null };
 }
 
-function dataOf({ data, store }: NodeOptions, isAlone: boolean, address: string): string | null {
+/** Returns the option that declares the keys of a node without `--store` as temporary, or null if there is none. */
+function optionAgainstDefaultStore(options: NodeOptions, data: string | null, address: string): string | null {
+  if (options.witness) return '--witness';
+  if (hasRandomPort(address)) return 'port 0';
+  if (options.new && options.data === undefined) return '--new without --data';
+  if (data === null) return `--data ${NO_DATA}`;
+  return options.onLoss === 'empty' ? '--on-loss empty' : null;
+}
+
+function hasRandomPort(address: string): boolean {
+  return address.endsWith(':0');
+}
+
+function dataOf({ data, store, new: isNew }: NodeOptions, isAlone: boolean, address: string): string | null {
   if (data === '') throw usage(`--data must be a directory path or ${NO_DATA}, got ''`);
-  if (data === undefined && store !== undefined && address.endsWith(':0'))
+  if (data !== undefined) return data === NO_DATA ? null : data;
+  const hasNamedStore = store !== undefined && store !== NO_STORE;
+  if (hasNamedStore && hasRandomPort(address))
     throw usage(
       '--store cannot be used with port 0, because each start would create a new cluster that the store rejects; specify a fixed --port',
     );
-  if (data === undefined) return isAlone && store === undefined ? null : defaultDataDirectory(address);
-  return data === NO_DATA ? null : data;
+  // With port 0, the address changes with every start, so the directory would never be used again.
+  return hasRandomPort(address) || (isNew && isAlone && !hasNamedStore) ? null : defaultDataDirectory(address);
 }
 
 /** Throws KV_USAGE for combinations of options with which the node could never start serving. */

@@ -98,8 +98,8 @@ export interface NodeOptions {
   readonly replicas?: number;
   /**
    * The minimum number of in-sync replicas, including the primary, that a partition needs to accept writes. This is a
-   * cluster-wide setting that is taken from the options when the cluster is bootstrapped. Default: 2 if the cluster has
-   * at least three data nodes, otherwise 1.
+   * cluster-wide setting that is taken from the options when the cluster is bootstrapped. Default: 2, or 1 with a
+   * single data node.
    */
   readonly min?: number;
   /**
@@ -108,30 +108,33 @@ export interface NodeOptions {
    */
   readonly partitions?: number;
   /**
-   * The state directory, in which the node persists its identity and its Raft state. Keys are held in memory and are
-   * not written there.
+   * The state directory, in which the node persists its identity, its Raft state and, by default, its keys.
    *
    * With `none`, the node persists nothing. It can then join a cluster, but it bootstraps one only if `new` is set.
    *
-   * Default: `./keyval-data/HOST-PORT` if `peers` lists other nodes or if `join` or `store` is set, otherwise `none`.
+   * Default: `./keyval-data/HOST-PORT`. It is `none` with port 0, and for a single node with `new` and no `store`.
    */
   readonly data?: string;
   /**
    * The database that persists the keys, so that they survive a restart of all nodes. Use `sqlite:PATH` for one file
    * per node, or `postgres://USER@HOST:PORT/DATABASE` for one database per cluster. PostgreSQL requires the `pg`
-   * package. Default: keys are held only in memory.
+   * package. With `none`, the keys are held only in memory.
+   *
+   * Default: the SQLite file `keys.db` in the state directory. It is `none` for a witness, without a state directory,
+   * with port 0, with `onLoss: 'empty'`, and with `new` but no `data`.
    */
   readonly store?: string;
   /**
    * When writes are persisted to the `store`: after they are acknowledged (`behind`, write-behind) or before
-   * (`through`, write-through). Default: `behind`.
+   * (`through`, write-through). Default: `through`.
    */
   readonly storeMode?: 'behind' | 'through';
   /**
    * When a SQLite store merges its change log into its tables: `size`, a duration from `1s` to `5m`, or `immediate`.
    * `size` writes least, and is recommended unless programs read the tables with SQL. Other stores ignore it.
    *
-   * This is a cluster-wide setting that is taken from the options when the cluster is bootstrapped. Default: `30s`.
+   * This is a cluster-wide setting that is taken from the options when the cluster gets its store. Default: `size` for
+   * the default store, and `30s` for a named one.
    */
   readonly storeMerge?: string;
   /**
@@ -322,7 +325,7 @@ type NodeOptionTable = { readonly [Field in keyof Values]: NodeOption<Values[Fie
 export const MEMBERS_MAX = 100;
 /** The value of `--data` that disables the state directory. */
 export const NO_DATA = 'none';
-export const DEFAULT_STORE_MODE = 'behind';
+export const DEFAULT_STORE_MODE = 'through';
 /** The lowest value of `--expect`. With 1, every node would bootstrap a cluster of its own. */
 const EXPECT_MIN = 2;
 const HOT_COPY_MS_MIN = 50;
@@ -531,7 +534,7 @@ export const nodeOptions: NodeOptionTable = {
   min: {
     name: 'min',
     type: integer(1, REPLICAS_MAX),
-    defaultText: '2 with three or more data nodes, otherwise 1',
+    defaultText: '2, or 1 with a single data node',
     describe: 'minimum number of in-sync replicas that must hold a write',
   },
   partitions: {
@@ -544,11 +547,12 @@ export const nodeOptions: NodeOptionTable = {
     name: 'data',
     type: { syntax: 'directory', jsType: text },
     defaultText: './keyval-data/HOST-PORT, or none with --port 0',
-    describe: "state directory for the node's identity and Raft state; keys are persisted only with --store",
+    describe: "state directory for the node's identity, its Raft state and its default store",
   },
   store: {
     name: 'store',
     type: { syntax: 'storeUrl', jsType: text },
+    defaultText: 'keys.db in the state directory; none for a witness, or with --data none, --port 0 or --on-loss empty',
     describe: 'durable store that preserves the keys when all nodes stop',
   },
   storeMode: {
@@ -560,9 +564,9 @@ export const nodeOptions: NodeOptionTable = {
   storeMerge: {
     name: 'store-merge',
     type: storeMerge,
-    defaultText: '30s',
+    defaultText: 'size for the default store, otherwise 30s',
     describe:
-      "when a new cluster's SQLite stores merge their change logs (size writes least, but SQL queries see outdated rows)",
+      "when a cluster's new SQLite stores merge their change logs (size writes least, but SQL queries see outdated rows)",
   },
   storeAdopt: {
     name: 'store-adopt',
@@ -578,7 +582,7 @@ export const nodeOptions: NodeOptionTable = {
   onLoss: {
     name: 'on-loss',
     type: choice(['stop', 'empty', 'load']),
-    defaultText: 'load with --store; otherwise stop, or empty for a single node',
+    defaultText: 'load with a store; otherwise stop, or empty for a single node',
     describe:
       'what to do when a partition loses all replicas (wait for an operator, restart it empty, or load it from the store)',
   },

@@ -104,7 +104,7 @@ export class RunningNode implements AsyncDisposable {
    *
    * @throws KeyvalError KV_STORE, KV_STATE or another fatal error if the node fails before it is ready; see `failed`.
    * @example
-   * await using node = await startNode({ port: 7101, store: 'sqlite:keys.db' });
+   * await using node = await startNode({ port: 7101 });
    * await node.ready();
    */
   async ready(): Promise<void> {

@@ -3,7 +3,8 @@
  * command-line wrapper around it.
  */
 
-import { resolve } from 'node:path';
+import { writeFileSync } from 'node:fs';
+import { dirname, join, resolve } from 'node:path';
 import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
@@ -11,7 +12,7 @@ import { isWeakSecret, WEAK_SECRET, WEAK_SECRET_ADVICE } from '../base/weak-secr
 import { SPACED_SECRET, SPACED_SECRET_ADVICE } from '../base/white-space.ts';
 import { bulkWriterOf } from '../client/bulk/put-rows.ts';
 import { waitForFirstConnection } from '../client/first-connection.ts';
-import type { KeyvalError } from '../errors.ts';
+import { KeyvalError } from '../errors.ts';
 import { HeldElsewhere } from '../io/fs/directory-lock.ts';
 import { DiskMonitor } from '../io/fs/disk-monitor.ts';
 import { warnOfFileMounts } from '../io/fs/file-mounts.ts';
@@ -27,6 +28,7 @@ import { createLog } from '../io/process/log.ts';
 import { loopWorkMeter } from '../io/process/loop-work.ts';
 import { machineMemoryBytes } from '../io/process/machine-memory.ts';
 import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
+import { attempt } from '../io/process/proc-files.ts';
 import { processFacts } from '../io/process/process-memory.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
 import { type NodeStore, nodeStore } from '../io/store/node-store.ts';
@@ -124,7 +126,7 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
   const opened: { directory: StateDirectory | null; users: WatchedUsers | null } = { directory: null, users: null };
   try {
     opened.users = checked.users === undefined ? null : new WatchedUsers(checked.users, log);
-    opened.directory = checked.data === null ? null : StateDirectory.open(resolve(checked.data));
+    opened.directory = openDirectory(checked);
     logStartup(checked, opened.directory, log);
     logOpenFiles(files, checked.settings, log);
     warnOfFileMounts([checked.users, checked.tls?.cert, checked.tls?.key, checked.tls?.ca], log);
@@ -139,13 +141,30 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
     early.http = startHttp(node, checked.http, openClient, early.gossip?.map ?? null);
     early.redis = startRedis(node, checked.redis, openClient);
     running.gateways = [early.http, early.redis];
-    running.disks = new DiskMonitor(opened.directory, stored, log);
+    const isInUse = (): boolean => node.clusterMap?.store !== undefined;
+    running.disks = new DiskMonitor(opened.directory, stored && { folder: stored.folder, isInUse }, log);
     return running;
   } catch (error) {
     acceptor.close();
     opened.users?.close();
     await opened.directory?.close();
     throw error;
+  }
+}
+
+/** Opens the state directory, if the node has one. Git is told to ignore the default directory, which holds the keys. */
+function openDirectory({ data, isDefaultData }: CheckedNodeOptions): StateDirectory | null {
+  if (data === null) return null;
+  const path = resolve(data);
+  if (!isDefaultData) return StateDirectory.open(path);
+  try {
+    const directory = StateDirectory.open(path);
+    attempt(() => writeFileSync(join(dirname(path), '.gitignore'), '*\n', { flag: 'wx' }));
+    return directory;
+  } catch (cause) {
+    if (!(cause instanceof KeyvalError) || cause.code !== 'KV_STATE') throw cause;
+    const fix = `to hold the keys only in memory, pass --data none, or data: 'none' to startNode`;
+    throw new KeyvalError('KV_STATE', `${cause.message}; ${fix}`, { cause });
   }
 }
 
@@ -174,8 +193,8 @@ function run(
   log: Log,
   tls: NodeTls | null,
 ): { readonly node: Node; readonly running: RunningNode; readonly stored: NodeStore | null } {
-  const stored =
-    checked.store && nodeStore({ ...checked.store, version }, directory?.path ?? null, log, directory?.reserve);
+  const storeOptions = { location: null, adopt: null, ...checked.store, isDefault: checked.settings.isDefaultStore };
+  const stored = nodeStore({ ...storeOptions, version }, directory?.path ?? null, log, directory?.reserve);
   const turn = new Turn(systemTimers.atTurnEnd, { soon: afterRead, busyAt: BUSY_TURN, lingers: 2 });
   const workers = new ThreadPool({
     threadsMax: checked.workerThreads,

@@ -4,6 +4,7 @@
  */
 import type { StoreChoice } from '../../src/cluster/map-store.ts';
 import type { LoadKind } from '../../src/testing/cluster/swarm.ts';
+import { DEFAULT_STORE, type StoreOptions } from '../../src/testing/store/machine-store.ts';
 import { usage } from '../options.ts';
 import { type Ingredient, ingredients } from './combined/plan.ts';
 import { DRILLS, type DrillKind } from './scenario/drills.ts';
@@ -28,13 +29,15 @@ const COMBINED_SECONDS_MAX = 600;
 const SEEDS_PER_COORDINATION = 3;
 
 const STORES = {
+  default: DEFAULT_STORE,
   'local-behind': { kind: 'local', mode: 'behind' },
   'local-through': { kind: 'local', mode: 'through' },
   'shared-behind': { kind: 'shared', mode: 'behind' },
   'shared-through': { kind: 'shared', mode: 'through' },
-} as const satisfies Record<StoreName, StoreChoice>;
-type StoreName = `${StoreChoice['kind']}-${StoreChoice['mode']}`;
+} as const satisfies Record<StoreName, StoreOptions>;
+type StoreName = 'default' | `${StoreChoice['kind']}-${StoreChoice['mode']}`;
 export const STORE_NAMES: readonly StoreName[] = Object.keys(STORES) as StoreName[];
+const NAMED_STORES = STORE_NAMES.filter((name) => name !== 'default');
 
 /** The options of `npm run simulate` that select the kinds of runs. */
 export interface Mix extends SickMix {
@@ -177,7 +180,7 @@ function storeOf(seed: number, mix: Mix): StoreName | null {
   if (store === 'none') return null;
   if (store !== 'some' && store !== 'all') return store;
   const isDefault = drill === null ? load === 'all' && (seed + 1) % SEEDS_PER_DRILL === 0 : drill === 'outage';
-  return store === 'all' || isDefault ? (STORE_NAMES[seed % STORE_NAMES.length] as StoreName) : null;
+  return store === 'all' || isDefault ? (NAMED_STORES[seed % NAMED_STORES.length] as StoreName) : null;
 }
 
 function drillOf(seed: number, { drill, nodes, load }: Mix): DrillKind | null {

@@ -195,7 +195,7 @@ async function writeStore(job: RestoreJob, values: Values): Promise<Result> {
   const { contents, ...document } = await restoreToStore(job, url, count);
   const { restored, expired, cluster } = document;
   const counts = `${countText(restored, 'key')}${expired === 0 ? '' : `, ${countText(expired)} expired and skipped`}`;
-  const text = `restored ${counts}; start the nodes on this store with empty state directories and --partitions ${count} --store-adopt ${cluster}`;
+  const text = `restored ${counts}; start the nodes on this store with new state directories and --partitions ${count} --store-adopt ${cluster}`;
   return { contents, matching: restored + expired, document, text, exitCode: ExitCode.ok };
 }
 

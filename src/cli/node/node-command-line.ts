@@ -22,9 +22,9 @@ import { unknownVariableText } from './unknown-variables.ts';
 const EPILOGUE = `Command-line options override environment variables, which override the configuration file.
 Environment: ${[...variablesOf(nodeOptionTable), NODE_FILE_VARIABLE].join(', ')}.
 
-Keys are held in memory. Without --store, stopping all nodes loses them. With --store, they are reloaded at
-the next start. A shutdown then waits up to 30 s for pending writes to reach the store, and saves any that
-remain in a rescue file, which the next start applies.
+Keys are held in memory and in SQLite in the state directory, and a write is acknowledged once it is on disk.
+With --store none, stopping all nodes loses the keys. With --store-mode behind, a shutdown waits up to 30 s for
+pending writes to reach the store, and saves any that remain in a rescue file, which the next start applies.
 
 The node logs to standard output, one JSON object per line. GET /livez and GET /readyz on the node's port
 are its liveness and readiness checks.

@@ -8,7 +8,7 @@ import { resolve } from 'node:path';
 import { formatAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
 import { SPACED_SECRET, SPACED_SECRET_ADVICE } from '../../base/white-space.ts';
-import { storeName } from '../../durable/store-url.ts';
+import { NO_STORE, storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
 import { isExposedFile } from '../../io/fs/exposed-file.ts';
@@ -27,7 +27,7 @@ import {
   spacedSecretOptions,
   withProcessDefaults,
 } from '../../server/check-options.ts';
-import { NO_DATA } from '../../server/node-options.ts';
+import { DEFAULT_STORE_MODE, NO_DATA } from '../../server/node-options.ts';
 import { version } from '../../version.ts';
 import { configurationOf, optionLabel, type ResolvedOption, sourceText } from '../config/configuration.ts';
 import type { Setting } from '../config/kinds.ts';
@@ -78,7 +78,7 @@ export async function nodeConfiguration(
     environment,
     fileVariable,
   });
-  const found = withoutInheritedStore(given, environment.KEYVAL_STORE === '');
+  const found = withoutInheritedStore(given);
   const secrets = await readSecrets(found);
   const options = { ...optionsOf(found), ...secrets.options };
   const users = checkUsers(options.users);
@@ -109,15 +109,11 @@ export async function nodeConfiguration(
   };
 }
 
-/**
- * A witness has no store, so it ignores the store variables that an image or a shared environment sets for all nodes.
- * A node that clears the image's KEYVAL_STORE likewise ignores its merge setting.
- */
-function withoutInheritedStore(found: FoundByName, isStoreCleared: boolean): FoundByName {
-  const isWitness = found.get('witness')?.value === true;
-  if (!isWitness && (!isStoreCleared || found.get('store')?.value)) return found;
+/** A witness has no store, so it ignores the store variables that an image or a shared environment sets for all nodes. */
+function withoutInheritedStore(found: FoundByName): FoundByName {
+  if (found.get('witness')?.value !== true) return found;
   const result = new Map(found);
-  for (const name of isWitness ? ['store', 'store-mode', 'store-merge', 'store-adopt'] : ['store-merge']) {
+  for (const name of ['store', 'store-mode', 'store-merge', 'store-adopt']) {
     const { option, source } = found.get(name) as ResolvedOption;
     if (source.from === 'environment')
       result.set(name, { option, value: option.defaultValue, source: { from: 'default' } });
@@ -269,7 +265,8 @@ function withDerived(
     ['partitions', settings.partitions],
     ['data', data === null ? NO_DATA : resolve(data)],
     ['new', settings.isNew],
-    ['store-mode', settings.storeMode],
+    ['store', store === null ? NO_STORE : storeName(store.location)],
+    ['store-mode', store === null ? undefined : DEFAULT_STORE_MODE],
     ['on-loss', store === null ? settings.onLoss : 'load'],
     ['worker-threads', workerThreads],
   ]);
@@ -284,7 +281,8 @@ function summaryOf({ settings, listen, store }: CheckedNodeOptions, found: Found
   const named = members.length === 1 ? 'one node' : `${members.length} nodes`;
   const count = members.length === 0 ? 'nodes discovered through --join' : named;
   const secretText = secret === null ? 'no secret' : `secret from ${found.get('secret-file')?.value}`;
-  const stored = store === null ? '' : `, store ${storeName(store.location)} (${settings.storeMode})`;
+  const { storeMode = DEFAULT_STORE_MODE } = settings;
+  const stored = store === null ? ', no store' : `, store ${storeName(store.location)} (${storeMode})`;
   return `cluster ${cluster}, ${count}, this node listens on ${formatAddress(listen)}, ${secretText}${stored}`;
 }
 

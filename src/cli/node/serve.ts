@@ -3,7 +3,7 @@
  * shuts the node down on request.
  */
 
-import { redactStoreUrl } from '../../durable/store-url.ts';
+import { storeName } from '../../durable/store-url.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
 import { withOwnPeer } from '../../io/net/own-peer.ts';
@@ -12,7 +12,7 @@ import { npmParents } from '../../io/process/npm-parent.ts';
 import { SystemMemory } from '../../io/process/process-memory.ts';
 import { startTuning } from '../../io/process/tuned-restart.ts';
 import { processBytesFor } from '../../node/memory-limits.ts';
-import { withProcessDefaults } from '../../server/check-options.ts';
+import { checkNodeOptions, withProcessDefaults } from '../../server/check-options.ts';
 import { DEFAULT_STORE_MODE } from '../../server/node-options.ts';
 import { onStopSignal } from '../shared/stop-signals.ts';
 import { earlyKillAdvice, onLauncherGone, reportReady } from './launcher.ts';
@@ -28,10 +28,11 @@ export async function serve({ options, exposedSecrets, unknownVariables }: NodeC
   const stop = Promise.withResolvers<string>();
   onStopSignal(stop.resolve);
   onLauncherGone(() => stop.resolve('the launcher is gone'));
-  const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
+  const complete = withProcessDefaults(await withOwnPeer(options));
+  const node = await startNode(complete);
   for (const path of exposedSecrets) node.log.write('warn', EXPOSED_SECRET, { path });
   for (const unknown of unknownVariables) node.log.write('warn', UNKNOWN_VARIABLE, { ...unknown });
-  logStart(node, options);
+  logStart(node, complete);
   tuneV8During(node.ready());
   node.ownProcess(new SystemMemory());
   limitYoungGeneration();
@@ -70,10 +71,10 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   });
   const advice = earlyKillAdvice(process.env, npmParents());
   if (advice !== null) log.write('warn', 'the launcher may kill this node before it has stopped', { advice });
-  const { store, storeMode: mode = DEFAULT_STORE_MODE } = options;
-  if (store === undefined)
-    log.write('info', 'keys live in memory: stopping all nodes loses them', { keptIn: 'memory' });
-  else log.write('info', 'keys live in memory and are written to a store', { keptIn: redactStoreUrl(store), mode });
+  const { store, settings } = checkNodeOptions(options, version);
+  const mode = settings.storeMode ?? DEFAULT_STORE_MODE;
+  if (store === null) log.write('info', 'keys live in memory: stopping all nodes loses them', { keptIn: 'memory' });
+  else log.write('info', 'keys live in memory and are written to a store', { keptIn: storeName(store.location), mode });
   if (options.insecure)
     log.write('warn', 'insecure: every host that reaches this address reads and writes every key', {
       address,

@@ -61,6 +61,8 @@ export interface NodeFacts {
   readonly keptIn: 'memory' | 'store';
   /** The status of the durable store. Absent if the node has no store. */
   readonly store?: StoreFacts;
+  /** Why the cluster does not use the node's default store or the default mode `through` yet, and what to do. */
+  readonly notDurableBecause?: string;
   /** Up to 100 of the node's hot (frequently read) keys. Absent if there are none. */
   readonly hot?: readonly HotKeyFacts[];
   /** Up to five of the node's stuck locks. Absent if there are none. */

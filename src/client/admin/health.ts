@@ -14,7 +14,7 @@ import type { OptionMismatch, StuckLockFacts } from '../../protocol/node-facts.t
 import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
 export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
-export const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
+export const NO_STORE_WARNING = 'The cluster uses no durable store, so stopping all nodes loses the keys.';
 
 export interface MemoryProblem {
   readonly code: 'memory-high' | 'memory-full' | 'memory-lacking' | 'memory-rejections';

@@ -166,6 +166,6 @@ export function separateClustersText({ clusters }: SurveyResult): string | null 
   return (
     `the endpoints lead to ${clusters.length} separate clusters: ${clusters.map(clusterText).join('; ')}. ` +
     'Each client uses the one that replies first, so clients can see different keys and hold the same lock. ' +
-    'List the endpoints of only one cluster, or let the other nodes join it with empty state directories, which discards their keys'
+    'List the endpoints of only one cluster, or let the other nodes join it after moving their state directories aside, which leaves their keys behind'
   );
 }

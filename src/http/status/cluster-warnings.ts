@@ -95,6 +95,7 @@ export function clusterWarnings(reports: ClusterReports): WarningDocument[] {
     ...cloneWarnings(nodes),
     ...(summary === null ? [] : holdWarnings(summary, nodes)),
     ...setupWarnings(reports),
+    ...durabilityWarnings(reports),
   ]);
 }
 
@@ -251,7 +252,7 @@ function directoryWarnings({ endpoint, isStateDirectoryMissing }: UpNode): Warni
   if (!isStateDirectoryMissing) return [];
   const message = `The state directory (--data) of ${endpoint} has vanished: it was deleted, emptied or replaced.`;
   const action =
-    'Run `keyval backup` now. If the directory was moved, move it back. Otherwise restart one affected node at a time with an empty directory.';
+    'Run `keyval backup` now. If the directory was moved, move it back. Otherwise restart one affected node at a time with a new directory, and wait until it is ready.';
   return [warning('state-directory-missing', endpoint, message, action)];
 }
 
@@ -280,7 +281,7 @@ function redisWarnings(facts: UpNode): WarningDocument[] {
 function cloneWarnings(nodes: readonly UpNode[]): WarningDocument[] {
   const originals = new Map(nodes.flatMap(({ clones = [] }) => clones.map((one) => [one.address, one.original])));
   const action =
-    'The clone exits by itself. To add its machine as a new node, empty its state directory (`--data`) and delete any SQLite store there. This warning ends an hour after its last attempt.';
+    'The clone exits by itself. To add its machine as a new node, move its state directory (`--data`) and any other SQLite store aside. This warning ends an hour after its last attempt.';
   return [...originals].map(([address, original]) => {
     const clone = address === original ? 'A second process with the same address' : address;
     const message = `${clone} was started with a copy of the state directory of ${original}.`;
@@ -304,7 +305,7 @@ function holdWarnings({ holds = [], clusterVersion }: ClusterSummary, nodes: rea
   });
 }
 
-function setupWarnings({ summary, nodes, witnesses = [], versions }: ClusterReports): WarningDocument[] {
+function setupWarnings({ summary, nodes, versions }: ClusterReports): WarningDocument[] {
   const remedy = 'If a third zone is down, restore it. Otherwise, add a witness in a third zone.';
   const found = (summary?.criticalZones ?? []).map((zone) =>
     warning('critical-zone', null, toSentence(criticalZoneText(zone)), remedy),
@@ -317,10 +318,33 @@ function setupWarnings({ summary, nodes, witnesses = [], versions }: ClusterRepo
     const action = 'Upgrade the remaining nodes one at a time, and wait for all replicas to be in sync after each.';
     found.push(warning('upgrade-in-progress', null, upgrade, action));
   }
+  return found;
+}
+
+/** Returns the warnings about settings with which acknowledged writes can be lost, or one stopped node stops writes. */
+function durabilityWarnings({ summary, nodes, witnesses = [] }: ClusterReports): WarningDocument[] {
+  const found: WarningDocument[] = [];
   const dataReports = nodes.filter(({ endpoint }) => !witnesses.includes(endpoint));
-  if (dataReports.length > 0 && dataReports.every(({ store }) => store === undefined))
-    found.push(
-      warning('no-store', null, NO_STORE_WARNING, 'If the keys must survive that, start the nodes with `--store`.'),
-    );
+  const reasons = [...new Set(dataReports.flatMap(({ notDurableBecause }) => notDurableBecause ?? []))];
+  const why = reasons.map(toSentence).join(' ');
+  if (dataReports.length > 0 && dataReports.every(({ store }) => store === undefined)) {
+    const fix =
+      'If the keys must survive that, give every node a state directory, and restart it without `--store none` and `--on-loss empty`.';
+    found.push(warning('no-store', null, NO_STORE_WARNING, why || fix));
+  } else if (why !== '')
+    found.push(warning('not-durable-yet', null, 'A crash of all nodes can still lose acknowledged writes.', why));
+  if (summary === null) return found;
+  const { min, replicas, asked } = summary.settings;
+  const dataNodes = summary.members.total - summary.members.witnesses;
+  if (dataNodes === 2 && min === 2) {
+    const message = 'A write needs both data nodes, so stopping one of them stops writes and locks.';
+    const action =
+      'Add a third data node. With a witness, `keyval cluster settings min=1` lets one node continue, but the loss of its disk can then lose acknowledged writes.';
+    found.push(warning('both-nodes-needed', null, message, action));
+  }
+  if (dataNodes > 2 && replicas > 1 && min === 1 && asked.includes('min')) {
+    const message = `The setting min is 1 although there are ${dataNodes} data nodes, so the loss of one node can lose acknowledged writes.`;
+    found.push(warning('min-low', null, message, 'Run `keyval cluster settings min=auto`.'));
+  }
   return found;
 }

@@ -9,6 +9,7 @@ import { type DiskStats, diskReader, type ReadDisk } from './disk-space.ts';
 import type { StateDirectory } from './state-directory.ts';
 
 const POLL_MS = 5000;
+const TMPFS_TYPE = 0x0102_1994;
 const LOW_FRACTION = 0.15;
 /**
  * The thresholds for reporting a disk that has less than `LOW_FRACTION` free. Below `URGENT` it is reported
@@ -48,23 +49,31 @@ export class DiskGauge {
       freeBytes < Math.min(bytes, LOW_FRACTION * totalBytes) || ffree < Math.min(inodes, LOW_FRACTION * files);
     this.#lowSinceMs = isBelow(LASTING) ? (this.#lowSinceMs ?? nowMs) : null;
     const isLow = isShort || isBelow(URGENT) || nowMs - (this.#lowSinceMs ?? nowMs) >= LASTING_MS;
-    this.facts = { use: this.use, freeBytes, totalBytes, freeInodes: files > 0 ? ffree : null, isLow };
+    const medium = stats.type === TMPFS_TYPE && { isInMemory: true as const };
+    this.facts = { use: this.use, freeBytes, totalBytes, freeInodes: files > 0 ? ffree : null, isLow, ...medium };
     return this.facts;
   }
+}
+
+interface MonitoredStore {
+  /** The folder of a named SQLite store. */
+  readonly folder: string | null;
+  /** Returns true if the node may need to write a rescue file. */
+  isInUse(): boolean;
 }
 
 export class DiskMonitor {
   isDirectoryMissing = false;
   readonly #gauges: DiskGauge[] = [];
   readonly #directory: StateDirectory | null;
-  readonly #hasStore: boolean;
+  readonly #store: MonitoredStore | null;
   readonly #log: Log;
   readonly #timer: NodeJS.Timeout;
   #polling: Promise<void>;
 
-  constructor(directory: StateDirectory | null, store: { readonly folder: string | null } | null, log: Log) {
+  constructor(directory: StateDirectory | null, store: MonitoredStore | null, log: Log) {
     this.#directory = directory;
-    this.#hasStore = store !== null;
+    this.#store = store;
     this.#log = log;
     if (directory !== null) this.#gauges.push(new DiskGauge('state', directory.path));
     if (store?.folder) this.#gauges.push(new DiskGauge('store', store.folder));
@@ -81,7 +90,8 @@ export class DiskMonitor {
   async #poll(): Promise<void> {
     await Promise.all([this.#checkDirectory(), ...this.#gauges.map((gauge) => this.#measure(gauge))]);
     // A directory that has replaced the node's own may belong to another node.
-    if (!this.isDirectoryMissing) await this.#directory?.maintain((this.#gauges[0] as DiskGauge).read, this.#hasStore);
+    const hasStore = this.#store?.isInUse() === true;
+    if (!this.isDirectoryMissing) await this.#directory?.maintain((this.#gauges[0] as DiskGauge).read, hasStore);
     this.#timer.refresh();
   }
 

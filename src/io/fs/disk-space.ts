@@ -21,6 +21,8 @@ const STAT_TIMEOUT_MS = 5000;
 type RawStats = Omit<StatsFs, 'frsize'> & { readonly frsize?: number };
 
 export interface DiskStats extends Pick<StatsFs, 'blocks' | 'bfree' | 'bavail' | 'files' | 'ffree'> {
+  /** The file system's magic number. */
+  readonly type?: number;
   /** The unit of the block counts, or null if it is unknown. */
   readonly blockBytes: number | null;
 }

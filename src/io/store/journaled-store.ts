@@ -43,6 +43,7 @@ const APPENDED_AFTER_MERGE: BatchResult = { ...APPENDED, isReadBack: true };
 export class JournaledStore extends StoreProxy {
   readonly #limits: StoreLimits;
   readonly #warn: WarningHandler;
+  readonly #onOpened: (() => void) | undefined;
   #writer: JournalWriter | null = null;
   /** True if a journal may exist that `#writer` does not own. It must be ended before the tables are written. */
   #mayHaveLeftover = true;
@@ -78,8 +79,9 @@ export class JournaledStore extends StoreProxy {
     },
   );
 
-  constructor(settings: StoreSettings, warn: WarningHandler) {
+  constructor(settings: StoreSettings, warn: WarningHandler, onOpened?: () => void) {
     super(settings, warn);
+    this.#onOpened = onOpened;
     this.#limits = settings.limits;
     this.#warn = warn;
   }
@@ -96,6 +98,7 @@ export class JournaledStore extends StoreProxy {
 
   override async open(user: StoreIdentity): Promise<void> {
     await super.open(user);
+    this.#onOpened?.();
     this.#logMerger.isNeeded ||= this.openedFormat === LOG_FORMAT;
   }
 

@@ -70,7 +70,7 @@ function checkOwner({ cluster, partitions }: Owner, user: StoreIdentity, adopt: 
   if (partitions === user.partitions) return;
   throw new StoreError(
     'unfit',
-    `the store has ${counted(partitions, 'partition')}, but this cluster has ${user.partitions}; the count is fixed at the first start, so if this cluster is new, stop all nodes, empty their state directories and restart them with --partitions ${partitions}; otherwise move the keys with keyval backup --store and keyval restore --store`,
+    `the store has ${counted(partitions, 'partition')}, but this cluster has ${user.partitions}; the count is fixed at the first start, so if this cluster is new, stop all nodes, move their state directories aside, and restart them on the same stores with --partitions ${partitions}; otherwise move the keys with keyval backup --store and keyval restore --store`,
   );
 }
 
@@ -80,7 +80,7 @@ function checkCluster(owner: string, own: string, adopt: string | null): void {
   // this cluster or of the adopted one.
   if (isRecoveryOf(owner, own) || (adopt !== null && isRecoveryOf(owner, adopt))) return;
   const advice = haveSameOrigin(owner, own)
-    ? 'that cluster was recovered by force without this node; to join it, restart this node with an empty state directory'
+    ? 'that cluster was recovered by force without this node; to join it, move the state directory aside and restart this node'
     : `use a different store or, if that cluster no longer exists, take over its keys with --store-adopt ${owner}`;
   throw new StoreError('unfit', `the store belongs to cluster ${owner}, but this is cluster ${own}; ${advice}`);
 }

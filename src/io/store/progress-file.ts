@@ -9,6 +9,8 @@ import { join } from 'node:path';
 import type { ProgressFile } from '../../durable/store-port.ts';
 import { attempt } from '../process/proc-files.ts';
 
+export const PROGRESS_FILE = 'progress';
+
 export class DiskProgressFile implements ProgressFile {
   readonly #path: string;
   #handle: FileHandle | null = null;
@@ -17,7 +19,7 @@ export class DiskProgressFile implements ProgressFile {
   #isClosed = false;
 
   constructor(directory: string) {
-    this.#path = join(directory, 'progress');
+    this.#path = join(directory, PROGRESS_FILE);
   }
 
   read(): Uint8Array | null {

@@ -2,6 +2,7 @@
  * Implements `StorePort` on the main thread by forwarding each call to the worker thread that runs the database driver.
  */
 
+import { rm } from 'node:fs/promises';
 import { Worker } from 'node:worker_threads';
 import type { Revision } from '../../base/revision.ts';
 import {
@@ -20,6 +21,7 @@ import {
   type StorePort,
 } from '../../durable/store-port.ts';
 import { storeName } from '../../durable/store-url.ts';
+import { describeFileError } from '../fs/file-errors.ts';
 import { isolatedWorkerOptions, workerFileUrl } from '../threads/threads.ts';
 import {
   ALIVE_MS,
@@ -34,6 +36,7 @@ import {
   type WarningHandler,
   WINDOW_BYTES,
 } from './messages.ts';
+import { FILE_SUFFIXES } from './sqlite-file.ts';
 import { WriteMeter } from './write-meter.ts';
 
 /**
@@ -131,6 +134,15 @@ export class StoreProxy implements StorePort {
 
   setAside(): Promise<string> {
     return this.call({ kind: 'setAside' });
+  }
+
+  async discard(): Promise<void> {
+    const path = await this.setAside();
+    try {
+      for (const suffix of path === '' ? [] : FILE_SUFFIXES) await rm(path + suffix, { force: true });
+    } catch (cause) {
+      throw new StoreError('transient', describeFileError(path, cause));
+    }
   }
 
   beat(serves: boolean, isStopping = false): Promise<readonly HeartbeatRow[]> {

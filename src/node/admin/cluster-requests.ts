@@ -325,7 +325,7 @@ function settings(
     throw usage(`store-merge must be 'size', 0 or from 1 second to 5 minutes, got ${storeMergeMs} ms`);
   }
   if (onLoss === 'load' && mapOf(host).store === undefined) {
-    throw usage('on-loss=load needs a store; start every node with --store');
+    throw usage('on-loss=load needs a store, but the cluster has none; keyval status says why');
   }
   const reply = proposeIfNeeded(host, {
     kind: 'settings',
@@ -398,7 +398,7 @@ function stepsOfRecovery(address: string, clusterMap: ClusterMap, { voters, comm
     `Any later changes to the cluster map that were committed without ${address} are lost.`,
     `The other voters (${others.join(', ') || 'none'}) must be stopped permanently first, or they could form a second cluster.`,
     'The cluster gets a new ID and rejects all nodes and state directories with the old ID. Clients reconnect.',
-    'Each of the other nodes can rejoin as a new, empty node after its state directory has been removed.',
+    'Each of the other nodes can rejoin as a new, empty node after you have moved its state directory aside.',
     `All other members are marked down, and no lock is granted for ${Math.round(grantorWaitMs(clusterMap.settings.maxLeaseMs) / 1000)} s, because the locks that they granted are unknown.`,
     'Partitions with no remaining replica stay lost until keyval cluster settings on-loss=empty restarts them without data.',
   ];

@@ -21,6 +21,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const { certificate } = ports;
   const usage = ports.processFacts();
   const store = node.dataPlane.durability.status();
+  const { pendingDefault } = node.dataPlane.durability.selection;
   const disks = ports.diskFacts?.() ?? [];
   const gossip = node.gossip?.facts();
   const hot = hotFacts(node.dataPlane.hotKeys, user);
@@ -48,6 +49,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(store === null
       ? {}
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
+    ...(pendingDefault !== null && { notDurableBecause: pendingDefault }),
     ...(hot.length === 0 ? {} : { hot }),
     ...(stuckLocks.length === 0 ? {} : { stuckLocks }),
     ...(quotas?.length && { quotas }),

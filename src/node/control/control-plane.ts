@@ -444,9 +444,11 @@ export class ControlPlane {
   }
 
   /** Logs a warning for each command-line option that is ignored because it differs from the cluster's setting. */
-  #compareOptions({ settings }: ClusterMap): void {
+  #compareOptions({ settings, store }: ClusterMap): void {
     const { partitions, replicas, maxLeaseMs, own } = this.identity;
-    const storeMerge = own.storeMergeMs === undefined ? null : formatStoreMerge(own.storeMergeMs);
+    // The option still takes effect when the cluster gets its store.
+    const storeMerge =
+      own.storeMergeMs === undefined || store === undefined ? null : formatStoreMerge(own.storeMergeMs);
     const options = [
       ['--partitions', partitions, settings.partitions],
       ['--replicas', replicas, settings.replicas],

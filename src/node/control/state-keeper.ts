@@ -176,7 +176,7 @@ export function stateError(error: Error, path: string): KeyvalError {
 function cloneError(path: string, original: string): KeyvalError {
   const problem = `the state directory ${path} is a clone: its identity was serving at ${original} while this node started`;
   const asNew =
-    'to use this machine as a new node, empty that directory and delete any SQLite store; a separate cluster also needs a PostgreSQL database of its own';
+    'to use this machine as a new node, move that directory and any other SQLite store aside; a separate cluster also needs a PostgreSQL database of its own';
   const asOriginal = `to let it take over, stop the original permanently, delete ${path}/${CLONE_FILE} and start this node again`;
   return withReason(new KeyvalError('KV_STATE', `${problem}; ${asNew}; ${asOriginal}`), { kind: 'clone' });
 }

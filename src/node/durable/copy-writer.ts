@@ -76,6 +76,7 @@ export class CopyWriter {
   /** The partitions whose last batch ran out of memory even though it contained no other partition. */
   readonly #oversized: Set<number> = new Set();
   #isWriting = false;
+  #backupDelayMs: number = BACKUP_DELAY_MS;
   /** When the next batch is due under the cluster map `#plannedFor`, which is null unless batches are grouped. */
   #nextDueMs = 0;
   #plannedFor: ClusterMap | null = null;
@@ -91,6 +92,11 @@ export class CopyWriter {
   get isProgressing(): boolean {
     const { failure, failingSinceMs } = this.#session;
     return this.#isWriting || failure === null || this.#context.nowMs - failingSinceMs < OUTAGE_MS;
+  }
+
+  /** Makes backups write as early as primaries, so that little is unstored when write-through mode starts (S40). */
+  skipBackupDelay(isSkipped: boolean): void {
+    this.#backupDelayMs = isSkipped ? PRIMARY_DELAY_MS : BACKUP_DELAY_MS;
   }
 
   isOversized({ id }: DurablePartition): boolean {
@@ -314,7 +320,7 @@ export class CopyWriter {
    */
   #delayMs({ primary, entry, stored }: DurablePartition): number {
     const primaryId = this.#clusterMap.members[entry.primary]?.id ?? -1;
-    return primary === null && stored.durable.includes(primaryId) ? BACKUP_DELAY_MS : PRIMARY_DELAY_MS;
+    return primary === null && stored.durable.includes(primaryId) ? this.#backupDelayMs : PRIMARY_DELAY_MS;
   }
 
   /**

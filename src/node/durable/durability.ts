@@ -16,7 +16,7 @@ import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
 import type { Obstacle } from '../../cluster/load-choice.ts';
-import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
+import { choiceText, isSameChoice } from '../../cluster/map-store.ts';
 import { canStore } from '../../cluster/standby.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import type { StoreFacts } from '../../protocol/node-facts.ts';
@@ -35,6 +35,7 @@ import { OwnStore } from './own-store.ts';
 import { Settling, STALL_MS } from './settling.ts';
 import { REPORT_TTL_MS, StoreDuties } from './store-duties.ts';
 import { StoreLog } from './store-log.ts';
+import { StoreSelection } from './store-selection.ts';
 
 /** Status messages about the store are resent to other members once per this many ticks. */
 const TICKS_PER_ROUND = 3;
@@ -48,12 +49,11 @@ export type Transfer = (partition: number, to: number) => void;
 export class Durability implements Flushable {
   isThrough = false;
   readonly orderlyStop: OrderlyStop;
+  readonly selection: StoreSelection;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
   readonly #ages: StaleReads;
   readonly #transfer: Transfer;
-  readonly #own: OwnStore | null;
-  readonly #configuredStore: StoreChoice | null;
   readonly #settling: Settling;
   readonly #log: StoreLog;
   #duties: StoreDuties | null = null;
@@ -66,11 +66,6 @@ export class Durability implements Flushable {
   #obstacles: ReadonlyMap<number, Obstacle> = new Map();
   #obstaclesAtMs = 0;
   #hasLoadedAll = false;
-  /**
-   * True once the commander has replied that it cannot switch to this node's store yet, because other members are not
-   * configured with it.
-   */
-  #isOfferDeferred = false;
   #ticks = 0;
   #isRoundDue = false;
   /** The time of the last tick that did more than record the partitions' progress. */
@@ -86,17 +81,14 @@ export class Durability implements Flushable {
     ages: StaleReads,
     transfer: Transfer,
   ) {
-    const { store } = context.ports;
     this.#context = context;
     this.#replicator = replicator;
     this.#ages = ages;
     this.#transfer = transfer;
-    this.#own = store === undefined ? null : new OwnStore(context, store, partitions, this);
-    this.#configuredStore =
-      store === undefined ? null : { kind: store.kind, mode: context.settings.storeMode ?? 'behind' };
+    this.selection = new StoreSelection(context, (store) => new OwnStore(context, store, partitions, this));
     this.#settling = new Settling(context, this.#send);
     this.#log = new StoreLog(context);
-    this.orderlyStop = new OrderlyStop(context, this.#own, this, replicator, this.#send);
+    this.orderlyStop = new OrderlyStop(context, this.selection, this, replicator, this.#send);
   }
 
   /** The partitions that this node hosts, in ascending order of ID. */
@@ -106,7 +98,7 @@ export class Durability implements Flushable {
   }
 
   get bytes(): number {
-    return (this.#own?.loader.bytes ?? 0) + (this.#own?.preloader?.bytes ?? 0) + this.heldBytes;
+    return (this.#own?.loader.bytes ?? 0) + (this.baseCopies?.bytes ?? 0) + this.heldBytes;
   }
 
   /** The size of all replies that wait for the store. */
@@ -127,7 +119,7 @@ export class Durability implements Flushable {
 
   /** The copies that this node has read from its local store at startup, or null if it has no local store (S35). */
   get baseCopies(): CopyPreloader | null {
-    return this.#own?.preloader ?? null;
+    return this.selection.stores.find(({ preloader }) => preloader !== null)?.preloader ?? null;
   }
 
   /** The slots of the members that run without the cluster's store (S27). Empty unless this node is the commander. */
@@ -135,24 +127,8 @@ export class Durability implements Flushable {
     return this.#duties?.withoutStore ?? [];
   }
 
-  /**
-   * True if this node bootstrapped the cluster with `--store`, but the cluster map does not record a store yet (S25).
-   */
-  get #awaitsFirstStore(): boolean {
-    const { clusterMap, members } = this.#context;
-    if (this.#own === null || clusterMap === null || clusterMap.store !== undefined) return false;
-    return clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
-  }
-
-  /**
-   * True if this node was started with a different store or mode than the cluster uses, and the commander has not yet
-   * decided whether to switch. This node may be the last of a rolling change, after which the operator relies on the
-   * new store, so it does not report ready in the meantime (S25).
-   */
-  get #awaitsStoreChange(): boolean {
-    const { clusterMap } = this.#context;
-    if (clusterMap === null || this.#isOfferDeferred || this.#own?.session.failure !== null) return false;
-    return !isSameChoice(this.#configuredStore, clusterMap.store);
+  get #own(): OwnStore | null {
+    return this.selection.current;
   }
 
   get #isStandby(): boolean {
@@ -169,7 +145,9 @@ export class Durability implements Flushable {
   /**
    * Applies a new cluster map to the store's state. It is called after the node's partition roles have been updated.
    */
-  clusterMapChanged({ store, partitions, settings }: ClusterMap, before: ClusterMap | null): void {
+  clusterMapChanged(clusterMap: ClusterMap, before: ClusterMap | null): void {
+    const { store, partitions, settings } = clusterMap;
+    this.selection.clusterMapChanged(clusterMap, before);
     if (before !== null && settings.clusterId !== before.settings.clusterId)
       this.#own?.writer.onRecovered(this.durablePartitions, before);
     this.isThrough = store?.mode === 'through';
@@ -179,10 +157,14 @@ export class Durability implements Flushable {
       this.#context.log.write('info', 'store of the cluster', {
         kind: store?.kind ?? 'none',
         mode: store?.mode ?? null,
+        ...(store?.isFilling && { isFilling: true }),
       });
+    }
+    if (store?.kind !== before?.store?.kind) {
       for (const partition of this.durablePartitions) this.#removePartition(partition);
       for (const id of partitions.keys()) this.configured(id);
-    }
+    } else if (store?.mode !== before?.store?.mode)
+      for (const partition of this.durablePartitions) partition.switchMode(this.isThrough);
     if (store !== before?.store) for (const partition of this.durablePartitions) this.#settling.settle(partition);
     const { elected, members, nowMs } = this.#context;
     // A load that was given up has no waiting period, and is retried at the normal pace.
@@ -228,10 +210,10 @@ export class Durability implements Flushable {
    * too if another member has one, because it would otherwise acknowledge writes that no node stores (S25).
    */
   awaitsStore(id: number): boolean {
-    const { clusterMap, replicas, agreement } = this.#context;
+    const { clusterMap, replicas } = this.#context;
     if (replicas[id]?.core.isEmpty === false) return false;
     if (clusterMap?.store !== undefined) return awaitedSource(this.#context, id) !== null;
-    return this.#own !== null || agreement.awaitsInitialMembers || agreement.memberWithStore() !== null;
+    return this.selection.delaysFirstEpoch(id);
   }
 
   /**
@@ -268,7 +250,7 @@ export class Durability implements Flushable {
       case 'offer':
         return this.#duties?.onOffer(member, message);
       case 'offer-deferred':
-        this.#isOfferDeferred = true;
+        this.selection.isDecided = true;
         return;
       case 'copies':
         return this.#duties?.onCopyReports(member, message.rows, message.rosters);
@@ -361,13 +343,14 @@ export class Durability implements Flushable {
     this.#ticks += 1;
     this.#isRoundDue ||= this.#isIdle || this.#ticks % TICKS_PER_ROUND === 0;
     for (const { times, notes } of this.durablePartitions) times.record(notes.lastChange, nowMs);
-    const isHurried = nowMs < this.#hurriesUntilMs;
+    const isHurried = nowMs < this.#hurriesUntilMs || this.selection.awaitsFirstStore;
     // Between grouped batches no watermark changes, so the scans below can wait for the next one.
     if (!this.isThrough && !isHurried && this.#own?.writer.canWait(this.durablePartitions, this.#scannedAtMs))
       return void this.#own.noteProgress();
     const isRound = this.#isRoundDue || isHurried;
     this.#isRoundDue = false;
     this.#scannedAtMs = nowMs;
+    if (isRound) this.selection.tick(clusterMap);
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
     if (clusterMap.store === undefined) return;
@@ -382,7 +365,7 @@ export class Durability implements Flushable {
    */
   #isAllStored({ store }: ClusterMap): boolean {
     const own = this.#own;
-    if (own === null) return store === undefined;
+    if (own === null || (store === undefined && this.#context.settings.isDefaultStore)) return store === undefined;
     if (store?.kind !== 'local' || this.#failure !== null) return false;
     return this.durablePartitions.every((one) => !own.writer.isBehind(one) && one.settled >= one.notes.lastChange);
   }
@@ -392,7 +375,9 @@ export class Durability implements Flushable {
     const status = this.status();
     // A clone logs an error only once it has marked itself (H37).
     const problem = clones.seesOriginal ? null : this.#configurationProblem;
-    if (status !== null) this.#log.update(status, this.#activeStore?.unstoredMs ?? 0, problem, this.#awaitsFirstStore);
+    const { awaitsFirstStore, pendingDefault } = this.selection;
+    if (status !== null) this.#log.update(status, this.#activeStore?.unstoredMs ?? 0, problem, awaitsFirstStore);
+    this.#log.updateDefault(pendingDefault);
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
     if (nowMs - this.#obstaclesAtMs > REPORT_TTL_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
     this.#reportedPositions.clear();
@@ -404,19 +389,12 @@ export class Durability implements Flushable {
   }
 
   #reportToCommander(clusterMap: ClusterMap): void {
-    const { control, replicas, settings } = this.#context;
+    const { control, settings } = this.#context;
     const own = this.#own;
     const commander = memberAt(clusterMap, control.commanderAddress ?? '')?.slot;
     if (commander === undefined || settings.isWitness) return;
-    const hasOffer = this.#isStandby || !isSameChoice(this.#configuredStore, clusterMap.store);
-    if (hasOffer && (own === null || own.isInUse || own.session.knowsCopies)) {
-      const isUnused = replicas.every((replica) => replica?.core.isEmpty !== false);
-      // Announce an adoption even if this node's store is empty, because the previous cluster's keys may all be in
-      // other nodes' files (S29).
-      const expectsCopies = own?.session.store.mayAdopt === true && clusterMap.store === undefined && isUnused;
-      const adopts = expectsCopies || own?.adopts === true;
-      this.#send(commander, { kind: 'offer', choice: this.#configuredStore, adopts, isUnused });
-    }
+    const offer = this.selection.offer(this.durablePartitions);
+    if (offer !== null) this.#send(commander, { kind: 'offer', ...offer });
     const stops = this.orderlyStop.reports(clusterMap);
     if (stops !== null) this.#send(commander, { kind: 'stops', rows: stops });
     const rows = own?.reports(clusterMap) ?? [];
@@ -472,14 +450,7 @@ export class Durability implements Flushable {
    * the cluster's store. Null if there is none. Failed store calls are reported separately.
    */
   get #configurationProblem(): string | null {
-    const { clusterMap, settings } = this.#context;
-    if (settings.isWitness || isSameChoice(this.#configuredStore, clusterMap?.store))
-      return this.#own?.duplicateClusterWarning ?? null;
-    const active = clusterMap?.store ? choiceText(clusterMap.store) : 'not activated a store yet';
-    const both = `this node has ${choiceText(this.#configuredStore)}, but the cluster has ${active}`;
-    if (this.#isStandby && clusterMap !== null && !canStore(clusterMap, this.#configuredStore))
-      return `${both}; this node is assigned no partitions until it is restarted with the cluster's kind of store`;
-    return `${both}; the cluster switches once every data node runs with the same store settings and has opened its store`;
+    return this.selection.conflict ?? this.#own?.duplicateClusterWarning ?? null;
   }
 
   get #failure(): string | null {
@@ -504,12 +475,14 @@ export class Durability implements Flushable {
    */
   notReadyReason(): string | null {
     const { clusterMap, elected, members } = this.#context;
+    const { selection } = this;
     if (clusterMap === null || members.self === NO_MEMBER) return null;
-    if (this.#isStandby && canStore(clusterMap, this.#configuredStore))
+    if (this.#isStandby && canStore(clusterMap, selection.choice))
       return 'this node is waiting for the commander to admit it as a data member';
     if (this.#own === null) return this.#missingStoreReason();
-    if (this.#awaitsFirstStore) return `the cluster's store is not active yet: ${this.#failure}`;
-    if (this.#awaitsStoreChange) return `the cluster is about to switch to ${choiceText(this.#configuredStore)}`;
+    if (selection.awaitsFirstStore)
+      return `the cluster's store is not active yet: ${this.#failure ?? selection.pendingDefault}`;
+    if (selection.awaitsSwitch) return `the cluster is about to switch to ${choiceText(selection.choice)}`;
     const own = [...elected].find((id) => this.awaitsStore(id));
     if (own !== undefined) return `partition ${own} is waiting for the store: ${this.#failure ?? 'it is being loaded'}`;
     if (this.#hasLoadedAll) return this.#catchUpReason();
@@ -531,7 +504,7 @@ export class Durability implements Flushable {
     const isUnserved = isInitial && replicas.some((replica) => replica?.core.isEmpty === true);
     const isWaiting = isUnserved || [...elected].some((id) => this.awaitsStore(id));
     if (!isWaiting) return null;
-    return `${other} was started with --store and this node without; restart the nodes with the same --store and --store-mode`;
+    return `${other} was started with another --store than this node; restart the nodes with the same --store and --store-mode`;
   }
 
   /**
@@ -548,13 +521,14 @@ export class Durability implements Flushable {
   }
 
   /**
-   * Returns the store's status as this node sees it, or null if the node is a witness or neither it nor the cluster has
-   * a store.
+   * Returns the store's status as this node sees it, or null if the node is a witness, or if the cluster has no store
+   * and this node has not named one.
    */
   status(): StoreFacts | null {
     const { clusterMap, settings } = this.#context;
     const own = this.#own;
-    if (settings.isWitness || (own === null && clusterMap?.store === undefined)) return null;
+    if (settings.isWitness || (clusterMap?.store === undefined && (own === null || settings.isDefaultStore)))
+      return null;
     const lagOf = (isPrimary: boolean): number => {
       const some = this.durablePartitions.filter(({ primary }) => (primary !== null) === isPrimary);
       return Math.round(
@@ -564,12 +538,13 @@ export class Durability implements Flushable {
         ),
       );
     };
+    const isSafe = this.isThrough && !this.durablePartitions.some((one) => one.hasUnsettledInheritance);
     const reading = own?.readProgress;
     const excessWrites = clusterMap?.settings.storeMergeMs !== 'size' && own?.session.store.meter?.excess;
     const refused = this.durablePartitions.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',
-      mode: this.#activeStore === null ? 'off' : (clusterMap?.store?.mode ?? 'off'),
+      mode: this.#activeStore === null ? 'off' : isSafe ? 'through' : 'behind',
       lagMs: lagOf(true),
       backupLagMs: lagOf(false),
       batches: own?.writer.batches ?? 0,
@@ -578,7 +553,7 @@ export class Durability implements Flushable {
       ...(excessWrites && { excessWrites }),
       refusedRows: refused.length,
       refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => displayKey(key)),
-      failure: own?.session.failure ?? this.#configurationProblem,
+      failure: this.selection.failure ?? this.#configurationProblem,
     };
   }
 }

@@ -43,7 +43,7 @@ export class DurablePartition {
    * The end of the log at the time when the store got its current kind and mode. Earlier entries were written under the
    * previous settings.
    */
-  readonly inheritedUntil: number;
+  inheritedUntil: number;
   readonly times: ChangeTimes;
   readonly held: HeldReplies = new HeldReplies();
   /** The log position up to which every change is durably stored. */
@@ -91,6 +91,25 @@ export class DurablePartition {
     this.comparedAtMs = context.nowMs;
     const isThrough = context.clusterMap?.store?.mode === 'through';
     replica.state.keys.notes = new ChangeTracker(replica.applied, isThrough);
+  }
+
+  /**
+   * Continues in the other mode with the same change notes. New notes would require a full comparison, for which every
+   * write in write-through mode would wait (S40).
+   */
+  switchMode(isThrough: boolean): void {
+    this.inheritedUntil = this.replica.log.next;
+    this.replica.gate = isThrough ? this : null;
+    this.stall = null;
+    if (!isThrough) return this.held.release(Number.POSITIVE_INFINITY, this.#rejectionTexts);
+    this.notes.indexRemovals();
+    // The delay of write-behind mode is no stall.
+    this.times.restart(this.notes.lastChange, this.#context.nowMs);
+  }
+
+  /** True if this node is the primary, and writes from before the current mode are not settled yet. */
+  get hasUnsettledInheritance(): boolean {
+    return this.primary !== null && this.settled < Math.min(this.inheritedUntil, this.notes.lastChange);
   }
 
   get notes(): ChangeTracker {

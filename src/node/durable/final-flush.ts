@@ -12,6 +12,7 @@ import type { DurablePartition } from './durable-partition.ts';
 import { lastUnappliedWrite } from './log-tail.ts';
 import type { FinalCommitRow } from './messages.ts';
 import type { OwnStore } from './own-store.ts';
+import type { StoreSelection } from './store-selection.ts';
 
 /** The maximum time that a stopping node waits for a slow store. */
 const FLUSH_MS_MAX = 30_000;
@@ -44,7 +45,7 @@ interface Start {
 
 export class FinalFlush {
   readonly #context: NodeContext;
-  readonly #own: OwnStore | null;
+  readonly #selection: StoreSelection;
   readonly #partitions: () => readonly DurablePartition[];
   readonly #starts: Map<DurablePartition, Start> = new Map();
   /**
@@ -58,15 +59,16 @@ export class FinalFlush {
    */
   #continued: ReadonlySet<DurablePartition> = new Set();
 
-  constructor(context: NodeContext, own: OwnStore | null, partitions: () => readonly DurablePartition[]) {
+  constructor(context: NodeContext, selection: StoreSelection, partitions: () => readonly DurablePartition[]) {
     this.#context = context;
-    this.#own = own;
+    this.#selection = selection;
     this.#partitions = partitions;
   }
 
   /** The store of this node, or null if the cluster does not use it. */
   get #activeStore(): OwnStore | null {
-    return this.#own?.isInUse && !this.#own.session.isUnfit ? this.#own : null;
+    const own = this.#selection.current;
+    return own?.isInUse && !own.session.isUnfit ? own : null;
   }
 
   /** Records that the primary of an epoch has stopped and has acknowledged nothing from the given position on. */
@@ -85,7 +87,7 @@ export class FinalFlush {
     const batchesBefore = this.#activeStore?.writer.batches ?? 0;
     for (;;) {
       const nowMs = context.touch();
-      this.#own?.startNextJob();
+      this.#selection.current?.startNextJob();
       this.#continued = new Set(this.#partitions().filter((partition) => this.#hasRunningPrimary(partition)));
       const unstored = this.unstored();
       const writing = this.#partitions().filter((partition) => this.#isWriting(partition));

@@ -4,31 +4,17 @@
  */
 import * as v from 'valibot';
 import { readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { isMergeDelay } from '../../base/merge-delay.ts';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { CopyReport, Obstacle } from '../../cluster/load-choice.ts';
-import { STORE_KINDS, STORE_MODES, type StoreChoice } from '../../cluster/map-store.ts';
+import { STORE_KINDS, STORE_MODES } from '../../cluster/map-store.ts';
 import { EPOCH_MAX, NODE_ID_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
 import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
+import type { StoreOffer } from '../../cluster/store-switch.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { STOR } from '../../protocol/opcode.ts';
 import type { Peer } from '../peers/peer.ts';
-
-/**
- * Tells the commander which store the sender is configured with. A node sends it if that differs from the cluster's
- * store, or if the node is a standby member (S25, S27).
- */
-export interface Offer {
-  readonly kind: 'offer';
-  readonly choice: StoreChoice | null;
-  /**
-   * True if the sender's store holds data of another cluster, or if the cluster is new and the sender was started with
-   * `--store-adopt`.
-   */
-  readonly adopts: boolean;
-  /** True if none of the sender's replicas has a log entry yet. */
-  readonly isUnused: boolean;
-}
 
 export type MarkRow = readonly [
   partition: number,
@@ -41,7 +27,8 @@ export type SettledRow = readonly [partition: number, firstEpoch: number, positi
 export type FinalCommitRow = readonly [partition: number, epoch: number, commit: number];
 
 export type StoreMessage =
-  | Offer
+  /** Tells the commander which store the sender wants (S25, S27). */
+  | ({ readonly kind: 'offer' } & StoreOffer)
   /** Sent by the commander when the receiver's offer does not change the cluster's store for now (S25). */
   | { readonly kind: 'offer-deferred' }
   /**
@@ -108,7 +95,17 @@ const roster = v.object({
 });
 
 const schema = v.variant('kind', [
-  v.object({ kind: v.literal('offer'), choice, adopts: flag, isUnused: flag }),
+  v.object({
+    kind: v.literal('offer'),
+    choice,
+    adopts: flag,
+    isUnused: flag,
+    isDefault: v.exactOptional(flag),
+    hasDefaultMode: v.exactOptional(flag),
+    isReady: v.exactOptional(flag),
+    isFailing: v.exactOptional(flag),
+    storeMergeMs: v.exactOptional(v.union([v.literal('size'), v.pipe(v.number(), v.check(isMergeDelay))])),
+  }),
   v.object({
     kind: v.literal('settled'),
     rows: v.array(v.tuple([partition, u32, u48])),

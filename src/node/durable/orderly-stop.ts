@@ -20,6 +20,7 @@ import { FinalFlush } from './final-flush.ts';
 import type { FinalCommitRow, Send } from './messages.ts';
 import type { OwnStore } from './own-store.ts';
 import { type WrittenRescue, writeRescueFile } from './rescue-writer.ts';
+import type { StoreSelection } from './store-selection.ts';
 
 /**
  * A log position after every possible write. It is reported for an unreadable rescue file, so that no stored copy
@@ -33,18 +34,22 @@ export class OrderlyStop {
   /** True once the node has closed its connections. Its replicas may then apply entries that are not committed. */
   isFinishing = false;
   readonly #context: NodeContext;
-  readonly #own: OwnStore | null;
+  readonly #selection: StoreSelection;
   readonly #host: Durability;
   readonly #replicator: Replicator;
   readonly #send: Send;
 
-  constructor(context: NodeContext, own: OwnStore | null, host: Durability, replicator: Replicator, send: Send) {
+  constructor(context: NodeContext, selection: StoreSelection, host: Durability, replicator: Replicator, send: Send) {
     this.#context = context;
-    this.#own = own;
+    this.#selection = selection;
     this.#host = host;
     this.#replicator = replicator;
     this.#send = send;
-    this.flush = new FinalFlush(context, own, () => host.durablePartitions);
+    this.flush = new FinalFlush(context, selection, () => host.durablePartitions);
+  }
+
+  get #own(): OwnStore | null {
+    return this.#selection.current;
   }
 
   /**
@@ -53,7 +58,7 @@ export class OrderlyStop {
    * be open.
    */
   seal(): void {
-    if (this.#own !== null) this.#own.isStopped = true;
+    for (const store of this.#selection.stores) store.isStopped = true;
     const rows = new Map<number, FinalCommitRow[]>();
     for (const { id, primary } of this.#host.durablePartitions) {
       if (primary === null) continue;
@@ -115,7 +120,7 @@ export class OrderlyStop {
    */
   async #save(partitions: readonly DurablePartition[]): Promise<WrittenRescue | string> {
     const folder = this.#context.ports.rescueFolder;
-    if (folder === undefined) return 'this node was started without --store';
+    if (folder === undefined) return 'this node has no store';
     try {
       return await writeRescueFile(this.#context, folder, this.flush, partitions);
     } catch (error) {

@@ -9,7 +9,7 @@ import { origins } from '../../base/origins.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
 import type { CopyReport } from '../../cluster/load-choice.ts';
-import type { Claim, Store, Watermark } from '../../durable/store-port.ts';
+import type { Claim, LocalStore, Store, Watermark } from '../../durable/store-port.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { ReadProgress } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
@@ -59,6 +59,8 @@ export class OwnStore {
   /** Maintains the list of data-holding members in a local store. Null if the store is shared. */
   readonly rosters: Rosters | null;
   isStopped = false;
+  /** True if the cluster has abandoned the filling of this local store, so that its contents are to be deleted (S40). */
+  isObsolete = false;
   readonly #context: NodeContext;
   readonly #host: Durability;
   readonly #loadProgress: LoadProgress;
@@ -93,7 +95,7 @@ export class OwnStore {
     this.progress = new Progress(context.ports.progressFile);
     this.rosters = store.kind === 'local' ? new Rosters(store) : null;
     this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
-    context.agreement.heartbeats = this.#watch;
+    context.agreement.heartbeats ??= this.#watch;
     store.pauseMergesWhile?.(() => this.#isLoading);
   }
 
@@ -160,6 +162,7 @@ export class OwnStore {
   #nextSetupJob(clusterMap: ClusterMap): Job | null {
     const { session } = this;
     const { store } = session;
+    if (this.isObsolete && store.kind === 'local') return () => this.#discard(store);
     if (session.damage !== null && store.kind === 'local' && this.#isAllInMemory(clusterMap))
       return () => session.setAside(store);
     if (!session.isOpen) return () => session.open(clusterMap);
@@ -174,6 +177,11 @@ export class OwnStore {
     return fresh.length > 0 || nowMs - session.readAtMs >= (isSoon ? READ_SOON_MS : READ_MS)
       ? () => session.claim(claims)
       : null;
+  }
+
+  async #discard(store: LocalStore): Promise<void> {
+    await this.session.discard(store);
+    this.isObsolete = false;
   }
 
   /**

@@ -1,25 +1,19 @@
 /**
- * The commander's tasks for the durable store. It activates a store once all data members are configured with it (S25),
+ * The commander's tasks for the durable store. It changes the store once all data members agree (S25),
  * and chooses which member loads a partition that has no primary (S15).
  */
 
 import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
-import {
-  type ClusterMap,
-  type MapMember,
-  type MapSettings,
-  NO_MEMBER,
-  type NodeId,
-} from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapMember, NO_MEMBER, type NodeId } from '../../cluster/cluster-map.ts';
 import { allMembers, dataMembers } from '../../cluster/electorate.ts';
 import { type CopyReport, chooseLoad, type Obstacle } from '../../cluster/load-choice.ts';
-import { CHANGES_MAX, isSameChoice, type Load, type UseStoreCommand } from '../../cluster/map-store.ts';
+import { CHANGES_MAX, type Load } from '../../cluster/map-store.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
-import { isDrained } from '../../cluster/removals.ts';
 import { canStore } from '../../cluster/standby.ts';
 import { checkLoad, type StopReport, type StopReports } from '../../cluster/stop-reports.ts';
+import { nextStoreStep, type StoreOffer, storeMergeCommand, useStoreCommand } from '../../cluster/store-switch.ts';
 import type { NodeContext } from '../context.ts';
-import type { Offer, Send } from './messages.ts';
+import type { Send } from './messages.ts';
 
 /** A member's report about the store expires unless the member repeats it within this time. */
 export const REPORT_TTL_MS = 1500;
@@ -38,7 +32,7 @@ export class StoreDuties {
   readonly #send: Send;
   readonly #startedMs: number;
   /** This map and the following ones hold each member's latest report, keyed by the member's incarnation. */
-  readonly #offers: Map<string, Timestamped<Offer>> = new Map();
+  readonly #offers: Map<string, Timestamped<StoreOffer>> = new Map();
   readonly #reports: Map<string, Timestamped<ReadonlyMap<number, CopyReport>>> = new Map();
   readonly #stops: Map<string, Timestamped<StopReports>> = new Map();
   readonly #rosters: Map<string, Timestamped<readonly ReportedRoster[]>> = new Map();
@@ -49,6 +43,8 @@ export class StoreDuties {
    * that state was first seen.
    */
   #seen: Map<number, Timestamped<string>> = new Map();
+  /** True if a partition cannot be loaded without an operator. */
+  #needsOperator = false;
   #loggedAtMs: number = Number.NEGATIVE_INFINITY;
 
   constructor(context: NodeContext, send: Send) {
@@ -57,7 +53,7 @@ export class StoreDuties {
     this.#startedMs = context.nowMs;
   }
 
-  onOffer({ incarnation }: MapMember, what: Offer): void {
+  onOffer({ incarnation }: MapMember, what: StoreOffer): void {
     this.#offers.set(incarnation, { what, atMs: this.#context.nowMs });
   }
 
@@ -86,7 +82,7 @@ export class StoreDuties {
     }
     const unixMs = Math.floor(ports.clock.unixMs());
     this.#admit(clusterMap);
-    if (this.#offers.size > 0 && !this.#proposeAgreedStore(clusterMap, unixMs)) this.#deferOffers(clusterMap);
+    if (this.#offers.size > 0 && !this.#changeStore(clusterMap, unixMs)) this.#deferOffers(clusterMap);
     if (clusterMap.store !== undefined) this.#proposeLoads(clusterMap, unixMs);
   }
 
@@ -116,44 +112,25 @@ export class StoreDuties {
     }
   }
 
-  /**
-   * Proposes a switch to the store that all data members are configured with, and returns true if it made a proposal. A
-   * member that is down blocks the switch until other members have taken over its partitions.
-   */
-  #proposeAgreedStore(clusterMap: ClusterMap, nowMs: number): boolean {
+  /** Proposes the next step towards the store that the data members want. Returns false if there is none for now. */
+  #changeStore(clusterMap: ClusterMap, nowMs: number): boolean {
     const { control, settings } = this.#context;
-    const members = dataMembers(clusterMap).filter(
-      ({ health, slot }) => health !== 'down' || !isDrained(clusterMap, slot),
-    );
-    const offers = members.flatMap(({ incarnation }) => this.#offers.get(incarnation)?.what ?? []);
-    const choice = offers[0]?.choice;
-    if (
-      choice === undefined ||
-      offers.length < members.length ||
-      !offers.every((one) => isSameChoice(one.choice, choice))
-    )
-      return false;
-    const adopts = offers.some((one) => one.adopts);
-    if (
-      adopts &&
-      clusterMap.store?.kind !== choice?.kind &&
-      (clusterMap.store !== undefined || offers.some((one) => !one.isUnused))
-    ) {
+    const step = nextStoreStep(clusterMap, ({ incarnation }) => this.#offers.get(incarnation)?.what);
+    if (step === null) return false;
+    if (step === 'catching-up') return !this.#needsOperator;
+    const command = useStoreCommand(clusterMap, step, settings.own.onLoss, nowMs);
+    const hasKeys = clusterMap.store !== undefined || step.offers.some((one) => !one.isUnused);
+    if (command.adopts && step.choice !== null && clusterMap.store?.kind !== step.choice.kind && hasKeys) {
       const why =
         'this cluster already has keys of its own; adopt the store with a new cluster, or use keyval backup --store and keyval restore';
       this.#log('store is not adopted', { why });
       return false;
     }
-    const command: UseStoreCommand = {
-      kind: 'use-store',
-      choice,
-      adopts,
-      onLoss: settings.own.onLoss ?? retainedOnLoss(clusterMap),
-      nowMs,
-    };
     const { clusterMap: after, refused } = applyCommand(clusterMap, command);
     if (refused !== null) this.#log('store is not changed', { why: refused });
     if (after === clusterMap) return false;
+    const merge = storeMergeCommand(clusterMap, step);
+    if (merge !== null) control.propose(merge);
     control.propose(command);
     return true;
   }
@@ -183,6 +160,7 @@ export class StoreDuties {
     }
     if (this.#seen.size === 0) this.#lastStops.clear();
     if (loads.length > 0) control.propose({ kind: 'load', changes: loads.slice(0, CHANGES_MAX), nowMs: unixMs });
+    this.#needsOperator = rows.some(({ needsOperator }) => needsOperator);
     if (rows.length === 0) return;
     for (const member of clusterMap.members) if (member !== null) this.#send(member.slot, { kind: 'obstacles', rows });
     const blocked = rows.filter(({ needsOperator }) => needsOperator);
@@ -230,12 +208,4 @@ export class StoreDuties {
     this.#loggedAtMs = nowMs;
     log.write('error', event, fields);
   }
-}
-
-/**
- * Returns the `on-loss` setting to use after the cluster's store changes. The setting is retained, except that `empty`
- * becomes `auto` when the cluster gets its first store, because `empty` would discard the stored keys.
- */
-function retainedOnLoss({ settings, store }: ClusterMap): MapSettings['onLoss'] {
-  return store === undefined && settings.onLoss === 'empty' ? 'auto' : settings.onLoss;
 }

@@ -7,6 +7,7 @@ import type { NodeContext } from '../context.ts';
 
 const FIRST_LOG_MS = 5000;
 const LOG_AGAIN_MS = 60_000;
+const DEFAULT_AGAIN_MS = 3_600_000;
 /**
  * The grace period before a new cluster logs that its store is not in use. It first needs an election and an open store
  * on every node.
@@ -19,9 +20,19 @@ export class StoreLog {
   /** The last time at which this node's own writes were lagging. */
   #laggedAtMs = 0;
   #problemDueMs: number = Number.POSITIVE_INFINITY;
+  #defaultDueMs: number | null = null;
 
   constructor(context: NodeContext) {
     this.#context = context;
+  }
+
+  /** Logs why the default store or the default mode is not in effect, if that lasts (S39). */
+  updateDefault(why: string | null): void {
+    const { log, nowMs } = this.#context;
+    this.#defaultDueMs = why === null ? null : (this.#defaultDueMs ?? nowMs + FIRST_START_MS);
+    if (this.#defaultDueMs === null || nowMs < this.#defaultDueMs) return;
+    this.#defaultDueMs = nowMs + DEFAULT_AGAIN_MS;
+    log.write('warn', 'writes are not durable yet', { why });
   }
 
   /**

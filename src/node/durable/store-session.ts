@@ -60,6 +60,8 @@ export class StoreSession {
   /** When `copies` was last read from the store. −∞ forces a new read before any other job (S7). */
   readAtMs: number = Number.NEGATIVE_INFINITY;
   isBusy = false;
+  /** True once this process has opened the store. */
+  wasOpened = false;
   /** True if the last failure was caused by a read-only shared store, and no write has succeeded since. */
   isReadOnly = false;
   /** True if the shared store has been read-only at any time since this node started. */
@@ -169,7 +171,7 @@ export class StoreSession {
 
   onFailure(error: unknown): void {
     if (!(error instanceof StoreError)) throw error;
-    const { clusterMap, control } = this.#context;
+    const { clusterMap, control, settings } = this.#context;
     const nowMs = this.#context.touch();
     const { message, category } = error;
     // If even the watermarks cannot be read again, the commander must stop choosing this node's copies for a load.
@@ -178,9 +180,10 @@ export class StoreSession {
     if (this.needsLastRead) this.#lastReadsLeft = category === 'damaged' ? 0 : this.#lastReadsLeft - 1;
     this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#pausedUntilMs = nowMs + this.#backoff.next();
-    // If this cluster does not use a local store yet, an unreadable file could be any unrelated file, so stop the node
-    // rather than rename the file.
-    if (category === 'unfit' || (category === 'damaged' && clusterMap?.store?.kind !== this.store.kind)) {
+    // If this cluster does not use a local store yet, an unreadable file that was named could be any unrelated file, so
+    // stop the node rather than rename the file.
+    const isOwnFile = settings.isDefaultStore || clusterMap?.store?.kind === this.store.kind;
+    if (category === 'unfit' || (category === 'damaged' && !isOwnFile)) {
       this.#pausedUntilMs = Number.POSITIVE_INFINITY;
       return control.failed(new KeyvalError('KV_STORE', `--store ${this.store.name}: ${message}`));
     }
@@ -253,6 +256,7 @@ export class StoreSession {
       hasUsedStore: store?.kind === this.store.kind,
     });
     this.#openedFor = cluster;
+    this.wasOpened = true;
     this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#context.log.write('info', 'store opened', { store: this.store.name });
   }
@@ -355,6 +359,16 @@ export class StoreSession {
     this.#context.log.write('error', 'store is damaged: a new file is filled from memory', fields);
     this.damage = null;
     this.#forgetCopies();
+  }
+
+  async discard(store: LocalStore): Promise<void> {
+    this.#openedFor = '';
+    this.#forgetCopies();
+    await store.discard();
+    this.damage = null;
+    this.#lost.clear();
+    this.suspect.clear();
+    this.#context.log.write('warn', 'unfinished store was deleted', { store: store.name });
   }
 
   #forgetCopies(): void {

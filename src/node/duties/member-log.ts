@@ -107,7 +107,7 @@ export function logFullRestart({ log, ports, settings, agreement }: NodeContext,
     effect: waitsForOperator
       ? `a restart of all nodes loses the keys, and the cluster then serves nothing until you run: ${RESTART_LOST_COMMAND}`
       : 'a restart of all nodes loses the keys, and the cluster then starts empty',
-    fix: 'to retain the keys, start every node with --store',
+    fix: 'to retain the keys, give every node a state directory, and start it without --store none and --on-loss empty',
   });
 }
 

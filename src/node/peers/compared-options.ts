@@ -4,6 +4,7 @@
  */
 import type { MapSettings } from '../../cluster/cluster-map.ts';
 import { REPLACE_AFTER_MS } from '../../cluster/healing.ts';
+import { NO_STORE } from '../../durable/store-url.ts';
 import type { AnnouncedOptions } from '../../protocol/options-codec.ts';
 import type { NodeContext } from '../context.ts';
 
@@ -83,7 +84,7 @@ export const OTHER_DATABASE: ComparedOption = {
   maySettle: true,
 };
 
-export const NO_STORE = 'none';
+export const SQLITE = 'sqlite';
 
 /**
  * Returns the values of this node's compared options, except the credentials. A witness omits those that concern keys.
@@ -97,9 +98,12 @@ export function plainOptionsOf({ settings, ports, audit }: NodeContext): Announc
     'replace-after': `${settings.own.replaceAfterMs ?? REPLACE_AFTER_MS}ms`,
   };
   if (settings.isWitness) return common;
-  const store =
-    ports.store === undefined
-      ? { store: NO_STORE }
-      : { store: ports.store.kind === 'local' ? 'sqlite' : 'postgres', 'store-mode': settings.storeMode ?? 'behind' };
+  // A default follows the other nodes, so it conflicts with nothing (S39).
+  const { isDefaultStore, storeMode } = settings;
+  const type = ports.store === undefined ? NO_STORE : ports.store.kind === 'local' ? SQLITE : 'postgres';
+  const store = {
+    ...(!isDefaultStore && { store: type }),
+    ...(ports.store && storeMode && { 'store-mode': storeMode }),
+  };
   return { ...store, reads: settings.reads, 'hot-copy': `${settings.hotCopyMs}ms`, ...common };
 }

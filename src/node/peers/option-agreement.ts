@@ -6,12 +6,13 @@
 import { hexOf } from '../../base/bytes.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { NO_STORE } from '../../durable/store-url.ts';
 import type { OptionMismatch } from '../../protocol/node-facts.ts';
 import { OPTS } from '../../protocol/opcode.ts';
 import { type AnnouncedOptions, decodeOptions, encodeOptions } from '../../protocol/options-codec.ts';
 import type { NodeContext } from '../context.ts';
 import type { SharedWatch } from '../durable/shared-watch.ts';
-import { COMPARED_OPTIONS, type ComparedOption, NO_STORE, OTHER_DATABASE, plainOptionsOf } from './compared-options.ts';
+import { COMPARED_OPTIONS, type ComparedOption, OTHER_DATABASE, plainOptionsOf, SQLITE } from './compared-options.ts';
 import type { Peer } from './peer.ts';
 
 /** A difference that may settle by itself, such as a users file that is being distributed, is logged after this time. */
@@ -154,10 +155,24 @@ export class OptionAgreement {
     this.#awaitsOptionsUntilMs = this.#context.nowMs + FIRST_OPTIONS_MS;
   }
 
-  /** Returns the address of a member that was started with a store, or null if none is known. */
+  /** Returns the address of a member that has named a store, or null if none is known. */
   memberWithStore(): string | null {
-    const hasStore = (peer: Peer): boolean => (this.#announcementOf(peer)?.options.store ?? NO_STORE) !== NO_STORE;
-    return this.#context.peers.find((peer) => peer.slot !== NO_MEMBER && hasStore(peer))?.name ?? null;
+    return this.#memberWhose(({ store = NO_STORE }) => store !== NO_STORE);
+  }
+
+  /** Returns the address of a member that runs with PostgreSQL or without a store, or null if none is known. */
+  memberWithoutSqlite(): string | null {
+    return this.#memberWhose(({ store = SQLITE }) => store !== SQLITE);
+  }
+
+  /** Returns the address of a member that was started with `--store-mode behind`, or null if none is known. */
+  memberInBehindMode(): string | null {
+    return this.#memberWhose((options) => options['store-mode'] === 'behind');
+  }
+
+  #memberWhose(test: (options: AnnouncedOptions) => boolean): string | null {
+    const matches = (peer: Peer): boolean => peer.slot !== NO_MEMBER && test(this.#announcementOf(peer)?.options ?? {});
+    return this.#context.peers.find(matches)?.name ?? null;
   }
 
   /** True if the cluster has just been bootstrapped, and an initial data member has yet to announce its options. */

@@ -22,7 +22,7 @@ import { SimNetwork } from '../world/sim-network.ts';
 import { SimProcess } from '../world/sim-process.ts';
 import { simCrypto } from '../world/sim-random.ts';
 import type { World } from '../world/world.ts';
-import { type Build, buildOf } from './builds.ts';
+import { type Build, buildOf, storeOptionsOf } from './builds.ts';
 import { type NodeIncarnation, startIncarnation } from './sim-node.ts';
 import { SimOperator } from './sim-operator.ts';
 import type { ClusterSettings } from './swarm.ts';
@@ -86,6 +86,7 @@ export class Seat {
     this.store = new MachineStore(world, this.host, this.isWitness ? null : (settings.store ?? null), database);
     this.store.comparedRowMs = settings.comparedRowMs ?? 0;
     this.store.disk = this.disk;
+    this.store.usedKind = () => this.node?.dataPlane.durability.selection.current?.session.store.kind;
     this.disk.onLost = (): void => this.store.loseDisk();
   }
 
@@ -234,6 +235,7 @@ export class SimCluster {
     const seat = this.cloneSeat(original);
     seat.isClone = false;
     seat.store.local = original.store.local;
+    seat.store.recorded = original.store.recorded;
     this.removeSeat(original);
     this.seats = [...this.seats, seat];
     this.startNode(seat);
@@ -292,11 +294,12 @@ export class SimCluster {
     this.network.machineUp(seat.host);
     const process = this.#createProcess(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
     const { clusterMap, isCareful, comparedKeysMax } = this.settings;
-    const { store, isWitness } = seat;
+    const { isWitness } = seat;
     const isInitialMember = this.#initialMembers.includes(seat.address);
     const hasMemberList = isInitialMember && expect === 0;
     const build = seat.build ?? buildOf(this.settings, seat.index, seat.incarnations);
     seat.protocolVersion = build.protocolVersion;
+    const store = storeOptionsOf(seat.store.choice, build);
     // Every second start passes a different on-loss option, to test that a node's own options do not override the
     // cluster-wide setting.
     const onLoss =
@@ -311,7 +314,8 @@ export class SimCluster {
       address: seat.address,
       zone: seat.zone,
       isWitness,
-      storeMode: store.choice?.mode ?? 'behind',
+      ...(store && !store.hasDefaultMode && { storeMode: store.mode }),
+      isDefaultStore: store?.isDefault === true,
       members: hasMemberList ? this.#initialMembers : [],
       joins: hasMemberList ? [] : [ALL_NODES_DNS],
       expect: isInitialMember ? expect : 0,

@@ -9,13 +9,17 @@ import { InlineWorkers } from '../../bulk/worker-pool.ts';
 import { bulkWriterOf } from '../../client/bulk/put-rows.ts';
 import { Client } from '../../client/client.ts';
 import { clientSettings } from '../../client/input/options.ts';
+import type { LocalStore } from '../../durable/store-port.ts';
 import { Node } from '../../node/node.ts';
 import type { BulkWriter, NodePorts } from '../../node/ports.ts';
 import type { NodeSettings } from '../../node/settings.ts';
+import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
+import type { MachineStore } from '../store/machine-store.ts';
 import { simStore } from '../store/sim-store.ts';
 import type { SimProcess } from '../world/sim-process.ts';
 import { simCrypto } from '../world/sim-random.ts';
 import type { World } from '../world/world.ts';
+import { type Build, storeOptionsOf } from './builds.ts';
 import type { Seat, SimCluster } from './sim-cluster.ts';
 
 /** One run of a node, from start to exit: the node and its simulated process. */
@@ -38,7 +42,6 @@ export function startIncarnation(
   settings: NodeSettings,
   onError: OnError,
 ): NodeIncarnation {
-  const { store } = seat;
   const disk = seat.disk.attach(process);
   const hosts = (): string[] => cluster.seats.map(({ host }) => host);
   const { clock, timers, random, transport } = process;
@@ -61,11 +64,7 @@ export function startIncarnation(
       services: () => Promise.resolve([]),
     },
     disk,
-    ...(store.choice && {
-      store: simStore(store.choice.kind, store, process),
-      progressFile: store.progressFile,
-      rescueFolder: store.rescueFolder.attach(process),
-    }),
+    ...storePorts(seat.store, process, settings.own),
     openBulkWriter: () => bulkWriter(ports, settings),
     processFacts: () => ({ pid: process.number, cpuMicros: 0, residentBytes: 0 }),
   };
@@ -73,6 +72,26 @@ export function startIncarnation(
   cluster.network.listen(settings.address, process, (channel) => node.accept(channel));
   node.start();
   return { process, node };
+}
+
+/** Returns the ports that io/store/node-store.ts would create for the machine's options and state directory. */
+function storePorts(machine: MachineStore, process: SimProcess, build: Build): Partial<NodePorts> {
+  const options = storeOptionsOf(machine.choice, build);
+  const hasPrevious =
+    options?.kind !== 'local' && machine.recorded !== null && build.protocolVersion >= PROTOCOL_VERSION;
+  if (options === null && !hasPrevious) return {};
+  return {
+    ...(options && { store: simStore(options.kind, machine, process) }),
+    ...(hasPrevious && { previousStore: simStore('local', machine, process) as LocalStore }),
+    ...(options?.isDefault && machine.recorded === 'named' && { otherStore: '--store sqlite:named' }),
+    ...(machine.space && {
+      diskFacts: () => [
+        { use: 'state', freeBytes: 0, totalBytes: 0, freeInodes: null, isLow: false, ...machine.space },
+      ],
+    }),
+    progressFile: machine.progressFile,
+    rescueFolder: machine.rescueFolder.attach(process),
+  };
 }
 
 export async function bulkWriter(ports: NodePorts, { address, cluster, secret }: NodeSettings): Promise<BulkWriter> {

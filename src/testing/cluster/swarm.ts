@@ -9,10 +9,10 @@
 
 import type { Prng } from '../../base/prng.ts';
 import type { NearCacheSettings } from '../../client/input/options.ts';
-import type { StoreChoice } from '../../cluster/map-store.ts';
 import type { HotSettings, NodeSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import { majorityOf } from '../../raft/quorum.ts';
+import type { StoreOptions } from '../store/machine-store.ts';
 import type { NetworkOptions } from '../world/sim-network.ts';
 import type { HoldKind } from './builds.ts';
 
@@ -30,9 +30,9 @@ export interface ClusterSettings {
   readonly hasExactClocks?: boolean;
   /** The average latency of one disk operation. */
   readonly diskStepMs: number;
-  /** If true, the initial members run the next release (builds.ts) from their first restart, and so do added nodes. */
+  /** If true, the initial members run the previous release (builds.ts) until their first restart. */
   readonly isUpgraded: boolean;
-  /** How the nodes hold the current version with `isUpgraded`. By default, they do not. */
+  /** How the nodes hold the previous version with `isUpgraded`. By default, they do not. */
   readonly hold?: HoldKind;
   /** Clients dial only a round-robin load balancer. */
   readonly viaBalancer?: boolean;
@@ -54,7 +54,7 @@ export interface ClusterSettings {
   /** The index of the initial member that is a witness. By default there is none. */
   readonly witness?: number;
   /** The durable store that every data node is configured with. By default there is none. */
-  readonly store?: StoreChoice;
+  readonly store?: StoreOptions;
   /**
    * The maximum number of keys that a node compares with its durable store in one batch. If omitted, the node's default
    * applies.

@@ -4,7 +4,8 @@
  */
 import type { Prng } from '../../base/prng.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
-import type { BatchPart, ProgressFile } from '../../durable/store-port.ts';
+import type { BatchPart, ProgressFile, StoreKind } from '../../durable/store-port.ts';
+import type { DiskFacts } from '../../protocol/node-facts.ts';
 import { pick } from '../cluster/swarm.ts';
 import type { SimDisk } from '../world/sim-disk.ts';
 import type { World } from '../world/world.ts';
@@ -24,6 +25,16 @@ import { SimRescueFolder } from './sim-rescue-folder.ts';
  */
 export type StoreFailureMode = 'down' | 'full' | 'stalled' | 'slow' | 'unanswered' | 'cut' | 'read-only';
 
+/** A node's store options. `mode` is the mode that they lead to once the cluster has the current version. */
+export interface StoreOptions extends StoreChoice {
+  /** True if the node has no `--store`. */
+  readonly isDefault?: true;
+  /** True if the node has no `--store-mode`. */
+  readonly hasDefaultMode?: true;
+}
+
+export const DEFAULT_STORE: StoreOptions = { kind: 'local', mode: 'through', isDefault: true, hasDefaultMode: true };
+
 export interface StoreEvents {
   /**
    * Called when a node starts writing a partition to the store. If the batch commits, the returned callback receives
@@ -36,12 +47,15 @@ export interface StoreEvents {
 const WRITES_PER_SYNC = 50;
 
 export class MachineStore {
-  /**
-   * The store configuration (`--store` and `--store-mode`) for the node's next start, or null for no store. `adopts`
-   * corresponds to `--store-adopt`.
-   */
-  choice: StoreChoice | null;
+  /** The store options for the node's next start, or null for `--store none`. `adopts` is `--store-adopt`. */
+  choice: StoreOptions | null;
   adopts: string | null = null;
+  /** True if the state directory records that `local` was opened, as a named or as the default store (S39). */
+  recorded: 'named' | 'default' | null = null;
+  /** The free space that the node measures, or null if it is unlimited. */
+  space: Pick<DiskFacts, 'freeBytes' | 'isInMemory'> | null = null;
+  /** Returns the kind of store that the running node works with, which may be its previous one. */
+  usedKind: () => StoreKind | undefined = () => undefined;
   local: SimDatabase = new SimDatabase();
   shared: SimDatabase;
   /** The time that the durable store takes to compare one row. */
@@ -64,7 +78,7 @@ export class MachineStore {
   /** The last version of the progress file that the operating system flushed to disk. */
   #syncedProgress: Uint8Array | null = null;
 
-  constructor(world: World, host: string, choice: StoreChoice | null, shared: SimDatabase) {
+  constructor(world: World, host: string, choice: StoreOptions | null, shared: SimDatabase) {
     this.world = world;
     this.random = world.random(`store of ${host}`);
     this.rescueFolder = new SimRescueFolder(world, host);
@@ -73,7 +87,7 @@ export class MachineStore {
   }
 
   get database(): SimDatabase {
-    return this[this.choice?.kind ?? 'local'];
+    return this[this.usedKind() ?? this.choice?.kind ?? 'local'];
   }
 
   readonly progressFile: ProgressFile = {
@@ -128,6 +142,7 @@ export class MachineStore {
 
   loseDisk(): void {
     this.local.wipe();
+    this.recorded = null;
     this.rescueFolder.files.clear();
     this.#progress = null;
     this.#syncedProgress = null;

@@ -154,11 +154,16 @@ export class SimDatabase {
   }
 
   wipe(): void {
+    this.discard();
+    this.wasHarmed = true;
+  }
+
+  /** Deletes the contents at a node's request, which is no fault. */
+  discard(): void {
     this.copies.clear();
     this.rosters = [];
     this.locks.clear();
     this.#owner = null;
     this.isUnreadable = false;
-    this.wasHarmed = true;
   }
 }

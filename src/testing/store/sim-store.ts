@@ -65,6 +65,9 @@ class SimStore<Kind extends StoreKind> {
     await this.#step();
     this.#database.open(user, this.#machine.adopts);
     this.#user = user;
+    const { choice } = this.#machine;
+    if (this.kind === 'local' && choice?.kind === 'local')
+      this.#machine.recorded = choice.isDefault ? 'default' : 'named';
   }
 
   claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
@@ -216,6 +219,11 @@ class SimStore<Kind extends StoreKind> {
     await this.close();
     this.#database.wipe();
     return `${this.name}.damaged`;
+  }
+
+  async discard(): Promise<void> {
+    await this.close();
+    this.#database.discard();
   }
 
   async beat(serves: boolean, isStopping = false): Promise<readonly HeartbeatRow[]> {

@@ -7,13 +7,7 @@ import { clusterSummary } from '../../../src/node/admin/cluster-facts.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
-import {
-  type Build,
-  CURRENT_BUILD,
-  HELD_BUILD,
-  NEXT_BUILD,
-  NEXT_VERSION,
-} from '../../../src/testing/cluster/builds.ts';
+import { type Build, CURRENT_BUILD } from '../../../src/testing/cluster/builds.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../../tools/simulate/scenario/wholeness.ts';
 import { storedAt } from '../support/old-directories.ts';
@@ -23,6 +17,9 @@ const UPGRADED = { isUpgraded: true };
 /** This is longer than an upgrade waits for a member that is down. */
 const LONG_MS = 150_000;
 
+const NEXT_VERSION = PROTOCOL_VERSION + 1;
+const NEXT_BUILD: Build = { protocolVersion: NEXT_VERSION };
+const HELD_BUILD: Build = { ...NEXT_BUILD, holdVersion: PROTOCOL_VERSION };
 const heldAt = (holdVersion: number): Build => ({ ...NEXT_BUILD, holdVersion });
 const versionOf = (c: StoredCluster): number => c.map.settings.clusterVersion;
 const seatsOf = (c: StoredCluster) => c.seats as [Seat, Seat, Seat];

@@ -12,7 +12,7 @@ import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { Observer } from '../../../src/testing/observers/observer.ts';
-import type { StoreFailureMode } from '../../../src/testing/store/machine-store.ts';
+import type { StoreFailureMode, StoreOptions } from '../../../src/testing/store/machine-store.ts';
 import { Counters } from '../../../src/testing/world/counters.ts';
 import { World } from '../../../src/testing/world/world.ts';
 import { writeProblemOf } from '../../../tools/simulate/scenario/wholeness.ts';
@@ -264,7 +264,7 @@ export class StoredCluster {
   }
 
   /** A rolling restart with another `--store`. */
-  async roll(choice: StoreChoice | null, seats: readonly Seat[] = this.seats): Promise<void> {
+  async roll(choice: StoreOptions | null, seats: readonly Seat[] = this.seats): Promise<void> {
     for (const seat of seats) {
       await this.stop([seat]);
       seat.store.choice = choice;

@@ -5,7 +5,7 @@
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { defaultPartitionCount } from '../../../src/node/settings.ts';
-import { NEXT_VERSION } from '../../../src/testing/cluster/builds.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { FaultKind } from '../../../src/testing/cluster/faults.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type ClusterSettings, chance, pick } from '../../../src/testing/cluster/swarm.ts';
@@ -200,7 +200,7 @@ function stalledStoreOf({ seats }: SimCluster): string | null {
 }
 
 /**
- * Runs a rolling upgrade. Adds a node of the next release to the cluster, upgrades the other nodes one by one, and then
+ * Runs a rolling upgrade. Adds a node of the current release to the cluster, upgrades the other nodes one by one, and then
  * destroys a machine.
  */
 async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
@@ -217,7 +217,7 @@ async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
   }
   await steps.until('H19: no upgrade', () => {
     const version = steps.clusterMap?.settings.clusterVersion;
-    return version === NEXT_VERSION ? null : `the cluster version is ${version}`;
+    return version === PROTOCOL_VERSION ? null : `the cluster version is ${version}`;
   });
   await steps.replaceAfter(REPLACE_AFTER_MS);
   await steps.untilHealthy();

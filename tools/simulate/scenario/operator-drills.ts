@@ -1,13 +1,7 @@
 /** The membership scenarios in which an operator rolls an upgrade back (H36), or clones and moves machines (H37). */
 import type { Prng } from '../../../src/base/prng.ts';
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
-import {
-  type Build,
-  CURRENT_BUILD,
-  HELD_BUILD,
-  NEXT_BUILD,
-  NEXT_VERSION,
-} from '../../../src/testing/cluster/builds.ts';
+import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
+import { type Build, CURRENT_BUILD, HELD_BUILD, PREVIOUS_BUILD } from '../../../src/testing/cluster/builds.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { DrillSteps } from './drill-steps.ts';
@@ -18,7 +12,7 @@ const CLONE_EXIT_MS = 16_000;
 
 /**
  * Upgrades all nodes, of which one or all hold the version. The first of them then stays down for longer than an upgrade
- * would wait. Finally, all nodes return to the current release, and are upgraded without the hold.
+ * would wait. Finally, all nodes return to the previous release, and are upgraded without the hold.
  */
 export async function rollBack(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
@@ -30,18 +24,20 @@ export async function rollBack(steps: DrillSteps, random: Prng): Promise<void> {
   };
   await steps.replaceAfter(REPLACE_AFTER_MS);
   await restart(steps, holder, HELD_BUILD);
-  const build = chance(random, 0.5) ? HELD_BUILD : NEXT_BUILD;
+  const build = chance(random, 0.5) ? HELD_BUILD : CURRENT_BUILD;
   for (const seat of others) await restart(steps, seat, build);
   await steps.untilHealthy();
   cluster.crashNode(holder, chance(random, 0.5));
   await world.run(4 * REPLACE_AFTER_MS);
-  await steps.until('H36: the hold of a member that is down was ignored', () => versionProblem(PROTOCOL_VERSION));
+  await steps.until('H36: the hold of a member that is down was ignored', () =>
+    versionProblem(PROTOCOL_VERSION_OLDEST),
+  );
   cluster.startNode(holder);
-  for (const seat of [...others, holder]) await restart(steps, seat, CURRENT_BUILD);
-  await steps.until('H36: no rollback', () => versionProblem(PROTOCOL_VERSION));
+  for (const seat of [...others, holder]) await restart(steps, seat, PREVIOUS_BUILD);
+  await steps.until('H36: no rollback', () => versionProblem(PROTOCOL_VERSION_OLDEST));
   steps.counters.count('rollbacks');
-  for (const seat of seats) await restart(steps, seat, NEXT_BUILD);
-  await steps.until('H19: no upgrade', () => versionProblem(NEXT_VERSION));
+  for (const seat of seats) await restart(steps, seat, CURRENT_BUILD);
+  await steps.until('H19: no upgrade', () => versionProblem(PROTOCOL_VERSION));
   await steps.untilHealthy();
 }
 

@@ -7,7 +7,6 @@
  * scenario then restarts all nodes and checks that fencing tokens still increase.
  */
 import { pushAll } from '../../../src/base/arrays.ts';
-import type { StoreChoice } from '../../../src/cluster/map-store.ts';
 import { removalText } from '../../../src/node/control/removal-notices.ts';
 import { majorityOf } from '../../../src/raft/quorum.ts';
 import { judgeHistory } from '../../../src/testing/checkers/index.ts';
@@ -33,6 +32,7 @@ import {
   pick,
 } from '../../../src/testing/cluster/swarm.ts';
 import { Observer } from '../../../src/testing/observers/observer.ts';
+import type { StoreOptions } from '../../../src/testing/store/machine-store.ts';
 import { Counters } from '../../../src/testing/world/counters.ts';
 import { type Breach, World } from '../../../src/testing/world/world.ts';
 import { AppsRun } from '../apps/apps-run.ts';
@@ -95,7 +95,7 @@ export interface RunOptions {
    * The durable store that all nodes use, which is subject to faults too. If omitted, the run has no store, unless
    * `ingredients` is set, in which case the seed decides.
    */
-  readonly store?: StoreChoice | null;
+  readonly store?: StoreOptions | null;
   /** Sets `store-merge=size`, with which partitions share their batches (S10). */
   readonly mergesBySize?: boolean;
   /**
@@ -328,18 +328,18 @@ class Scenario {
     return drillSettings(this.#drill, chosen, size);
   }
 
-  #storeChoice({ store }: RunOptions): StoreChoice | null {
+  #storeChoice({ store }: RunOptions): StoreOptions | null {
     if (store !== undefined || this.#ingredients === null) return store ?? null;
     return chooseStore(this.#world.random('store'), this.#ingredients);
   }
 
   #onAllDown(): void {
-    if (this.#store === null) this.#load.forget('all');
+    if (!this.#store?.protectsKeys) this.#load.forget('all');
   }
 
   #lost(partition: number): void {
     // With a durable store, data loss is checked later, when the partition is reloaded (store/load-watch.ts).
-    if (this.#store !== null) return;
+    if (this.#store?.protectsKeys) return;
     if (!this.#isScripted) this.#load.forget(partition);
     else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }

@@ -9,6 +9,7 @@ import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { memberOf } from '../../../src/cluster/electorate.ts';
 import { isStandIn } from '../../../src/cluster/stand-ins.ts';
 import type { BatchPart } from '../../../src/durable/store-port.ts';
+import type { DurablePartition } from '../../../src/node/durable/durable-partition.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -97,6 +98,10 @@ export class CopyWatch extends RunPart<RunContext> {
     const { database, choice } = store;
     if (process?.state !== 'running' || choice?.kind !== node?.clusterMap?.store?.kind) return false;
     if (choice?.kind === 'local' && disk.syncMs > 0) return false;
+    // A store that is added to a running cluster first has to be filled (S40).
+    const isUnfilled = (partition: DurablePartition): boolean =>
+      partition.inheritedUntil > origins.logPosition && database.copyOf(partition.id).mark === null;
+    if (node?.dataPlane.durability.durablePartitions.some(isUnfilled)) return false;
     if (store.healthyForMs < RECOVERY_MS || database.wasHarmed || database.copyOf(id).writerEpoch > epoch) return false;
     return this.world.nowMs - store.waitedAtMs > POLL_MS && this.cluster.settings.memoryBytesMax === 0;
   }
@@ -117,7 +122,7 @@ export class CopyWatch extends RunPart<RunContext> {
     const { seats, world } = this.cluster;
     // A reply can outlive all nodes that knew the durable set with which it was sent.
     const clusterMap = committedMapOf(this.cluster);
-    if (clusterMap?.store?.mode !== 'through') return;
+    if (clusterMap?.store?.mode !== 'through' || !this.#loads.wasHeld(partition, revision)) return;
     const stored = this.#storedBeforeRestore[partition];
     if (stored !== undefined && compareRevisions(revision, stored) <= 0) return;
     const lacking = seats.filter(({ store }) => compareRevisions(store.database.highestOf(partition), revision) < 0);

@@ -33,11 +33,15 @@ interface Change extends Revision {
    * store misses such a change, because loading a partition from the store drops those keys anyway.
    */
   readonly isWrite: boolean;
+  /** True if the primary was in `through` mode, so that no reply has shown the change before it was stored. */
+  readonly isHeld: boolean;
 }
 
 interface History {
   firstEpoch: number;
   changes: Change[];
+  /** The first change since the partition has been in `through` mode, or null if it is not. */
+  heldSince: Revision | null;
   /** True if an operator has accepted that the partition lost data, and no key has changed since. */
   isLossAccepted: boolean;
   /**
@@ -62,6 +66,7 @@ export class LoadWatch extends RunPart<RunContext> {
     this.#histories = Array.from({ length: this.cluster.settings.partitions }, () => ({
       firstEpoch: 0,
       changes: [],
+      heldSince: null,
       isLossAccepted: false,
       rescuers: new Map(),
     }));
@@ -114,14 +119,15 @@ export class LoadWatch extends RunPart<RunContext> {
       const endsEphemeralKey =
         state.keys.ephemeralCount < ephemeralCount &&
         !writesKey(operationOfEntry(kind), log.data(position), requestStart(log, position));
-      this.#changed(partition, state, kind !== EntryKind.expireKey && !endsEphemeralKey);
+      const isHeld = node.dataPlane.durability.isThrough;
+      this.#changed(partition, state, { isWrite: kind !== EntryKind.expireKey && !endsEphemeralKey, isHeld });
     };
   }
 
   #changed(
     partition: number,
     { appliedEpoch: epoch, appliedOperation: operation }: PartitionState,
-    isWrite: boolean,
+    traits: Pick<Change, 'isWrite' | 'isHeld'>,
   ): void {
     const history = this.#histories[partition] as History;
     const { changes } = history;
@@ -129,11 +135,12 @@ export class LoadWatch extends RunPart<RunContext> {
     changes.push({
       epoch,
       operation,
-      isWrite,
+      ...traits,
       unixMs: largestOf(this.cluster.seats.map(({ machine }) => machine.unixMs)),
     });
     if (changes.length > 2 * CHANGES_MAX) changes.splice(0, CHANGES_MAX);
     history.isLossAccepted = false;
+    history.heldSince = traits.isHeld ? (history.heldSince ?? { epoch, operation }) : null;
   }
 
   /**
@@ -146,6 +153,12 @@ export class LoadWatch extends RunPart<RunContext> {
       changes.findLast((change) => change.isWrite && (upTo === undefined || compareRevisions(change, upTo) <= 0)) ??
       NO_REVISION
     );
+  }
+
+  /** Returns true if a change was made at or before `revision` in `through` mode, and none after it in another mode. */
+  wasHeld(partition: number, revision: Revision): boolean {
+    const { heldSince } = this.#histories[partition] as History;
+    return heldSince !== null && compareRevisions(revision, heldSince) >= 0;
   }
 
   /**
@@ -208,10 +221,7 @@ export class LoadWatch extends RunPart<RunContext> {
         clusterMap.store.partitions[partition]?.source?.isComplete === true,
         rescuers,
       );
-    if (
-      clusterMap?.store?.mode === 'behind' ||
-      seats.some(({ store }) => store.database.mayHaveUndone(partition, lost))
-    )
+    if (!lost.isHeld || seats.some(({ store }) => store.database.mayHaveUndone(partition, lost)))
       this.#mayLack(partition);
     const untilMs = Math.max(clusterMap?.store?.partitions[partition]?.source?.untilUnixMs ?? 0, mark?.unixMs ?? 0);
     if (clusterMap?.store?.mode === 'through' || lost.unixMs + CLOCK_STEP_MS >= untilMs) return;

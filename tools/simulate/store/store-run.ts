@@ -5,8 +5,11 @@
 
 import { compareRevisions } from '../../../src/base/revision.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
-import { type StoreChoice, wasStored } from '../../../src/cluster/map-store.ts';
+import { lossPolicyOf } from '../../../src/cluster/electorate.ts';
+import { hasDurableDefaults, wasStored } from '../../../src/cluster/map-store.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import type { StoreOptions } from '../../../src/testing/store/machine-store.ts';
 import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
 import type { Workload } from '../scenario/workload.ts';
@@ -38,7 +41,7 @@ const DAMAGE_ERRORS = /^(copy is damaged|copy has gone back|store was restored|s
  * Adapts the cluster settings for a run with a durable store. A partition that loses all replicas is reloaded from
  * the store instead of restarting empty.
  */
-export function withStore(chosen: ClusterSettings, store: StoreChoice, mergesBySize = false): ClusterSettings {
+export function withStore(chosen: ClusterSettings, store: StoreOptions, mergesBySize = false): ClusterSettings {
   const { clusterMap } = chosen;
   return {
     ...chosen,
@@ -68,6 +71,26 @@ export class StoreRun extends RunPart {
     this.#poll();
   }
 
+  /** False while a cluster with the default store runs without one, or is still filling it (S40). */
+  get protectsKeys(): boolean {
+    const clusterMap = newestMapOf(this.cluster);
+    if (clusterMap === null || !this.cluster.settings.store?.isDefault) return true;
+    const { store, settings } = clusterMap;
+    return store === undefined ? settings.isBornDurable === true : !store.isFilling;
+  }
+
+  /** Describes a switch to a default that is overdue, or is null. A failed filling needs an operator (S40). */
+  get #unfinishedSwitch(): string | null {
+    const clusterMap = newestMapOf(this.cluster);
+    if (clusterMap === null || !hasDurableDefaults(clusterMap.settings)) return null;
+    const reasons = this.cluster.seats.flatMap(({ node }) => node?.dataPlane.durability.selection.pendingDefault ?? []);
+    return reasons.some((why) => /has failed|runs without a SQLite store/.test(why)) ? null : (reasons[0] ?? null);
+  }
+
+  get #hasStore(): boolean {
+    return !this.cluster.settings.store?.isDefault || newestMapOf(this.cluster)?.store !== undefined;
+  }
+
   get #wasHarmed(): boolean {
     return this.cluster.seats.some(({ store }) => store.database.wasHarmed);
   }
@@ -78,7 +101,8 @@ export class StoreRun extends RunPart {
 
   /**
    * Simulates an operator who confirms that a blocked partition may be loaded despite data loss. The operator does so
-   * only after a fault has damaged a store or disk, or has restored state directories that predate the store. In any
+   * only after a fault has damaged a store or disk, has interrupted the filling of the stores, or has restored state
+   * directories that predate the store. In any
    * other case, a partition that waits for confirmation fails the run.
    */
   #poll(): void {
@@ -87,7 +111,10 @@ export class StoreRun extends RunPart {
     const { node, process } = commanderOf(cluster) ?? {};
     if (!node?.clusterMap || process?.state !== 'running') return;
     const { clusterMap } = node;
-    const isDamaged = this.#wasHarmed || cluster.disksReplaced > 0;
+    const isLost = clusterMap.partitions.some(({ lost }) => lost !== null);
+    if (isLost && clusterMap.store === undefined && !this.protectsKeys && lossPolicyOf(clusterMap) !== 'empty')
+      node.propose({ kind: 'settings', min: null, onLoss: 'empty', primaries: null });
+    const isDamaged = this.#wasHarmed || cluster.disksReplaced > 0 || clusterMap.store?.isFilling;
     const changes = clusterMap.partitions.flatMap(({ primary, epoch }, partition) =>
       primary === NO_MEMBER &&
       node.dataPlane.durability.loadBlockerOf(partition)?.needsOperator &&
@@ -115,7 +142,7 @@ export class StoreRun extends RunPart {
   async mustCatchUp(): Promise<void> {
     const { world, settings } = this.cluster;
     const untilMs = world.nowMs + CATCH_UP_MS;
-    while (world.breach === null) {
+    while (world.breach === null && this.#hasStore) {
       const changes = Array.from({ length: settings.partitions }, (_, partition) => this.#loads.lastWrite(partition));
       await world.run(CAUGHT_UP_LAG_MS);
       const behind = changes.findIndex(
@@ -146,6 +173,8 @@ export class StoreRun extends RunPart {
 
   /** Checks, after the last write, that every store has everything and that every node reports a lag of zero. */
   mustStoreEverything(): Promise<void> {
-    return this.runUntil('not stored', STORED_MS, () => this.copies.unstored ?? this.#reportedLag, 500);
+    const problem = (): string | null =>
+      this.#unfinishedSwitch ?? (this.#hasStore ? (this.copies.unstored ?? this.#reportedLag) : null);
+    return this.runUntil('not stored', STORED_MS, problem, 500);
   }
 }

@@ -7,6 +7,7 @@ import { majorityOf } from '../../../src/raft/quorum.ts';
 import { DISK_LOSS_KINDS, type Fault } from '../../../src/testing/cluster/faults.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { ClusterSettings, LoadSettings } from '../../../src/testing/cluster/swarm.ts';
+import { DEFAULT_STORE, type StoreOptions } from '../../../src/testing/store/machine-store.ts';
 import { type Ingredient, ingredients } from '../combined/plan.ts';
 import { ROUND_TRIPS_PER_TIMEOUT } from '../combined/side-client.ts';
 import type { RunOptions } from '../scenario/scenario.ts';
@@ -30,12 +31,11 @@ export function drawRun(draws: Draws, options: RunOptions): RunOptions {
   ]);
   const drill =
     kind === 'drill' ? draws.pick('drill', ['replace', 'zones', 'upgrade', 'outage', 'rollback', 'clone']) : null;
-  const storeKind = draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
   const load = kind === 'faults' ? draws.pick('load', [...times(9, ['all']), 'popular', 'popular', 'locks']) : 'all';
   return {
     seconds: options.seconds ?? draws.pick('seconds', [3, 10, 10, 20, 20, 40]),
     load,
-    store: storeKind === 'none' ? null : { kind: storeKind, mode: draws.pick('store-mode', ['behind', 'through']) },
+    store: drawStore(draws),
     coordination: load === 'all' && draws.pick('coordination', [false, false, false, true]),
     viaBalancer: drill === null && draws.pick('routing', [...times(7, ['direct']), 'balancer']) === 'balancer',
     hasLastingFaults: kind === 'lasting',
@@ -43,6 +43,16 @@ export function drawRun(draws: Draws, options: RunOptions): RunOptions {
     ...(drill !== null && { drill }),
     ...options,
   };
+}
+
+/** Draws the store options. Most worlds have none, and so use the default store. */
+function drawStore(draws: Draws): StoreOptions | null {
+  if (draws.pick('store-options', [...times(3, ['default']), 'given', 'given']) === 'default') return DEFAULT_STORE;
+  const kind = draws.pick('store', ['none', 'none', 'local', ...STORE_KINDS]);
+  if (kind === 'none') return null;
+  const mode = draws.pick('store-mode', ['behind', 'through']);
+  const hasDefaultMode = mode === 'through' && draws.pick('store-mode-option', ['default', 'given']) === 'default';
+  return { kind, mode, ...(hasDefaultMode && { hasDefaultMode }) };
 }
 
 /** Returns the ingredients from which a combined run chooses. Idle minutes are rare, because they take longest. */
@@ -143,7 +153,7 @@ export function applyDrawnSettings(draws: Draws, cluster: SimCluster): void {
       replaceAfterMs: draws.pick('replace-after', [2000, 12_000, 60_000]),
     });
   if (settings.store) changes.push({ countsDowntime: draws.pick('ttl-downtime', ['count', 'pause']) === 'count' });
-  if (settings.store && settings.clusterMap.own.storeMergeMs === undefined)
+  if (settings.store && !settings.store.isDefault && settings.clusterMap.own.storeMergeMs === undefined)
     changes.push({ storeMergeMs: draws.pick('store-merge', [0, 1000, 30_000, 'size', 'size']) });
   const poll = (): void => {
     world.schedule(null, POLL_MS, poll);

@@ -87,7 +87,7 @@ test('a node reports problems with its PostgreSQL settings before it connects', 
     nodeStore({ location: { kind: 'shared', url: BASE + query }, adopt: null, version: '1' }, null, {
       write: (level, event, fields) => void lines.push(`${level} ${event}: ${fields?.message}`),
     });
-  await create('schema=app').close();
+  await create('schema=app')?.close();
   t.regex(lines.join(), /^warn store settings need attention: the parameter schema is unknown/);
   t.throws(() => create('sslmode=on'), { code: 'KV_USAGE', message: /sslmode must be one of/ });
 });

@@ -1,0 +1,182 @@
+/** S40: an existing cluster changes its store or mode under load, and no call fails. */
+import { CURRENT_BUILD, HELD_BUILD, PREVIOUS_BUILD } from '../../../src/testing/cluster/builds.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { DEFAULT_STORE, type StoreOptions } from '../../../src/testing/store/machine-store.ts';
+import { writeSteadily } from '../support/steady-writer.ts';
+import { LOCAL_THROUGH, type Setup, SHARED_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+const NAMED: StoreOptions = { ...LOCAL_THROUGH, hasDefaultMode: true };
+const POSTGRES: StoreOptions = { ...SHARED_THROUGH, hasDefaultMode: true };
+/** Comparing all partitions takes about ten seconds, which is far longer than a write waits for the store. */
+const LARGE = { partitions: 8, comparedKeysMax: 1, comparedRowMs: 1000 };
+
+const pendingOf = ({ node }: Seat) => node?.dataPlane.durability.selection.pendingDefault ?? '';
+const last = (c: StoredCluster) => c.seats.at(-1) as Seat;
+const untilThrough = (c: StoredCluster) => c.until(() => c.seats.every((seat) => c.facts(seat)?.mode === 'through'));
+
+function previousRelease(store: StoreOptions): Setup {
+  const prepare = (c: StoredCluster): void => {
+    for (const seat of c.seats) seat.build = PREVIOUS_BUILD;
+  };
+  return { ...LARGE, store, prepare };
+}
+
+async function upgrade(c: StoredCluster, build = CURRENT_BUILD): Promise<void> {
+  for (const seat of c.seats) seat.build = build;
+  await c.roll(c.sim.settings.store ?? null);
+}
+
+async function putKeys(c: StoredCluster): Promise<Record<string, string>> {
+  const content = Object.fromEntries(Array.from({ length: 40 }, (_, index) => [`key${index}`, `${index}`]));
+  for (const [key, value] of Object.entries(content)) await c.client.put(key, value);
+  return content;
+}
+
+for (const [name, store] of Object.entries({ 'no store': DEFAULT_STORE, SQLite: NAMED, PostgreSQL: POSTGRES })) {
+  scenario(
+    `S40: a cluster with ${name} stays unchanged under a hold, rolls back, and becomes durable without the hold`,
+    previousRelease(store),
+    async (t, c) => {
+      const content = await putKeys(c);
+      const before = c.map.store?.mode;
+      const finish = writeSteadily(c);
+      await upgrade(c, HELD_BUILD);
+      await c.sleep(20_000);
+      t.is(c.map.store?.mode, before);
+      t.regex(pendingOf(last(c)), /remove any --hold-version/);
+      t.deepEqual(c.logged('store is not in use'), []);
+      await upgrade(c, PREVIOUS_BUILD);
+      await upgrade(c);
+      await untilThrough(c);
+      const { acknowledged, errors } = await finish();
+      t.deepEqual(errors, []);
+      t.is(c.map.settings.storeMergeMs, store.isDefault ? 'size' : 30_000);
+      await c.killAndStart();
+      t.deepEqual(await c.content(), { ...content, ...acknowledged });
+    },
+  );
+}
+
+scenario(
+  'S40: partitions that were never written after the switch load without an operator',
+  previousRelease(DEFAULT_STORE),
+  async (t, c) => {
+    await c.client.admin().changeSettings({ onLoss: 'empty' });
+    await c.client.put('a', 'kept');
+    await upgrade(c);
+    await untilThrough(c);
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { a: 'kept' });
+  },
+);
+
+for (const [name, space, text] of [
+  ['is too small', { freeBytes: 2 ** 20 }, /has 1\.0 MiB free, but the store needs 70\.0 MiB/],
+  ['is tmpfs', { freeBytes: 2 ** 40, isInMemory: true }, /is on tmpfs/],
+] as const) {
+  scenario(`S40: the cluster does not switch while one disk ${name}`, previousRelease(DEFAULT_STORE), async (t, c) => {
+    await putKeys(c);
+    last(c).store.space = space;
+    await upgrade(c);
+    await c.sleep(40_000);
+    t.is(c.map.store, undefined);
+    t.regex(pendingOf(last(c)), text);
+    t.regex(`${c.logged('writes are not durable yet').map(({ why }) => why)}`, text);
+    t.true(c.sim.serving);
+    last(c).store.space = { freeBytes: 2 ** 40 };
+    await untilThrough(c);
+  });
+}
+
+scenario(
+  'S40: if filling fails, the cluster returns to no store, frees the disks, and tries again after that node restarts',
+  previousRelease(DEFAULT_STORE),
+  async (t, c) => {
+    const content = await putKeys(c);
+    await c.client.admin().changeSettings({ onLoss: 'empty' });
+    const finish = writeSteadily(c);
+    await upgrade(c);
+    await c.until(() => c.map.store?.isFilling === true && last(c).store.local.copies.size > 0);
+    const repair = c.suffer('full', [last(c)]);
+    await c.until(() => c.map.store === undefined);
+    await c.sleep(20_000);
+    t.is(c.map.store, undefined);
+    t.is(c.map.settings.onLoss, 'empty');
+    t.regex(pendingOf(last(c)), /has failed \(the disk is full\); free space/);
+    t.deepEqual(
+      c.seats.map(({ store }) => store.local.copies.size),
+      [0, 0, 0],
+    );
+    repair();
+    await c.roll(DEFAULT_STORE, [last(c)]);
+    await untilThrough(c);
+    const { acknowledged, errors } = await finish();
+    t.deepEqual(errors, []);
+    await c.killAndStart();
+    t.deepEqual(await c.content(), { ...content, ...acknowledged });
+  },
+);
+
+scenario(
+  'S40: partitions that a kill loses before they were filled wait for an operator',
+  previousRelease(DEFAULT_STORE),
+  async (t, c) => {
+    await putKeys(c);
+    await upgrade(c);
+    await c.until(() => c.map.store?.isFilling === true);
+    c.kill();
+    c.boot();
+    const { why } = await c.untilLogged('partitions are not loaded');
+    t.regex(`${why}`, /no member has a copy.*--accept-loss/);
+  },
+);
+
+scenario(
+  'S40: lost partitions of a cluster without a store still wait for an operator after the upgrade',
+  previousRelease(DEFAULT_STORE),
+  async (t, c) => {
+    await putKeys(c);
+    await c.stop();
+    for (const seat of c.seats) seat.build = CURRENT_BUILD;
+    c.boot();
+    await c.sleep(40_000);
+    t.true(c.map.partitions.every(({ lost }) => lost !== null));
+    await c.client.admin().changeSettings({ onLoss: 'empty' });
+    await untilThrough(c);
+    t.is(c.map.settings.onLoss, 'auto');
+  },
+);
+
+for (const [name, store] of Object.entries({ 'no store': null, PostgreSQL: POSTGRES })) {
+  scenario(
+    `S40: one rolling restart leads from the default store to ${name}, and writes stay durable until the last node`,
+    { ...LARGE, store: DEFAULT_STORE },
+    async (t, c) => {
+      const content = await putKeys(c);
+      let finish = writeSteadily(c);
+      await c.roll(store, c.seats.slice(0, 2));
+      const before = await finish();
+      await c.killAndStart();
+      t.deepEqual(await c.content(), { ...content, ...before.acknowledged });
+      finish = writeSteadily(c);
+      await c.roll(store, [last(c)]);
+      t.is(c.map.store?.kind, store?.kind);
+      t.is(c.map.store?.mode, store?.mode);
+      const after = await finish();
+      t.deepEqual([...before.errors, ...after.errors], []);
+      if (store !== null) await c.killAndStart();
+      t.deepEqual(await c.content(), { ...content, ...after.acknowledged });
+    },
+  );
+}
+
+scenario('S40: a cluster that adds a named store takes --store-merge from its nodes', LARGE, async (t, c) => {
+  await putKeys(c);
+  const finish = writeSteadily(c);
+  Object.assign(c.sim.settings, {
+    clusterMap: { ...c.sim.settings.clusterMap, own: { ...c.sim.settings.clusterMap.own, storeMergeMs: 'size' } },
+  });
+  await c.roll(LOCAL_THROUGH);
+  t.like(c.map, { store: LOCAL_THROUGH, settings: { storeMergeMs: 'size' } });
+  t.deepEqual((await finish()).errors, []);
+});
