@@ -66,6 +66,7 @@ await runTool(
       source: text(`the source to judge: a commit, or '${PRESENT}' for the working tree`, PRESENT),
       against: text("the commits to compare with (comma-separated), or 'none'", NEWEST_RELEASE),
       quick: flag('play a story on the releases only if its harm could be a rise, and omit their totals'),
+      defaults: flag('run each release with its own defaults for the store and for min, instead of equivalent options'),
       jobs: integer('the number of stories that run concurrently', availableParallelism()),
       replay: integer('play only the story with this seed on --source, and print its timeline', null, 0, SEED_MAX),
       variant: integer("with --replay: the number of the repetition, which selects the simulator's seed", 0, 0, 1000),
@@ -74,15 +75,17 @@ await runTool(
     notes:
       'Exit codes: 1 if a story does not end normally on --source, or does more harm repeatably; 2 for invalid options.',
   },
-  async ({ stories, first, count: length, source, against, quick, jobs, replay, variant, logs }) => {
+  async ({ stories, first, count: length, source, against, quick, defaults, jobs, replay, variant, logs }) => {
     if (replay === null && (logs || variant > 0)) throw usage('--logs and --variant need --replay SEED');
     const family = FAMILIES.find(({ name }) => name === stories);
     if (family === undefined) throw usage(`--stories must be ${NAMES}, got '${stories}'`);
     await using stack = new AsyncDisposableStack();
-    const judged = stack.use(new Subject(source, family));
+    const judged = stack.use(new Subject(source, family, defaults));
     if (replay !== null)
       return await replayStory(judged, { seed: replay, variant, detail: logs ? 'logs' : 'timeline' });
-    const releases = (against === 'none' ? [] : against.split(',')).map((name) => stack.use(new Subject(name, family)));
+    const releases = (against === 'none' ? [] : against.split(',')).map((name) =>
+      stack.use(new Subject(name, family, defaults)),
+    );
     const seeds = Array.from({ length }, (_, index) => first + index);
     return await compareStories(judged, releases, { seeds, jobs, isQuick: quick });
   },

@@ -35,6 +35,7 @@ export class Subject implements AsyncDisposable {
   readonly family: Family;
   /** The number of stories that were played, as opposed to read from the cache. */
   played = 0;
+  readonly #usesDefaults: boolean;
   readonly #commit: string | null;
   readonly #cache: OutcomeCache | null;
   readonly #cpuSeconds: Map<Child, number> = new Map();
@@ -42,12 +43,13 @@ export class Subject implements AsyncDisposable {
   #checkout: Promise<ReleasedVersion> | null = null;
 
   /** @throws KV_USAGE if `name` is neither `PRESENT` nor a commit */
-  constructor(name: string, family: Family) {
+  constructor(name: string, family: Family, usesDefaults = false) {
+    this.#usesDefaults = usesDefaults;
     this.family = family;
     this.name = name;
     this.#commit = name === PRESENT ? null : resolveCommit(name);
-    this.#cache =
-      this.#commit === null ? null : new OutcomeCache(CACHE_FOLDER, this.#commit, hashStoryCode(...family.folders));
+    const hash = `${hashStoryCode(...family.folders)}${usesDefaults ? '-defaults' : ''}`;
+    this.#cache = this.#commit === null ? null : new OutcomeCache(CACHE_FOLDER, this.#commit, hash);
   }
 
   get cpuSeconds(): number {
@@ -60,9 +62,11 @@ export class Subject implements AsyncDisposable {
     const cached = cache?.get(take);
     if (cached !== undefined) return cached;
     const child = this.#idle.pop() ?? (await this.#startChild());
-    const { outcome, cpuSeconds } = await child.ask<PlayerReply>(take).catch((cause) => {
-      throw new Error(`story ${take.seed}, variant ${take.variant}, could not be played on ${this.name}`, { cause });
-    });
+    const { outcome, cpuSeconds } = await child
+      .ask<PlayerReply>({ ...take, usesDefaults: this.#usesDefaults })
+      .catch((cause) => {
+        throw new Error(`story ${take.seed}, variant ${take.variant}, could not be played on ${this.name}`, { cause });
+      });
     this.#idle.push(child);
     this.#cpuSeconds.set(child, cpuSeconds);
     this.played += 1;

@@ -40,7 +40,7 @@ scenario(
       early = client.put('a', 'kept').then(() => c.map.store?.mode);
     },
   },
-  async (t) => t.is(await early, 'through'),
+  async (t) => void t.is(await early, 'through'),
 );
 
 scenario(
@@ -56,7 +56,7 @@ scenario(
         .finally(end);
     },
   },
-  async (t) => t.is(await early, 'through'),
+  async (t) => void t.is(await early, 'through'),
 );
 
 scenario(
@@ -76,7 +76,7 @@ scenario(
         });
     },
   },
-  async (t) => t.is(await early, 'through'),
+  async (t) => void t.is(await early, 'through'),
 );
 
 scenario(

@@ -36,6 +36,8 @@ export interface Take {
   readonly variant: number;
   /** Requests a timeline, alone or interleaved with the nodes' logs. */
   readonly detail?: 'timeline' | 'logs';
+  /** See `Story.usesDefaults`. */
+  readonly usesDefaults?: boolean;
 }
 
 export interface Outcome {
@@ -56,12 +58,12 @@ export interface Addition {
 export async function play(
   source: Source,
   story: Story,
-  { seed, variant, detail }: Take,
+  { seed, variant, detail, usesDefaults }: Take,
   add?: (stage: Stage) => Addition,
 ): Promise<Outcome> {
   const world = new source.World(variant * 2 ** 32 + seed, { trace: detail === 'logs' });
   const timeline: string[] | null = detail === undefined ? null : [];
-  const stage = new Stage(source, story, world, timeline);
+  const stage = new Stage(source, { ...story, usesDefaults }, world, timeline);
   const performance = new Performance(story, stage, add?.(stage) ?? null, timeline !== null);
   let problems = null as Problem[] | null;
   const onRejection = (error: unknown): void =>

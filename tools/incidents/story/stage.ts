@@ -5,7 +5,7 @@ import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import type { NodeView, PartitionView } from './normal.ts';
 import type { Source } from './source.ts';
-import { NO_ZONE, type Story, WITNESS } from './story.ts';
+import { dataNodesOf, NO_ZONE, type Story, WITNESS } from './story.ts';
 
 /** The limit is small, so that filling and copying are cheap, but the fixed cost of a partition must stay negligible. */
 const LIMIT_BYTES_MIN = 4 * 2 ** 20;
@@ -14,8 +14,15 @@ const LIMIT_BYTES_PER_PARTITION = 256 * 1024;
 const COPY_BYTES_MIN = 8192;
 const POLL_MS = 100;
 
+/** The protocol version from which a release has a default store. */
+const DEFAULT_STORE_VERSION = 10;
+
 export function settingsOf(story: Story, { defaultSettings }: Source): ClusterSettings {
-  const { layout, partitions, replicas, store, roundTripMs } = story;
+  const { layout, partitions, replicas, roundTripMs, usesDefaults } = story;
+  const lacksDefault = story.store?.isDefault && defaultSettings.own.protocolVersion < DEFAULT_STORE_VERSION;
+  const store = lacksDefault && usesDefaults ? null : story.store;
+  const min = dataNodesOf(layout).length === 2 && !usesDefaults ? 1 : null;
+  const own = { ...defaultSettings.own, min, ...(lacksDefault && store && { storeMergeMs: 'size' as const }) };
   return {
     cluster: 'keyval',
     nodes: layout.length,
@@ -32,7 +39,7 @@ export function settingsOf(story: Story, { defaultSettings }: Source): ClusterSe
     isUpgraded: false,
     isCareful: false,
     expect: 0,
-    clusterMap: defaultSettings,
+    clusterMap: { ...defaultSettings, own, minInSync: min ?? defaultSettings.minInSync },
     network: {
       // Each direction of a link has one to two times this delay.
       quality: { delayMs: roundTripMs / 3, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 },

@@ -1,6 +1,6 @@
 /** Defines a story, which is a cluster's set-up with one or two routine events, and draws one from a seed. */
 import { Prng } from '../../../src/base/prng.ts';
-import type { StoreChoice } from '../../../src/cluster/map-store.ts';
+import { DEFAULT_STORE, type StoreOptions } from '../../../src/testing/store/machine-store.ts';
 
 /** In a layout, this character is a witness, `NO_ZONE` is a data node without a zone, and any other names a zone. */
 export const WITNESS = 'W';
@@ -22,7 +22,7 @@ export interface Story {
   readonly layout: string;
   readonly replicas: number;
   readonly partitions: number;
-  readonly store: StoreChoice | null;
+  readonly store: StoreOptions | null;
   readonly eviction: 'none' | 'lru' | 'ttl';
   /** The percentage of its limit that the fullest node uses. A full cache is filled until it evicts keys. */
   readonly memory: number | 'full';
@@ -32,6 +32,11 @@ export interface Story {
   readonly events: readonly StoryEvent[];
   /** The prefixes between which the values are divided. By default, their keys start with a hash tag. */
   readonly prefixes?: readonly string[];
+  /**
+   * True if each release runs with its own defaults. Otherwise a release without the default store gets an equivalent
+   * named one, and a cluster of two data nodes has `--min 1`, as in the manual.
+   */
+  readonly usesDefaults?: boolean | undefined;
 }
 
 export type Weighted<T> = readonly (readonly [choice: T, weight: number])[];
@@ -67,8 +72,9 @@ const PARTITIONS: Readonly<Record<'moving' | 'fixed', Weighted<number>>> = {
     [32, 1],
   ],
 };
-const STORES: Weighted<StoreChoice | null> = [
-  [null, 28],
+const STORES: Weighted<StoreOptions | null> = [
+  [null, 6],
+  [DEFAULT_STORE, 22],
   [{ kind: 'local', mode: 'behind' }, 2],
   [{ kind: 'local', mode: 'through' }, 1],
   [{ kind: 'shared', mode: 'behind' }, 1],
@@ -205,7 +211,7 @@ export function describeStory(story: Story): string {
     `partitions=${partitions}`,
     memory === 'full' ? 'full' : `${memory} % full`,
     ...(eviction === 'none' ? [] : [`eviction=${eviction}`]),
-    ...(store === null ? [] : [`${store.kind} store (${store.mode})`]),
+    ...(store === null ? ['no store'] : [store.isDefault ? 'default store' : `${store.kind} store (${store.mode})`]),
     ...(unequal === null ? [] : [`limit of n${unequal.node + 1} × ${unequal.factor}`]),
     `round trip ${roundTripMs} ms`,
   ];
