@@ -10,13 +10,13 @@ x-node: &node
   # time lets it save any unflushed writes to a local rescue file.
   stop_grace_period: 120s
   # The default --max-memory is the largest whose process fits into the container, here 512 MiB. It also suits a cache.
-  # For a cache, also set KEYVAL_EVICTION: lru in the environment.
+  # For a pure cache, also set KEYVAL_EVICTION: lru, KEYVAL_STORE: none and KEYVAL_ON_LOSS: empty in the environment.
   mem_limit: 1g
   environment:
     KEYVAL_PEERS: keyval-1,keyval-2,keyval-3
     KEYVAL_LISTEN: 0.0.0.0
     KEYVAL_SECRET_FILE: /secrets/secret
-    # The store lets the cluster resume by itself after a restart of all containers.
+    # Every write is in this file before it is acknowledged. The volume needs space for three times the data.
     KEYVAL_STORE: sqlite:/data/keys.sqlite
     # This saves most disk writes in a new cluster. Use 30s if you read the store with SQL.
     KEYVAL_STORE_MERGE: size

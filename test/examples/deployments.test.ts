@@ -3,12 +3,15 @@ import test from 'ava';
 import { codeBlocks, readText } from '../helpers/manual.ts';
 import { composeServices, imageEnvironment, podSettings, statefulSet } from './support/container-files.ts';
 
-test('every deployment example configures a durable store that merges by size', (t) => {
+test('every deployment example uses the default store in a state directory, or names a store that merges by size', (t) => {
   const commands = ['README.md', 'docs/operations/production.md', 'docs/operations/cluster.md']
     .flatMap((page) => codeBlocks(page))
     .filter(({ code }) => /^keyval-node --peers|"peers":/m.test(code));
   t.is(commands.length, 3);
-  for (const { code } of commands) t.regex(code, /--store .*--store-merge size|"store":.*"store-merge": "size"/s);
+  for (const { code } of commands) {
+    t.regex(code, /--data \/var\/lib\/keyval\/|"data": "\/var\/lib\/keyval\//);
+    t.notRegex(code, /store/);
+  }
   t.regex(JSON.parse(readText('tools/package/debian/node.json')).store, /^sqlite:\/var\/lib\/keyval\//);
   t.is(JSON.parse(readText('tools/package/debian/node.json'))['store-merge'], 'size');
   const containers = composeServices().map(([, { environment }]) => environment);

@@ -118,7 +118,7 @@ needs('curl', 'openssl', 'redis-tools').serial(
         // All three addresses belong to this machine, so each node must be given its own.
         const options = shellOptions(data, { KEYVAL_LISTEN: host, KEYVAL_PORT_NUMBER: `${TLS_PORT}` });
         await startScript(t, start.replace('/etc/keyval', etc), options);
-        for (const name of ['state', 'keys.sqlite']) t.true(existsSync(join(data, name)), name);
+        t.true(existsSync(join(data, 'state', 'keys.db')));
       }),
     );
 

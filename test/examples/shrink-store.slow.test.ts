@@ -50,7 +50,7 @@ for (const mode of STORE_MODES) {
     t.is(expected.length, KEYS / 100);
     const vacuumAndStart = async (): Promise<number> => {
       const { ino, uid, gid, mode: permissions } = statSync(file);
-      execFileSync('sh', ['-c', COMMAND.replace('/var/lib/keyval/keys.db', '"$0"'), file]);
+      execFileSync('sh', ['-c', COMMAND.replace('/var/lib/keyval/state/keys.db', '"$0"'), file]);
       const after = statSync(file);
       t.like(after, { ino, uid, gid, mode: permissions });
       await node.start();
