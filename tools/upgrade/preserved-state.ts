@@ -2,9 +2,11 @@
  * Creates state that must survive a rolling upgrade, and verifies it afterwards: keys, TTLs, held locks and waiting
  * lock requests.
  */
+import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, Lock } from '../../src/index.ts';
 import { type Check, expectNone } from '../chaos/check.ts';
 import type { Login } from '../chaos/client.ts';
+import { runLoops } from '../load.ts';
 import { library, type Version } from './versions.ts';
 
 const KEYS = 300;
@@ -14,6 +16,8 @@ const KEYS = 300;
 const LONG_MS = 3_600_000;
 const SHORT_MS = 4000;
 const TIMEOUT_MS = 20_000;
+const BULK_VALUE_BYTES = 16_384;
+const BULK_LOOPS = 64;
 
 /** A lock that is held by a client of one version (released or current) while a client of the other waits for it. */
 interface HeldLock {
@@ -24,14 +28,16 @@ interface HeldLock {
 }
 
 interface PreservedState extends AsyncDisposable {
-  check(): Promise<Check[]>;
+  /** Verifies and releases the locks. */
+  checkLocks(): Promise<Check>;
+  checkKeys(): Promise<Check>;
 }
 
 /** Writes the keys and acquires the locks, half with the released client library and half with the current one. */
 export async function createPreservedState(
   versions: readonly [Version, Version],
   endpoints: readonly string[],
-  login?: Login,
+  { login, bulkBytes }: { readonly login?: Login | undefined; readonly bulkBytes: number },
 ): Promise<PreservedState> {
   await using started = new AsyncDisposableStack();
   const connected = versions.map(async (version) => {
@@ -48,18 +54,25 @@ export async function createPreservedState(
     await client.put(shortKey(index), 'short', { ttlMs: SHORT_MS });
   });
   await Promise.all(puts);
+  const expiry = delay(SHORT_MS);
+  const bulk = { loops: BULK_LOOPS, count: Math.floor(bulkBytes / BULK_VALUE_BYTES) };
+  await runLoops(bulk, (index) => clients[0].put(`bulk:${index}`, bulkValue(index)));
   const held = await Promise.all(versions.map((version, index) => hold(version, clients, index)));
-  const check = async (): Promise<Check[]> => {
+  const checkKeys = async (): Promise<Check> => {
+    await expiry;
     const checked = await Promise.all(clients.map((client) => changedKeys(client, revisions)));
-    const locks = await Promise.all(held.map(checkLock));
-    return [
-      expectNone(`${KEYS} keys and their times to live are kept`, checked.flat()),
-      expectNone('locks are held across it, and go to who waits, once', locks.flat()),
-    ];
+    const found = checked.flat();
+    await runLoops(bulk, async (index) => {
+      if ((await clients[1].get(`bulk:${index}`)) !== bulkValue(index)) found.push(`bulk:${index} is lost or changed`);
+    });
+    return expectNone(`${KEYS + bulk.count} earlier keys retain their values and TTLs`, found);
   };
+  const checkLocks = async (): Promise<Check> =>
+    expectNone('locks stay held, and then pass to their waiters', (await Promise.all(held.map(checkLock))).flat());
   started.move();
   return {
-    check,
+    checkLocks,
+    checkKeys,
     [Symbol.asyncDispose]: async () => void (await Promise.all(clients.map((client) => client.close()))),
   };
 }
@@ -78,6 +91,10 @@ async function changedKeys(client: Client, revisions: ReadonlyMap<string, bigint
 /** Every third key has a TTL. */
 function hasTtl(key: string): boolean {
   return Number(key.split(':')[1]) % 3 === 0;
+}
+
+function bulkValue(index: number): string {
+  return `${index} `.padEnd(BULK_VALUE_BYTES, `${index}`);
 }
 
 function shortKey(index: number): string {

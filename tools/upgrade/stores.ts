@@ -6,13 +6,13 @@
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Client, ClusterSummary } from '../../src/index.ts';
-import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
+import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../src/protocol/limits.ts';
 import { freshToken } from '../chaos/client.ts';
 import { nodeEntry, runKeyval } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import type { LaunchOptions } from '../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
-import { until } from '../until.ts';
+import { poll, until } from '../until.ts';
 import { changedSamples, type Samples, writeSamples } from './sample-keys.ts';
 import { library, present, type Version } from './versions.ts';
 
@@ -124,21 +124,31 @@ export class StoredCluster implements AsyncDisposable {
     return [...found, ...(await this.changedIdentity(reader, isRecovered)), ...this.cluster.complaints];
   }
 
-  /** Lists the changes of the cluster's ID, members and settings, and reports a version that has not risen. */
+  /** Lists the changes of the cluster's ID, members and settings, and reports an unexpected version. */
   async changedIdentity(reader: Version = present, isRecovered: boolean = false): Promise<string[]> {
     await using client = await this.connect(reader);
-    const [before, after] = [this.#identity, await identityOf(client)];
+    const before = this.#identity;
+    const versions = this.#expectedVersions;
+    const hasVersion = ({ clusterVersion }: Identity): boolean => versions.includes(clusterVersion);
+    const after = await poll(() => identityOf(client), hasVersion, { timeoutMs: TIMEOUT_MS, intervalMs: 100 });
     const found: string[] = [];
     const compare = (name: string, expected: unknown, actual: unknown): void => {
       if (!isDeepStrictEqual(expected, actual))
         found.push(`${name} is ${JSON.stringify(actual)}, expected ${JSON.stringify(expected)}`);
     };
-    compare('the cluster version', PROTOCOL_VERSION, after.clusterVersion);
+    if (!hasVersion(after)) found.push(`the cluster version is ${after.clusterVersion}, expected ${versions.join(' or ')}`);
     compare('the cluster ID', before.id, isRecovered ? /^(\w+)~1-/.exec(after.id)?.[1] : after.id);
     if (!isRecovered) compare('the list of members', before.members, after.members);
     for (const [name, value] of Object.entries({ ...ABSENT_SETTINGS, ...before.settings }))
       compare(`the setting ${name}`, value, Reflect.get(after.settings, name));
     return found;
+  }
+
+  /** The version rises unless it is held. A missing node prevents that for as long as it is a member. */
+  get #expectedVersions(): number[] {
+    if (this.#options.env?.KEYVAL_HOLD_VERSION !== undefined) return [PROTOCOL_VERSION_OLDEST];
+    const { up, nodes } = this.cluster;
+    return up.length < nodes.length ? [PROTOCOL_VERSION_OLDEST, PROTOCOL_VERSION] : [PROTOCOL_VERSION];
   }
 
   /** Backs up the running cluster or the first node's store, and lists the keys that `reader` does not restore. */

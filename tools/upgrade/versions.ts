@@ -9,6 +9,7 @@ import { access, mkdtemp, rename, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
+import { PROTOCOL_VERSION_OLDEST } from '../../src/protocol/limits.ts';
 import { nodeEntry, root as presentRoot } from '../cluster/checkout.ts';
 import { precompile } from '../test/precompile.ts';
 
@@ -29,6 +30,8 @@ export const RELEASES: readonly [string, ...string[]] = [
 export const NEWEST_RELEASE: string = RELEASES[0];
 /** The oldest release, which has neither stores nor backups. */
 export const FIRST_BUILD = '204fead';
+/** The variables that hold a cluster at the protocol version of the newest release, so that it can roll back. */
+export const HOLD: Readonly<Record<string, string>> = { KEYVAL_HOLD_VERSION: `${PROTOCOL_VERSION_OLDEST}` };
 
 const PARTS = ['package.json', 'src', 'tools'] as const;
 const run = promisify(execFile);
