@@ -228,10 +228,12 @@ export class ControlPlane {
     const nowMs = ports.clock.monotonicMs();
     if (keeper.clusterId !== '' || nowMs - this.#introducedMs < INTRODUCE_AGAIN_MS) return;
     this.#introducedMs = nowMs;
-    for (const { address, clusterId } of peers.all) {
+    for (const { address, clusterId, protocolVersion } of peers.all) {
       if (clusterId !== this.#joiningClusterId) continue;
+      // A proposer of an older release would propose forever if a member reported a higher version than their link has.
+      const founder = { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) };
       this.send(address, op.JOIN, (frames) => {
-        codec.encodeFounder(frames, clusterId === '' ? self : this.joiner);
+        codec.encodeFounder(frames, clusterId === '' ? founder : this.joiner);
         codec.writeStoreMerge(frames, this.identity.own.storeMergeMs);
       });
     }

@@ -58,6 +58,24 @@ for (const [name, store] of Object.entries({ 'no store': DEFAULT_STORE, SQLite: 
 }
 
 scenario(
+  'S40: a node of the previous release bootstraps a cluster with current nodes, which switches after its upgrade',
+  {
+    store: DEFAULT_STORE,
+    prepare: (c) => {
+      (c.seats[0] as Seat).build = PREVIOUS_BUILD;
+    },
+  },
+  async (t, c) => {
+    const content = await putKeys(c);
+    t.like(c.map, { store: undefined, settings: { clusterVersion: PREVIOUS_BUILD.protocolVersion } });
+    await upgrade(c);
+    await untilThrough(c);
+    await c.killAndStart();
+    t.deepEqual(await c.content(), content);
+  },
+);
+
+scenario(
   'S40: partitions that were never written after the switch load without an operator',
   previousRelease(DEFAULT_STORE),
   async (t, c) => {
