@@ -1,5 +1,6 @@
 /** Redis clients during a rolling upgrade from the newest release. */
 import { join } from 'node:path';
+import type { ExecutionContext } from 'ava';
 import { startNode } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { library, released } from '../../tools/upgrade/versions.ts';
@@ -9,16 +10,23 @@ import { inTurn, redisClient } from './support/clients.ts';
 
 const SCRIPT = "return redis.call('incr', KEYS[1])";
 
-needs('git-history')('Redis clients use keys, locks and scripts beside a released node', async (t) => {
+/** Returns functions that start a released or a current node as the member of a three-node cluster with an index. */
+async function starters(t: ExecutionContext) {
   t.timeout(180_000);
-  await using version = await released();
+  const version = await released();
+  t.teardown(() => version[Symbol.asyncDispose]());
   const [old, port, folder] = [await library(version), await reservePort(), folderFor(t)];
   const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
-  const optionsOf = (at: number) =>
-    ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' }) as const;
-  await using first = await startNode(optionsOf(0));
-  await using second = await startNode(optionsOf(1));
-  await using releasedNode = await old.startNode(optionsOf(2));
+  const starterOf = (start: typeof startNode) => (at: number) =>
+    start({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' });
+  return { startReleased: starterOf(old.startNode), startCurrent: starterOf(startNode) };
+}
+
+needs('git-history')('Redis clients use keys, locks and scripts beside a released node', async (t) => {
+  const { startReleased, startCurrent } = await starters(t);
+  await using first = await startCurrent(0);
+  await using second = await startCurrent(1);
+  await using releasedNode = await startReleased(2);
   await Promise.all([first, second, releasedNode].map((node) => node.ready()));
   const client = await redisClient(t, first.address);
 
@@ -38,15 +46,10 @@ needs('git-history')('Redis clients use keys, locks and scripts beside a release
 needs('git-history')(
   'a subscriber receives each removal once beside released nodes and after their upgrade',
   async (t) => {
-    t.timeout(180_000);
-    await using version = await released();
-    const [old, port, folder] = [await library(version), await reservePort(), folderFor(t)];
-    const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${port}`);
-    const optionsOf = (at: number) =>
-      ({ peers, listen: peers[at] as string, data: join(folder, `${at}`), partitions: 8, logLevel: 'silent' }) as const;
-    await using first = await startNode(optionsOf(0));
-    await using second = await old.startNode(optionsOf(1));
-    await using third = await old.startNode(optionsOf(2));
+    const { startReleased, startCurrent } = await starters(t);
+    await using first = await startCurrent(0);
+    await using second = await startReleased(1);
+    await using third = await startReleased(2);
     await Promise.all([first, second, third].map((node) => node.ready()));
     const events = await redisClient(t, first.address);
     await inTurn(events, 'PSUBSCRIBE __keyevent@0__:*', 'PSUBSCRIBE __keyevent@1__:*');
@@ -64,11 +67,11 @@ needs('git-history')(
 
     await checkEvents('before');
     await second.close();
-    await using newSecond = await startNode(optionsOf(1));
+    await using newSecond = await startCurrent(1);
     await newSecond.ready();
     await checkEvents('during');
     await third.close();
-    await using newThird = await startNode(optionsOf(2));
+    await using newThird = await startCurrent(2);
     await newThird.ready();
     await checkEvents('after');
   },

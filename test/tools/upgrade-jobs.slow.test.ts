@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ExecutionContext } from 'ava';
 import { startNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
@@ -14,35 +15,46 @@ import { PASSWORD, usersText } from '../helpers/users.ts';
 const SECRET = '5b0e7d21c94a48f3a6d1e08c7f2b9354';
 const OWN = ['{app}/'];
 const ITEMS = ['a', 'b', 'c', 'd', 'e', 'f'];
+const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000, leaseMs: 60_000 };
+
+async function releasedLibrary(t: ExecutionContext) {
+  t.timeout(180_000);
+  const version = await released();
+  t.teardown(() => version[Symbol.asyncDispose]());
+  return await library(version);
+}
+
+/** Returns the options of nodes that require TLS and a login, and those of a client of their restricted user. */
+function restrictedAccess(t: ExecutionContext) {
+  const certificates = new Certificates();
+  t.teardown(() => certificates[Symbol.dispose]());
+  const users = join(certificates.folder, 'users.json');
+  writeFileSync(users, usersText([{ name: 'app', read: OWN, write: OWN, lock: OWN }]));
+  return {
+    options: {
+      ...certificates.options,
+      logLevel: 'silent',
+      data: 'none',
+      partitions: 4,
+      secret: SECRET,
+      users,
+    } as const,
+    login: { ...PATIENT, tls: { caFile: certificates.authority.cert }, user: 'app', password: PASSWORD },
+  };
+}
 
 needs('git-history')(
   'schedule, cached, distribute and maxHoldMs work for a restricted user over TLS while a mixed-version cluster loses its new node',
   async (t) => {
-    t.timeout(180_000);
-    await using version = await released();
-    using certificates = new Certificates();
-    const old = await library(version);
-    const users = join(certificates.folder, 'users.json');
-    writeFileSync(users, usersText([{ name: 'app', read: OWN, write: OWN, lock: OWN }]));
+    const old = await releasedLibrary(t);
+    const { options, login } = restrictedAccess(t);
     const port = await reservePort();
     const peers = [0, 1, 2].map((offset) => `127.0.0.1:${port + offset}`);
-    const options = { logLevel: 'silent', data: 'none', new: true, partitions: 4, secret: SECRET, peers } as const;
     const nodes = await Promise.all(
-      peers.map((listen, index) =>
-        (index === 0 ? startNode : old.startNode)({ ...options, ...certificates.options, users, listen }),
-      ),
+      peers.map((listen, index) => (index === 0 ? startNode : old.startNode)({ ...options, new: true, peers, listen })),
     );
     t.teardown(async () => void (await Promise.all(nodes.map((node) => node.close()))));
     await Promise.all(nodes.map((node) => node.ready()));
-    const tls = { caFile: certificates.authority.cert };
-    const login = {
-      timeoutMs: 30_000,
-      connectTimeoutMs: 30_000,
-      leaseMs: 60_000,
-      tls,
-      user: 'app',
-      password: PASSWORD,
-    };
     await using oldClient = await old.connect(peers, login);
     await using first = await connect(peers, login);
     await using second = await connect(peers, login);
@@ -95,15 +107,12 @@ needs('git-history')(
 needs('git-history')(
   'released clients share items with new ones, take over their failing items, and hide their keys from listings',
   async (t) => {
-    t.timeout(180_000);
-    await using version = await released();
-    const old = await library(version);
+    const old = await releasedLibrary(t);
     const listen = `127.0.0.1:${await reservePort()}`;
     await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });
     await node.ready();
-    const patient = { timeoutMs: 30_000, connectTimeoutMs: 30_000, leaseMs: 60_000 };
-    await using oldClient = await old.connect([listen], patient);
-    await using newClient = await connect([listen], patient);
+    await using oldClient = await old.connect([listen], PATIENT);
+    await using newClient = await connect([listen], PATIENT);
     const owners = new Map<string, string>();
     let failures = 0;
     const start = (kv: typeof newClient, name: string): (() => Promise<unknown>) => {
@@ -152,25 +161,11 @@ needs('git-history')(
 needs('git-history')(
   'released clients share 60 schedules with new ones, and take over from a drain, for a restricted user over TLS',
   async (t) => {
-    t.timeout(180_000);
-    await using version = await released();
-    using certificates = new Certificates();
-    const old = await library(version);
-    const users = join(certificates.folder, 'users.json');
-    writeFileSync(users, usersText([{ name: 'app', read: OWN, write: OWN, lock: OWN }]));
+    const old = await releasedLibrary(t);
+    const { options, login } = restrictedAccess(t);
     const listen = `127.0.0.1:${await reservePort()}`;
-    const options = { logLevel: 'silent', data: 'none', partitions: 4, secret: SECRET, users, listen } as const;
-    await using node = await old.startNode({ ...options, ...certificates.options });
+    await using node = await old.startNode({ ...options, listen });
     await node.ready();
-    const tls = { caFile: certificates.authority.cert };
-    const login = {
-      timeoutMs: 30_000,
-      connectTimeoutMs: 30_000,
-      leaseMs: 60_000,
-      tls,
-      user: 'app',
-      password: PASSWORD,
-    };
     await using oldClient = await old.connect([listen], login);
     await using newClient = await connect([listen], login);
     const names = Array.from({ length: 60 }, (_, index) => `{app}/job-${index}`);
@@ -207,9 +202,7 @@ needs('git-history')(
 );
 
 needs('git-history')('a released client retries a run that has outlasted the drain of a new client', async (t) => {
-  t.timeout(180_000);
-  await using version = await released();
-  const old = await library(version);
+  const old = await releasedLibrary(t);
   const listen = `127.0.0.1:${await reservePort()}`;
   await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });
   await node.ready();
@@ -231,9 +224,7 @@ needs('git-history')('a released client retries a run that has outlasted the dra
 needs('git-history')(
   'a new client without a watch for a schedule obeys an operator with a released client',
   async (t) => {
-    t.timeout(180_000);
-    await using version = await released();
-    const old = await library(version);
+    const old = await releasedLibrary(t);
     const listen = `127.0.0.1:${await reservePort()}`;
     await using node = await startNode({ logLevel: 'silent', data: 'none', partitions: 1, listen });
     await node.ready();

@@ -25,7 +25,7 @@ export const PLAN_NAMES = [
 
 export const PLANS: Readonly<Record<(typeof PLAN_NAMES)[number], Plan>> = {
   'no-store': { from: 'released', endsDurable: true, play: rollBackAndUpgrade },
-  sqlite: { from: 'released', store: 'sqlite', endsDurable: true, play: rollBackAndUpgrade },
+  sqlite: { from: 'released', store: 'sqlite', runsCommands: true, endsDurable: true, play: rollBackAndUpgrade },
   postgres: { from: 'released', store: 'postgres', endsDurable: true, play: rollBackAndUpgrade },
   'unsuitable-disks': { from: 'released', mounts: true, endsDurable: true, play: upgradeOnUnsuitableDisks },
   'disk-fills-up': { from: 'released', mounts: true, endsDurable: true, play: upgradeWhileDiskFillsUp },

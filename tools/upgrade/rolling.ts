@@ -1,7 +1,7 @@
 /**
  * Restarts three nodes one at a time in other versions or with other stores, under load from the clients of a release
- * and of the current code, and from the release's `keyval` command. The clients' histories are checked as in
- * `npm run chaos`. plans.ts lists the sequences of restarts.
+ * and of the current code. The clients' histories are checked as in `npm run chaos`.
+ * plans.ts lists the sequences of restarts.
  */
 
 import { join } from 'node:path';
@@ -57,6 +57,8 @@ export interface Plan {
   readonly endsDurable: boolean;
   /** If true, the plan mounts file systems, so the process needs a private mount namespace. */
   readonly mounts?: boolean;
+  /** If true, the released `keyval` command runs throughout, which takes much CPU time. */
+  readonly runsCommands?: boolean;
   /** @throws Error if the cluster does not reach a state that the plan expects */
   play(operator: Operator): Promise<void>;
 }
@@ -74,8 +76,6 @@ export class Operator {
   readonly resources: AsyncDisposableStack;
   readonly released: Version;
   readonly options: RollingOptions;
-  /** The results of the released `keyval` command, which runs during each rolling restart. */
-  readonly commands: Awaited<ReturnType<typeof runCommands>> = [];
   readonly #scene: Scene;
   readonly #args = new Map<ClusterNode, readonly string[]>();
 
@@ -90,13 +90,8 @@ export class Operator {
     return this.#scene.cluster.nodes;
   }
 
-  /** Restarts one node after another, while the released `keyval` command runs. */
   async restartAll(version: Version, restart: Restart = {}): Promise<void> {
-    const secretFile = join(this.options.folder, 'secret');
-    const variables = { KEYVAL_ENDPOINTS: this.#scene.endpoints.join(), KEYVAL_SECRET_FILE: secretFile };
-    const commands = runCommands(this.released, variables);
     for (const node of this.nodes) await this.restart(node, version, restart);
-    this.commands.push(...(await commands));
   }
 
   /** Stops a node gracefully, starts it in `version`, and waits until all replicas are in sync. */
@@ -127,7 +122,9 @@ export class Operator {
     const read = async (): Promise<NodeStatus[]> =>
       (await this.#scene.client.status()).nodes.filter((status) => status.state === 'up');
     const isReached = (statuses: NodeStatus[]): boolean =>
-      this.nodes.every((node) => statuses.some((status) => status.endpoint === node.address && condition(status, node)));
+      this.nodes.every((node) =>
+        statuses.some((status) => status.endpoint === node.address && condition(status, node)),
+      );
     const statuses = await poll(read, isReached, WAIT);
     const found = statuses.map(({ endpoint, store, notDurableBecause }) => ({ endpoint, store, notDurableBecause }));
     if (!isReached(statuses)) throw new Error(`timed out waiting until ${goal}: ${JSON.stringify(found)}`);
@@ -177,8 +174,23 @@ export async function playPlan(plan: Plan, released: Version, options: RollingOp
   await Promise.all(loads.map((load) => load.begin()));
 
   const operator = new Operator(scene, released, options, resources);
-  await plan.play(operator);
-  if (plan.endsDurable) await operator.until('every node is in through mode', ({ store }) => store?.mode === 'through');
+  let isPlaying = true;
+  const play = async (): Promise<void> => {
+    await plan.play(operator);
+    if (plan.endsDurable)
+      await operator.until('every node is in through mode', ({ store }) => store?.mode === 'through');
+  };
+  const repeatCommands = async (): Promise<Check> => {
+    const variables = { KEYVAL_ENDPOINTS: endpoints.join(), KEYVAL_SECRET_FILE: join(folder, 'secret') };
+    const results = [];
+    while (isPlaying) results.push(...(await runCommands(released, variables)));
+    const failures = results.flatMap(({ failures }) => failures);
+    return expectNone(`${results.length} runs of the released keyval command: none failed`, failures);
+  };
+  const [, ...commands] = await Promise.all([
+    play().finally(() => (isPlaying = false)),
+    ...(plan.runsCommands ? [repeatCommands()] : []),
+  ]);
 
   const complaints = await programs.end(END_MS_MAX);
   const ends = await Promise.all(loads.map(pause));
@@ -186,16 +198,12 @@ export async function playPlan(plan: Plan, released: Version, options: RollingOp
   const last = await readLast(scene.client, HOT_KEYS);
   const locks = await judgeLocks(programs.journals, last, join(folder, 'locks.ndjson'));
   const granted = [...locks.grants.values()].flat().length;
-  const { commands } = operator;
   return [
     await preserved.checkLocks(),
     expectNoFailedRequest(ends),
     await expectLinearizable('all histories are linearizable, and nothing acknowledged is lost', ends),
     expectNoneAmong(granted, `${rounded(granted)} locks were granted, none twice`, lockFailures(locks)),
-    expectNone(
-      `${commands.length} runs of the released keyval command: none failed`,
-      commands.flatMap(({ failures }) => failures),
-    ),
+    ...commands,
     ...(plan.endsDurable ? [await killUnderLoad(operator, loads)] : []),
     await preserved.checkKeys(),
     expectNone('no complaint of a node or a program', [...complaints, ...scene.cluster.complaints]),

@@ -136,7 +136,8 @@ export class StoredCluster implements AsyncDisposable {
       if (!isDeepStrictEqual(expected, actual))
         found.push(`${name} is ${JSON.stringify(actual)}, expected ${JSON.stringify(expected)}`);
     };
-    if (!hasVersion(after)) found.push(`the cluster version is ${after.clusterVersion}, expected ${versions.join(' or ')}`);
+    if (!hasVersion(after))
+      found.push(`the cluster version is ${after.clusterVersion}, expected ${versions.join(' or ')}`);
     compare('the cluster ID', before.id, isRecovered ? /^(\w+)~1-/.exec(after.id)?.[1] : after.id);
     if (!isRecovered) compare('the list of members', before.members, after.members);
     for (const [name, value] of Object.entries({ ...ABSENT_SETTINGS, ...before.settings }))
