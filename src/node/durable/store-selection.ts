@@ -133,6 +133,8 @@ export class StoreSelection {
     const { agreement } = this.#context;
     if (agreement.awaitsInitialMembers || agreement.memberWithStore() !== null) return true;
     if (this.#default === null) return this.#wanted !== null;
+    // A single node that first rejected the store restarts its partitions empty, which would prevent the adoption.
+    if (this.#wanted?.session.store.mayAdopt) return true;
     const { partitions, settings } = this.#clusterMap;
     const hasNeverRestarted = partitions[partition]?.firstEpoch === settings.foundedAtSeconds;
     return settings.isBornDurable === true && hasNeverRestarted && agreement.memberWithoutSqlite() === null;

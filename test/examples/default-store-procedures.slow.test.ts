@@ -1,0 +1,45 @@
+/** Follows the procedures of docs/operations/store.md that put existing SQLite files into a state directory. */
+import { copyFileSync, mkdirSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { type Client, type NodeOptions, startNode } from '../../src/index.ts';
+import { freeAddresses } from '../../tools/cluster/addresses.ts';
+import { folderFor } from '../helpers/notes.ts';
+
+// Port 0 would imply no store.
+const [listen = ''] = await freeAddresses(1, 17_391);
+const start = (options: NodeOptions) => startNode({ listen, partitions: 1, logLevel: 'silent', ...options });
+
+async function run<T>(options: NodeOptions, work: (kv: Client) => Promise<T>): Promise<T> {
+  await using node = await start(options);
+  await node.ready();
+  await using kv = await node.client({ timeoutMs: 60_000 });
+  return await work(kv);
+}
+
+function copyStore(from: string, to: string): void {
+  for (const name of readdirSync(from).filter((one) => one.startsWith('keys.db')))
+    copyFileSync(join(from, name), join(to, name));
+}
+
+test.serial('a single node adopts a default store with the ID from the error of its first start', async (t) => {
+  const folder = folderFor(t);
+  const [moved, data] = [join(folder, 'moved'), join(folder, 'state')];
+  await run({ data: moved }, (kv) => kv.put('a', 'kept'));
+  mkdirSync(data);
+  copyStore(moved, data);
+  const rejected = await start({ data });
+  const { message } = await rejected.failed;
+  await rejected.close();
+  const [, storeAdopt = ''] = /--store-adopt (\w+)/.exec(message) ?? [];
+  t.is(await run({ data, storeAdopt }, (kv) => kv.get('a')), 'kept');
+});
+
+test.serial('a single node retains its keys when it moves from a named file to the default store', async (t) => {
+  const folder = folderFor(t);
+  const data = join(folder, 'state');
+  await run({ data, store: `sqlite:${join(folder, 'keys.db')}` }, (kv) => kv.put('a', 'kept'));
+  copyStore(folder, data);
+  await run({ data, store: `sqlite:${join(data, 'keys.db')}` }, (kv) => kv.put('b', 'added'));
+  t.deepEqual(await run({ data }, (kv) => Promise.all([kv.get('a'), kv.get('b')])), ['kept', 'added']);
+});
