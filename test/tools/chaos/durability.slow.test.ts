@@ -1,7 +1,27 @@
 /** Kills all nodes of a real cluster under load, and checks what the store has retained. */
 import test from 'ava';
 import { crashes, faultOf } from '../../../tools/chaos/durability/crashes.ts';
+import { DEFAULT_SETUP } from '../../../tools/chaos/durability/filling.ts';
 import { needs } from '../../helpers/needs.ts';
+
+for (const nodes of [3, 1]) {
+  test.serial(
+    `with default options, a cluster of ${nodes} resumes after kills of all nodes with every acknowledged write`,
+    async (t) => {
+      t.timeout(240_000);
+      const { rounds, faults } = await crashes({
+        ...DEFAULT_SETUP,
+        nodes,
+        keys: 1024,
+        rounds: 2,
+        seconds: 0.3,
+        port: 25_950,
+      });
+      t.deepEqual(faults, []);
+      t.true(rounds.every(({ answered, lost }) => answered > 0 && lost === 0));
+    },
+  );
+}
 
 for (const [store, mode] of [
   ['sqlite', 'behind'],

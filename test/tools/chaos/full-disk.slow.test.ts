@@ -5,7 +5,7 @@ import { root } from '../../../tools/cluster/checkout.ts';
 import { needs } from '../../helpers/needs.ts';
 
 needs('user-namespaces', 'ip')(
-  'nodes on full disks fail over, restart and lose no lock or write, in both store modes',
+  'on full disks, nodes reject durable writes clearly, grant locks, fail over, and resume without loss when there is space',
   async (t) => {
     t.timeout(400_000);
     const args = ['tools/chaos/chaos.ts', 'full-disk', '--seconds', '1', '--lease-ms', '60000'];

@@ -9,11 +9,12 @@ import type { StoreMerge } from '../../../src/base/merge-delay.ts';
 import type { Client, ConnectOptions } from '../../../src/index.ts';
 import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index.ts';
 import type { ProcessCluster } from '../../cluster/cluster.ts';
-import { type StoreSetup, TestStore } from '../../cluster/store.ts';
+import { TestStore } from '../../cluster/store.ts';
 import { forEachItem, startLoops } from '../../load.ts';
 import { until } from '../../until.ts';
-import { checkPartitions, type Partitioning } from '../one-partition.ts';
+import { checkPartitions } from '../one-partition.ts';
 import {
+  type ClusterSetup,
   FILL_LOOPS,
   fill,
   keyOf,
@@ -32,11 +33,10 @@ const MERGE_CYCLE: readonly StoreMerge[] = ['size', 1000, 'size', 0, 30_000];
 const CHANGES_PER_ROUND = 3;
 export const PATIENT: ConnectOptions = { timeoutMs: 120_000, connectTimeoutMs: 60_000 };
 
-export interface CrashOptions extends StoreSetup, Partitioning {
+export interface CrashOptions extends ClusterSetup {
   readonly keys: number;
   readonly rounds: number;
   readonly seconds: number;
-  readonly port: number;
   /** True to change `store-merge` under load in every round. */
   readonly changesMerge?: boolean;
 }
@@ -79,7 +79,7 @@ export const nowMs = (): number => performance.timeOrigin + performance.now();
 
 export async function crashes(options: CrashOptions): Promise<CrashReport> {
   await using store = await TestStore.prepare(options, { syncs: true });
-  await using cluster = await startStoredCluster(store, options.port, options);
+  await using cluster = await startStoredCluster(store, options);
   let kv = await cluster.connect(PATIENT);
   checkPartitions(kv, options);
   await fill(kv, options.keys);

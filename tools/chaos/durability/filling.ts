@@ -3,7 +3,7 @@
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
 import { type ProcessCluster, startBuiltCluster } from '../../cluster/cluster.ts';
-import type { TestStore } from '../../cluster/store.ts';
+import type { StoreSetup, TestStore } from '../../cluster/store.ts';
 import { runLoops } from '../../load.ts';
 import { until } from '../../until.ts';
 import { type Partitioning, partitionArgs } from '../one-partition.ts';
@@ -23,13 +23,28 @@ interface LoadLine {
   readonly rescueFiles: readonly string[];
 }
 
-/** Starts three nodes that persist their data in `store`. They listen on `port` or the next free port. */
-export function startStoredCluster(
-  store: TestStore,
-  port: number,
-  partitioning: Partitioning,
-): Promise<ProcessCluster> {
-  return startBuiltCluster({ port, hasState: true, args: partitionArgs(partitioning), ownArgs: store.argsOf });
+export interface ClusterSetup extends StoreSetup, Partitioning {
+  /** The first port to try. */
+  readonly port: number;
+  /** The number of nodes. The default is 3. */
+  readonly nodes?: number;
+  /** If true, the nodes get neither store options nor `--new`. */
+  readonly usesDefaults?: boolean;
+}
+
+/** The store of a node without store options. */
+export const DEFAULT_SETUP = { store: 'sqlite', mode: 'through', mergeBySize: true, usesDefaults: true } as const;
+
+/** Returns the options that put the default store into `mode`. */
+export function defaultStoreArgs(mode: StoreSetup['mode']): string[] {
+  return mode === DEFAULT_SETUP.mode ? [] : ['--store-mode', mode];
+}
+
+/** Starts nodes that persist their data in `store`. */
+export function startStoredCluster(store: TestStore, setup: ClusterSetup): Promise<ProcessCluster> {
+  const { port, nodes = 3, usesDefaults } = setup;
+  const settings = usesDefaults ? { isNew: false } : { ownArgs: store.argsOf };
+  return startBuiltCluster({ port, nodes, hasState: true, args: partitionArgs(setup), ...settings });
 }
 
 /** Waits until the nodes have logged that every partition is loaded from the store, and returns those log lines. */

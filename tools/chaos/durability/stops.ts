@@ -8,10 +8,10 @@ import { setTimeout } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { ProcessCluster } from '../../cluster/cluster.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
-import { type StoreSetup, TestStore } from '../../cluster/store.ts';
+import { TestStore } from '../../cluster/store.ts';
 import { startLoops } from '../../load.ts';
 import { until } from '../../until.ts';
-import { checkPartitions, type Partitioning } from '../one-partition.ts';
+import { checkPartitions } from '../one-partition.ts';
 import {
   faultOf,
   isAnswered,
@@ -23,7 +23,7 @@ import {
   type Write,
   writeRandomKey,
 } from './crashes.ts';
-import { fill, keyOf, loadsOf, STOP_GRACE_MS, startStoredCluster, untilStored } from './filling.ts';
+import { type ClusterSetup, fill, keyOf, loadsOf, STOP_GRACE_MS, startStoredCluster, untilStored } from './filling.ts';
 
 const KEYS = 2048;
 const LOOPS = 16;
@@ -33,12 +33,11 @@ const LOAD_MS = 700;
 /** The longest delay between stopping two nodes. Delays are log-uniform, so both very short and long ones occur. */
 const GAP_MS_MAX = 3000;
 
-export interface StopOptions extends StoreSetup, Partitioning {
+export interface StopOptions extends ClusterSetup {
   readonly rounds: number;
   readonly seed: number;
   /** Whether the first node to go down gets SIGKILL instead of SIGTERM. The other two nodes still hold every write. */
   readonly killFirst: boolean;
-  readonly port: number;
 }
 
 export interface StopRound {
@@ -59,7 +58,7 @@ export interface StopRound {
 export async function stops(options: StopOptions, onRound?: (round: StopRound) => void): Promise<StopRound[]> {
   const random = new Prng(options.seed);
   await using store = await TestStore.prepare(options, { syncs: true });
-  await using cluster = await startStoredCluster(store, options.port, options);
+  await using cluster = await startStoredCluster(store, options);
   let kv = await cluster.connect(PATIENT);
   checkPartitions(kv, options);
   await fill(kv, KEYS);

@@ -1,9 +1,9 @@
 /**
- * Runs one cluster through a period of full disks. Each node has its state directory, its SQLite store and its log on a
+ * Runs one cluster through a period of full disks. Each node has its state directory, its default store and its log on a
  * small disk of its own. A failed check throws, because each step depends on the previous one.
  */
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, rmSync, symlinkSync } from 'node:fs';
+import { readdirSync, rmSync, symlinkSync } from 'node:fs';
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -15,8 +15,9 @@ import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
 import { startLoops } from '../../load.ts';
 import { until } from '../../until.ts';
-import { untilStored, valueFor } from '../durability/filling.ts';
-import { SmallDisk } from './small-disk.ts';
+import { DEADLINE_MS } from '../client.ts';
+import { defaultStoreArgs, untilStored, valueFor } from '../durability/filling.ts';
+import { exhaustStoreFiles, SmallDisk } from './small-disk.ts';
 
 export const FAULTS = ['failover', 'restart', 'no-reserve'] as const;
 const LOCKS = 32;
@@ -25,6 +26,7 @@ const PAUSE_MS = 80;
 const TIMEOUT_MS = 120_000;
 /** The time that the nodes get to start, or to stall, while their disks are full. */
 const SETTLE_MS = 10_000;
+const FULL_DISK_ERROR = { message: /disk is full\); free some space/ };
 
 export interface TrialOptions {
   readonly mode: StoreSetup['mode'];
@@ -41,14 +43,10 @@ export async function runTrial(options: TrialOptions): Promise<string> {
   await using folder = await mkdtempDisposable(join(tmpdir(), 'keyval-full-disk-'));
   using mounts = new DisposableStack();
   await using store = await TestStore.prepare({ store: 'sqlite', mode });
-  const settings = { addresses, entry, folder: folder.path, hasState: true, ownArgs: store.argsOf };
+  const settings = { addresses, entry, folder: folder.path, hasState: true, args: defaultStoreArgs(mode) };
   await using cluster = new ProcessCluster(settings);
-  const disks = cluster.nodes.map(({ directory }) => mounts.use(new SmallDisk(`${directory}-disk`)));
-  for (const { directory, logFile } of cluster.nodes) {
-    mkdirSync(`${directory}-disk/data`);
-    symlinkSync(`${directory}-disk/data`, directory);
-    symlinkSync(`${directory}-disk/log`, logFile);
-  }
+  const disks = cluster.nodes.map((node) => mounts.use(new SmallDisk(node)));
+  for (const [index, { path }] of disks.entries()) symlinkSync(join(path, 'log'), cluster.node(index).logFile);
   await cluster.start();
   try {
     return await fillAndFree(cluster, store, disks, options);
@@ -79,8 +77,13 @@ async function fillAndFree(
   if (fault === 'no-reserve') cluster.nodes.forEach(deleteReserve);
   for (const disk of disks) disk.fill();
   const before = writes.acknowledged.length;
+  const reported = waitFor('every node reports its full disk and its failing store', () =>
+    allReport(cluster, kv, true),
+  );
+  await exhaustStoreFiles(kv, reported);
   await cluster.whileServing(setTimeout(seconds * 500));
-  await waitFor('every node reports its full disk and its failing store', () => allReport(cluster, kv, true));
+  if (mode === 'through')
+    await assert.rejects(kv.put('rejected', 'value', { timeoutMs: DEADLINE_MS }), FULL_DISK_ERROR);
   if (fault === 'restart') {
     await cluster.stop(TIMEOUT_MS);
     cluster.launch();
@@ -102,6 +105,8 @@ async function fillAndFree(
     if (mode === 'behind') assert.equal(writes.failed.length, 0, `writes failed: ${writes.failed[0]}`);
   }
   await untilStored(kv);
+  // Plain SQL reads only the rows that have been merged.
+  await kv.admin().changeSettings({ storeMergeMs: 0 });
   await waitFor('every SQLite file has every acknowledged write', async () =>
     (await store.rows(cluster))
       .map((rows) => new Set(rows))

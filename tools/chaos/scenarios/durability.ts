@@ -4,32 +4,34 @@ import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../../cluster/store.t
 import { spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, flag, integer, someOf, type Tool, usage } from '../../options.ts';
 import { type CrashOptions, crashes } from '../durability/crashes.ts';
+import { DEFAULT_SETUP } from '../durability/filling.ts';
 import { type StopOptions, type StopRound, stopFailures, stops } from '../durability/stops.ts';
 import { ONE_PARTITION_HELP, titleWith } from '../one-partition.ts';
 import type { Outcome } from '../report.ts';
 
+const STORES = ['default', ...STORE_KINDS] as const;
 const MERGES = ['timed', 'size', 'changing'] as const;
 
-interface Options
-  extends Omit<CrashOptions, keyof StoreSetup | 'changesMerge'>,
-    Pick<StopOptions, 'seed' | 'killFirst'> {
-  readonly stores: readonly StoreSetup['store'][];
+interface Options extends Omit<CrashOptions, keyof Setup | 'nodes'>, Pick<StopOptions, 'seed' | 'killFirst'> {
+  readonly nodes: number;
+  readonly stores: readonly (typeof STORES)[number][];
   readonly modes: readonly StoreSetup['mode'][];
   readonly merges: readonly (typeof MERGES)[number][];
   readonly stops: boolean;
   readonly onePartition: boolean;
 }
 
-type Setup = StoreSetup & Pick<CrashOptions, 'changesMerge'>;
+type Setup = StoreSetup & Pick<CrashOptions, 'changesMerge' | 'usesDefaults'>;
 type Result = Omit<Outcome, 'title'>;
 
 export const durabilityTool: Tool<Options> = {
   name: 'chaos -- durability',
-  about: 'Kills three nodes under load, restarts them from their durable store, and checks the data.',
+  about: 'Kills all nodes under load, restarts them from their durable store, and checks the data.',
   options: {
-    stores: someOf('stores to test', STORE_KINDS),
+    stores: someOf('stores to test; default passes no store option, so it ignores --modes and --merges', STORES),
     modes: someOf('store modes to test', STORE_MODES),
     merges: someOf('merge policies of SQLite; changing switches store-merge under load, and --stops omits it', MERGES),
+    nodes: integer('number of nodes', 3, 1, 3),
     keys: integer('number of keys in the cluster', 1_000_000, 64),
     onePartition: flag(ONE_PARTITION_HELP),
     rounds: integer('number of kills or stops', 20),
@@ -46,6 +48,7 @@ export const durabilityTool: Tool<Options> = {
 export async function runDurability(options: Options): Promise<Outcome> {
   const setups = setupsOf(options);
   if (setups.length === 0) throw usage('--stops does not change store-merge; use --merges timed or size');
+  if (options.killFirst && options.nodes < 3) throw usage(`--kill-first needs 3 nodes, got ${options.nodes}`);
   const title = options.stops ? 'graceful stops of all nodes' : `durable stores with ${options.keys} keys`;
   const results: Result[] = [];
   if (options.stops) {
@@ -66,12 +69,16 @@ function setupsOf({ stores, modes, merges, stops }: Options): Setup[] {
   const policies = merges
     .map((merge) => ({ mergeBySize: merge === 'size', changesMerge: merge === 'changing' }))
     .filter(({ changesMerge }) => !(stops && changesMerge));
-  return stores.flatMap((store) =>
-    modes.flatMap((mode) => (store === 'sqlite' ? policies : [{}]).map((policy) => ({ store, mode, ...policy }))),
-  );
+  return stores.flatMap((store): Setup[] => {
+    if (store === 'default') return [DEFAULT_SETUP];
+    return modes.flatMap((mode) =>
+      (store === 'sqlite' ? policies : [{}]).map((policy) => ({ store, mode, ...policy })),
+    );
+  });
 }
 
-function nameOf({ store, mode, mergeBySize, changesMerge }: Setup): string {
+function nameOf({ store, mode, mergeBySize, changesMerge, usesDefaults }: Setup): string {
+  if (usesDefaults) return 'default options';
   return `${store}, ${mode}${mergeBySize ? ', merged by size' : ''}${changesMerge ? ', changing store-merge' : ''}`;
 }
 

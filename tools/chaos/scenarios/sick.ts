@@ -23,6 +23,7 @@ import type { CatchUpTrial, FaultTrial } from '../sick/trial.ts';
 interface SickOptions extends Selection {
   readonly seconds: number | null;
   readonly onePartition: boolean;
+  readonly ignoreGaps: boolean;
   readonly jobs: number;
   readonly catchUp: boolean;
   readonly size: number;
@@ -52,10 +53,11 @@ export const sickTool: Tool<SickOptions> = {
     faults: text('faults or groups of faults (comma-separated)', 'slow,disks,links,kills'),
     roles: someOf('roles of the sick node', ROLES),
     nodes: integers('cluster sizes', [3, 5], 9),
-    storeModes: someOf('modes of the SQLite store', STORE_MODES),
+    storeModes: someOf('modes of the default store', STORE_MODES),
     onePartition: flag(ONE_PARTITION_HELP),
     systems: someOf('systems to run, of which only keyval has targets', SYSTEMS, ['keyval']),
     seconds: integer('duration of each fault; by default 600 for false-alarms, and under 30 for the others', null),
+    ignoreGaps: flag('accept read and write gaps of any length, for a busy machine'),
     jobs: integer('number of cases that run at the same time', 1),
     catchUp: flag(
       `instead of faults, check that one of three nodes catches up as fast as in etcd when it is ${CATCH_UP_ROUND_TRIP_MS} ms away`,
@@ -77,7 +79,8 @@ export async function runSick(options: SickOptions): Promise<Outcome> {
   printRow(HEADS);
   await forEachItem(cases, options.jobs, async (tested) => {
     const folder = newFolder();
-    const trial: FaultTrial = { ...tested, seconds: options.seconds, onePartition: options.onePartition };
+    const { seconds, onePartition, ignoreGaps } = options;
+    const trial: FaultTrial = { ...tested, seconds, onePartition, ignoreGaps };
     const { figures, misses } = await runTrial<Verdict>(trial, folder, wrapper).catch(
       (error: Error): Verdict => ({ figures: [], misses: [error.message] }),
     );

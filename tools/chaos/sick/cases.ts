@@ -15,7 +15,7 @@ const ETCD_ROLES: readonly (Role | null)[] = [null, 'backup', 'primary+commander
 
 export const GROUPS: ReadonlyMap<string, readonly string[]> = new Map([
   ['slow', ['delay:50', 'delay:200', 'delay:500', 'delay:1000', 'loss:5', 'loss:20', 'freeze:300']],
-  ['disks', ['slow-disk:500', 'hung-disk']],
+  ['disks', ['slow-disk:500', 'hung-disk', 'full-disk']],
   ['links', ['flap:1000', 'forget', 'uniform:100', 'uniform:500']],
   ['kills', ['delay:200+kill-primary', 'delay:200+kill-backup', 'hung-disk+kill-primary']],
   ['false-alarms', ['full-load', 'import', 'jitter:20', 'zones']],
@@ -58,10 +58,12 @@ export function selectCases({ faults, roles, nodes: sizes, storeModes, systems }
     const kill = (['primary', 'backup'] as const).find((role) => name.endsWith(`+kill-${role}`)) ?? null;
     const fault = kill === null ? name : name.slice(0, name.lastIndexOf('+'));
     const amount = Number(fault.split(':')[1] ?? 0);
-    const { scope } = faultNamed(fault);
+    const { scope, layout } = faultNamed(fault);
     if (kill !== null && scope !== 'node') throw usage(`+kill-${kill} must follow a fault of one node, got '${name}'`);
+    if (kill !== null && layout?.hasSmallDisks)
+      throw usage(`${fault} sets no node aside, so +kill-${kill} cannot follow it`);
     for (const role of scope === 'node' ? roles : [null]) {
-      const suitsEtcd = ETCD_ROLES.includes(role) && kill === null && scope !== 'benign';
+      const suitsEtcd = ETCD_ROLES.includes(role) && kill === null && scope !== 'benign' && !layout?.hasSmallDisks;
       for (const setup of setups) {
         if (setup.system === 'keyval' || suitsEtcd) cases.push({ ...setup, fault, amount, role, kill });
       }

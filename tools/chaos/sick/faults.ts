@@ -9,7 +9,7 @@ import { runLoops } from '../../load.ts';
 import { usage } from '../../options.ts';
 import type { Case } from './cases.ts';
 import type { Target } from './judge.ts';
-import type { System, SystemClient } from './system.ts';
+import type { Layout, System, SystemClient } from './system.ts';
 
 export interface FaultContext {
   readonly hosts: Hosts;
@@ -25,6 +25,9 @@ export interface Fault {
   readonly about: string;
   /** Whether the fault affects one node or all of them, or is a normal condition that must not cause a false alarm. */
   readonly scope: 'node' | 'cluster' | 'benign';
+  readonly layout?: Layout;
+  /** True if the fault takes effect only when `apply` resolves, so that its duration counts from then. */
+  readonly isGradual?: boolean;
   /** Starts the fault. If it needs repeated action, the returned promise resolves after the fault is over. */
   apply(context: FaultContext, amount: number): unknown;
   target(tested: Case): Target;
@@ -38,7 +41,7 @@ const FLAP_PARTS = 3;
 const FULL_LOAD_LOOPS = 512;
 const FULL_LOAD_KEYS = 100_000;
 const IMPORT_ROWS = 2_000_000;
-export const ZONES = 3;
+const ZONES = 3;
 
 const settleMsOf = ({ role }: Case): number => (role?.includes('primary') ? 8000 : 5000);
 
@@ -50,7 +53,12 @@ const SLOW_NODE = {
 
 const BAD_DISK = {
   scope: 'node',
-  target: ({ mode }: Case) => ({ noLostLock: true, readGapMs: 2000, writeGapMs: mode === 'through' ? 5000 : 2000 }),
+  target: ({ mode }: Case) => ({
+    noFailedCall: true,
+    noLostLock: true,
+    readGapMs: 2000,
+    writeGapMs: mode === 'through' ? 5000 : 2000,
+  }),
   // A store that writes behind needs several seconds to notice its disk, and a lease must pass after that.
   seconds: () => 24,
 } as const;
@@ -83,6 +91,13 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     ...BAD_DISK,
     about: "no sync of the node's disk returns",
     apply: ({ hosts, sick }) => hosts.setSyncTime(sick, Infinity),
+  },
+  'full-disk': {
+    ...BAD_DISK,
+    about: "the node's disk has no free block or inode",
+    layout: { hasSmallDisks: true },
+    isGradual: true,
+    apply: ({ system, sick }) => system.fillDisk?.(sick),
   },
   'flap:N': {
     scope: 'node',
@@ -120,7 +135,12 @@ export const FAULTS: Readonly<Record<string, Fault>> = {
     about: 'every round trip takes between N ms and twice that',
     apply: ({ hosts: { wire, all } }, ms) => wire.set(all, all, { roundTripMs: ms, jitterMs: ms }),
   },
-  zones: { ...BENIGN, about: 'the nodes are in three zones that are 1, 2 and 3 ms apart', apply: separateZones },
+  zones: {
+    ...BENIGN,
+    about: 'the nodes are in three zones that are 1, 2 and 3 ms apart',
+    layout: { zones: ZONES },
+    apply: separateZones,
+  },
 };
 
 /** Returns the fault with a name such as `delay:100`. @throws KeyvalError KV_USAGE if there is none */

@@ -1,4 +1,4 @@
-/** Runs keyval on simulated hosts, from its build, with SQLite stores and otherwise default options. */
+/** Runs keyval on simulated hosts, from its build, with the default store and otherwise default options. */
 
 import { DEFAULT_PORT } from '../../../src/base/address.ts';
 import { hashSlot, partitionOfSlot } from '../../../src/base/hash-slot.ts';
@@ -6,13 +6,14 @@ import type { Client } from '../../../src/index.ts';
 import type { PartitionFacts } from '../../../src/protocol/cluster-facts.ts';
 import { builtEntry } from '../../cluster/checkout.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
-import { TestStore } from '../../cluster/store.ts';
 import { type Hosts, ipOf } from '../../hosts/hosts.ts';
 import { until } from '../../until.ts';
+import { defaultStoreArgs } from '../durability/filling.ts';
+import { exhaustStoreFiles, SmallDisk } from '../full-disk/small-disk.ts';
 import { checkPartitions, partitionArgs } from '../one-partition.ts';
 import { findBlocker, viewsOf, whoIsWho } from '../who-is-who.ts';
 import type { Role, Setup } from './cases.ts';
-import type { SetAside, System, SystemClient } from './system.ts';
+import type { Layout, SetAside, System, SystemClient } from './system.ts';
 
 const POLLING = { intervalMs: 100, timeoutMs: 60_000 };
 
@@ -20,29 +21,36 @@ export class KeyvalSystem implements System {
   readonly endpoints: readonly string[];
   readonly #cluster: ProcessCluster;
   readonly #kv: Client;
+  readonly #disks: readonly SmallDisk[];
 
-  /** Resolves when all replicas are in sync. The nodes are assigned to `zones` zones in turn, unless that is 0. */
-  static async start(hosts: Hosts, setup: Setup, folder: string, zones: number): Promise<KeyvalSystem> {
+  /** Resolves when all replicas are in sync. */
+  static async start(
+    hosts: Hosts,
+    setup: Setup,
+    folder: string,
+    { zones = 0, hasSmallDisks }: Layout,
+  ): Promise<KeyvalSystem> {
     const addresses = hosts.servers.map((host) => `${ipOf(host)}:${DEFAULT_PORT}`);
     const cluster = new ProcessCluster({
       addresses,
       folder,
       entry: builtEntry(),
       hasState: true,
-      args: ['--insecure', ...partitionArgs(setup)],
-      ownArgs: (await TestStore.prepare({ store: 'sqlite', mode: setup.mode })).argsOf,
+      args: ['--insecure', ...partitionArgs(setup), ...defaultStoreArgs(setup.mode)],
       wrapperOf: (listen) => hosts.wrapperOf(addresses.indexOf(listen)),
     });
+    const disks = hasSmallDisks ? cluster.nodes.map((node) => new SmallDisk(node)) : [];
     await Promise.all(
       cluster.nodes.map((node, host) => node.start({ args: zones > 0 ? ['--zone', `zone-${host % zones}`] : [] })),
     );
-    const system = new KeyvalSystem(cluster, await cluster.connect());
+    const system = new KeyvalSystem(cluster, await cluster.connect(), disks);
     checkPartitions(system.#kv, setup);
     await system.#untilSettled();
     return system;
   }
 
-  private constructor(cluster: ProcessCluster, kv: Client) {
+  private constructor(cluster: ProcessCluster, kv: Client, disks: readonly SmallDisk[]) {
+    this.#disks = disks;
     this.endpoints = cluster.endpoints;
     this.#cluster = cluster;
     this.#kv = kv;
@@ -152,6 +160,13 @@ export class KeyvalSystem implements System {
         return () => lock.held;
       },
     };
+  }
+
+  async fillDisk(host: number): Promise<void> {
+    (this.#disks[host] as SmallDisk).fill();
+    const node = this.#cluster.node(host);
+    const hasFailed = (): boolean => node.logLines().some((line) => line.includes('"msg":"store fails"'));
+    await exhaustStoreFiles(this.#kv, until(hasFailed, { ...POLLING, goal: `the store of ${node.address} fails` }));
   }
 
   signal(host: number, signal: NodeJS.Signals): void {

@@ -17,6 +17,14 @@ export interface SetAside {
   readonly unixMs: number;
 }
 
+/** What a fault needs from the cluster, besides its setup. */
+export interface Layout {
+  /** The number of zones, to which the nodes are assigned in turn. */
+  readonly zones?: number;
+  /** True to give each node a small disk that `fillDisk` can fill. */
+  readonly hasSmallDisks?: boolean;
+}
+
 export interface System {
   readonly endpoints: readonly string[];
   /** Signs of bugs in the nodes' logs. */
@@ -29,6 +37,8 @@ export interface System {
   /** Returns the other node that has this role for most of the data of `host`. */
   partnerOf(host: number, role: 'primary' | 'backup'): Promise<number>;
   connect(sick: number): Promise<SystemClient>;
+  /** Fills a node's small disk for the rest of the case, and resolves when its store fails. etcd has no such disks. */
+  fillDisk?(host: number): Promise<void>;
   signal(host: number, signal: NodeJS.Signals): void;
   kill(host: number): Promise<unknown>;
   launch(host: number): void;

@@ -11,14 +11,16 @@ import { Hosts, ipOf } from '../../hosts/hosts.ts';
 import { runLoops } from '../../load.ts';
 import { until } from '../../until.ts';
 import type { Case, Setup } from './cases.ts';
-import { faultNamed, targetOf, ZONES } from './faults.ts';
+import { faultNamed, targetOf } from './faults.ts';
 import { judge, type Verdict } from './judge.ts';
 import { SteadyLoad } from './load.ts';
-import type { System } from './system.ts';
+import type { Layout, System } from './system.ts';
 
 export interface FaultTrial extends Case {
   /** The duration of the fault, or null for its default. */
   readonly seconds: number | null;
+  /** True to accept gaps of any length. */
+  readonly ignoreGaps: boolean;
 }
 
 export interface CatchUpTrial extends Setup {
@@ -31,15 +33,16 @@ const PAUSE_MS = 1000;
 const BASELINE_MS = 10_000;
 /** After a kill, the load continues for this much longer than the permitted gap. */
 const AFTER_GAP_MS = 4000;
+const ANY_GAP = { readGapMs: Infinity, writeGapMs: Infinity };
 const CATCH_UP_VALUE_BYTES = 16_000;
 
 answerQuestions(({ trial, folder }: { trial: FaultTrial | CatchUpTrial; folder: string }) =>
   'fault' in trial ? runFault(trial, folder) : measureCatchUp(trial, folder),
 );
 
-async function startSystem(hosts: Hosts, setup: Setup, folder: string, zones = 0): Promise<System> {
+async function startSystem(hosts: Hosts, setup: Setup, folder: string, layout: Layout = {}): Promise<System> {
   if (setup.system === 'etcd') return new (await import('./etcd.ts')).EtcdSystem(hosts, folder);
-  return (await import('./keyval.ts')).KeyvalSystem.start(hosts, setup, folder, zones);
+  return (await import('./keyval.ts')).KeyvalSystem.start(hosts, setup, folder, layout);
 }
 
 async function runFault(trial: FaultTrial, folder: string): Promise<Verdict> {
@@ -47,7 +50,7 @@ async function runFault(trial: FaultTrial, folder: string): Promise<Verdict> {
   const fault = faultNamed(trial.fault);
   const target = targetOf(trial);
   const hosts = await Hosts.start(trial.nodes, folder);
-  const system = await startSystem(hosts, trial, folder, trial.fault === 'zones' ? ZONES : 0);
+  const system = await startSystem(hosts, trial, folder, fault.layout);
   const sick = role === null ? -1 : await system.arrange(role);
   const client = await system.connect(sick);
   const load = new SteadyLoad(client);
@@ -71,7 +74,8 @@ async function runFault(trial: FaultTrial, folder: string): Promise<Verdict> {
   }
   const callsFrom = new Date();
   const defaultMs = kill === null ? 1000 * fault.seconds(trial) : (target.writeGapMs ?? 0) + AFTER_GAP_MS;
-  const calls = await load.runUntil(delay(trial.seconds === null ? defaultMs : 1000 * trial.seconds));
+  const durationMs = trial.seconds === null ? defaultMs : 1000 * trial.seconds;
+  const calls = await load.runUntil(fault.isGradual ? applied.then(() => delay(durationMs)) : delay(durationMs));
   const { lostLocks } = load;
   writeFileSync(
     join(folder, 'calls.json'),
@@ -87,7 +91,13 @@ async function runFault(trial: FaultTrial, folder: string): Promise<Verdict> {
   hosts.wire.set(hosts.all, hosts.all, {});
   for (const host of hosts.servers) hosts.setSyncTime(host, 0);
   const lostWrites = await load.countLostWrites();
-  const { figures, misses } = judge(target, { healthy, calls, lostLocks, lostWrites, setAside });
+  const { figures, misses } = judge(trial.ignoreGaps ? { ...target, ...ANY_GAP } : target, {
+    healthy,
+    calls,
+    lostLocks,
+    lostWrites,
+    setAside,
+  });
   const problems = outcome.status === 'rejected' ? [`${trial.fault} ended early: ${outcome.reason}`] : [];
   // etcd is only measured, because the targets are keyval's.
   return { figures, misses: [...(trial.system === 'etcd' ? [] : misses), ...problems, ...system.complaints] };
