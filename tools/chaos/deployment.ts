@@ -46,8 +46,11 @@ export async function withDeployment<T>(
 ): Promise<T> {
   const { options, folder } = course;
   const access = options.user ? await createUsers(folder, root) : OPEN_ACCESS;
-  await using store = await TestStore.prepare({ store: options.store, mode: options.storeMode });
+  const { store: kind, storeMode: mode } = options;
+  const isNamed = kind !== 'default' && kind !== 'none';
+  await using store = isNamed ? await TestStore.prepare({ store: kind, mode }) : null;
   const nodeArgs = [...access.nodeArgs, ...(options.losses > 0 ? HEALING_ARGS : [])];
-  await using scene = await startScene(course, { programs, nodeArgs, ownArgs: store.argsOf, login: access.operator });
+  if (kind === 'none') nodeArgs.push('--store', 'none');
+  await using scene = await startScene(course, { programs, nodeArgs, ownArgs: store?.argsOf, login: access.operator });
   return await play(scene, access);
 }

@@ -42,7 +42,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly lockClients: number;
   readonly lockLoops: number;
   readonly grants: number;
-  readonly store: StoreSetup['store'];
+  readonly store: 'default' | StoreSetup['store'];
   readonly storeMode: StoreSetup['mode'];
   readonly user: boolean;
   readonly roundTrip: number;
@@ -69,7 +69,7 @@ Scenarios:
   redis          checks the history and the SET NX locks of Redis clients on all nodes, next to native clients
   service        runs examples/service/ through outages and bad deployments; needs PostgreSQL, nginx and git history
   stale-reads    resumes a paused primary after a failover; it must not serve stale data
-  total-loss     kills all nodes at the same time and restarts them
+  total-loss     kills all nodes of a cluster without a store, and restarts them
 
 Each of these fails if the resident memory of a node exceeds the size that the manual gives for its limit.
 Ctrl-C and SIGTERM stop them early and print the results so far.
@@ -111,8 +111,8 @@ export const chaosTool: Tool<ChaosOptions> = {
     lockClients: integer('locks and recipes: number of client processes', 6, 2, 40),
     lockLoops: integer('locks and recipes: number of loops per process that compete for locks or permits', 6, 1, 200),
     grants: integer('redis: the run continues until this many locks have been granted', 100_000, 1, 100_000_000),
-    store: oneOf('bank and recipes: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
-    storeMode: oneOf('bank, recipes and service: mode of the store', STORE_MODES, 'behind'),
+    store: oneOf('bank and recipes: durable store of the nodes', ['default', 'none', ...STORE_KINDS], 'default'),
+    storeMode: oneOf('bank, recipes and service: mode of a named store', STORE_MODES, 'behind'),
     user: flag('bank and recipes: clients log in as a user who may access only the keys of the scenario'),
     rounds: integer('service: number of rounds, each with one fault', 30, 1, 1000),
     faults: someOf('service: faults to inject', FAULTS),

@@ -6,8 +6,11 @@ export const BUDGET_CPU_SECONDS = 3600;
 
 /** The starts of the paths in test/tools/ whose tests concern the product more than the tool. */
 export const PRODUCT_PATHS: readonly string[] = [
+  'test/tools/chaos/bad-disk.',
   'test/tools/chaos/durability.',
+  'test/tools/chaos/full-disk.',
   'test/tools/chaos/service-run.',
+  'test/tools/chaos/stalled-syncs.',
   'test/tools/counts/',
   'test/tools/incidents/',
   'test/tools/package.',

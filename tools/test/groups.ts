@@ -15,6 +15,7 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/redis/differential.slow.test.ts', // A node waits only one second for a script that another node has loaded.
   'test/redis/execution/runaway-scripts.slow.test.ts', // It must not mistake a starved node's failover for a stall.
   'test/redis/library-sizes.slow.test.ts', // Its scripts and blocks must finish within the gateway's time limits.
+  'test/tools/chaos/bad-disk.slow.test.ts',
   'test/tools/chaos/full-disk.slow.test.ts',
   'test/tools/chaos/service-run.slow.test.ts',
   'test/tools/chaos/sick-run.slow.test.ts',

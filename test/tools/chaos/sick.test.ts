@@ -65,7 +65,7 @@ test('a latency target is missed if no put was measured before or during the fau
 
 test('a failed call or a lost lock is a miss even at the start of a fault', (t) => {
   const calls = callsWith(({ kind, startMs }) => kind === 'get' && startMs === 0 && { error: 'KV_DEADLINE' });
-  for (const fault of ['freeze:300', 'uniform:500'])
+  for (const fault of ['freeze:300', 'uniform:500', 'slow-disk:500', 'hung-disk', 'full-disk'])
     t.is(missesOf(fault, { calls }), '2 calls failed (get KV_DEADLINE)');
   for (const fault of ['freeze:300', 'hung-disk', 'forget']) t.is(missesOf(fault, { lostLocks: 1 }), 'lost 1 lock');
   t.is(missesOf('delay:50', { healthy: calls }), 'calls failed before the fault');

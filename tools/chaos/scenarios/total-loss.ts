@@ -1,8 +1,8 @@
 /**
- * The chaos scenario in which all data is lost: it kills all nodes simultaneously and restarts them with their state
- * directories. It runs once for each `--on-loss` policy, which decides whether a partition that lost its data restarts
- * empty or stops serving. The cluster must keep its ID, fencing tokens must keep increasing, the partitions must follow
- * the policy, and the log must report the loss.
+ * The chaos scenario in which all data is lost: it kills all nodes of a cluster without a store, and restarts them with
+ * their state directories. It runs once for each `--on-loss` policy, which decides whether a partition that lost its
+ * data restarts empty or stops serving. The cluster must keep its ID, fencing tokens must keep increasing, the
+ * partitions must follow the policy, and the log must report the loss.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -51,7 +51,7 @@ interface Before {
 }
 
 async function tryPolicy(policy: Policy, course: Course): Promise<Check[]> {
-  const nodeArgs = ['--on-loss', policy, '--max-lease', MAX_LEASE];
+  const nodeArgs = ['--store', 'none', '--on-loss', policy, '--max-lease', MAX_LEASE];
   const folder = join(course.folder, policy);
   await using scene = await startScene(course, { nodes: NODES, isNew: false, nodeArgs, folder });
   const before = await prepare(scene.client);
