@@ -17,7 +17,7 @@ test('permissions for redis/ cover its keys, but only the Redis channels that th
   const granted = ['redis/', 'news', `${RELAY_PREFIX}named`];
   writeFileSync(users, usersText([{ name: 'app', read: granted, write: granted }]));
   const { address } = await readyNode(t, { secret: 's', users });
-  const [subscriber, redis] = [await redisClient(t, address), await redisClient(t, address)];
+  const subscriber = await redisClient(t, address);
   await subscriber.call('AUTH', 's');
   for (const name of ['orders', 'news']) await subscriber.call('SUBSCRIBE', name);
   await using kv = await connect(address, { user: 'app', password: PASSWORD });
@@ -45,6 +45,7 @@ test('permissions for redis/ cover its keys, but only the Redis channels that th
   for (const target of [path, '/channel/redis/']) t.is((await http(`GET ${target}`)).status, 403);
 
   // For a Redis client, this name is a different channel.
+  const redis = await redisClient(t, address);
   await redis.call('AUTH', 'app', bytesOfText(PASSWORD));
   t.is(await redis.call('PUBLISH', channel, 'forged'), 0);
   await kv.put(channel, 'a key');
