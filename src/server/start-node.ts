@@ -3,8 +3,7 @@
  * command-line wrapper around it.
  */
 
-import { writeFileSync } from 'node:fs';
-import { dirname, join, resolve } from 'node:path';
+import { dirname, resolve } from 'node:path';
 import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
@@ -16,7 +15,7 @@ import { KeyvalError } from '../errors.ts';
 import { HeldElsewhere } from '../io/fs/directory-lock.ts';
 import { DiskMonitor } from '../io/fs/disk-monitor.ts';
 import { warnOfFileMounts } from '../io/fs/file-mounts.ts';
-import { StateDirectory } from '../io/fs/state-directory.ts';
+import { hideFromGit, StateDirectory } from '../io/fs/state-directory.ts';
 import { type Acceptor, listen } from '../io/net/acceptor.ts';
 import { afterRead } from '../io/net/after-read.ts';
 import { lookUpsOf } from '../io/net/dns.ts';
@@ -28,7 +27,6 @@ import { createLog } from '../io/process/log.ts';
 import { loopWorkMeter } from '../io/process/loop-work.ts';
 import { machineMemoryBytes } from '../io/process/machine-memory.ts';
 import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
-import { attempt } from '../io/process/proc-files.ts';
 import { processFacts } from '../io/process/process-memory.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
 import { type NodeStore, nodeStore } from '../io/store/node-store.ts';
@@ -159,7 +157,7 @@ function openDirectory({ data, isDefaultData }: CheckedNodeOptions): StateDirect
   if (!isDefaultData) return StateDirectory.open(path);
   try {
     const directory = StateDirectory.open(path);
-    attempt(() => writeFileSync(join(dirname(path), '.gitignore'), '*\n', { flag: 'wx' }));
+    hideFromGit(dirname(path));
     return directory;
   } catch (cause) {
     if (!(cause instanceof KeyvalError) || cause.code !== 'KV_STATE') throw cause;

@@ -93,3 +93,20 @@ test('a member counts as flapping for five minutes after three failures within f
   t.true(minutesAgo(8, 3, 2, 1));
   t.false(minutesAgo(-60, -61, -62), 'the clock was set back by an hour after the failures');
 });
+
+test('R8: the default min of two data members is 2 in a new cluster, and stays 1 in an upgraded one', (t) => {
+  t.is(wantedMin(mapOf(2, { min: 0 })), 2);
+  const held = mapOf(2, { min: 0, clusterVersion: 9 });
+  const members = [0, 1].map((slot) => ({ ...memberOfSlot(held, slot), protocolVersion: 10 }));
+  const upgraded = after(held, { kind: 'upgrade', clusterVersion: 10, members, min: 0, onLoss: 'auto' });
+  t.is(upgraded.settings.clusterVersion, 10);
+  t.is(wantedMin(upgraded), 1);
+});
+
+test('R8: an operator can shrink a new cluster from two data members to one without lowering min first', (t) => {
+  const pair = mapOf(2, { min: 0 });
+  const { slot, incarnation } = memberOfSlot(pair, 1);
+  const draining = after(pair, { kind: 'drain', slot, incarnation, to: NO_MEMBER });
+  t.like(partitionOf(draining), { min: 1 });
+  t.like(partitionOf(after(draining, { kind: 'drain', slot, incarnation, to: null })), { min: 2 });
+});

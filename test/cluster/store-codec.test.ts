@@ -48,3 +48,14 @@ test('persistence-related cluster commands are rejected below protocol version 4
   const older = mapOf(3, { clusterVersion: STORE_VERSION - 1 });
   for (const text of log) t.is(applyCommand(older, decoded(text)).refused, 'the command requires cluster version 4');
 });
+
+test('version 10 records that the stores are being filled, and that the cluster was bootstrapped with it', (t) => {
+  const text = '["use-store","local","filling",0,"empty",1790000100000]';
+  t.is(`${Buffer.from(encodeCommand(decoded(text)))}`, text);
+  const { clusterMap } = applyCommand(mapOf(3, { clusterVersion: 10 }), decoded(text));
+  t.like(clusterMap, { store: { mode: 'behind', isFilling: true }, settings: { isBornDurable: true } });
+  t.deepEqual(decodeMap(encodeMap(clusterMap)), clusterMap);
+  const [format, , settings] = JSON.parse(`${Buffer.from(encodeMap(clusterMap))}`);
+  t.deepEqual([format, settings.slice(8)], [10, [10, 'together', 0, 1, 1, '', 30_000, 'set-aside']]);
+  t.is(applyCommand(mapOf(3, { clusterVersion: 9 }), decoded(text)).refused, 'the command requires cluster version 10');
+});

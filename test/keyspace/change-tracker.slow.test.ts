@@ -357,3 +357,18 @@ test('one call of forget frees a stored backlog if few changes remain', (t) => {
   t.deepEqual([...notes.slotsAfter(0)], [499_998, 499_999]);
   t.true(notes.bytes < 5 * 500_000);
 });
+
+test('S40: a tracker that starts to index removals treats the earlier ones as changes until they are settled', (t) => {
+  const subject = new Subject();
+  subject.notes = new ChangeTracker(0, false);
+  subject.table.notes = subject.notes;
+  const { notes } = subject;
+  const isChanged = (position: number, key: number) => notes.isChangedAfter(position, -1, nameOf(key), 0, 3);
+  subject.apply([1, 2].map((key) => ({ kind: 'put', key, bytes: 5 })));
+  subject.apply([{ kind: 'remove', key: 1, bytes: 0 }]);
+  notes.indexRemovals();
+  subject.apply([{ kind: 'remove', key: 2, bytes: 0 }]);
+  t.deepEqual([isChanged(2, 1), isChanged(3, 1), isChanged(3, 2), isChanged(4, 2)], [true, false, true, false]);
+  t.is(notes.summarize(2, subject.table).knownSince, 3);
+  t.is(notes.since, 0, 'the changes can still be written as a difference');
+});

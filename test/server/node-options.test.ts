@@ -42,8 +42,9 @@ test('without options, a node is a single-node cluster on loopback with the defa
       connectionsMax: 10_000,
       minInSync: 2,
       own: { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null, replaceAfterMs: null },
-      isNew: true,
+      isNew: false,
       onLoss: 'empty',
+      isDefaultStore: true,
       reads: 'lease',
       zone: '',
       isWitness: false,
@@ -54,11 +55,12 @@ test('without options, a node is a single-node cluster on loopback with the defa
       hotCopyMs: 1000,
       version: '1.2.3',
     },
-    store: null,
+    store: { location: { kind: 'local', path: 'keyval-data/127.0.0.1-6234/keys.db' }, adopt: null },
     dnsServers: [],
     gossip: 'on',
     listen: { host: '127.0.0.1', port: 6234 },
-    data: null,
+    data: './keyval-data/127.0.0.1-6234',
+    isDefaultData: true,
     http: { hosts: [], origins: [], prefixDelete: 'path', ui: true },
     redis: { crossSlot: 'reject', order: 'slot', allowsFlush: false },
     tls: null,
@@ -297,7 +299,8 @@ test('startNode rejects unknown options and values of the wrong type', (t) => {
 test('keyval-node uses a state directory by default even without peers, unless it is started with --port 0', (t) => {
   t.is(withProcessDefaults({}).data, './keyval-data/127.0.0.1-6234');
   t.is(withProcessDefaults(pair).data, './keyval-data/127.0.0.1-6234');
-  t.is(withProcessDefaults({ port: 0 }).data, 'none');
+  t.is(check(withProcessDefaults({ port: 0 })).data, null);
+  t.not(check(withProcessDefaults({ new: true })).store, null);
   t.is(withProcessDefaults({ data: 'here' }).data, 'here');
   t.false(check(withProcessDefaults({})).settings.isNew);
   t.true(check(withProcessDefaults({ port: 0 })).settings.isNew);

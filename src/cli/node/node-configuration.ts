@@ -265,7 +265,8 @@ function withDerived(
     ['partitions', settings.partitions],
     ['data', data === null ? NO_DATA : resolve(data)],
     ['new', settings.isNew],
-    ['store', store === null ? NO_STORE : storeName(store.location)],
+    // The default store stays unset, because it behaves differently once it is named.
+    ['store', store === null ? NO_STORE : undefined],
     ['store-mode', store === null ? undefined : DEFAULT_STORE_MODE],
     ['on-loss', store === null ? settings.onLoss : 'load'],
     ['worker-threads', workerThreads],

@@ -250,6 +250,11 @@ export class StateDirectory implements Disk {
   }
 }
 
+/** Tells Git to ignore a folder, unless the folder already has a `.gitignore`. A failure is harmless, and is ignored. */
+export function hideFromGit(folder: string): void {
+  attempt(() => writeFileSync(join(folder, '.gitignore'), '*\n', { flag: 'wx' }));
+}
+
 /** Creates a directory and its parents one level at a time, because a recursive mkdir hides the original error. */
 function makeDirectory(path: string, mayLackParent = true): void {
   try {

@@ -32,7 +32,8 @@ test('a node that listens on 0.0.0.0 advertises 127.0.0.1 by default', async (t)
   t.is(value('data'), resolve('keyval-data/0.0.0.0-6234'));
 });
 
-test("a node whose KEYVAL_STORE is cleared ignores the image's KEYVAL_STORE_MERGE, but rejects the flag", async (t) => {
-  t.deepEqual((await configure(PAIR, { KEYVAL_STORE: '', KEYVAL_STORE_MERGE: 'size' })).problems, []);
-  t.regex((await configure({ ...PAIR, 'store-merge': 'size' })).problems.join(), /--store-merge needs a store/);
+test("a node with KEYVAL_STORE=none accepts the image's KEYVAL_STORE_MERGE", async (t) => {
+  const { problems, summary } = await configure(PAIR, { KEYVAL_STORE: 'none', KEYVAL_STORE_MERGE: 'size' });
+  t.deepEqual(problems, []);
+  t.regex(summary, /, no store$/);
 });

@@ -397,7 +397,10 @@ test('--check-config reports a --listen address that does not belong to this mac
 test("the one-line summary of a node's configuration omits the cluster size if the node discovers its peers through --join", async (t) => {
   const { summary, problems } = await configured({ join: 'dns:kv', listen: '127.0.0.1' });
   t.deepEqual(problems, []);
-  t.is(summary, 'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret');
+  t.is(
+    summary,
+    'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret, store sqlite:keyval-data/127.0.0.1-6234/keys.db (through)',
+  );
 });
 
 test('a hold of an unsupported protocol version causes a warning', async (t) => {

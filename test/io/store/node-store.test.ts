@@ -1,10 +1,11 @@
 /** The store options of a node, their validation at startup, and the progress file. */
-import { writeFileSync } from 'node:fs';
+import { cpSync, existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { printedConfiguration } from '../../../src/cli/config/configuration.ts';
 import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
 import { StateDirectory } from '../../../src/io/fs/state-directory.ts';
+import { nodeStore } from '../../../src/io/store/node-store.ts';
 import { DiskProgressFile } from '../../../src/io/store/progress-file.ts';
 import { readIdentity } from '../../../src/raft/identity.ts';
 import { checkNodeOptions } from '../../../src/server/check-options.ts';
@@ -16,11 +17,11 @@ const store = 'sqlite:keys.db';
 const configured = (environment: Record<string, string>) =>
   nodeConfiguration({ _: [] }, environment, { tryAddress: false });
 
-test('a single node with --store defaults to write-behind mode and gets a state directory', (t) => {
+test('a single node with --store has the default mode and gets a state directory', (t) => {
   t.like(checkNodeOptions({ store, onLoss: 'load' }, ''), {
     data: './keyval-data/127.0.0.1-6234',
     store: { location: { kind: 'local', path: 'keys.db' }, adopt: null },
-    settings: { storeMode: 'behind', isNew: false, own: { onLoss: null } },
+    settings: { storeMode: undefined, isDefaultStore: undefined, isNew: false, own: { onLoss: null } },
   });
   t.like(checkNodeOptions({ store, storeMode: 'through', storeAdopt: '0e~1-4f', onLoss: 'stop' }, ''), {
     store: { adopt: '0e~1-4f' },
@@ -28,13 +29,61 @@ test('a single node with --store defaults to write-behind mode and gets a state 
   });
 });
 
+test('S39: a node without --store gets the default store, unless its options declare its keys as temporary', (t) => {
+  const peers = ['127.0.0.1', '127.0.0.2'];
+  const pathOf = (options: NodeOptions) => {
+    const location = checkNodeOptions({ listen: '127.0.0.1', ...options }, '').store?.location;
+    return location?.kind === 'local' ? location.path : null;
+  };
+  t.is(pathOf({ data: '/state', peers }), '/state/keys.db');
+  t.is(pathOf({ data: '/state', new: true, storeMode: 'behind', onLoss: 'stop' }), '/state/keys.db');
+  t.is(pathOf({ store, onLoss: 'empty', new: true }), 'keys.db');
+  const temporary: NodeOptions[] = [
+    { store: 'none' },
+    { peers, witness: true },
+    { peers, witness: true, store: 'none' },
+    { data: 'none' },
+    { port: 0 },
+    { port: 0, data: '/state' },
+    { onLoss: 'empty' },
+    { new: true },
+    { new: true, peers },
+  ];
+  for (const options of temporary) t.is(pathOf(options), null, JSON.stringify(options));
+});
+
+test('S39: a state directory records its SQLite file, so that the default store does not replace a named one', async (t) => {
+  const portsOf = async (directory: string, path: string | null, isDefault = false) => {
+    const location = path === null ? null : ({ kind: 'local', path } as const);
+    const stored = nodeStore({ location, isDefault, adopt: null, version: '1' }, directory, { write: () => undefined });
+    if (stored?.ports.otherStore === undefined)
+      await stored?.ports.store?.open({ cluster: 'c1', partitions: 1, address: 'a:1', incarnation: '1' });
+    await stored?.close();
+    return stored?.ports;
+  };
+  const otherOf = async (directory: string) => (await portsOf(directory, join(directory, 'keys.db'), true))?.otherStore;
+  const [first, named] = [folderOf(t), join(folderOf(t), 'named.db')];
+  t.is(await portsOf(first, null), undefined);
+  t.is(await otherOf(first), undefined);
+  const moved = join(folderOf(t), 'moved');
+  cpSync(first, moved, { recursive: true });
+  t.is(await otherOf(moved), undefined);
+  await portsOf(first, named);
+  t.is(await otherOf(first), `--store sqlite:${named}`);
+  t.is((await portsOf(first, null))?.previousStore?.name, `sqlite:${named}`);
+  const ofEarlierRelease = folderOf(t);
+  writeFileSync(join(ofEarlierRelease, 'progress'), '');
+  t.is(await otherOf(ofEarlierRelease), 'a named store');
+  t.false(existsSync(join(ofEarlierRelease, 'keys.db')));
+});
+
 test('invalid and conflicting store options are rejected with a message that names them', (t) => {
   const refuses = (options: NodeOptions, message: RegExp) =>
     t.throws(() => checkNodeOptions(options, ''), { code: 'KV_USAGE', message });
-  refuses({ storeMode: 'through' }, /^--store-mode needs a store/);
-  refuses({ storeMerge: 'size' }, /^--store-merge needs a store/);
-  refuses({ storeAdopt: 'aa' }, /^--store-adopt needs a store/);
-  refuses({ onLoss: 'load' }, /^--on-loss load needs a store/);
+  refuses({ store: 'none', storeMode: 'through' }, /^--store-mode needs a store; remove --store none/);
+  refuses({ onLoss: 'empty', storeMode: 'behind' }, /^--store-mode needs a store; .*--on-loss empty implies none/);
+  refuses({ port: 0, storeAdopt: 'aa' }, /^--store-adopt needs a store; .*port 0 implies none/);
+  refuses({ store: 'none', onLoss: 'load' }, /^--on-loss load needs a store/);
   refuses({ store, witness: true }, /remove --store/);
   refuses({ store, port: 0 }, /^--store cannot be used with port 0/);
   refuses({ store, storeAdopt: 'yes' }, /the id of a cluster/);
@@ -49,7 +98,7 @@ test("S23: the printed configuration, its summary and its errors never contain t
   for (const url of [...good, 'postgres://u:1/hunter2@h/d', 'postgres:u:hunter2@h', 'host=h password=hunter2']) {
     const { found, problems, summary } = await configured({ KEYVAL_STORE: url });
     t.notRegex([printedConfiguration(found), summary, ...problems].join(), /hunter2/);
-    t.is(summary.endsWith('store postgres://u@h/d (behind)'), good.includes(url));
+    t.is(summary.endsWith('store postgres://u@h/d (through)'), good.includes(url));
   }
 });
 
@@ -67,7 +116,7 @@ test('a SQLite path in a configuration file is relative to the folder of that fi
   writeFileSync(join(folder, 'node.json'), JSON.stringify({ store }));
   const { options, found } = await configured({ KEYVAL_CONFIG: join(folder, 'node.json') });
   t.is(options.store, `sqlite:${folder}/keys.db`);
-  t.like(JSON.parse(printedConfiguration(found)), { 'on-loss': 'load', 'store-mode': 'behind' });
+  t.like(JSON.parse(printedConfiguration(found)), { 'on-loss': 'load', 'store-mode': 'through' });
 });
 
 test('startNode rejects a SQLite path that is a folder or whose folder does not exist', async (t) => {

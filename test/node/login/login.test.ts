@@ -3,7 +3,7 @@
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { type ConnectOptions, KeyvalError, startNode } from '../../../src/index.ts';
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
+import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
 import { frame, hello, peerHello } from '../../helpers/bodies.ts';
 import { connect, PATIENT } from '../../helpers/connect.ts';
 import { describe, RawClient, type RawFrame } from '../../helpers/raw-client.ts';
@@ -58,7 +58,7 @@ test('a login without a common protocol version fails with KV_VERSION and shows 
   t.regex(
     describe(said),
     new RegExp(
-      `versions ${PROTOCOL_VERSION + 1} to 99, but this node supports version ${PROTOCOL_VERSION}; upgrade this node`,
+      `versions ${PROTOCOL_VERSION + 1} to 99, but this node supports versions ${PROTOCOL_VERSION_OLDEST} to ${PROTOCOL_VERSION}; upgrade this node`,
     ),
   );
   const old = await refusal(open.address, hello({ versionOldest: 1, version: 8 }));

@@ -1,0 +1,43 @@
+/** The warnings about stores and `min`, on simulated clusters. */
+import { clusterWarnings } from '../../../src/http/status/cluster-warnings.ts';
+import { clusterSummary } from '../../../src/node/admin/cluster-facts.ts';
+import { nodeStatus } from '../../../src/node/admin/status.ts';
+import type { Node } from '../../../src/node/node.ts';
+import { HELD_BUILD } from '../../../src/testing/cluster/builds.ts';
+import { DEFAULT_STORE } from '../../../src/testing/store/machine-store.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+
+function warningsOf({ seats, map }: StoredCluster): Record<string, string> {
+  const nodes = seats.map(({ node, address }) => ({ ...nodeStatus(node as Node), endpoint: address }) as never);
+  const first = seats[0]?.node as Node;
+  const summary = clusterSummary(map, first.controlStatus());
+  const warnings = clusterWarnings({ summary, nodes, unixMs: 0 });
+  return Object.fromEntries(warnings.map(({ code, message, action }) => [code, `${message} ${action}`]));
+}
+
+scenario('three nodes with default options have no warning until min is 1', { store: DEFAULT_STORE }, async (t, c) => {
+  t.deepEqual(warningsOf(c), {});
+  await c.client.admin().changeSettings({ min: 1 });
+  t.deepEqual(Object.keys(warningsOf(c)), ['min-low']);
+});
+
+scenario(
+  'a new cluster of two data nodes says that it needs both',
+  { store: DEFAULT_STORE, nodes: 2 },
+  async (t, c) => {
+    t.regex(warningsOf(c)['both-nodes-needed'] ?? '', /stopping one of them stops writes and locks/);
+    await c.client.admin().changeSettings({ min: 1 });
+    t.deepEqual(warningsOf(c), {});
+  },
+);
+
+for (const [store, code] of [
+  [DEFAULT_STORE, 'no-store'],
+  [{ ...LOCAL_THROUGH, hasDefaultMode: true }, 'not-durable-yet'],
+] as const) {
+  scenario(
+    `the warning ${code} names the hold that delays the default`,
+    { store, prepare: (c) => Object.assign(c.seats[0] ?? {}, { build: HELD_BUILD }) },
+    async (t, c) => void t.regex(warningsOf(c)[code] ?? '', /remove any --hold-version\.$/),
+  );
+}
