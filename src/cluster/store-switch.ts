@@ -23,8 +23,12 @@ export interface StoreOffer {
   readonly isDefault?: boolean;
   /** True if the member has no `--store-mode`. */
   readonly hasDefaultMode?: boolean;
-  /** True if the member's default store has room for its keys or, once the cluster uses the store, has caught up. */
-  readonly isReady?: boolean;
+  /** True if the cluster may start to fill the member's store. A default store needs free space for that. */
+  readonly canFill?: boolean;
+  /** True if the cluster already uses the member's store, and that store has caught up. */
+  readonly hasCaughtUp?: boolean;
+  /** True if the member is loading a partition from the current store, or may still be chosen to load one. */
+  readonly isLoading?: boolean;
   readonly isFailing?: boolean;
   /** The member's `--store-merge`. */
   readonly storeMergeMs?: StoreMerge;
@@ -50,8 +54,12 @@ export function nextStoreStep(
     ({ health, slot }) => health !== 'down' || !isDrained(clusterMap, slot),
   );
   const offers = members.flatMap((member) => offerOf(member) ?? []);
-  if (store?.isFilling && offers.some(({ choice }) => choice === null)) return { choice: null, offers };
   const hasPrimaries = partitions.every(({ primary }) => primary !== NO_MEMBER);
+  // A primary whose store is replaced during its load would start the partition empty. The reducer rejects the change
+  // only while a partition has no primary.
+  const awaitsLoads = hasPrimaries && offers.some(({ isLoading }) => isLoading);
+  if (store?.isFilling && offers.some(({ choice }) => choice === null))
+    return awaitsLoads ? null : { choice: null, offers };
   const isUnused = offers.every((one) => one.isUnused);
   const isNew = store === undefined && isUnused && settings.isBornDurable === true;
   // The default store does not make a new cluster wait for an initial member that has failed.
@@ -60,14 +68,15 @@ export function nextStoreStep(
     return null;
   const choice = agreedChoice(offers, store);
   if (choice === undefined) return null;
+  if (awaitsLoads && choice?.kind !== store?.kind) return 'catching-up';
   if (choice === null || isNew || !hasDurableDefaults(settings)) return { choice, offers };
   if (choice.kind === store?.kind) {
     const mayNeedToWait = choice.mode === 'through' || store.isFilling;
-    if (!mayNeedToWait || (hasPrimaries && offers.every(({ isReady }) => isReady))) return { choice, offers };
+    if (!mayNeedToWait || (hasPrimaries && offers.every(({ hasCaughtUp }) => hasCaughtUp))) return { choice, offers };
     return offers.some(({ isFailing }) => isFailing) ? null : 'catching-up';
   }
   const defaults = offers.filter(({ isDefault }) => isDefault);
-  if (!defaults.every(({ isReady }) => isReady)) return null;
+  if (!defaults.every(({ canFill }) => canFill)) return null;
   if (isUnused) return { choice, offers };
   return { choice: { kind: choice.kind, mode: 'behind', ...(defaults.length > 0 && { isFilling: true }) }, offers };
 }

@@ -54,7 +54,7 @@ export class DefaultStore {
       return "the cluster uses PostgreSQL, but this node has no --store; restart it with the cluster's --store";
     if (store !== undefined) {
       if (ports.otherStore === undefined || this.#own.session.wasOpened) return null;
-      return `this node has no --store, but its state directory was used with ${ports.otherStore}; restart it with that --store, or copy that store's files to the default store and start it once with --store ${this.#own.session.store.name}`;
+      return `this node has no --store, but its state directory was used with ${ports.otherStore}; restart it with that --store or, if the default store holds its current keys, start it once with --store ${this.#own.session.store.name}`;
     }
     if (!hasDurableDefaults(settings)) return UNFINISHED_UPGRADE;
     const other = agreement.memberWithoutSqlite();

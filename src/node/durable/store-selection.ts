@@ -6,13 +6,14 @@
  * switches, so that writes stay durable during the rolling restart.
  */
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
-import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { minOf } from '../../cluster/electorate.ts';
 import { choiceText, hasDurableDefaults, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
 import { canStore } from '../../cluster/standby.ts';
 import type { StoreOffer } from '../../cluster/store-switch.ts';
 import type { Store } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
+import { awaitedSource } from './copy-loader.ts';
 import { DefaultStore, UNFINISHED_UPGRADE } from './default-store.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import type { OwnStore } from './own-store.ts';
@@ -107,15 +108,23 @@ export class StoreSelection {
       isUnused,
       isDefault: this.#default !== null,
       hasDefaultMode: settings.storeMode === undefined,
-      isReady: wanted !== null && !isFailing && this.#isReady(wanted, partitions),
+      canFill: wanted?.isInUse === false && !isFailing && !this.#default?.fillObstacle(this.#clusterMap),
+      hasCaughtUp: wanted?.isInUse === true && !isFailing && this.#hasCaughtUp(wanted, partitions),
+      isLoading: this.#isLoading,
       isFailing,
       ...(storeMergeMs !== undefined && { storeMergeMs }),
     };
   }
 
-  #isReady({ isInUse, writer }: OwnStore, partitions: readonly DurablePartition[]): boolean {
+  /** A partition without a primary counts too, because the commander still uses an offer after it has assigned a load. */
+  get #isLoading(): boolean {
+    const isUnloaded = ({ primary }: MapPartition, id: number): boolean =>
+      primary === NO_MEMBER || awaitedSource(this.#context, id) !== null;
+    return this.current?.isInUse === true && this.#clusterMap.partitions.some(isUnloaded);
+  }
+
+  #hasCaughtUp({ writer }: OwnStore, partitions: readonly DurablePartition[]): boolean {
     const clusterMap = this.#clusterMap;
-    if (!isInUse) return (this.#default?.fillObstacle(clusterMap) ?? null) === null;
     const needsSets = clusterMap.store?.kind === 'local';
     const hasCaughtUp = (partition: DurablePartition): boolean => {
       if (needsSets && partition.stored.durable.length < minOf(clusterMap, partition.entry)) return false;

@@ -1,4 +1,6 @@
 /** S40: an existing cluster changes its store or mode under load, and no call fails. */
+import type { MapStore } from '../../../src/cluster/map-store.ts';
+import { nextStoreStep } from '../../../src/cluster/store-switch.ts';
 import { CURRENT_BUILD, HELD_BUILD, PREVIOUS_BUILD } from '../../../src/testing/cluster/builds.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { DEFAULT_STORE, type StoreOptions } from '../../../src/testing/store/machine-store.ts';
@@ -30,6 +32,14 @@ async function putKeys(c: StoredCluster): Promise<Record<string, string>> {
   const content = Object.fromEntries(Array.from({ length: 40 }, (_, index) => [`key${index}`, `${index}`]));
   for (const [key, value] of Object.entries(content)) await c.client.put(key, value);
   return content;
+}
+
+/** Starts all nodes, and stalls their stores for two seconds once the commander has assigned the loads. */
+async function startWithSlowLoads(c: StoredCluster): Promise<void> {
+  c.boot();
+  await c.until(() => c.map?.store?.partitions.some(({ source }) => source !== null) === true);
+  void c.sleep(2000).then(c.suffer('stalled'));
+  await c.served();
 }
 
 for (const [name, store] of Object.entries({ 'no store': DEFAULT_STORE, SQLite: NAMED, PostgreSQL: POSTGRES })) {
@@ -186,7 +196,44 @@ for (const [name, store] of Object.entries({ 'no store': null, PostgreSQL: POSTG
       t.deepEqual(await c.content(), { ...content, ...after.acknowledged });
     },
   );
+
+  for (const nodes of [1, 3]) {
+    scenario(
+      `S40: if all ${nodes} nodes restart with ${name}, the cluster switches only after it has loaded the default store`,
+      { nodes, partitions: 8, store: DEFAULT_STORE },
+      async (t, c) => {
+        const content = await putKeys(c);
+        await c.stop();
+        for (const seat of c.seats) seat.store.choice = store;
+        await startWithSlowLoads(c);
+        await c.until(() => c.map.store?.kind === store?.kind && c.map.store?.mode === store?.mode);
+        if (store !== null) await c.killAndStart();
+        t.deepEqual(await c.content(), content);
+      },
+    );
+  }
 }
+
+scenario(
+  'S40: offers from before the cluster began to fill a store do not lead to write-through mode',
+  { store: DEFAULT_STORE },
+  async (t, c) => {
+    await c.client.put('a', 'kept');
+    await c.roll(POSTGRES, [last(c)]);
+    const durability = last(c).node?.dataPlane.durability;
+    const offer = durability?.selection.offer(durability.durablePartitions) ?? undefined;
+    const behind = { kind: 'shared', mode: 'behind' } as const;
+    t.like(
+      nextStoreStep(c.map, () => offer),
+      { choice: behind },
+    );
+    const filling = { ...c.map, store: { ...(c.map.store as MapStore), ...behind } };
+    t.is(
+      nextStoreStep(filling, () => offer),
+      'catching-up',
+    );
+  },
+);
 
 scenario('S40: a cluster that adds a named store takes --store-merge from its nodes', LARGE, async (t, c) => {
   await putKeys(c);
