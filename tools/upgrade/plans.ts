@@ -1,6 +1,7 @@
 /** The sequences of rolling restarts that `npm run upgrade` plays under load. */
 
-import { readdirSync } from 'node:fs';
+import { globSync, statSync } from 'node:fs';
+import { join } from 'node:path';
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../src/protocol/limits.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { TestStore } from '../cluster/store.ts';
@@ -28,7 +29,13 @@ export const PLANS: Readonly<Record<(typeof PLAN_NAMES)[number], Plan>> = {
   sqlite: { from: 'released', store: 'sqlite', runsCommands: true, endsDurable: true, play: rollBackAndUpgrade },
   postgres: { from: 'released', store: 'postgres', endsDurable: true, play: rollBackAndUpgrade },
   'unsuitable-disks': { from: 'released', mounts: true, endsDurable: true, play: upgradeOnUnsuitableDisks },
-  'disk-fills-up': { from: 'released', mounts: true, endsDurable: true, play: upgradeWhileDiskFillsUp },
+  'disk-fills-up': {
+    from: 'released',
+    mounts: true,
+    bulkBytes: 40 * MIB,
+    endsDurable: true,
+    play: upgradeWhileDiskFillsUp,
+  },
   'default-to-none': { from: 'present', endsDurable: false, play: removeStore },
   'default-to-postgres': { from: 'present', endsDurable: true, play: moveToPostgres },
 };
@@ -61,13 +68,13 @@ async function upgradeOnUnsuitableDisks(operator: Operator): Promise<void> {
   disk.free();
 }
 
-/** Takes all free space of one disk as soon as its node has created its store, and later frees it again. */
+/** Takes all free space of one disk while its node fills its store, and later frees it again. */
 async function upgradeWhileDiskFillsUp(operator: Operator): Promise<void> {
   const [victim, ...others] = operator.nodes as [ClusterNode, ...ClusterNode[]];
   const disk = diskFor(operator, victim);
   await operator.restart(victim, present, { whileStopped: () => disk.mount('ext4') });
   const fillUp = async (): Promise<void> => {
-    await until(() => hasStoreFiles(victim), { goal: 'the node creates its store', timeoutMs: 180_000 });
+    await until(() => storeBytes(victim) > 2 * MIB, { goal: 'the node fills its store', timeoutMs: 180_000 });
     disk.fill(0);
   };
   const upgrade = async (): Promise<void> => {
@@ -94,15 +101,20 @@ function diskFor({ resources, options }: Operator, node: ClusterNode): StateDisk
   return resources.use(new StateDisk(node.directory, 256 * MIB + 4 * options.bulkBytes));
 }
 
-/** Waits until no node has a store or its files, and the status of `blocker` gives the reason. */
+/** Waits until no node uses a store or spends disk space on one, and the status of `blocker` gives the reason. */
 function untilBlocked(operator: Operator, blocker: ClusterNode, reason: RegExp): Promise<void> {
   return operator.until(
-    `no node has a store because of ${blocker.address}`,
+    `no node uses a store because of ${blocker.address}`,
     ({ store, notDurableBecause = '' }, node) =>
-      store === undefined && !hasStoreFiles(node) && (node !== blocker || reason.test(notDurableBecause)),
+      (store?.mode ?? 'off') === 'off' &&
+      storeBytes(node) < MIB &&
+      (node !== blocker || reason.test(notDurableBecause)),
   );
 }
 
-function hasStoreFiles({ directory }: ClusterNode): boolean {
-  return readdirSync(directory).some((name) => name.startsWith('keys.db'));
+function storeBytes({ directory }: ClusterNode): number {
+  const sizes = globSync(join(directory, 'keys.db*')).map(
+    (path) => statSync(path, { throwIfNoEntry: false })?.size ?? 0,
+  );
+  return sizes.reduce((sum, size) => sum + size, 0);
 }

@@ -55,6 +55,8 @@ export interface Plan {
   readonly store?: StoreSetup['store'];
   /** If true, the cluster ends in `through` mode, and all its nodes are then killed under load. */
   readonly endsDurable: boolean;
+  /** The size of the keys that the plan needs in addition to those of the options. */
+  readonly bulkBytes?: number;
   /** If true, the plan mounts file systems, so the process needs a private mount namespace. */
   readonly mounts?: boolean;
   /** If true, the released `keyval` command runs throughout, which takes much CPU time. */
@@ -125,7 +127,8 @@ export class Operator {
       this.nodes.every((node) =>
         statuses.some((status) => status.endpoint === node.address && condition(status, node)),
       );
-    const statuses = await poll(read, isReached, WAIT);
+    const statuses = await poll(read, (statuses) => isReached(statuses) || this.nodes.some(({ isUp }) => !isUp), WAIT);
+    for (const node of this.nodes) if (!node.isUp) throw new Error(`${await node.untilExit()}\n${node.logTail()}`);
     const found = statuses.map(({ endpoint, store, notDurableBecause }) => ({ endpoint, store, notDurableBecause }));
     if (!isReached(statuses)) throw new Error(`timed out waiting until ${goal}: ${JSON.stringify(found)}`);
     this.options.say(`after ${((performance.now() - startMs) / 1000).toFixed(1)} s, ${goal}`);
@@ -155,7 +158,8 @@ export async function playPlan(plan: Plan, released: Version, options: RollingOp
   await using scene = await Scene.start({ ...nodes, ...task, history: join(folder, 'present') });
   const { endpoints } = scene;
   const [host = '', ...hosts] = scene.programHosts;
-  await using preserved = await createPreservedState([released, present], endpoints, { ...options, login });
+  const bulkBytes = options.bulkBytes + (plan.bulkBytes ?? 0);
+  await using preserved = await createPreservedState([released, present], endpoints, { login, bulkBytes });
   const { Load }: typeof import('../chaos/load.ts') = await import(join(released.root, 'tools', 'chaos', 'load.ts'));
   const releasedTask = { ...task, firstKey: 0, endpoints, hosts: [host], history: join(folder, 'released') };
   await using releasedLoad = await Load.start(releasedTask, PARTITIONS);
