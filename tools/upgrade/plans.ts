@@ -98,7 +98,7 @@ async function moveToPostgres(operator: Operator): Promise<void> {
 }
 
 function diskFor({ resources, options }: Operator, node: ClusterNode): StateDisk {
-  return resources.use(new StateDisk(node.directory, 256 * MIB + 4 * options.bulkBytes));
+  return resources.use(new StateDisk(node.directory, 512 * MIB + 4 * options.bulkBytes));
 }
 
 /** Waits until no node uses a store or spends disk space on one, and the status of `blocker` gives the reason. */
