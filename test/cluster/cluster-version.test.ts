@@ -176,10 +176,14 @@ test('when the cluster upgrades its protocol, the settings for minimum in-sync r
 });
 
 test('R8: the default minimum number of in-sync replicas depends on the number of members', (t) => {
-  const minima = [1, 2, 3, 5].map((count) => wantedMin(mapOf(count, { min: 0 })));
-  t.deepEqual(minima, [1, 1, 2, 2]);
-  const witnessed = mapOf(3, { min: 0, members: [founderOf(1), founderOf(2), founderOf(3, 'witness')] });
-  t.is(wantedMin(witnessed), 1, 'two data nodes and a witness stay available when one stops');
+  const witnessed = [founderOf(1), founderOf(2), founderOf(3, 'witness')];
+  const minima = (clusterVersion: number): number[] =>
+    [
+      ...[1, 2, 3, 5].map((count) => mapOf(count, { min: 0, clusterVersion })),
+      mapOf(3, { min: 0, clusterVersion, members: witnessed }),
+    ].map(wantedMin);
+  t.deepEqual(minima(10), [1, 2, 2, 2, 2]);
+  t.deepEqual(minima(9), [1, 1, 2, 2, 1], 'an older cluster with two data nodes stays available when one stops');
   t.is(wantedMin(after(mapOf(3, { min: 0 }), down(1), down(2))), 2, 'members that are down still count');
   t.is(wantedMin(mapOf(2, { min: 2 })), 2, 'an explicit min is unchanged');
 });

@@ -205,7 +205,8 @@ test('when partitions are rebalanced, none is assigned to a member that is being
 test('H10: a drain completes even if fewer members remain than the replica count', (t) => {
   const clusterMap = placed(after(mapWith(3, {}, { min: 0 }), drain(2)));
   t.like(decided(clusterMap)[0], { kind: 'remove', slot: 2 });
-  t.regex(refusal(clusterMap, drain(1)), /a write needs 2/);
+  t.is(refusal(clusterMap, drain(1)), '', 'the default min falls to 1 for the last data node');
+  t.regex(refusal(placed(after(mapWith(3, {}, { min: 2 }), drain(2))), drain(1)), /a write needs 2/);
 });
 
 test('draining two members at the same time keeps three replicas in sync', (t) => {
