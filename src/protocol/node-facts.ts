@@ -203,6 +203,8 @@ export interface StoreFacts {
   readonly refusedKeys: readonly string[];
   /** A description of the store's current failure, or null if it is healthy. */
   readonly failure: string | null;
+  /** Present while the node continues with its previous store. It says what the cluster's switch is waiting for. */
+  readonly pendingSwitch?: string;
   /** Present if the node recommends `store-merge=size`, because SQLite has recently written far more than changed. */
   readonly excessWrites?: ExcessWrites;
 }

@@ -195,10 +195,12 @@ function storeWarnings(facts: UpNode): WarningDocument[] {
       `${endpoint} cannot use its store: ${store.failure}.`,
       'Repair the database or its disk. Do not stop all nodes until the store has caught up.',
     );
-  else if (store.mode === 'off')
+  else if (store.mode === 'off' || store.pendingSwitch !== undefined)
     add(
       'store-unused',
-      `${endpoint} does not write to a durable store, although one is configured.`,
+      store.pendingSwitch === undefined
+        ? `${endpoint} does not write to a durable store, although one is configured.`
+        : `${endpoint} continues with its previous store: ${store.pendingSwitch}.`,
       'Give every data node the same store options.',
     );
   else if (store.lagMs > STORE_LAG_MS)
@@ -336,10 +338,12 @@ function durabilityWarnings({ summary, nodes, witnesses = [] }: ClusterReports):
   if (summary === null) return found;
   const { min, replicas, asked } = summary.settings;
   const dataNodes = summary.members.total - summary.members.witnesses;
-  if (dataNodes === 2 && min === 2) {
-    const message = 'A write needs both data nodes, so stopping one of them stops writes and locks.';
+  if (dataNodes === 2 && (min === 2 || summary.members.witnesses === 0)) {
+    const message = 'The cluster needs both data nodes, so stopping one of them stops reads, writes and locks.';
     const action =
-      'Add a third data node. With a witness, `keyval cluster settings min=1` lets one node continue, but the loss of its disk can then lose acknowledged writes.';
+      summary.members.witnesses === 0
+        ? 'Add a third data node.'
+        : 'Add a third data node. Alternatively, `keyval cluster settings min=1` lets one node continue, but the loss of its disk can then lose acknowledged writes.';
     found.push(warning('both-nodes-needed', null, message, action));
   }
   if (dataNodes > 2 && replicas > 1 && min === 1 && asked.includes('min')) {

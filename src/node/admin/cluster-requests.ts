@@ -37,6 +37,7 @@ import type {
 import type { User } from '../access/user.ts';
 import type { AuditTrail } from '../audit/audit-trail.ts';
 import { auditAnnouncement, auditClusterRequest } from '../audit/cluster-actions.ts';
+import { RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import { replyDocument, replyFail } from '../connection/reply.ts';
 import type { ControlStatus } from '../control/host.ts';
 import {
@@ -400,7 +401,9 @@ function stepsOfRecovery(address: string, clusterMap: ClusterMap, { voters, comm
     'The cluster gets a new ID and rejects all nodes and state directories with the old ID. Clients reconnect.',
     'Each of the other nodes can rejoin as a new, empty node after you have moved its state directory aside.',
     `All other members are marked down, and no lock is granted for ${Math.round(grantorWaitMs(clusterMap.settings.maxLeaseMs) / 1000)} s, because the locks that they granted are unknown.`,
-    'Partitions with no remaining replica stay lost until keyval cluster settings on-loss=empty restarts them without data.',
+    clusterMap.store === undefined
+      ? `Partitions with no remaining replica stay lost until ${RESTART_LOST_COMMAND} restarts them without data.`
+      : 'Partitions with no remaining replica are loaded from the store, and keyval status says if that needs keyval cluster load.',
   ];
 }
 

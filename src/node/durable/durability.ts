@@ -450,7 +450,8 @@ export class Durability implements Flushable {
    * the cluster's store. Null if there is none. Failed store calls are reported separately.
    */
   get #configurationProblem(): string | null {
-    return this.selection.conflict ?? this.#own?.duplicateClusterWarning ?? null;
+    const { conflict, usesPrevious } = this.selection;
+    return (usesPrevious ? null : conflict) ?? this.#own?.duplicateClusterWarning ?? null;
   }
 
   get #failure(): string | null {
@@ -541,6 +542,7 @@ export class Durability implements Flushable {
     const isSafe = this.isThrough && !this.durablePartitions.some((one) => one.hasUnsettledInheritance);
     const reading = own?.readProgress;
     const excessWrites = clusterMap?.settings.storeMergeMs !== 'size' && own?.session.store.meter?.excess;
+    const pendingSwitch = this.selection.usesPrevious && this.selection.conflict;
     const refused = this.durablePartitions.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',
@@ -550,6 +552,7 @@ export class Durability implements Flushable {
       batches: own?.writer.batches ?? 0,
       loading: own?.loader.pending.length ?? 0,
       ...(reading && { reading }),
+      ...(pendingSwitch && { pendingSwitch }),
       ...(excessWrites && { excessWrites }),
       refusedRows: refused.length,
       refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => displayKey(key)),

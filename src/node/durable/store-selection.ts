@@ -58,6 +58,11 @@ export class StoreSelection {
     return { kind, mode: this.#context.settings.storeMode ?? (hasDurableDefaults(settings) ? 'through' : heldMode) };
   }
 
+  /** True while this node continues with the SQLite file that it used before its options were changed. */
+  get usesPrevious(): boolean {
+    return this.#previous !== null && this.current === this.#previous;
+  }
+
   get #isStandby(): boolean {
     return this.#clusterMap.members[this.#context.members.self]?.role === 'standby';
   }

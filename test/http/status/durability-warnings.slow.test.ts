@@ -25,9 +25,12 @@ scenario(
   'a new cluster of two data nodes says that it needs both',
   { store: DEFAULT_STORE, nodes: 2 },
   async (t, c) => {
-    t.regex(warningsOf(c)['both-nodes-needed'] ?? '', /stopping one of them stops writes and locks/);
+    t.regex(
+      warningsOf(c)['both-nodes-needed'] ?? '',
+      /stopping one of them stops reads, writes and locks\. Add a third data node\.$/,
+    );
     await c.client.admin().changeSettings({ min: 1 });
-    t.deepEqual(warningsOf(c), {});
+    t.deepEqual(Object.keys(warningsOf(c)), ['both-nodes-needed'], 'one node is no majority');
   },
 );
 

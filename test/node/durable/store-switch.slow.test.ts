@@ -184,6 +184,10 @@ for (const [name, store] of Object.entries({ 'no store': null, PostgreSQL: POSTG
       let finish = writeSteadily(c);
       await c.roll(store, c.seats.slice(0, 2));
       const before = await finish();
+      const facts = c.facts(c.seats[0] as Seat);
+      t.like(facts, { mode: 'through', failure: null });
+      t.regex(facts?.pendingSwitch ?? '', /the cluster switches once every data node/);
+      t.deepEqual(c.logged('store is not in use'), []);
       await c.killAndStart();
       t.deepEqual(await c.content(), { ...content, ...before.acknowledged });
       finish = writeSteadily(c);

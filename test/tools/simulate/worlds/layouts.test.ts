@@ -15,10 +15,10 @@ test('a single node or replica survives nothing', (t) => {
   t.is(lossesOf(['', '', ''], { replicas: 1 }), '');
 });
 
-test('two data nodes retain their keys, and stay available with a witness unless min is 2', (t) => {
+test('two data nodes retain their keys, and stay available with a witness if min is 1', (t) => {
   t.is(lossesOf(['', '']), '0! 1!');
-  t.is(lossesOf(['', '', 'w']), '0 1 2');
-  t.is(lossesOf(['', '', 'w'], { min: 2 }), '0! 1! 2');
+  t.is(lossesOf(['', '', 'w'], { min: 1 }), '0 1 2');
+  t.is(lossesOf(['', '', 'w']), '0! 1! 2');
 });
 
 test('two zones retain their keys, and stay available with a witness in a third', (t) => {
