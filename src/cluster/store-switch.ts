@@ -54,12 +54,11 @@ export function nextStoreStep(
     ({ health, slot }) => health !== 'down' || !isDrained(clusterMap, slot),
   );
   const offers = members.flatMap((member) => offerOf(member) ?? []);
-  const hasPrimaries = partitions.every(({ primary }) => primary !== NO_MEMBER);
-  // A primary whose store is replaced during its load would start the partition empty. The reducer rejects the change
-  // only while a partition has no primary.
-  const awaitsLoads = hasPrimaries && offers.some(({ isLoading }) => isLoading);
+  // A primary whose store is replaced during its load would start the partition empty.
+  const awaitsLoads = offers.some(({ isLoading }) => isLoading);
   if (store?.isFilling && offers.some(({ choice }) => choice === null))
     return awaitsLoads ? null : { choice: null, offers };
+  const hasPrimaries = partitions.every(({ primary }) => primary !== NO_MEMBER);
   const isUnused = offers.every((one) => one.isUnused);
   const isNew = store === undefined && isUnused && settings.isBornDurable === true;
   // The default store does not make a new cluster wait for an initial member that has failed.

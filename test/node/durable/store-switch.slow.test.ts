@@ -211,6 +211,7 @@ for (const [name, store] of Object.entries({ 'no store': null, PostgreSQL: POSTG
         for (const seat of c.seats) seat.store.choice = store;
         await startWithSlowLoads(c);
         await c.until(() => c.map.store?.kind === store?.kind && c.map.store?.mode === store?.mode);
+        t.deepEqual(c.logged('store is not changed'), []);
         if (store !== null) await c.killAndStart();
         t.deepEqual(await c.content(), content);
       },
