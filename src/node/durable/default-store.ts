@@ -12,8 +12,8 @@ import { STALL_MS } from './settling.ts';
 
 /** A store that merges by size needs up to this many times the size of its keys. */
 const DISK_FACTOR = 3;
-/** The space that the node reserves in its state directory (io/fs/disk-reserve.ts). */
-const RESERVE_BYTES: number = 70 * 1024 * 1024;
+/** The space for the store's WAL and journal, and for the node's reserve (io/fs/disk-reserve.ts). */
+const RESERVE_BYTES: number = 140 * 1024 * 1024;
 
 export const UNFINISHED_UPGRADE =
   'the cluster still uses the protocol version of 0.5.0; upgrade every node, and remove any --hold-version';

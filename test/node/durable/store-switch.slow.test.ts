@@ -99,7 +99,7 @@ scenario(
 );
 
 for (const [name, space, text] of [
-  ['is too small', { freeBytes: 2 ** 20 }, /has 1\.0 MiB free, but the store needs 70\.0 MiB/],
+  ['is too small', { freeBytes: 2 ** 20 }, /has 1\.0 MiB free, but the store needs 140(\.0)? MiB/],
   ['is tmpfs', { freeBytes: 2 ** 40, isInMemory: true }, /is on tmpfs/],
 ] as const) {
   scenario(`S40: the cluster does not switch while one disk ${name}`, previousRelease(DEFAULT_STORE), async (t, c) => {
