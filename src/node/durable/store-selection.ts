@@ -14,7 +14,7 @@ import type { StoreOffer } from '../../cluster/store-switch.ts';
 import type { Store } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
 import { awaitedSource } from './copy-loader.ts';
-import { DefaultStore, UNFINISHED_UPGRADE } from './default-store.ts';
+import { DefaultStore, isOutOfSync, UNFINISHED_UPGRADE } from './default-store.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import type { OwnStore } from './own-store.ts';
 import { STALL_MS } from './settling.ts';
@@ -130,10 +130,13 @@ export class StoreSelection {
 
   #hasCaughtUp({ writer }: OwnStore, partitions: readonly DurablePartition[]): boolean {
     const clusterMap = this.#clusterMap;
+    const { members } = this.#context;
     const needsSets = clusterMap.store?.kind === 'local';
     const hasCaughtUp = (partition: DurablePartition): boolean => {
       if (needsSets && partition.stored.durable.length < minOf(clusterMap, partition.entry)) return false;
-      if (!writer.isWriterOf(partition)) return true;
+      // A replica that is out of sync postpones its first copy, so its disk has yet to show that it can hold it.
+      if (!writer.isWriterOf(partition))
+        return !(clusterMap.store?.isFilling && isOutOfSync(partition.entry, members.self));
       return !writer.needsComparison(partition) && writer.lagMs(partition) < CAUGHT_UP_MS;
     };
     return this.#context.elected.size === 0 && partitions.every(hasCaughtUp);
