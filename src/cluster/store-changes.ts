@@ -11,6 +11,7 @@ import {
   CHANGES_MAX,
   FORKS_MAX,
   type Fork,
+  hasDurableDefaults,
   type InEpoch,
   isSameChoice,
   type Load,
@@ -170,9 +171,12 @@ function useStore(clusterMap: ClusterMap, { choice, adopts, onLoss, nowMs }: Use
   const operation = before === undefined && !choice.isFilling ? 0 : 1;
   const isAdopted = adopts && before === undefined;
   const isMarked = isAdopted && rest.settings.clusterVersion >= ADOPTING_EPOCH_VERSION;
-  const stored = rest.partitions.map(({ epoch }) => ({
-    ...neverStored(clusterMap, epoch),
-    floor: { epoch: isMarked ? ADOPTING_EPOCH : epoch, operation, logMs: 0 },
+  // A store that the cluster left in a partition's last epoch lacks that epoch's later writes, and must not be loaded.
+  const firstValidEpoch = ({ epoch, primary }: MapPartition): number =>
+    primary === NO_MEMBER && hasDurableDefaults(rest.settings) ? epoch + 1 : epoch;
+  const stored = rest.partitions.map((entry) => ({
+    ...neverStored(clusterMap, entry.epoch),
+    floor: { epoch: isMarked ? ADOPTING_EPOCH : firstValidEpoch(entry), operation, logMs: 0 },
   }));
   const store = { ...choice, partitions: stored };
   const partitions = rest.partitions.map((entry) =>

@@ -7,7 +7,13 @@ const LOG_END = { epoch: 3, operation: 7, firstEpoch: 1, lastChange: 7 };
 /** Returns the reports of a restarted node whose previous run had the ID `previous`. */
 function reportsAfter(recordedBy: string): unknown {
   const own = { rescues: null, progress: { stopRecord: { incarnation: recordedBy, held: [[0, LOG_END]] } } };
-  const stop = new OrderlyStop({ members: { self: 0 } } as never, own as never, {} as never, {} as never, () => true);
+  const stop = new OrderlyStop(
+    { members: { self: 0 } } as never,
+    { current: own } as never,
+    {} as never,
+    {} as never,
+    () => true,
+  );
   return stop.reports({
     members: [{ former: 'previous' }],
     partitions: [{ primary: NO_MEMBER }],

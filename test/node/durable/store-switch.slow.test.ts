@@ -240,6 +240,21 @@ scenario(
   },
 );
 
+scenario(
+  'S40: a single node that returns to its default store does not load the outdated file by itself',
+  { nodes: 1, store: DEFAULT_STORE },
+  async (t, c) => {
+    await putKeys(c);
+    await c.roll(null);
+    await c.until(() => c.map.store === undefined);
+    await c.client.delete('key0');
+    await c.stop();
+    last(c).store.choice = DEFAULT_STORE;
+    c.boot();
+    t.regex(String((await c.untilLogged('partitions are not loaded')).why), /the best copy is older/);
+  },
+);
+
 scenario('S40: a cluster that adds a named store takes --store-merge from its nodes', LARGE, async (t, c) => {
   await putKeys(c);
   const finish = writeSteadily(c);
