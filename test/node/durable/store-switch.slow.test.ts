@@ -2,6 +2,7 @@
 import type { MapStore } from '../../../src/cluster/map-store.ts';
 import { nextStoreStep } from '../../../src/cluster/store-switch.ts';
 import { CURRENT_BUILD, HELD_BUILD, PREVIOUS_BUILD } from '../../../src/testing/cluster/builds.ts';
+import { freeze } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { DEFAULT_STORE, type StoreOptions } from '../../../src/testing/store/machine-store.ts';
 import { writeSteadily } from '../support/steady-writer.ts';
@@ -115,6 +116,21 @@ for (const [name, space, text] of [
     await untilThrough(c);
   });
 }
+
+scenario('S40: the filling waits for a node that is out of sync', previousRelease(DEFAULT_STORE), async (t, c) => {
+  await putKeys(c);
+  await upgrade(c);
+  await c.until(() => c.map.store?.isFilling === true);
+  const finish = writeSteadily(c);
+  const thaw = freeze(c.sim.world, last(c), 1000, 1500);
+  await c.untilLogged('member set aside');
+  await c.sleep(20_000);
+  t.like(c.map.store, { isFilling: true });
+  thaw();
+  await untilThrough(c);
+  t.is(last(c).store.local.copies.size, LARGE.partitions);
+  t.deepEqual((await finish()).errors, []);
+});
 
 scenario(
   'S40: if filling fails, the cluster returns to no store, frees the disks, and tries again after that node restarts',
