@@ -54,7 +54,10 @@ for (const [name, [setup, impair]] of Object.entries(SURVIVABLE)) {
 const DURING_DRAIN: typeof SURVIVABLE = {
   ...SURVIVABLE,
   'the round trip is 10 ms': [network(5), () => undefined],
-  'the primary loses power beside a witness': [{ witness: 2, replicas: 2 }, (c) => c.sim.crashNode(c.primary, true)],
+  'the primary loses power beside a witness': [
+    { ...WITNESSED_PAIR, replicas: 2 },
+    (c) => c.sim.crashNode(c.primary, true),
+  ],
 };
 
 for (const [name, [setup, impair]] of Object.entries(DURING_DRAIN))

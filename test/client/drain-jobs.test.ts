@@ -5,7 +5,7 @@ import { runInNewContext } from 'node:vm';
 import type { Client } from '../../src/client/client.ts';
 import type { Fence } from '../../src/client/input/fence.ts';
 import type { Lock } from '../../src/client/locks/lock.ts';
-import { type StoredCluster, scenario } from '../node/support/stored-cluster.ts';
+import { type StoredCluster, scenario, WITNESSED_PAIR } from '../node/support/stored-cluster.ts';
 import { timed } from './support/outages.ts';
 
 type Holder = Fence & { readonly signal: AbortSignal; readonly held?: boolean };
@@ -176,7 +176,7 @@ scenario('with allowNestedLocks, a job upgrades and takes locks across a failove
 });
 
 const LAYOUTS = {
-  'a witness': { witness: 2, replicas: 2 },
+  'a witness': { ...WITNESSED_PAIR, replicas: 2 },
   zones: { nodes: 4, zones: ['a', 'b', 'c'] },
   'full nodes': { memoryBytesMax: 2 ** 22 },
 };

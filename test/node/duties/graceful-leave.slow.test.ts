@@ -4,9 +4,9 @@ import { memberAt } from '../../../src/cluster/electorate.ts';
 import { SlowFollowers } from '../../../src/node/replication/slow-followers.ts';
 import { freeze } from '../../../src/testing/cluster/lasting-faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
-import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
+import { type StoredCluster, scenario, WITNESSED_PAIR } from '../support/stored-cluster.ts';
 
-const PAIR = { witness: 2, partitions: 4 };
+const PAIR = { ...WITNESSED_PAIR, partitions: 4 };
 const ZONES = { nodes: 5, witness: 4, zones: ['a', 'a', 'b', 'b', 'c'], partitions: 4 };
 const WARNING = 'stopping as the last in-sync replica';
 const CONTENT = Object.fromEntries(Array.from({ length: 32 }, (_, index) => [`k${index}`, 'v']));

@@ -53,6 +53,12 @@ const USUAL: ClusterSettings = {
   },
 };
 
+/** The manual's layout with a witness, in which one of the two data nodes continues alone. */
+export const WITNESSED_PAIR = {
+  witness: 2,
+  clusterMap: { ...USUAL.clusterMap, minInSync: 1, own: { ...defaultSettings.own, min: 1 } },
+};
+
 export interface Setup extends Partial<ClusterSettings> {
   /** The seed of the simulation. The default is 1. */
   readonly seed?: number;
