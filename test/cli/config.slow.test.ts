@@ -26,7 +26,7 @@ test.serial(
     t.deepEqual(right, {
       code: 0,
       signal: null,
-      stdout: `the configuration is valid: cluster blue, one node, this node listens on 127.0.0.1:0, secret from ${good.replace('node.json', 'secret')}\n`,
+      stdout: `the configuration is valid: cluster blue, one node, this node listens on 127.0.0.1:0, secret from ${good.replace('node.json', 'secret')}, no store\n`,
       stderr: '',
     });
     t.deepEqual([wrong.code, wrong.stdout], [2, '']);

@@ -35,7 +35,7 @@ test.serial('keyval-node --version prints only the version, and --help lists opt
   for (const option of ['cluster', 'secret-file', 'insecure', 'log-level'])
     t.true(help.stdout.includes(`--${option} `), option);
   t.regex(help.stdout, /keyval-node --peers 10\.0\.0\.1,10\.0\.0\.2,10\.0\.0\.3/);
-  t.regex(help.stdout, /Keys are held in memory\. Without --store, stopping all nodes loses them\./);
+  t.regex(help.stdout, /Keys are held in memory and in SQLite in the state directory/);
 });
 
 const mistakes: readonly (readonly [readonly string[], RegExp])[] = [

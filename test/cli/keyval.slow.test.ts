@@ -38,7 +38,7 @@ test.serial(
       /Exit codes: 0 ok, 1 error, 2 usage, 3 not found, 4 conflict, 5 no quorum, 6 lock busy or lost, 70 a bug\./,
     );
     t.regex(all.stdout, /KEYVAL_ENDPOINTS, KEYVAL_CLUSTER, KEYVAL_SECRET_FILE/);
-    t.regex(all.stdout, /Nodes hold keys in memory, and persist them if started with --store\./);
+    t.regex(all.stdout, /Nodes hold keys in memory, and persist them in their state directories\./);
     t.regex(put.stdout, /^Usage: keyval put \[options\] KEY VALUE\n/);
     t.regex(put.stdout, /--if-absent/);
     t.regex(put.stdout, /keyval put greeting hello/);

@@ -1,6 +1,13 @@
 /** L24: a closing client finishes its writes on an impaired cluster, and gives up soon if they cannot succeed. */
 import type { SimClient } from '../../src/testing/cluster/sim-cluster.ts';
-import { LOCAL_BEHIND, type Setup, type StoredCluster, scenario, THROUGH } from '../node/support/stored-cluster.ts';
+import {
+  LOCAL_BEHIND,
+  type Setup,
+  type StoredCluster,
+  scenario,
+  THROUGH,
+  WITNESSED_PAIR,
+} from '../node/support/stored-cluster.ts';
 import { timed } from './support/outages.ts';
 
 function network(delayMs: number, bytesPerMs = 100_000): Setup {

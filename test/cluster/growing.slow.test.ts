@@ -14,9 +14,15 @@ import { clusterFor, untilLogged } from '../helpers/process-cluster.ts';
 const PORT = 26_280;
 const ARGS = ['--partitions', '8', '--max-lease', '1s'];
 
-function clusterOf(t: ExecutionContext, port: number, hosts: readonly number[], directories: string): ProcessCluster {
+function clusterOf(
+  t: ExecutionContext,
+  port: number,
+  hosts: readonly number[],
+  directories: string,
+  args = ARGS,
+): ProcessCluster {
   const addresses = hosts.map((host) => `127.0.0.${host}:${port}`);
-  return clusterFor(t, { addresses, folder: directories, hasState: true, args: ARGS });
+  return clusterFor(t, { addresses, folder: directories, hasState: true, args });
 }
 
 function folder(t: ExecutionContext): string {
@@ -34,10 +40,11 @@ async function copies(kv: Client, count: number): Promise<void> {
   }
 }
 
-test.serial('R8, R9: a cluster grows from one node to three without failing any write', async (t) => {
+/** Grows a cluster from one node to three, checks that no write fails, and then kills and restarts all nodes. */
+async function growAndKill(t: ExecutionContext, args: string[]) {
   const directories = folder(t);
-  const one = clusterOf(t, PORT, [1], directories);
-  const three = clusterOf(t, PORT, [1, 2, 3], directories);
+  const one = clusterOf(t, PORT, [1], directories, args);
+  const three = clusterOf(t, PORT, [1, 2, 3], directories, args);
   await one.node(0).start();
   const kv = await three.connect({ timeoutMs: 20_000, leaseMs: 1000 });
   t.teardown(() => kv.close());
@@ -61,20 +68,33 @@ test.serial('R8, R9: a cluster grows from one node to three without failing any 
   one.node(0).launch();
   three.node(1).launch();
   three.node(2).launch();
-  await untilLogged(three, 'partitions lost');
-  const said = await kv.get('answer', { timeoutMs: 3000 }).then(
-    (value) => `value ${value}`,
-    ({ code }) => code,
-  );
-  t.is(said, 'KV_NO_QUORUM');
-  await kv.admin({ timeoutMs: 20_000 }).changeSettings({ onLoss: 'empty' });
-  t.is(await kv.get('answer', { timeoutMs: 40_000 }), null, 'the operator has accepted the loss');
+  return { kv, three };
+}
+
+test.serial('R8, S39: a cluster grows from one node to three without failing or losing any write', async (t) => {
+  const { kv } = await growAndKill(t, ARGS);
+  t.is(await kv.get('answer', { timeoutMs: 40_000 }), '42');
 });
 
 test.serial(
-  'R8: a cluster of two data nodes and a vote-only node stays available when either data node is killed',
+  'R9: a cluster without a store that has grown from one node waits for an operator after a loss',
   async (t) => {
-    const cluster = clusterOf(t, PORT + 1, [1, 2, 3], folder(t));
+    const { kv, three } = await growAndKill(t, [...ARGS, '--store', 'none']);
+    await untilLogged(three, 'partitions lost');
+    const said = await kv.get('answer', { timeoutMs: 3000 }).then(
+      (value) => `value ${value}`,
+      ({ code }) => code,
+    );
+    t.is(said, 'KV_NO_QUORUM');
+    await kv.admin({ timeoutMs: 20_000 }).changeSettings({ onLoss: 'empty' });
+    t.is(await kv.get('answer', { timeoutMs: 40_000 }), null, 'the operator has accepted the loss');
+  },
+);
+
+test.serial(
+  'R8: a cluster of two data nodes and a vote-only node stays available with min 1 when either data node is killed',
+  async (t) => {
+    const cluster = clusterOf(t, PORT + 1, [1, 2, 3], folder(t), [...ARGS, '--min', '1']);
     await Promise.all([
       cluster.node(0).start(),
       cluster.node(1).start(),

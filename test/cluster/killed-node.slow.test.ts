@@ -60,25 +60,31 @@ async function lossTold(address: string, key: string): Promise<string> {
   return 'the node never reported the loss';
 }
 
-test.serial('R9: a cluster rejects requests for its lost data after all nodes are killed and restarted', async (t) => {
-  const cluster = await servingCluster(t, PORT + 1, { hasState: true, args: ['--partitions', '8'] });
-  const kv = await cluster.connect();
-  t.teardown(() => kv.close());
-  await kv.put('key', 'value');
-  await restartAll(cluster);
-  const { keepers } = await untilLogged(cluster, 'partitions lost');
-  t.true((keepers as string[]).every((keeper) => cluster.endpoints.includes(keeper)));
-  const refusal = await lossTold(cluster.endpoints[1] as string, 'key');
-  t.regex(
-    refusal,
-    /^KV_NO_QUORUM .*partition \d is lost because all of its in-sync replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
-  );
-  // Until the client has reconnected, the call would fail with KV_UNREACHABLE.
-  await until(async () => (await kv.status()).nodes.every(({ state }) => state === 'up'));
-  await t.throwsAsync(kv.put('key', 'other', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM' });
-  t.deepEqual(cluster.logged('cluster founded'), []);
-  t.deepEqual(cluster.logged('lost partitions begin anew, empty'), []);
-});
+test.serial(
+  'R9: a cluster without a store rejects requests for its lost data after all nodes are killed and restarted',
+  async (t) => {
+    const cluster = await servingCluster(t, PORT + 1, {
+      hasState: true,
+      args: ['--partitions', '8', '--store', 'none'],
+    });
+    const kv = await cluster.connect();
+    t.teardown(() => kv.close());
+    await kv.put('key', 'value');
+    await restartAll(cluster);
+    const { keepers } = await untilLogged(cluster, 'partitions lost');
+    t.true((keepers as string[]).every((keeper) => cluster.endpoints.includes(keeper)));
+    const refusal = await lossTold(cluster.endpoints[1] as string, 'key');
+    t.regex(
+      refusal,
+      /^KV_NO_QUORUM .*partition \d is lost because all of its in-sync replicas are gone \(127\.0\.0\.\d:\d+.*on-loss=empty/,
+    );
+    // Until the client has reconnected, the call would fail with KV_UNREACHABLE.
+    await until(async () => (await kv.status()).nodes.every(({ state }) => state === 'up'));
+    await t.throwsAsync(kv.put('key', 'other', { timeoutMs: 1000 }), { code: 'KV_NO_QUORUM' });
+    t.deepEqual(cluster.logged('cluster founded'), []);
+    t.deepEqual(cluster.logged('lost partitions begin anew, empty'), []);
+  },
+);
 
 test.serial('R9, L2: with --on-loss empty, revisions keep increasing after a restart loses all data', async (t) => {
   const cluster = await servingCluster(t, PORT + 2, {

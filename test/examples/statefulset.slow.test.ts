@@ -4,6 +4,7 @@ import { copyFileSync, mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
+import { poll } from '../../tools/until.ts';
 import { needs } from '../helpers/needs.ts';
 import { manualCommand, podSettings, statefulSet, tlsVariables } from './support/container-files.ts';
 import { ContainerNetwork, type Environment, type Machine, type Program } from './support/container-network.ts';
@@ -106,7 +107,9 @@ test.serial('StatefulSet: a client in another namespace reaches every pod, and a
   t.is(replicas, 4);
   await cluster.scale(replicas);
   t.deepEqual(await cluster.probeUntilReady(), [200, 200]);
-  const advertised = podAddresses(await cluster.keyval(['cluster', '--output', 'json']));
+  // The command fails during a hand-over to the new node.
+  const listed = await poll(() => cluster.keyval(['cluster', '--output', 'json']).catch(() => ''), Boolean);
+  const advertised = podAddresses(listed);
   t.is(advertised.length, replicas);
   const values = advertised.map((address) => cluster.keyval(['get', 'greeting'], { KEYVAL_ENDPOINTS: address }));
   t.deepEqual(await Promise.all(values), ['hello', 'hello', 'hello', 'hello']);

@@ -18,7 +18,7 @@ const valueAt = (index: number): string => ''.padEnd(70_000, `${index},`);
 test('H7, H29: a node that is set aside catches up over TLS, and takes over the keys and the lock of a user', async (t) => {
   using certificates = new Certificates();
   const access = ['--secret-file', secretFile(t, 'secret'), '--users', secretFile(t, usersText([USER]))];
-  const args = [...certificates.args, ...access, '--partitions', '1'];
+  const args = [...certificates.args, ...access, '--partitions', '1', '--min', '1'];
   const cluster = clusterFor(t, { addresses: loopbackAddresses(3, PORT), args, hasState: true });
   await Promise.all(cluster.nodes.map((node, index) => node.start({ args: index === 2 ? ['--witness'] : [] })));
   const options = { tls: { caFile: certificates.authority.cert }, timeoutMs: 60_000, failFast: false };

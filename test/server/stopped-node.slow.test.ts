@@ -16,7 +16,12 @@ async function closeDuringOutage(t: ExecutionContext, hasData: boolean) {
   t.teardown(() => rmSync(folder, { recursive: true }));
   const file = join(folder, 'keys.db');
   const data = hasData ? join(folder, 'state') : null;
-  const options: NodeOptions = { store: `sqlite:${file}`, partitions: 2, ...(data !== null && { data }) };
+  const options: NodeOptions = {
+    store: `sqlite:${file}`,
+    storeMode: 'behind',
+    partitions: 2,
+    ...(data !== null && { data }),
+  };
   const node = await startedNode(t, options);
   await node.ready();
   using database = new DatabaseSync(file, { timeout: 60_000 });

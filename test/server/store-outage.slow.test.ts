@@ -41,7 +41,7 @@ test('in write-behind mode, a node loads a read-only database and writes to it o
     );
   const stored = async (): Promise<string> =>
     (await queryPostgres(store, 'SELECT key FROM keyval_keys ORDER BY key')).map(({ key }) => `${key}`).join();
-  const options = { data: join(folderFor(t), 'state'), store, partitions: 4 };
+  const options = { data: join(folderFor(t), 'state'), store, storeMode: 'behind', partitions: 4 } as const;
   {
     await using node = await readyNode(t, options);
     await using kv = await node.client({ timeoutMs: 60_000 });

@@ -53,7 +53,7 @@ test('unusual keys and values survive a restart, and a deleted key stays deleted
     t.falsy(await kv.get('deleted'));
     t.regex(
       (await keyval(t, node.address, ['status'])).stdout,
-      /store\s+sqlite:.*keys\.db,\s+write-behind,\s+lag\s+\d+\s+ms/,
+      /store\s+sqlite:.*keys\.db,\s+write-through,\s+lag\s+\d+\s+ms/,
     );
   });
 });
@@ -123,7 +123,7 @@ needs('postgres')(
         { name: 'some', read: ['app/'] },
       ]),
     );
-    await machine(t, { store, secret: 'swordfish', users }).run(async (kv, node) => {
+    await machine(t, { store, storeMode: 'behind', secret: 'swordfish', users }).run(async (kv, node) => {
       await kv.put('app/1', 'good');
       await until(() => storeOf(node).batches > 0);
       await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");

@@ -24,7 +24,7 @@ test('status of a healthy node fits all columns into 100 characters and exits wi
   t.notRegex(stdout, /.{101}/);
   t.regex(
     stdout,
-    /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n.*`--store`\.\n$/,
+    /\nThe cluster uses no durable store, so stopping all nodes loses the keys\.\n.*a state directory.*\n.*\n$/,
   );
 });
 

@@ -1,4 +1,5 @@
 // An orderly stop stores every acknowledged write or saves it in a rescue file, and a load reports what it lacks.
+import { HELD_BUILD } from '../../../src/testing/cluster/builds.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
@@ -143,7 +144,8 @@ scenario(
 
 scenario(
   'S30: a shutdown loses no write that was still unpersisted when the cluster switched to write-through',
-  { store: SHARED_BEHIND },
+  // Only a cluster of version 9 switches before its store has caught up.
+  { store: SHARED_BEHIND, prepare: (c) => Object.assign(c.seats[0] ?? {}, { build: HELD_BUILD }) },
   async (t, c) => {
     await c.client.put('a', '1');
     const mend = c.suffer('full');

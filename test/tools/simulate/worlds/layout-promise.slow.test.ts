@@ -17,9 +17,9 @@ const DEFAULTS = {
 };
 const THROUGH = { kind: 'local', mode: 'through' } as const;
 const CASES = [
-  { layout: 'two+witness', sickness: 'pauses', store: null },
-  { layout: 'two+witness', sickness: 'flaps', store: THROUGH },
-  { layout: 'two+witness', sickness: 'hung-disk', store: THROUGH },
+  { layout: 'two+witness', min: '1', sickness: 'pauses', store: null },
+  { layout: 'two+witness', min: '1', sickness: 'flaps', store: THROUGH },
+  { layout: 'two+witness', min: '1', sickness: 'hung-disk', store: THROUGH },
   { layout: 'zones-2-2+witness', sickness: 'delay', store: null },
   { layout: 'zones-2-2+witness', sickness: 'pauses', store: null },
 ];
