@@ -6,8 +6,8 @@ import { clusterWarnings } from '../../../src/http/status/cluster-warnings.ts';
 import { clusterSummary } from '../../../src/node/admin/cluster-facts.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
 import type { Node } from '../../../src/node/node.ts';
-import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
-import { type Build, CURRENT_BUILD } from '../../../src/testing/cluster/builds.ts';
+import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';
+import { type Build, CURRENT_BUILD, HELD_BUILD, PREVIOUS_BUILD } from '../../../src/testing/cluster/builds.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { commanderOf } from '../../../tools/simulate/scenario/wholeness.ts';
 import { storedAt } from '../support/old-directories.ts';
@@ -17,10 +17,7 @@ const UPGRADED = { isUpgraded: true };
 /** This is longer than an upgrade waits for a member that is down. */
 const LONG_MS = 150_000;
 
-const NEXT_VERSION = PROTOCOL_VERSION + 1;
-const NEXT_BUILD: Build = { protocolVersion: NEXT_VERSION };
-const HELD_BUILD: Build = { ...NEXT_BUILD, holdVersion: PROTOCOL_VERSION };
-const heldAt = (holdVersion: number): Build => ({ ...NEXT_BUILD, holdVersion });
+const heldAt = (holdVersion: number): Build => ({ ...CURRENT_BUILD, holdVersion });
 const versionOf = (c: StoredCluster): number => c.map.settings.clusterVersion;
 const seatsOf = (c: StoredCluster) => c.seats as [Seat, Seat, Seat];
 
@@ -49,15 +46,16 @@ scenario('the hold of one member binds commanders that have never been connected
   ]);
   await c.client.admin().changeSettings({ min: 1 });
   await c.stop([holder]);
-  await restart(c, others, NEXT_BUILD);
+  await restart(c, others, CURRENT_BUILD);
   await c.sleep(LONG_MS);
-  t.is(versionOf(c), PROTOCOL_VERSION);
+  t.is(versionOf(c), PROTOCOL_VERSION_OLDEST);
   await c.start([holder]);
+  await c.client.admin().changeSettings({ min: 2 });
   t.is(warningsOf(c).length, 1);
-  await restart(c, [holder], NEXT_BUILD);
-  t.is(versionOf(c), NEXT_VERSION);
+  await restart(c, [holder], CURRENT_BUILD);
+  t.is(versionOf(c), PROTOCOL_VERSION);
   t.deepEqual(warningsOf(c), []);
-  t.like(c.logged('cluster version raised')[0], { from: PROTOCOL_VERSION, to: NEXT_VERSION });
+  t.like(c.logged('cluster version raised')[0], { from: PROTOCOL_VERSION_OLDEST, to: PROTOCOL_VERSION });
 });
 
 scenario('the status says that a held upgrade can be rolled back', UPGRADED, async (t, c) => {
@@ -72,27 +70,27 @@ scenario('the status says that a held upgrade can be rolled back', UPGRADED, asy
 scenario('removing a member that is down ends its hold', { ...UPGRADED, nodes: 4 }, async (t, c) => {
   const [holder, ...others] = seatsOf(c);
   await restart(c, [holder], HELD_BUILD);
-  await restart(c, others, NEXT_BUILD);
+  await restart(c, others, CURRENT_BUILD);
   c.kill([holder]);
   await c.sleep(LONG_MS);
-  t.is(versionOf(c), PROTOCOL_VERSION);
+  t.is(versionOf(c), PROTOCOL_VERSION_OLDEST);
   await c.client.admin().removeMember(holder.address, { isLost: true });
   await c.sleep(3000);
-  t.is(versionOf(c), NEXT_VERSION);
+  t.is(versionOf(c), PROTOCOL_VERSION);
 });
 
 for (const expect of [0, 3])
   for (const index of [0, 2]) {
     const prepare = (c: StoredCluster): void => {
-      for (const seat of c.seats) seat.build = seat.index === index ? HELD_BUILD : NEXT_BUILD;
+      for (const seat of c.seats) seat.build = seat.index === index ? HELD_BUILD : CURRENT_BUILD;
     };
     scenario(
       `the hold of node ${index + 1} limits a bootstrap with --expect ${expect}`,
       { expect, prepare },
       async (t, c) => {
         await c.sleep(5000);
-        t.is(versionOf(c), PROTOCOL_VERSION);
-        await restart(c, c.seats, CURRENT_BUILD);
+        t.is(versionOf(c), PROTOCOL_VERSION_OLDEST);
+        await restart(c, c.seats, PREVIOUS_BUILD);
         t.true(c.sim.serving);
       },
     );
@@ -101,20 +99,20 @@ for (const expect of [0, 3])
 scenario('a single node holds its version', { ...UPGRADED, nodes: 1, store: LOCAL_THROUGH }, async (t, c) => {
   await c.client.put('k', 'v');
   const versions = [];
-  for (const build of [HELD_BUILD, CURRENT_BUILD, NEXT_BUILD]) {
+  for (const build of [HELD_BUILD, PREVIOUS_BUILD, CURRENT_BUILD]) {
     await restart(c, c.seats, build);
     versions.push(versionOf(c));
     t.is(await c.client.get('k'), 'v');
   }
-  t.deepEqual(versions, [PROTOCOL_VERSION, PROTOCOL_VERSION, NEXT_VERSION]);
+  t.deepEqual(versions, [PROTOCOL_VERSION_OLDEST, PROTOCOL_VERSION_OLDEST, PROTOCOL_VERSION]);
 });
 
 scenario('the version rises as far as the lowest hold', UPGRADED, async (t, c) => {
   const [first, ...others] = seatsOf(c);
-  const protocolVersion = NEXT_VERSION + 2;
-  await restart(c, [first], { protocolVersion, holdVersion: NEXT_VERSION });
-  await restart(c, others, { protocolVersion, holdVersion: NEXT_VERSION + 1 });
-  t.is(versionOf(c), NEXT_VERSION);
+  const protocolVersion = PROTOCOL_VERSION + 2;
+  await restart(c, [first], { protocolVersion, holdVersion: PROTOCOL_VERSION });
+  await restart(c, others, { protocolVersion, holdVersion: PROTOCOL_VERSION + 1 });
+  t.is(versionOf(c), PROTOCOL_VERSION);
 });
 
 for (const isWiped of [false, true])
@@ -122,14 +120,14 @@ for (const isWiped of [false, true])
     `a hold below the cluster version only warns on a node ${isWiped ? 'without' : 'with'} its state`,
     UPGRADED,
     async (t, c) => {
-      await restart(c, c.seats, NEXT_BUILD);
+      await restart(c, c.seats, CURRENT_BUILD);
       const holder = seatsOf(c)[2];
       await c.stop([holder]);
       if (isWiped) holder.disk.wipe();
       holder.build = HELD_BUILD;
       await c.start([holder]);
-      t.is(versionOf(c), NEXT_VERSION);
-      t.like(await c.untilLogged('hold is below the cluster version'), { given: PROTOCOL_VERSION });
+      t.is(versionOf(c), PROTOCOL_VERSION);
+      t.like(await c.untilLogged('hold is below the cluster version'), { given: PROTOCOL_VERSION_OLDEST });
       t.regex(warningsOf(c).join(), /hold-too-low: .* --hold-version 9 on n3:7001 cannot lower it/);
       t.deepEqual(
         c.sim.world.trace.lines.filter((line) => /n3\.3.* (error|fatal): /.test(line)),
@@ -149,7 +147,7 @@ scenario(
   },
   async (t, c) => {
     await c.sleep(LONG_MS);
-    t.is(versionOf(c), PROTOCOL_VERSION);
+    t.is(versionOf(c), PROTOCOL_VERSION_OLDEST);
     t.like(await c.untilLogged('hold is below the cluster version'), { given: 8 });
     t.regex(warningsOf(c).join(), /^version-held: .* --hold-version 9 on n1:7001, n2:7001, n3:7001 /);
   },
@@ -160,17 +158,17 @@ scenario(
   { ...UPGRADED, hold: 'bootstrap' },
   async (t, c) => {
     t.regex(
-      blockingHolds(c.map, NEXT_VERSION),
+      blockingHolds(c.map, PROTOCOL_VERSION),
       /--hold-version on n1:7001, n2:7001, n3:7001 holds the cluster version/,
     );
-    t.is(blockingHolds(c.map, PROTOCOL_VERSION), '');
+    t.is(blockingHolds(c.map, PROTOCOL_VERSION_OLDEST), '');
   },
 );
 
 scenario('a node that is rolled back after the rise exits with KV_VERSION', { ...UPGRADED, nodes: 1 }, async (t, c) => {
-  await restart(c, c.seats, NEXT_BUILD);
+  await restart(c, c.seats, CURRENT_BUILD);
   await c.stop();
-  seatsOf(c)[0].build = CURRENT_BUILD;
+  seatsOf(c)[0].build = PREVIOUS_BUILD;
   c.boot();
   t.like(await c.untilLogged('this node cannot go on'), { code: 'KV_VERSION' });
 });
@@ -178,7 +176,7 @@ scenario('a node that is rolled back after the rise exits with KV_VERSION', { ..
 scenario('the commander writes no upgrade entry that would be rejected', UPGRADED, async (t, c) => {
   const node = commanderOf(c.sim)?.node as Node;
   const { lastIndex } = node.controlStatus();
-  node.propose({ kind: 'upgrade', clusterVersion: NEXT_VERSION, members: [], min: 0, onLoss: 'auto' });
+  node.propose({ kind: 'upgrade', clusterVersion: PROTOCOL_VERSION, members: [], min: 0, onLoss: 'auto' });
   await c.sleep(100);
   t.is(node.controlStatus().lastIndex, lastIndex);
 });

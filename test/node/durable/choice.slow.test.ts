@@ -1,4 +1,6 @@
 // Enabling, changing and disabling the store of a cluster.
+import { HELD_BUILD } from '../../../src/testing/cluster/builds.ts';
+import { DEFAULT_STORE } from '../../../src/testing/store/machine-store.ts';
 import { LOCAL_BEHIND, LOCAL_THROUGH, SHARED_THROUGH, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 for (const store of [LOCAL_BEHIND, SHARED_THROUGH]) {
@@ -75,12 +77,14 @@ scenario(
 );
 
 scenario(
-  'S25: the other nodes continue to write to their stores when one node restarts without --store',
+  'S25: the other nodes continue to write to their stores when one node restarts with --store none',
   { stores: THROUGH },
   async (t, c) => {
     const [other] = c.backups;
+    // A node that knows its previous file would continue to write to it.
+    c.primary.store.recorded = null;
     await c.roll(null, [c.primary]);
-    t.regex(String((await c.untilLogged('store is not in use')).why), /this node has no --store/);
+    t.regex(String((await c.untilLogged('store is not in use')).why), /this node has --store none/);
     await c.sleep(40_000);
     await c.client.put('a', '1');
     t.deepEqual(c.storedKeys(other), ['a']);
@@ -94,7 +98,7 @@ for (const nodes of [1, 3]) {
     async (t, c) => {
       await c.client.put('a', '1');
       c.kill();
-      for (const { store } of c.seats) store.choice = null;
+      for (const { store } of c.seats) store.choice = DEFAULT_STORE;
       c.boot();
       await t.throwsAsync(c.client.get('a'), { code: 'KV_NO_QUORUM' });
       t.regex(c.obstacle, /--store sqlite/);
@@ -123,7 +127,8 @@ scenario(
 
 scenario(
   'S14, S25: a partition does not start empty if its data is only in a store that is no longer configured',
-  { store: LOCAL_THROUGH },
+  // Only a cluster of version 9 switches to write-through before its new store has caught up.
+  { store: LOCAL_THROUGH, prepare: (c) => Object.assign(c.seats[0] ?? {}, { build: HELD_BUILD }) },
   async (t, c) => {
     await c.client.put('a', '1');
     c.suffer('full');

@@ -69,7 +69,7 @@ for (const index of [0, 1, 2]) {
       const put = fresh.client.put('a', '1');
       t.true(await fresh.waits(put));
       t.is(readyNodes(fresh), 0);
-      t.regex(String(odd.node?.obstacles()[0]), /was started with --store and this node without/);
+      t.regex(String(odd.node?.obstacles()[0]), /was started with another --store than this node/);
       await fresh.roll(choice, [odd]);
       await put;
       t.deepEqual(fresh.storedKeys(), ['a']);

@@ -1,5 +1,6 @@
 // Partitions whose in-memory replicas are all lost are loaded from the store.
 import type { Watermark } from '../../../src/durable/store-port.ts';
+import { HELD_BUILD } from '../../../src/testing/cluster/builds.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
@@ -189,7 +190,8 @@ scenario(
 
 scenario(
   'S16: after a switch to write-through, the floor covers an earlier write that only one store has',
-  { store: LOCAL_BEHIND },
+  // Only a cluster of version 9 switches before its stores have caught up.
+  { store: LOCAL_BEHIND, prepare: (c) => Object.assign(c.seats[0] ?? {}, { build: HELD_BUILD }) },
   async (t, c) => {
     await c.client.put('a', '1');
     await c.stored();

@@ -35,7 +35,7 @@ scenario(
     const choice = c.primary.store.choice;
     const seat = await join(c, null);
     t.deepEqual(memberOf(c, seat), { role: 'standby', assigned: 0 });
-    t.regex(String(c.facts(seat).failure), /this node has no --store, .* is assigned no partitions/);
+    t.regex(String(c.facts(seat).failure), /this node has --store none, .* is assigned no partitions/);
     t.regex(String((await c.untilLogged('store is not in use')).why), /is assigned no partitions/);
     await c.roll(null, [seat]);
     t.deepEqual(memberOf(c, seat), { role: 'standby', assigned: 0 });
@@ -122,6 +122,8 @@ scenario(
     const choice = holder.store.choice;
     await c.client.put('a', 'old');
     await c.sleep(FLOOR_MS);
+    // A node that knows its previous file would continue to write to it.
+    for (const { store } of others) store.recorded = null;
     await c.roll(null, others);
     await c.stop([holder]);
     await c.client.put('a', 'new');

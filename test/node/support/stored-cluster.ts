@@ -54,7 +54,7 @@ const USUAL: ClusterSettings = {
 };
 
 /** The manual's layout with a witness, in which one of the two data nodes continues alone. */
-export const WITNESSED_PAIR = {
+export const WITNESSED_PAIR: Setup = {
   witness: 2,
   clusterMap: { ...USUAL.clusterMap, minInSync: 1, own: { ...defaultSettings.own, min: 1 } },
 };
