@@ -58,6 +58,11 @@ export interface ChangeSummary {
   readonly prefixes: ChangedPrefixes;
 }
 
+/** Trackers set this flag whenever their `lastChange` moves, so that its owner need not poll each of them. */
+export interface ChangeFlag {
+  isSet: boolean;
+}
+
 const listedSlots = new Int32Array(LISTED_SLOTS_MAX);
 const examinedSlots = listedSlots.subarray(0, EXAMINED_KEYS_MAX);
 
@@ -105,9 +110,12 @@ export class ChangeTracker {
   #indexedSince = 0;
   /** Covers the changes after `#knownSince` that have neither a slot nor a removal record, and maybe others. */
   readonly #prefixes: ChangedPrefixes = new ChangedPrefixes();
+  readonly #flag: ChangeFlag;
 
   /** If `indexesRemovals` is false, removed keys are not indexed and every absent key counts as changed. */
-  constructor(position: number, indexesRemovals: boolean) {
+  constructor(position: number, indexesRemovals: boolean, flag: ChangeFlag = { isSet: false }) {
+    this.#flag = flag;
+    flag.isSet = true;
     this.#knownSince = position;
     this.#hashes = indexesRemovals ? new ChangedHashes() : null;
     this.position = position;
@@ -124,7 +132,7 @@ export class ChangeTracker {
 
   /** Returns an empty change tracker with the same options, for a table that replaces this one at `position`. */
   restartedAt(position: number): ChangeTracker {
-    return new ChangeTracker(position, this.#hashes !== null);
+    return new ChangeTracker(position, this.#hashes !== null, this.#flag);
   }
 
   /** Lists the keys of `table` that changed after log position `position`, as far as this tracker knows them. */
@@ -165,6 +173,7 @@ export class ChangeTracker {
    */
   inherit({ knownSince, lastChange, hashes, positions, prefixes }: ChangeSummary): void {
     this.lastChange = lastChange;
+    this.#flag.isSet = true;
     this.#inheritedUntil = lastChange;
     this.#knownSince = this.#hashes === null || hashes.length > EXAMINED_KEYS_MAX ? lastChange : knownSince;
     if (this.#knownSince === lastChange) return;
@@ -185,6 +194,7 @@ export class ChangeTracker {
   /** Records a write to the key in `slot`. */
   written(slot: number): void {
     this.lastChange = this.position;
+    this.#flag.isSet = true;
     let index = this.#indexOf(slot);
     if (index < 0) {
       index = this.#count++;
@@ -202,6 +212,7 @@ export class ChangeTracker {
 
   removed(key: Uint8Array, start: number, end: number): void {
     this.lastChange = this.position;
+    this.#flag.isSet = true;
     const needed = REMOVAL_KEY + end - start;
     if (this.#removalsEnd + needed > this.#removals.length) this.#moveRemovals(needed + SPARE_BYTES);
     const at = this.#removalsEnd;

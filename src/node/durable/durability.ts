@@ -18,6 +18,7 @@ import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
 import type { Obstacle } from '../../cluster/load-choice.ts';
 import { choiceText, isSameChoice } from '../../cluster/map-store.ts';
 import { canStore } from '../../cluster/standby.ts';
+import type { ChangeFlag } from '../../keyspace/change-tracker.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
@@ -48,6 +49,8 @@ export type Transfer = (partition: number, to: number) => void;
 
 export class Durability implements Flushable {
   isThrough = false;
+  /** If this flag is clear in write-through mode, every change is settled, and a turn need not visit the partitions. */
+  readonly changed: ChangeFlag = { isSet: true };
   readonly orderlyStop: OrderlyStop;
   readonly selection: StoreSelection;
   readonly #context: NodeContext;
@@ -153,6 +156,7 @@ export class Durability implements Flushable {
     this.isThrough = store?.mode === 'through';
     // A new role can make this node the writer of changes that it has already checked.
     for (const partition of this.durablePartitions) partition.plannedChange = 0;
+    this.changed.isSet = true;
     if (!isSameChoice(store, before?.store)) {
       this.#context.log.write('info', 'store of the cluster', {
         kind: store?.kind ?? 'none',
@@ -309,7 +313,8 @@ export class Durability implements Flushable {
    * called at the end of an event-loop turn, after the turn's log entries have been sent.
    */
   endOfTurn(): void {
-    if (!this.isThrough) return;
+    if (!this.isThrough || !this.changed.isSet) return;
+    this.changed.isSet = this.durablePartitions.some(({ isUnsettled }) => isUnsettled);
     // The backups start their batches sooner if the commit points leave before this node encodes its own batch.
     if (this.#context.clusterMap?.store?.kind === 'local' && this.#sendCommitPoints())
       this.#context.ports.turn.mark(this);

@@ -8,7 +8,7 @@ import { CLOCK_DRIFT } from '../../base/clock-drift.ts';
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
-import { ChangeTracker } from '../../keyspace/change-tracker.ts';
+import { type ChangeFlag, ChangeTracker } from '../../keyspace/change-tracker.ts';
 import type { KeyRange } from '../../keyspace/key-range.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { displayKey } from '../../protocol/deadlock-cycle.ts';
@@ -34,6 +34,11 @@ const FULL_TEXT = 'too many replies are waiting for the store; retry later';
 
 /** When there are more samples than this, adjacent samples in the older half are merged. */
 const SAMPLES_MAX = 256;
+
+interface Host {
+  readonly heldBytes: number;
+  readonly changed: ChangeFlag;
+}
 
 export class DurablePartition {
   readonly id: number;
@@ -72,13 +77,13 @@ export class DurablePartition {
   readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;
   readonly #ages: StaleReads;
-  readonly #node: { readonly heldBytes: number };
+  readonly #node: Host;
   /** The last time at which this replica was known to be up to date, or null if it never was. */
   #upToDateAtMs: number | null = null;
   /** The same moment on the wall clock. */
   #upToDateUnixMs: number = Number.POSITIVE_INFINITY;
 
-  constructor(context: NodeContext, replica: PartitionReplica, ages: StaleReads, node: { readonly heldBytes: number }) {
+  constructor(context: NodeContext, replica: PartitionReplica, ages: StaleReads, node: Host) {
     this.#node = node;
     this.#ages = ages;
     this.#context = context;
@@ -90,7 +95,7 @@ export class DurablePartition {
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;
     const isThrough = context.clusterMap?.store?.mode === 'through';
-    replica.state.keys.notes = new ChangeTracker(replica.applied, isThrough);
+    replica.state.keys.notes = new ChangeTracker(replica.applied, isThrough, node.changed);
   }
 
   /**

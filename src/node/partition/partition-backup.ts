@@ -5,7 +5,7 @@
 import { readU48 } from '../../base/bytes.ts';
 import { sharedViewOf } from '../../base/shared-view.ts';
 import { patchedBytesIn } from '../../protocol/atomic-codec.ts';
-import { WriteKind } from '../../protocol/operations.ts';
+import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { keyEndOf } from '../../protocol/write.ts';
 import { AcceptStatus, Backup } from '../../replication/backup.ts';
@@ -35,12 +35,15 @@ export class PartitionBackup {
   announcedAtMs: number = Number.NEGATIVE_INFINITY;
   /** True once this node has taken another role for the partition or follows another primary. */
   ended = false;
+  /** The entries from this log position on concern only locks. */
+  #keyWritesEnd: number;
 
   constructor(replica: PartitionReplica, epoch: number, primaryMember: number) {
     this.id = replica.id;
     this.replica = replica;
     this.epoch = epoch;
     this.primaryMember = primaryMember;
+    this.#keyWritesEnd = replica.log.next;
     this.backup = new Backup(replica.core);
     replica.core.promise(epoch);
   }
@@ -98,7 +101,7 @@ export class PartitionBackup {
     const { core } = this.replica;
     if (isEntry) this.#accept(epoch, view.getInt32(at + codec.RECORD_OPERATION), bytes, at, end, nowMs);
     else if (epoch === core.epochs.lastEpoch) core.observeTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
-    if (backup.committed(epoch, view.getInt32(at + codec.RECORD_COMMIT))) this.replica.onCommitted();
+    if (backup.committed(epoch, view.getInt32(at + codec.RECORD_COMMIT))) this.replica.onCommitted(this.#keyWritesEnd);
     return isEntry;
   }
 
@@ -108,7 +111,10 @@ export class PartitionBackup {
     const { log } = this.replica.core;
     const { next } = log;
     this.ackStatus = backup.accept(this.epoch, epoch, operation, bytes, at + codec.RECORD_KIND, end, nowMs);
-    if (log.next > next && bytes[at + codec.RECORD_KIND] === WriteKind.atomic)
+    const kind = bytes[at + codec.RECORD_KIND] as number;
+    const row = operationOfEntry(kind);
+    if (row === null || writesKey(row, bytes, at + codec.RECORD_KIND + ENTRY_REQUEST)) this.#keyWritesEnd = log.next;
+    if (log.next > next && kind === WriteKind.atomic)
       log.addBuiltBytes(patchedBytesIn(bytes, keyEndOf(bytes, at + codec.RECORD_KIND + ENTRY_REQUEST), end));
     if (backup.truncated !== truncated) this.replica.dropUnreferenced();
   }

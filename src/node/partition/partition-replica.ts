@@ -97,12 +97,14 @@ export class PartitionReplica {
 
   /**
    * Handles an advance of the commit point on a backup. The entries are applied immediately if they complete a group or
-   * something is waiting for them: a write-through store, a digest or the memory of a large value.
+   * something is waiting for them: a write-through store, a digest or the memory of a large value. The store
+   * waits only for the entries before the log position `keyWritesEnd`.
    */
-  onCommitted(): void {
+  onCommitted(keyWritesEnd: number): void {
     const { commit, log } = this.core;
     this.#deferred = commit - this.#applied;
-    const isAwaited = this.gate !== null || this.#pendingBytes > 0 || this.#state.onApplied !== null;
+    const isToStore = this.gate !== null && this.#applied < keyWritesEnd;
+    const isAwaited = isToStore || this.#pendingBytes > 0 || this.#state.onApplied !== null;
     // Without a history, the log holds only unapplied entries, and its size is cheaper to read than `bytesFrom`.
     if (
       isAwaited ||

@@ -210,7 +210,8 @@ export class PeerHandler implements FrameHandler {
       at = end;
     }
     // In write-through mode, store the applied entries immediately.
-    if (this.#dataPlane.durability.isThrough) this.#context.ports.turn.wake();
+    const { isThrough, changed } = this.#dataPlane.durability;
+    if (isThrough && changed.isSet) this.#context.ports.turn.wake();
   }
 
   #acknowledged(peer: Peer, connection: Connection): void {
