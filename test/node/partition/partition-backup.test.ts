@@ -8,6 +8,7 @@ import { PartitionBackup } from '../../../src/node/partition/partition-backup.ts
 import { GROUP_BYTES, GROUP_ENTRIES, PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { AckStatus } from '../../../src/protocol/peer-codec.ts';
+import { WriteFlag } from '../../../src/protocol/write.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { PartitionState } from '../../../src/state/partition-state.ts';
 import { attach, u16, u32, u48, write } from '../../helpers/bodies.ts';
@@ -261,6 +262,19 @@ test('a backup applies each committed entry immediately, without batching, durin
     take(partition, committedPuts(1));
     t.is(keys.size, 1);
   }
+});
+
+test('in write-through mode, a backup defers a release unless it stores a value (R27)', (t) => {
+  const { partition, replica } = attachedBackup();
+  const { state } = replica;
+  replica.gate = {} as DurablePartition;
+  const applied = [0, WriteFlag.store].map((flags, index) => {
+    const operation = 3 + index;
+    const body = write({ attachment: ATTACHMENT, sequence: operation, key: 'a', flags }).subarray(4);
+    take(partition, [{ operation, kind: WriteKind.release, body, commit: operation }]);
+    return state.appliedOperation;
+  });
+  t.deepEqual(applied, [2, 4]);
 });
 
 test('resetting a backup discards the committed entries that it has not applied yet (R27)', (t) => {
