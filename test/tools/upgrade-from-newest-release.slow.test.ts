@@ -20,7 +20,12 @@ for (const [plan, title, ...requirements] of [
   ['no-store', `a cluster without a store ${ROLLS_BACK}`],
   ['sqlite', `a cluster with SQLite ${ROLLS_BACK}`],
   ['postgres', `a cluster with PostgreSQL ${ROLLS_BACK}`, 'postgres'],
-  ['unsuitable-disks', 'an upgraded cluster switches only once no disk is too small or tmpfs', 'root-namespaces'],
+  [
+    'unsuitable-disks',
+    'an upgraded cluster switches only once no disk is too small or tmpfs',
+    'loop-devices',
+    'mkfs.ext4',
+  ],
   ['default-to-none', 'one rolling restart leads from the default store to none'],
   ['default-to-postgres', 'one rolling restart leads from the default store to PostgreSQL', 'postgres'],
 ] as const)

@@ -39,7 +39,9 @@ export type RequirementName =
   | 'laravel-redis'
   | 'lintian'
   | 'linux'
+  | 'loop-devices'
   | 'loopback-addresses'
+  | 'mkfs.ext4'
   | 'nginx'
   | 'node-exporter'
   | 'openssl'
@@ -95,10 +97,16 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   'laravel-redis': phpLibrary('Illuminate/Redis', 'php-illuminate-redis'),
   lintian: program('lintian', 'lintian'),
   linux: { isMet: () => process.platform === 'linux', advice: 'run the tests on Linux', isSystemFeature: true },
+  'loop-devices': {
+    isMet: () => succeeds('unshare', '--mount', 'true') && existsSync('/dev/loop-control'),
+    advice: 'run the tests as root on Linux, with permission to mount loop devices',
+    isSystemFeature: true,
+  },
   'loopback-addresses': {
     isMet: () => succeeds(process.execPath, '-e', "net.createServer().listen(0, '127.0.1.12').unref()"),
     advice: 'run the tests on Linux, where all of 127.0.0.0/8 can be bound',
   },
+  'mkfs.ext4': { isMet: () => isOnPath('mkfs.ext4', PATH_WITH_SBIN), debianPackage: 'e2fsprogs' },
   nginx: { isMet: () => isOnPath('nginx', PATH_WITH_SBIN), debianPackage: 'nginx-light' },
   'node-exporter': program('prometheus-node-exporter', 'prometheus-node-exporter'),
   openssl: program('openssl', 'openssl'),

@@ -23,7 +23,8 @@ const NAMESPACE_VARIABLE = 'UPGRADE_HAS_MOUNT_NAMESPACE';
 
 /** Runs this command again in a private mount namespace, and returns its exit code. */
 function rerunInNamespace(): number {
-  if (!REQUIREMENTS['root-namespaces'].isMet()) throw usage('the plans that mount disks need Linux and root');
+  if (!REQUIREMENTS['loop-devices'].isMet() || !REQUIREMENTS['mkfs.ext4'].isMet())
+    throw usage('the plans that mount disks need Linux, root, loop devices and mkfs.ext4');
   const env = { ...process.env, [NAMESPACE_VARIABLE]: '1' };
   return spawnSync('unshare', ['--mount', ...process.argv], { env, stdio: 'inherit' }).status ?? 1;
 }
