@@ -9,7 +9,7 @@ import { type StopOptions, type StopRound, stopFailures, stops } from '../durabi
 import { ONE_PARTITION_HELP, titleWith } from '../one-partition.ts';
 import type { Outcome } from '../report.ts';
 
-const STORES: readonly ('default' | StoreSetup['kind'])[] = ['default', ...STORE_KINDS];
+const STORES: readonly ('default' | StoreSetup['store'])[] = ['default', ...STORE_KINDS];
 const MERGES = ['timed', 'size', 'changing'] as const;
 
 interface Options extends Omit<CrashOptions, keyof Setup | 'nodes'>, Pick<StopOptions, 'seed' | 'killFirst'> {
