@@ -16,7 +16,6 @@ const programs = Object.values(scripts).join(' ').match(/(?:tools|native-free-be
 const root = {
   entry: [
     ...programs,
-    'tools/build/strip-types.mjs',
     'src/{index,client,vine}.ts',
     'src/testing/index.ts',
     'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',
@@ -27,7 +26,7 @@ const root = {
     'examples/**/*.{ts,js,mjs}',
     // Threads and child processes that are started by a computed path.
     'src/cli/lock/end-job.ts',
-    'test/tools/package/node-versions-client.mjs',
+    'test/tools/package/published-nodes-client.mjs',
     'test/adapters/support/{express-app,keyv-suite}.ts',
     'test/{{http,redis}/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
     'src/io/{store,threads}/worker.ts',

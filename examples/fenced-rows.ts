@@ -1,6 +1,6 @@
 /**
  * PostgreSQL rows that reject writes with an outdated fencing token. See docs/guide/fencing.md.
- * Needs Node.js 22.20 or newer.
+ * Needs Node.js 26 or newer.
  */
 import type { Client, Fence } from 'keyval';
 

@@ -1,6 +1,6 @@
 /**
  * An HTTP service that rejects requests with an outdated fencing token, and its client. See docs/guide/fencing.md.
- * Needs Node.js 24 for `await using`.
+ * Needs Node.js 26 or newer.
  */
 import { open, readFile, rename } from 'node:fs/promises';
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';

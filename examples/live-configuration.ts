@@ -1,6 +1,6 @@
 /**
  * Settings that running programs pick up without a restart. See docs/guide/watches.md.
- * Needs Node.js 22.20 or newer. Run it in a clone, or copy it into a project that depends on keyval. It connects to the
+ * Needs Node.js 26 or newer. Run it in a clone, or copy it into a project that depends on keyval. It connects to the
  * nodes in KEYVAL_ENDPOINTS, or to the local node.
  *
  *     node examples/live-configuration.ts follow

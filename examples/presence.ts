@@ -1,6 +1,6 @@
 /**
  * A peer-to-peer presence list that shows who is online. Each line that you type becomes your status; Ctrl-D exits.
- * Needs Node.js 22.20 or newer. Run it in a clone, or copy it into a project that depends on keyval.
+ * Needs Node.js 26 or newer. Run it in a clone, or copy it into a project that depends on keyval.
  *
  *     node examples/presence.ts ada 8000
  *     node examples/presence.ts bob 8001 127.0.0.1:8000

@@ -8,14 +8,15 @@
  *     --without-dev  skips tools/dev
  *     --prepare      is npm's `prepare` script, which builds keyval after an installation and before packing
  *
- * This file is plain JavaScript, because it may run on the system's Node.js before the project's own version is
- * installed. npm writes node_modules/.package-lock.json after a complete installation. If that file matches
- * package-lock.json, npm is not run, so later starts need no network.
+ * This file is plain JavaScript, so that an unsupported Node.js can still run it and print an error. npm writes
+ * node_modules/.package-lock.json after a complete installation. If that file matches package-lock.json, npm is not run,
+ * so later starts need no network.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
 import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { isSupported, MAJOR_MIN } from '../src/entry/node-version.js';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const lockFile = join(root, 'package-lock.json');
@@ -24,7 +25,9 @@ const wanted = readPackages(lockFile);
 const installed = readPackages(join(root, 'node_modules', '.package-lock.json'));
 const mode = process.argv[2];
 
-if (mode === '--prepare') {
+if (!isSupported(process.versions.node)) {
+  fail(`keyval needs Node.js ${MAJOR_MIN} or newer, but this is ${process.versions.node}; upgrade Node.js.`);
+} else if (mode === '--prepare') {
   prepare();
 } else if (process.platform === 'win32') {
   fail(
@@ -45,8 +48,8 @@ function prepare() {
     if (!hasNode()) installNode('install');
     installPackages();
   }
-  const args = ['--import', './tools/build/strip-types.mjs', 'tools/build.ts'];
-  const { status } = spawnSync(hasNode() ? projectNode : process.execPath, args, { cwd: root, stdio: 'inherit' });
+  const node = hasNode() ? projectNode : process.execPath;
+  const { status } = spawnSync(node, ['tools/build.ts'], { cwd: root, stdio: 'inherit' });
   process.exitCode = status ?? 1;
 }
 
@@ -94,7 +97,7 @@ function hasNode() {
   return existsSync(projectNode);
 }
 
-/** Installs Node.js. It must come first, because npm on an old Node.js skips native packages that need a newer one. */
+/** Installs the pinned Node.js, on which `installPackages` then runs npm. */
 function installNode(command) {
   console.log('Installing Node.js from package-lock.json …');
   // KEYVAL_SKIP_BUILD turns off the `prepare` script, because the build tools may not be installed yet.

@@ -33,6 +33,11 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      # Node.js links against libatomic, which the image may lack.
+      - run: apt-get update -qq && apt-get install -y -qq libatomic1
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
       - run: git config --system --add safe.directory '*'
       - run: .ci/run ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && '--full' || '' }}
@@ -45,6 +50,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: npm run docs -- "$RUNNER_TEMP/site"
       - uses: actions/upload-artifact@v4
         with:
@@ -78,5 +86,10 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      # Node.js links against libatomic, which the image may lack.
+      - run: apt-get update -qq && apt-get install -y -qq libatomic1
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: git config --system --add safe.directory '*' && .ci/run --install-only
       - run: ${{ matrix.command }}

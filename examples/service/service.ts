@@ -1,6 +1,6 @@
 /**
  * A small shop that keeps running while its keyval cluster fails and restarts. See docs/guide/service.md.
- * Needs Node.js 22.20 or newer. Run it in a clone, or copy this folder into a project that depends on keyval, express,
+ * Needs Node.js 26 or newer. Run it in a clone, or copy this folder into a project that depends on keyval, express,
  * express-session, express-rate-limit, keyv and zod, and has "type": "module" in its package.json.
  *
  *     SESSION_SECRET=change-me node examples/service/service.ts

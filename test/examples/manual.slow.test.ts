@@ -47,9 +47,8 @@ test('manual pages and example files state the Node.js version that their progra
       .map((path) => ({ path, code: readText(path) })),
   ];
   for (const { path, code } of programs) {
-    const notice = readText(versionNoticeFor(path));
-    if (/\busing \w+ =/.test(code)) t.true(notice.includes('Node.js 24'), path);
-    else if (TAKES_LOCK.test(code)) t.regex(notice, /Node\.js 2[24]/, path);
+    if (/\busing \w+ =/.test(code) || TAKES_LOCK.test(code))
+      t.true(readText(versionNoticeFor(path)).includes('Node.js 26'), path);
   }
 });
 

@@ -88,20 +88,20 @@ for (const command of commands) {
   test(`${command} exits with 1 if Node.js is too old to run from a checkout`, (t) => {
     const folder = makeFolder(t);
     writeProgram(folder, source, 'source');
-    const { status, stderr } = runBin(folder, command, pretend('22.20.0'));
+    const { status, stderr } = runBin(folder, command, pretend('24.11.0'));
     t.is(status, 1);
-    t.true(stderr.startsWith(`${command}: needs Node.js 24 or newer to run from a checkout, this is 22.20.0.`), stderr);
+    t.true(stderr.startsWith(`${command}: needs Node.js 26 or newer, this is 24.11.0. Run \`npm ci\``), stderr);
   });
 }
 
 test('the installed command runs only on the Node.js versions listed in `engines`', (t) => {
   const folder = makeFolder(t);
   writeProgram(folder, '.dist/cli/keyval.js', 'build');
-  t.is(engines.node, '^22.20 || >=24');
-  for (const version of ['22.20.0', '24.0.0', '25.1.0'])
+  t.is(engines.node, '>=26');
+  for (const version of ['26.0.0', '27.1.0', '100.0.0'])
     t.is(runBin(folder, 'keyval', pretend(version)).stdout, 'build a --b\n');
-  for (const version of ['20.20.0', '22.19.9', '23.11.1']) {
-    const stderr = `keyval: needs Node.js 22 (22.20 or later), or 24 or newer, this is ${version}.\n`;
+  for (const version of ['22.20.0', '24.11.0', '25.9.0']) {
+    const stderr = `keyval: needs Node.js 26 or newer, this is ${version}.\n`;
     t.like(runBin(folder, 'keyval', pretend(version)), { status: 1, stderr });
   }
 });

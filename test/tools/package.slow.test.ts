@@ -137,10 +137,10 @@ test('every entry point rejects an unsupported Node.js when it is imported or re
       .stdout;
   };
   const rejection = (version: string): string =>
-    `KV_USAGE keyval needs Node.js 22 (22.20 or later), or 24 or newer, but this is ${version}; upgrade Node.js\n`;
-  for (const name of names) t.is(await outcomeOf(`import('${name}')`, { node: '20.20.0' }), rejection('20.20.0'), name);
-  t.is(await outcomeOf(`require('keyval')`, { node: '22.19.0' }), rejection('22.19.0'));
-  for (const versions of [{ node: '22.20.0' }, { node: '22.6.0', bun: '1.2.0' }, { node: '20.11.1', deno: '2.1.0' }])
+    `KV_USAGE keyval needs Node.js 26 or newer, but this is ${version}; upgrade Node.js\n`;
+  for (const name of names) t.is(await outcomeOf(`import('${name}')`, { node: '24.11.0' }), rejection('24.11.0'), name);
+  t.is(await outcomeOf(`require('keyval')`, { node: '25.9.0' }), rejection('25.9.0'));
+  for (const versions of [{ node: '26.0.0' }, { node: '22.6.0', bun: '1.2.0' }, { node: '20.11.1', deno: '2.1.0' }])
     t.is(await outcomeOf(`import('keyval')`, versions), 'loaded\n');
 });
 

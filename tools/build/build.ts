@@ -6,12 +6,11 @@
  * The build does not check types, so an installation needs no type packages. `npm run typecheck` and `npm test` do.
  */
 import { createHash, randomUUID } from 'node:crypto';
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bundle } from './bundle.ts';
 import { embedFiles } from './embed.ts';
 import { allNotices } from './embedded-libraries.ts';
-import { listFiles } from './files.ts';
 import { type ErrorOutput, run } from './run.ts';
 import { rollUpTypes } from './types.ts';
 
@@ -43,9 +42,7 @@ export async function buildIfChanged(root: string, errorOutput: ErrorOutput = 's
 /** Returns a hash of the sources, the build scripts, the compiler version and its settings. */
 function fingerprint(root: string): string {
   const hash = createHash('sha256');
-  const sources = ['src', 'tools/build'].flatMap((folder) =>
-    listFiles(join(root, folder), /\.(m?js|tsx?|css|html|svg|json)$/).map((file) => `${folder}/${file}`),
-  );
+  const sources = globSync('{src,tools/build}/**/*.{js,ts,tsx,css,html,svg,json}', { cwd: root }).sort();
   for (const file of [...sources, 'package.json', 'tsconfig.json', 'node_modules/typescript/package.json']) {
     hash
       .update(`${file}\0`)

@@ -3,12 +3,11 @@
  * Each module is in exactly one chunk, so all entry points share their classes. Nothing is minified, and packages stay
  * external.
  */
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join, posix, relative, sep } from 'node:path';
 import type { InputOptions, OutputOptions, Plugin } from 'rolldown';
 import { commonJsOptions } from './commonjs.ts';
 import { bindConstants } from './constants.ts';
-import { listFiles } from './files.ts';
 
 /** The entry points that applications import. */
 const LIBRARY =
@@ -29,7 +28,10 @@ const EMBEDDED = 'client/renewal/worker.js';
 /** Bundles the modules in the directory `compiled` into `dist`. The ES modules' entry files keep their paths. */
 export async function bundle(compiled: string, dist: string): Promise<void> {
   makeCallable(compiled);
-  const files = listFiles(compiled, /\.js$/).filter((file) => file !== EMBEDDED);
+  const files = globSync('**/*.js', { cwd: compiled })
+    .map((file) => file.replaceAll(sep, '/'))
+    .filter((file) => file !== EMBEDDED)
+    .sort();
   const entries = files.filter((file) => ENTRIES.some((pattern) => pattern.test(file)));
   const located = files.filter(
     (file) => !entries.includes(file) && (file === SEPARATE || usesOwnUrl(join(compiled, file))),

@@ -24,7 +24,7 @@ const FULL_ONLY: readonly (readonly [subject: string, pattern: RegExp])[] = [
   ['benchmarks', /^test\/(tools\/bench|native-free-bench\/)/],
   ['other upgrade tests', /^test\/(tools\/upgrade|examples\/released-manual)/],
   ['other chaos scenarios', /^test\/tools\/chaos\//],
-  ['other Node.js versions and ways to install', /^test\/tools\/package/],
+  ['other ways to install and run the package', /^test\/tools\/package/],
   ['launchers', /^test\/tools\/(launchers|start)/],
   ['hostile traffic and fuzzing', /^test\/(hostile|tools\/fuzz)\//],
   ['other tools', /^test\/tools\//],

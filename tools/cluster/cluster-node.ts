@@ -35,8 +35,6 @@ export interface NodeSettings {
   readonly args?: readonly string[];
   /** Returns more options for the node with this state directory, such as its own SQLite file. */
   readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
-  /** The Node.js executable. The default is the one that runs this process. */
-  readonly execPath?: string;
   /** The options for Node.js itself. */
   readonly execArgv?: readonly string[];
   /**
@@ -111,7 +109,7 @@ export class ClusterNode {
 
   /** Starts a process without waiting for it. The previous process must have ended. */
   launch({ forget = false, entry = this.#entry, args: extraArgs = [], env: extraEnv }: LaunchOptions = {}): void {
-    const { args = [], ownArgs, wrapperOf, execPath, execArgv = [], hasState = false, isNew = true } = this.#settings;
+    const { args = [], ownArgs, wrapperOf, execArgv = [], hasState = false, isNew = true } = this.#settings;
     const { address, listen, directory, logFile } = this;
     if (forget) rmSync(directory, { recursive: true, force: true });
     if (this.#process === null) writeFileSync(logFile, '');
@@ -124,7 +122,6 @@ export class ClusterNode {
     this.#process = new NodeProcess({
       entry,
       args: all,
-      execPath,
       execArgv,
       wrapper: wrapperOf?.(listen),
       logFile,

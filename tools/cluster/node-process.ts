@@ -21,8 +21,6 @@ export interface NodeProcessOptions {
   /** The path of the program, for example src/cli/keyval-node.ts. */
   readonly entry: string;
   readonly args: readonly string[];
-  /** The Node.js executable. The default is the one that runs this process. */
-  readonly execPath?: string | undefined;
   /** The options for Node.js itself. */
   readonly execArgv: readonly string[];
   /** A command prefix, such as `nsenter`, that replaces itself with Node.js. */
@@ -41,8 +39,8 @@ export class NodeProcess {
   isReady = false;
   hasEnded = false;
 
-  constructor({ entry, args, execPath = process.execPath, execArgv, wrapper = [], logFile, env }: NodeProcessOptions) {
-    const [program, ...before] = [...wrapper, execPath];
+  constructor({ entry, args, execArgv, wrapper = [], logFile, env }: NodeProcessOptions) {
+    const [program, ...before] = [...wrapper, process.execPath];
     const log = openSync(logFile, 'a');
     try {
       this.child = spawn(

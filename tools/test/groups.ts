@@ -20,7 +20,7 @@ export const SOLITARY_FILES: readonly string[] = [
   'test/tools/chaos/service-run.slow.test.ts',
   'test/tools/chaos/sick-run.slow.test.ts',
   'test/tools/package/deb.slow.test.ts', // Beside other files, lintian can exceed its time limit.
-  'test/tools/package/node-versions.slow.test.ts',
+  'test/tools/package/published-nodes.slow.test.ts',
   'test/tools/upgrade-from-newest-release.slow.test.ts',
 ];
 /** The slow real-time files whose tests start together, because they mostly wait. In all others, tests run serially. */
@@ -123,7 +123,7 @@ function idlestOf(files: readonly string[], times: Times): Set<string> {
 /** Combines neighboring files, which load much the same modules, except those that run alone. */
 function batchesOf(files: readonly string[], isAlone: Detector): string[][] {
   const batches = files.filter(isAlone).map((file) => [file]);
-  for (const rest = files.filter((file) => !isAlone(file)); rest.length > 0; )
+  for (const rest = files.filter((file) => !isAlone(file)); rest.length > 0;)
     batches.push(rest.splice(0, BATCH_FILES_MAX));
   return batches;
 }

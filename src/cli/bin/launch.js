@@ -7,13 +7,7 @@ import { existsSync } from 'node:fs';
 import * as module from 'node:module';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { isSupported, SUPPORTED_VERSIONS } from '../../entry/node-version.js';
-
-/**
- * The oldest major version of Node.js that can run the source. The source uses `await using`, which the build
- * transpiles for Node.js 22.
- */
-const SOURCE_MAJOR_MIN = 24;
+import { isSupported, MAJOR_MIN } from '../../entry/node-version.js';
 
 /** An installation from git has no build if its install scripts were disabled. */
 const NOT_BUILT =
@@ -25,9 +19,7 @@ export async function launch(name) {
   const source = new URL(`../${name}.ts`, import.meta.url);
   const isCheckout = existsSync(source);
   const build = new URL(`../../../.dist/cli/${name}.js`, import.meta.url);
-  const { node } = process.versions;
-  const canRun = isCheckout ? Number.parseInt(node, 10) >= SOURCE_MAJOR_MIN : isSupported(node);
-  if (!canRun) return reportUnsupportedVersion(name, isCheckout);
+  if (!isSupported(process.versions.node)) return reportUnsupportedVersion(name, isCheckout);
   if (!isCheckout && !existsSync(build)) return fail(NOT_BUILT);
   enableCompileCache();
   await import(isCheckout ? source : build);
@@ -53,9 +45,8 @@ function cacheFolder() {
 }
 
 function reportUnsupportedVersion(name, isCheckout) {
-  const needed = isCheckout ? `${SOURCE_MAJOR_MIN} or newer to run from a checkout` : SUPPORTED_VERSIONS;
   const hint = isCheckout ? ` Run \`npm ci\` in the checkout, which installs one, and then \`npx ${name}\`.` : '';
-  fail(`${name}: needs Node.js ${needed}, this is ${process.versions.node}.${hint}`);
+  fail(`${name}: needs Node.js ${MAJOR_MIN} or newer, this is ${process.versions.node}.${hint}`);
 }
 
 function fail(message) {

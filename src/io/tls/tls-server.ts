@@ -157,7 +157,7 @@ function requireParentField(): void {
 }
 
 function missingField(name: string): Error {
-  return usage(`cannot serve TLS, because this runtime lacks ${name}; use Node.js 24`);
+  return usage(`cannot serve TLS, because this runtime lacks ${name}; use Node.js 26`);
 }
 
 function identify(secured: TLSSocket, channel: SocketChannel, clients: ClientExpiry | null): void {

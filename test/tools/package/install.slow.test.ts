@@ -34,12 +34,12 @@ test.before('commit a copy of the working tree', async () => {
   // The npm that runs the tests exports its own project directory.
   for (const name of ['npm_config_local_prefix', 'npm_config_prefix']) delete process.env[name];
   process.env.npm_config_prefer_offline = 'true';
-  // A user's npm runs on the machine's own Node.js, which must be able to run the build from version 20.19 on.
+  // A user's npm runs on the machine's own Node.js, which also runs the build of a git dependency.
   const PATH = process.env.PATH?.split(delimiter)
     .filter((path) => !path.includes('node_modules'))
     .join(delimiter);
   const own = spawnSync('node', ['--version'], { env: { PATH }, encoding: 'utf8' }).stdout ?? '';
-  if (/^v(20\.(19|2\d)|22\.[2-9]\d|2[4-9])\./.test(own)) process.env.PATH = PATH;
+  if (Number.parseInt(own.slice(1), 10) >= 26) process.env.PATH = PATH;
   folder = mkdtempSync(join(tmpdir(), 'keyval-'));
   copy = join(folder, 'keyval');
   const files = await run(root, 'git', 'ls-files', '--cached', '--others', '--exclude-standard', '--', ':!test');

@@ -1,4 +1,4 @@
-/** The application of node-versions.slow.test.ts. It runs one step against `KEYVAL_ENDPOINTS`, and throws if it fails. */
+/** The application of published-nodes.slow.test.ts. It runs one step against `KEYVAL_ENDPOINTS`, and throws if it fails. */
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { connect } from 'keyval';
