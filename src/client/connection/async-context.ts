@@ -10,12 +10,11 @@ import type { ClientPorts } from './node-link.ts';
 const root = new AsyncResource('keyval');
 // This module may itself be loaded during a request, and Node.js has no public way to create an empty context.
 for (const key of Object.getOwnPropertySymbols(root))
-  if (key.description === 'context_frame' || key.description === 'kResourceStore') Reflect.set(root, key, undefined);
+  if (key.description === 'context_frame') Reflect.set(root, key, undefined);
 
 /** Runs `callback` without the stores of any `AsyncLocalStorage`. */
 export function runWithoutContext<T>(callback: () => T): T {
-  // Before Node.js 24, `enterWith` changes the current resource, so each callback gets its own.
-  return root.runInAsyncScope(() => new AsyncResource('keyval').runInAsyncScope(callback));
+  return root.runInAsyncScope(callback);
 }
 
 /** Identifies the traced client whose call is in progress, so that the steps of that call publish no spans. */

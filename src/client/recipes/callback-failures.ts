@@ -1,5 +1,4 @@
 /** Reports the failures of callbacks that run in the background, where no caller can receive an error. */
-import { types } from 'node:util';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { runOutsideCall } from '../connection/async-context.ts';
@@ -44,7 +43,7 @@ export function errorTextWithCauses(error: unknown): string {
   try {
     for (let depth = 0, outer = error as AggregateError; depth < CAUSES_MAX; depth += 1) {
       outer = outer?.cause ?? outer?.errors?.[0];
-      if (!types.isNativeError(outer)) break;
+      if (!Error.isError(outer)) break;
       if (!text.includes(outer.message)) text += `; caused by ${errorText(outer)}`;
     }
   } catch {

@@ -3,7 +3,6 @@
  * outage explains the error, which recipes and registrations outlast.
  */
 
-import { isNativeError } from 'node:util/types';
 import { type Code, hasTrait, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import { VINE_COMMAND, VineCommand } from '../../protocol/vine-codec.ts';
@@ -83,7 +82,7 @@ export function keyvalErrorsIn(error: unknown): KeyvalError[] {
   const errors = new Set([error]);
   for (const one of errors) {
     // In Jest's sandbox, the errors of Node.js, such as an AbortError, are not instances of the global `Error`.
-    if (!(one instanceof Error || isNativeError(one))) continue;
+    if (!(one instanceof Error || Error.isError(one))) continue;
     // The cause of a keyval error may be the failure of an earlier attempt. For these codes, it is the reason.
     if (!(one instanceof KeyvalError) || one.code === 'KV_LOCK_BUSY' || one.code === 'KV_FENCED') errors.add(one.cause);
     if (one instanceof AggregateError) for (const part of one.errors) errors.add(part);

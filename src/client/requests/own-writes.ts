@@ -11,7 +11,7 @@ import type { Attempt } from '../transactions/attempt.ts';
 import { type KeyWrite, writesOf } from './key-writes.ts';
 import type { Operation } from './operation.ts';
 
-/** The current run of a callback. It is separate from the storage of locks, which cannot be disabled between calls. */
+/** The current run of a callback. */
 const runs = new AsyncLocalStorage<OwnWrites>();
 
 /** The writes in the async context of one run of a callback. */
@@ -58,8 +58,6 @@ export class OwnWrites {
     } finally {
       this.#attempt = this.#outer = undefined;
       OwnWrites.running -= 1;
-      // Before Node.js 24, an enabled storage slows down every promise of the process.
-      if (OwnWrites.running === 0) runs.disable();
     }
   }
 

@@ -31,7 +31,7 @@ export type KernelLockOutcome =
  * @throws Error if the file is corrupt or belongs to another user.
  */
 export function takeKernelLock(file: string, probe: string): KernelLockOutcome {
-  const sqlite = loadSqlite();
+  const sqlite: Sqlite | undefined = process.getBuiltinModule('node:sqlite');
   if (sqlite === undefined)
     return { kind: 'unsupported', why: 'this Node.js was built or started without node:sqlite' };
   try {
@@ -87,15 +87,4 @@ function codeOfProbe(sqlite: Sqlite, probe: string): number {
 
 function codeOf(cause: unknown): number {
   return ((cause as { errcode?: number }).errcode ?? 0) & 0xff;
-}
-
-/** Loads node:sqlite on demand, suppressing the ExperimentalWarning that some Node.js versions print. */
-function loadSqlite(): Sqlite | undefined {
-  const { emitWarning } = process;
-  process.emitWarning = () => undefined;
-  try {
-    return process.getBuiltinModule('node:sqlite');
-  } finally {
-    process.emitWarning = emitWarning;
-  }
 }

@@ -7,7 +7,7 @@ import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { KeyvalError } from '../../errors.ts';
 import type { HttpConnectionInfo } from '../net/acceptor.ts';
-import { upgradingOnlyToWebSocket, type WebSocketOwner, WebSocketUpgrades } from '../net/web-socket/server.ts';
+import { offersWebSocket, type WebSocketOwner, WebSocketUpgrades } from '../net/web-socket/server.ts';
 import { type HttpConnection, HttpConnections, type HttpLimits } from './http-connections.ts';
 import { HttpExchange } from './http-exchange.ts';
 
@@ -55,11 +55,11 @@ export class HttpServer {
    */
   #create(): Server {
     // A static import of node:http would also load its WebSocket client, which slows down every node startup.
-    const { createServer, IncomingMessage } = process.getBuiltinModule('node:http');
+    const { createServer } = process.getBuiltinModule('node:http');
     const request = this.#onRequest.bind(this);
     return createServer(
       {
-        IncomingMessage: upgradingOnlyToWebSocket(IncomingMessage),
+        shouldUpgradeCallback: offersWebSocket,
         maxHeaderSize: HEAD_BYTES_MAX,
         keepAliveTimeout: 0,
         requireHostHeader: false,

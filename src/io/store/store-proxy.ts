@@ -278,8 +278,7 @@ class StoreThread {
 }
 
 function spawn(workerData: StoreWorkerData): Worker {
-  // Suppress Node.js warnings, such as that `node:sqlite` is experimental or `pg` deprecations. An operator cannot act
-  // on them.
+  // Suppress Node.js warnings, such as the deprecations of `pg`. An operator cannot act on them.
   const options = { name: 'keyval store', ...isolatedWorkerOptions(), execArgv: ['--no-warnings'], workerData };
   try {
     return new Worker(new URL(workerFileUrl('../store/worker')), options);

@@ -7,7 +7,7 @@ import { FileNode } from '../../helpers/node.ts';
 import { ABORT_ERROR, held, hold, isAvailable, type Manager, modesOf, numbers } from './support.ts';
 
 const connecting = new FileNode().client();
-const builtIn = (globalThis as { navigator?: { locks?: unknown } }).navigator?.locks as Manager | undefined;
+const builtIn = navigator.locks as unknown as Manager;
 const SHARED = { mode: 'shared' } as const;
 const STEAL = { steal: true } as const;
 const FREE = { held: [], pending: [] };
@@ -15,13 +15,9 @@ const TYPE_ERROR = { instanceOf: TypeError };
 const NOT_SUPPORTED = { ...ABORT_ERROR, name: 'NotSupportedError' };
 const nothing = (): void => undefined;
 
-if (builtIn === undefined) console.log(`Node ${process.version} has no navigator.locks, so only kv.locks is tested`);
-
 /** The title is also the lock name, so that tests cannot block each other. */
 function both(title: string, body: (t: ExecutionContext, locks: Manager, name: string) => Promise<void>): void {
-  (builtIn === undefined ? test.serial.skip : test.serial)(`navigator.locks: ${title}`, (t) =>
-    body(t, builtIn as Manager, title),
-  );
+  test.serial(`navigator.locks: ${title}`, (t) => body(t, builtIn, title));
   test.serial(`kv.locks: ${title}`, async (t) => body(t, (await connecting).locks, title));
 }
 

@@ -1,4 +1,4 @@
-/** C29: what `kv.locks` adds to `navigator.locks`, and the parts of the specification from which Node 24 deviates. */
+/** C29: what `kv.locks` adds to `navigator.locks`, and the parts of the specification from which Node.js deviates. */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import { inspect } from 'node:util';
 import test from 'ava';

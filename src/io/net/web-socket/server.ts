@@ -60,21 +60,7 @@ function createServer(): WebSocketServer {
   });
 }
 
-/**
- * Returns a request class with which Node's HTTP server emits `upgrade` only for WebSocket. Other offers, such as the
- * `h2c` of `curl --http2`, remain ordinary requests. The server's option `shouldUpgradeCallback` does this from Node.js
- * 22.21 and 24.9 on.
- */
-export function upgradingOnlyToWebSocket(Request: typeof IncomingMessage): typeof IncomingMessage {
-  return class extends Request {
-    declare offersUpgrade: boolean;
-
-    get upgrade(): boolean {
-      return this.offersUpgrade && (this.method === 'CONNECT' || this.headers.upgrade?.toLowerCase() === 'websocket');
-    }
-
-    set upgrade(isOffered: boolean) {
-      this.offersUpgrade = isOffered;
-    }
-  };
+/** Returns true if an upgrade request asks for WebSocket, as opposed to the `h2c` of `curl --http2`, for example. */
+export function offersWebSocket({ headers }: IncomingMessage): boolean {
+  return headers.upgrade?.toLowerCase() === 'websocket';
 }
