@@ -32,18 +32,18 @@ services:
   keyval-1:
     <<: *node
     command: [--advertise=keyval-1]
-    ports: ['127.0.0.1:6234:6234']
-    volumes: ['data-1:/data', './secrets:/secrets:ro']
+    ports: ["127.0.0.1:6234:6234"]
+    volumes: ["data-1:/data", "./secrets:/secrets:ro"]
   keyval-2:
     <<: *node
     command: [--advertise=keyval-2]
-    ports: ['127.0.0.1:6235:6234']
-    volumes: ['data-2:/data', './secrets:/secrets:ro']
+    ports: ["127.0.0.1:6235:6234"]
+    volumes: ["data-2:/data", "./secrets:/secrets:ro"]
   keyval-3:
     <<: *node
     command: [--advertise=keyval-3]
-    ports: ['127.0.0.1:6236:6234']
-    volumes: ['data-3:/data', './secrets:/secrets:ro']
+    ports: ["127.0.0.1:6236:6234"]
+    volumes: ["data-3:/data", "./secrets:/secrets:ro"]
 
 volumes:
   data-1:

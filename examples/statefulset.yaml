@@ -71,7 +71,7 @@ spec:
             # This is an environment variable rather than a flag so that `kubectl exec keyval-0 -- keyval status` uses it too.
             - { name: KEYVAL_SECRET_FILE, value: /secret/secret }
             # Every write is in this file before it is acknowledged. The volume needs space for three times the data.
-            - { name: KEYVAL_STORE, value: 'sqlite:/data/keys.sqlite' }
+            - { name: KEYVAL_STORE, value: "sqlite:/data/keys.sqlite" }
             - { name: KEYVAL_STORE_MERGE, value: size }
           ports: [{ name: keyval, containerPort: 6234 }, { name: gossip, containerPort: 6234, protocol: UDP }]
           # /livez does not depend on the other pods or on the store, so an outage never makes Kubernetes restart a pod.

@@ -50,7 +50,7 @@ export function decodeReply(text: string): Value {
 /** Returns the bytes of each item of an array, set or map. */
 export function itemsOf(text: string): string[] {
   const items: string[] = [];
-  for (let at = text.indexOf('\r\n') + 2; at < text.length; ) {
+  for (let at = text.indexOf('\r\n') + 2; at < text.length;) {
     const { end } = decodeAt(text, at) as { end: number };
     items.push(text.slice(at, end));
     at = end;

@@ -22,7 +22,7 @@ export class PrefixMatcher {
   match(key: Uint8Array, start: number, end: number): number {
     const prefixes = this.#prefixes;
     let low = 0;
-    for (let high = prefixes.length; low < high; ) {
+    for (let high = prefixes.length; low < high;) {
       const middle = (low + high) >>> 1;
       const prefix = prefixes[middle] as Uint8Array;
       if (compareBytes(prefix, 0, prefix.length, key, start, end) <= 0) low = middle + 1;

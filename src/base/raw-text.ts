@@ -13,7 +13,7 @@ export const ESCAPE: RegExp = /\\(?:[\\nrt]|x[\da-fA-F]{2}|u[\da-fA-F]{4}|u\{(?:
 export function bytesToText(bytes: Uint8Array): string {
   let text = '';
   let start = 0;
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const length = sequenceLength(bytes, at);
     if (length > 0) {
       at += length;

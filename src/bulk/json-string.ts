@@ -44,7 +44,7 @@ export class JsonString {
     if (this.#scratch.length < end - this.start) this.#scratch = new Uint8Array((end - this.start) * 2);
     const target = this.#scratch;
     let to = 0;
-    for (let at = this.start; at < end; ) {
+    for (let at = this.start; at < end;) {
       const byte = source[at] as number;
       if (byte !== BACKSLASH) {
         target[to++] = byte;

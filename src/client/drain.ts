@@ -292,7 +292,7 @@ export class Drain {
       }
       return false;
     };
-    for (let rounds = 0; this.isWaiting; ) {
+    for (let rounds = 0; this.isWaiting;) {
       const replies = requests().map((request) => endOfRequest(request, () => majority.reset()));
       const work = [
         ...calls().map(endOfCall),

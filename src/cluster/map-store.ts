@@ -152,12 +152,7 @@ export interface AskLoadCommand {
 }
 
 export type StoreCommand =
-  | UseStoreCommand
-  | DurableSetsCommand
-  | FloorsCommand
-  | LoadCommand
-  | GiveUpLoadCommand
-  | AskLoadCommand;
+  UseStoreCommand | DurableSetsCommand | FloorsCommand | LoadCommand | GiveUpLoadCommand | AskLoadCommand;
 
 const KINDS: ReadonlySet<unknown> = new Set([
   'use-store',

@@ -132,7 +132,7 @@ function startLongRow(blocks: BackupBlocks, first: Uint8Array): Uint8Array {
 
 /** Reads the part of `row` from offset `from` on. */
 async function finishLongRow(blocks: BackupBlocks, row: Uint8Array, from: number): Promise<void> {
-  for (let filled = from; filled < row.length; ) {
+  for (let filled = from; filled < row.length;) {
     const more = bodyOf(blocks, await blocks.next(), 'more');
     if (filled + more.length > row.length)
       throw blocks.corruptionError(`a value exceeds its declared length of ${readU32(row, 2)} bytes`);

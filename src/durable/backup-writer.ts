@@ -99,7 +99,7 @@ export class BackupWriter {
   rows(rows: Uint8Array, count: number): void {
     assert(this.#current !== null, 'backup: a partition must be started before rows are added');
     if (rows.length > BODY_BYTES_MAX) {
-      for (const row = new WireRowReader(rows); row.next(); ) this.row(row.key, row.value, row, row.ttlMs);
+      for (const row = new WireRowReader(rows); row.next();) this.row(row.key, row.value, row, row.ttlMs);
     } else if (count > 0) {
       this.#flushRows();
       this.#current.keys += count;

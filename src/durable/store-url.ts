@@ -6,8 +6,7 @@ import { redactCredentials } from '../base/secret.ts';
 import { parsePostgresUrl, redactPostgresUrl } from './postgres-url.ts';
 
 export type StoreLocation =
-  | { readonly kind: 'local'; readonly path: string }
-  | { readonly kind: 'shared'; readonly url: string };
+  { readonly kind: 'local'; readonly path: string } | { readonly kind: 'shared'; readonly url: string };
 
 /** The value of `--store` with which a node holds its keys only in memory. */
 export const NO_STORE = 'none';

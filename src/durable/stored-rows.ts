@@ -154,7 +154,7 @@ export function hasLargeRows(pages: readonly Uint8Array[]): boolean {
   let excessBytes = 0;
   for (const rows of pages) excessBytes += rows.length;
   for (const rows of pages)
-    for (const row = new RowReader(rows); excessBytes > 0 && row.next(); ) excessBytes -= ROW_BYTES_MAX;
+    for (const row = new RowReader(rows); excessBytes > 0 && row.next();) excessBytes -= ROW_BYTES_MAX;
   return excessBytes > 0;
 }
 
@@ -162,7 +162,7 @@ export function hasLargeRows(pages: readonly Uint8Array[]): boolean {
 export function splitByPartition(rows: Uint8Array): { readonly partition: number; readonly rows: Uint8Array }[] {
   const runs = [];
   const row = new RowReader(rows);
-  for (let hasRow = row.next(); hasRow; ) {
+  for (let hasRow = row.next(); hasRow;) {
     const { partition, start } = row;
     do hasRow = row.next();
     while (hasRow && row.partition === partition);

@@ -72,7 +72,7 @@ export class Folders {
     const deadlineMs = clock.monotonicMs() + PAGE_MS_MAX;
     const page = new PageBuilder(limit);
     let wanted = FIRST_READ_KEYS;
-    for (let unread: KeySpan | null = span; unread !== null; ) {
+    for (let unread: KeySpan | null = span; unread !== null;) {
       const rowsBefore = page.keys.length;
       if (rowsBefore > 0 && clock.monotonicMs() > deadlineMs) return { keys: page.keys, hasMore: true };
       const { keys, hasMore } = await readKeys(unread, Math.min(wanted, limit + 1 - rowsBefore));

@@ -78,7 +78,7 @@ async function resume(call: Call, span: KeySpan, read: ReadPage, after: SpanAfte
   if (hash === undefined) return after(span, start);
   const end = new Uint8Array(start.length);
   const sameStart = { ...span, from: start, to: end.subarray(0, writePrefixEnd(start, 0, start.length, end)) };
-  for (let unread = intersect(span, sameStart); unread !== null; ) {
+  for (let unread = intersect(span, sameStart); unread !== null;) {
     const { keys, hasMore } = await read(unread, DEFAULT_LIMIT);
     const found = keys.find((key) => hashOf(call, key) === hash);
     if (found !== undefined) return after(span, found);

@@ -378,7 +378,7 @@ export class ChangeTracker {
     const remaining = this.#count - this.#obsolete;
     let count = remaining === 0 ? 0 : this.#count;
     const end = Math.max(remaining, count - SWEPT_RECORDS_MAX);
-    for (let moved = 0; count > end && moved < MOVED_RECORDS_MAX; ) {
+    for (let moved = 0; count > end && moved < MOVED_RECORDS_MAX;) {
       const position = this.#positions.get(--count);
       if (position <= this.#knownSince) continue;
       // The last record that remains fills the first gap, so that as few records as possible move.

@@ -371,7 +371,7 @@ export function emitSlot(table: KeyTable, slot: number, sink: EntrySink): boolea
 /** Returns the index of the first element of the sorted array `slots` that is greater than or equal to `slot`. */
 function lowerBound(slots: Int32Array, slot: number): number {
   let low = 0;
-  for (let high = slots.length; low < high; ) {
+  for (let high = slots.length; low < high;) {
     const middle = (low + high) >>> 1;
     if ((slots[middle] as number) < slot) low = middle + 1;
     else high = middle;

@@ -231,7 +231,7 @@ export function operationsIn(bytes: Uint8Array, start: number, limit: number): A
 /** Returns the total length of the values that the patches among the valid operations at `bytes[start]` build. */
 export function patchedBytesIn(bytes: Uint8Array, start: number, limit: number): number {
   let total = 0;
-  for (const operation = operationsIn(bytes, start, limit); operation.next(); )
+  for (const operation = operationsIn(bytes, start, limit); operation.next();)
     if (operation.kind === AtomicKind.patch) total += operation.valueBytes;
   return total;
 }

@@ -72,7 +72,7 @@ export function buildPatched(
   oldStart: number,
   target: Uint8Array,
 ): void {
-  for (let at = start + PATCH_PARTS, written = 0; at < end; ) {
+  for (let at = start + PATCH_PARTS, written = 0; at < end;) {
     const length = readU32(bytes, at);
     const offset = readU32(bytes, at + 4);
     at += PART_HEAD_BYTES;

@@ -168,7 +168,7 @@ function isPartOfHeader(bytes: Uint8Array, at: number, sequence: number): boolea
 
 /** Returns true if any disk sector after offset `at`, including a partial first or last sector, contains only zeros. */
 function hasEmptySector(bytes: Uint8Array, at: number): boolean {
-  for (let start = at; start < bytes.length; ) {
+  for (let start = at; start < bytes.length;) {
     const end = Math.min(bytes.length, start - (start % SECTOR_BYTES) + SECTOR_BYTES);
     if (bytes.subarray(start, end).every((byte) => byte === 0)) return true;
     start = end;

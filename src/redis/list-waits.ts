@@ -193,7 +193,7 @@ export class ListWaits {
   /** Lets the oldest waiter try, and then twice as many in each round, until one of them finds the list empty. */
   async #serveQueue(queue: Queue): Promise<void> {
     queue.isServing = true;
-    for (let count = 1; queue.hasNews && queue.waiters.size > 0; ) {
+    for (let count = 1; queue.hasNews && queue.waiters.size > 0;) {
       queue.hasNews = false;
       const round = [...queue.waiters.values().take(count)];
       for (const waiter of round) waiter.attempts = waiter.attempts.then(() => this.#attempt(waiter, queue));

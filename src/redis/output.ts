@@ -146,7 +146,7 @@ export class Output implements Flushable {
       const length = Math.min(this.#readyBytes, SLICE_BYTES);
       const buffer = takeBuffer(length);
       const slice = Buffer.from(buffer.buffer, 0, length);
-      for (let at = 0; at < length; ) {
+      for (let at = 0; at < length;) {
         const text = this.#ready[0] as string;
         const written = slice.write(text, at, 'latin1');
         if (written < text.length) this.#ready[0] = text.slice(written);

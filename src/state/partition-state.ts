@@ -304,7 +304,7 @@ export class PartitionState {
     if (!entry.hasFlag(WriteFlag.fenced)) return true;
     const { data, request, end, keyEnd } = entry;
     entry.end = end - fenceLength(data, keyEnd, end);
-    for (const lock = fenceLocksIn(data, request, end); lock.next(); ) {
+    for (const lock = fenceLocksIn(data, request, end); lock.next();) {
       const slot = this.locks.find(data, lock.keyStart, lock.keyEnd);
       if (slot < 0 || !this.locks.isHeldUnder(slot, fenceEpoch(data, lock.end), fenceOperation(data, lock.end)))
         return false;

@@ -129,7 +129,7 @@ scenario('close() on a full node settles each write and frees the locks', { memo
   const value = 'x'.repeat(30_000);
   const isFull = Promise.withResolvers<void>();
   const holder = timed(c, () => kv.lock('held', (lock) => isFull.promise.then(() => lock.put(value))));
-  for (let count = 0; (await timed(c, () => kv.put(`filler${count}`, value))).code === 'ok'; ) count += 1;
+  for (let count = 0; (await timed(c, () => kv.put(`filler${count}`, value))).code === 'ok';) count += 1;
   const calls = Promise.all([holder, timed(c, () => kv.put('a', value)), timed(c, () => kv.delete('warm'))]);
   isFull.resolve();
   t.true((await timed(c, () => kv.close())).ms < 300);

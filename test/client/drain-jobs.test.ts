@@ -188,7 +188,7 @@ for (const [layout, setup] of Object.entries(LAYOUTS))
     async (t, c) => {
       const { client: kv } = c.sim.addClient({ leaseMs: 10_000, strictTurns: true });
       if ('memoryBytesMax' in setup)
-        for (let count = 0; (await timed(c, () => kv.put(`${count}`, 'x'.repeat(30_000)))).code === 'ok'; ) count += 1;
+        for (let count = 0; (await timed(c, () => kv.put(`${count}`, 'x'.repeat(30_000)))).code === 'ok';) count += 1;
       const events: string[] = [];
       const work = async ({ signal }: Lock) => {
         events.push('start');

@@ -52,7 +52,7 @@ class Ledger {
 
   /** Spends until the caller is denied because nothing remains. */
   async exhaust(caller: Caller): Promise<void> {
-    for (let estimate = ESTIMATE; this.admitted < 4 * BUDGET; ) {
+    for (let estimate = ESTIMATE; this.admitted < 4 * BUDGET;) {
       const { allowed, remaining } = await this.spend(caller, estimate);
       if (!allowed && remaining === 0) return;
       estimate = Math.max(1, Math.floor(remaining / 2));

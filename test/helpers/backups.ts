@@ -63,7 +63,7 @@ export async function partitionsIn(file: Uint8Array, pieceBytes = 65_536): Promi
   await readBackup('the file', pieces(), {
     partition: (one) => void found.push({ ...one, rows: [] }),
     rows: ({ bytes }) => {
-      for (const reader = new WireRowReader(bytes.slice()); reader.next(); ) {
+      for (const reader = new WireRowReader(bytes.slice()); reader.next();) {
         const { key, value, epoch, operation, ttlMs } = reader;
         found.at(-1)?.rows.push({ key, value, epoch, operation, ttlMs });
       }

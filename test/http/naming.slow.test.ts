@@ -74,7 +74,7 @@ test('a listing returns very long keys once and in order, even if they differ on
   for (const key of keys) await client.put(key, 'v');
   for (const flags of ['', '&local', '&values']) {
     const listed: string[] = [];
-    for (let query: string | undefined = `?limit=1${flags}`; query !== undefined && listed.length < 9; ) {
+    for (let query: string | undefined = `?limit=1${flags}`; query !== undefined && listed.length < 9;) {
       const reply = await ask(`GET /kv/long/${query}`);
       listed.push(reply.json[0].key ?? reply.json[0]);
       query = nextOf(reply);
@@ -94,7 +94,7 @@ test('?from, ?to and ?reverse apply to every page of a listing', async (t) => {
   for (const key of keys) await client.put(key, 'v');
   for (const flags of ['', '&local', '&reverse', '&reverse&local']) {
     const listed: string[] = [];
-    for (let query: string | undefined = `?from=span/2&to=span/5&limit=1${flags}`; query && listed.length < 9; ) {
+    for (let query: string | undefined = `?from=span/2&to=span/5&limit=1${flags}`; query && listed.length < 9;) {
       const reply = await ask(`GET /kv/span/${query}`);
       listed.push(...reply.json);
       query = nextOf(reply);

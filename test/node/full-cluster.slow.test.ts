@@ -197,7 +197,7 @@ scenario(
   async (t, c) => {
     const keys = await fill(c, 0.5, 'x');
     await c.client.expire('key 0', 3_600_000);
-    for (let key = 0; await isAccepted(c.client.put(`large ${key}`, VALUE)); ) key += 1;
+    for (let key = 0; await isAccepted(c.client.put(`large ${key}`, VALUE));) key += 1;
     let given = 1;
     while (given < keys && (await isAccepted(c.client.expire(`key ${given}`, 3_600_000)))) given += 1;
     t.true(given < keys && usageOf(c.primary) < 1.15, `${given} of ${keys} at ${usageOf(c.primary)}`);

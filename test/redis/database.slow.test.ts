@@ -34,7 +34,7 @@ test('SCAN ends although a writer appends keys faster than it reads them', async
   const client = await connected(t);
   const keys = await fill(client, 'log:', 4);
   const seen: string[] = [];
-  for (let cursor = '0'; seen.length === 0 || cursor !== '0'; ) {
+  for (let cursor = '0'; seen.length === 0 || cursor !== '0';) {
     const [next, page] = (await client.call('SCAN', cursor, 'MATCH', 'log:*', 'COUNT', 1)) as [string, string[]];
     await fill(client, `log:z${seen.push(...page)}`, 2);
     cursor = next;

@@ -131,7 +131,7 @@ test.serial('a node with few file descriptors limits Redis clients, with and wit
   t.teardown(() => void child.kill('SIGKILL'));
   const address = `${await once(child.stdout, 'data')}`.trim();
   const clients = [];
-  for (let reply: unknown = '+OK'; reply === '+OK'; ) {
+  for (let reply: unknown = '+OK'; reply === '+OK';) {
     const client = await redisClient(t, address);
     clients.push(client);
     reply = await client.call('AUTH', 'swordfish');

@@ -153,7 +153,7 @@ scenario('Y10: a scan across nodes returns each field once while fields are remo
   await clients[0].call('HSET', 'h', ...fields.flatMap((field) => [field, '']));
   t.is(new Set((await clients[0].call('HRANDFIELD', 'h', 3000)) as string[]).size, 3000);
   const pages: string[][] = [];
-  for (let cursor = '0'; pages.length === 0 || cursor !== '0'; ) {
+  for (let cursor = '0'; pages.length === 0 || cursor !== '0';) {
     const [next, items] = (await clients[pages.length % 2 === 0 ? 0 : 1].call('HSCAN', 'h', cursor)) as [
       string,
       string[],

@@ -190,7 +190,7 @@ needs('git-history')(
     const newCalls = start(newClient, 'new');
     while (runs.new.size < names.length) await sleep(20);
     const oldCalls = start(oldClient, 'old');
-    for (const target = completed.size + 4 * names.length; completed.size < target || running.size === 0; )
+    for (const target = completed.size + 4 * names.length; completed.size < target || running.size === 0;)
       await sleep(20);
     await newClient.drain();
     runs.old.clear();

@@ -14,15 +14,7 @@ const KEY_BYTES = 16;
 export const VALUE_BYTES = 64;
 
 export type Operation =
-  | 'get'
-  | 'put'
-  | 'mix'
-  | 'lock'
-  | 'lock-callback'
-  | 'lock-confirmed'
-  | 'lock-value'
-  | 'lock-16-keys'
-  | 'lock-one-key';
+  'get' | 'put' | 'mix' | 'lock' | 'lock-callback' | 'lock-confirmed' | 'lock-value' | 'lock-16-keys' | 'lock-one-key';
 
 const get = [READ_KEY + KEY_BYTES, GOT_VALUE + VALUE_BYTES];
 const put = [WRITE_KEY + KEY_BYTES + VALUE_BYTES, DONE_PAYLOAD];

@@ -8,12 +8,7 @@ import { GcWatch, settledUsage } from './gc-watch.ts';
 import { Profiler } from './profile.ts';
 
 export type AgentQuestion =
-  | 'memory'
-  | 'cpu'
-  | 'begin pauses'
-  | 'end pauses'
-  | 'begin profile'
-  | { readonly profile: string };
+  'memory' | 'cpu' | 'begin pauses' | 'end pauses' | 'begin profile' | { readonly profile: string };
 
 const watch = new GcWatch();
 const profiler = new Profiler();

@@ -4,10 +4,7 @@ import { answerQuestions } from '../child.ts';
 import { settledUsage } from './gc-watch.ts';
 
 export type Question =
-  | 'memory'
-  | 'cpu'
-  | 'runs'
-  | { readonly prefix: string; readonly count: number; readonly everyMs: number };
+  'memory' | 'cpu' | 'runs' | { readonly prefix: string; readonly count: number; readonly everyMs: number };
 
 const [entry = '', ...endpoints] = process.argv.slice(2);
 const { connect }: typeof import('../../src/index.ts') = await import(pathToFileURL(entry).href);

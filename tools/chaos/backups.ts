@@ -33,7 +33,7 @@ export async function forEachBackupRow(file: string, visit: (key: string, value:
   await readBackup(file, createReadStream(file), {
     partition: () => undefined,
     rows: ({ bytes }) => {
-      for (const row = new WireRowReader(bytes); row.next(); )
+      for (const row = new WireRowReader(bytes); row.next();)
         visit(Buffer.from(row.key).toString(), Buffer.from(row.value).toString());
     },
   });

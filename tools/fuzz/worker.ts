@@ -64,7 +64,7 @@ const turns = targets(names).map(turnsOf);
 const until = performance.now() + seconds * 1000;
 // The check for leaks needs two rounds.
 const rounds = Math.max(2, Math.ceil((seconds * 1000) / (TURN_MS_MAX * turns.length)));
-for (let left = rounds * turns.length; left > 0; )
+for (let left = rounds * turns.length; left > 0;)
   for (const turn of turns) {
     await turn((until - performance.now()) / left);
     left -= 1;

@@ -102,7 +102,7 @@ async function findDetectingSeed(
   seedsMax: number,
   seconds: number,
 ): Promise<Attempt> {
-  for (let first = 1; first <= seedsMax; ) {
+  for (let first = 1; first <= seedsMax;) {
     const attempt = await trySeeds(scratch, detector, { first, count: seedsMax - first + 1, seconds });
     if (attempt.detectedBy === null || (await baseline.passes(detector, attempt.seed))) return attempt;
     first = attempt.seed + 1;

@@ -38,7 +38,7 @@ export async function runSeeds(
 ): Promise<void> {
   const options = { args: hasCoverage ? ['--coverage'] : [], execArgv: NODE_OPTIONS };
   const work = async (): Promise<void> => {
-    for (let next = requests.next(); !next.done; ) {
+    for (let next = requests.next(); !next.done;) {
       await using child = new Child(new URL('./seed.ts', import.meta.url), options);
       for (let isAlive = true; isAlive && !next.done; next = requests.next()) {
         const reply = await child.ask<SeedReply>(next.value).catch((error: Error) => {

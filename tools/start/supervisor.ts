@@ -30,7 +30,7 @@ export async function supervise(cluster: ProcessCluster, supervision: Supervisio
 
 async function superviseNode(node: ClusterNode, supervision: Supervision): Promise<void> {
   const { signal, report } = supervision;
-  for (let failures = 0; ; ) {
+  for (let failures = 0; ;) {
     const startedMs = performance.now();
     const end = await node.process.ended;
     if (signal.aborted) return;

@@ -72,7 +72,7 @@ export class Comparison {
     const { expiry } = this.#job;
     rejectWrongClock(expiry.clockProblem(rows));
     const keysMax = Math.min(BATCH_KEYS_MAX, this.#options.rateLimiter.batchSize);
-    for (const row = new WireRowReader(rows.bytes); row.next(); ) {
+    for (const row = new WireRowReader(rows.bytes); row.next();) {
       const ttlMs = expiry.keepsExpired ? 0 : expiry.remainingMs(row);
       if (ttlMs === null) {
         this.counts.expired += 1;

@@ -170,7 +170,7 @@ async function writeCopy(writer: BackupWriter, { partition, mark, pages }: Intac
 /** Writes the rows that have the prefix and have not expired at the log time `logMs`. Returns their number. */
 function writeRows(writer: BackupWriter, page: Uint8Array, prefix: Uint8Array, logMs: number): number {
   const rows = new WireRowWriter(page.length);
-  for (const row = new RowReader(page); row.next(); ) {
+  for (const row = new RowReader(page); row.next();) {
     const { keyStart, keyEnd, end, deadlineMs } = row;
     if (!rangeStartsWith(page, keyStart, keyEnd, prefix)) continue;
     if (deadlineMs !== 0 && deadlineMs <= logMs) continue;

@@ -83,8 +83,7 @@ export async function checkBackup(
       matching += wanted.count;
       clockProblem ??= expiry.clockProblem(wanted);
       if (!wanted.hasTtls) return;
-      for (const row = new WireRowReader(wanted.bytes); row.next(); )
-        if (expiry.remainingMs(row) === null) expired += 1;
+      for (const row = new WireRowReader(wanted.bytes); row.next();) if (expiry.remainingMs(row) === null) expired += 1;
     },
   });
   return { ...contents, matching, expired, clockProblem };
@@ -149,7 +148,7 @@ export function wantedRows(rows: BackupRows, { prefix, under }: RestoreJob): Bac
   const { bytes } = rows;
   const wanted = new WireRowWriter();
   let hasTtls = false;
-  for (const row = new WireRowReader(bytes); row.next(); ) {
+  for (const row = new WireRowReader(bytes); row.next();) {
     const { keyStart, keyEnd, valueEnd, ttlMs } = row;
     if (!rangeStartsWith(bytes, keyStart, keyEnd, prefix)) continue;
     const keyLength = under.length + keyEnd - keyStart;

@@ -94,7 +94,7 @@ export class Restorer {
     const live = this.#batches.createBatcher(rowsMax, bytes.length);
     const expired = this.#batches.createBatcher(rowsMax, 0);
     const mayKeep = hasTtls && expiry.keepsExpired;
-    for (const row = new WireRowReader(bytes); row.next(); ) {
+    for (const row = new WireRowReader(bytes); row.next();) {
       const batcher = mayKeep && expiry.remainingMs(row) === null ? expired : live;
       batcher.add(row, hashSlot(bytes, row.keyStart, row.keyEnd), 0);
     }
@@ -155,7 +155,7 @@ export class Restorer {
   /** Returns the rows that have not expired, with the TTLs that they have left. */
   #aged(rows: Uint8Array): { readonly rows: Uint8Array; readonly count: number } {
     const live = new WireRowWriter(rows.length);
-    for (const row = new WireRowReader(rows); row.next(); ) {
+    for (const row = new WireRowReader(rows); row.next();) {
       const ttlMs = this.#options.expiry.remainingMs(row);
       if (ttlMs !== null) live.append(rows, row.keyStart, row.keyEnd, row.valueEnd, Math.ceil(ttlMs));
     }

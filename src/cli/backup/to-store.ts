@@ -45,7 +45,7 @@ export async function restoreToStore(
       const wanted = wantedRows(found, job);
       rejectWrongClock(expiry.clockProblem(wanted));
       const elapsedMs = Math.max(0, systemClock.unixMs() - unixMs);
-      for (const row = new WireRowReader(wanted.bytes); row.next(); ) {
+      for (const row = new WireRowReader(wanted.bytes); row.next();) {
         const ttlMs = expiry.keepsExpired ? row.ttlMs : expiry.remainingMs(row);
         if (ttlMs === null) expired += 1;
         else addRow(groups, row, ttlMs === 0 ? 0 : Math.ceil(ttlMs + elapsedMs));
@@ -79,7 +79,7 @@ function* storedPages(groups: readonly Group[], { epoch, operation }: Revision):
   for (const [partition, { pages, writer }] of groups.entries()) {
     rows.partition = partition;
     for (const page of [...pages, writer.take()]) {
-      for (const row = new WireRowReader(page); row.next(); )
+      for (const row = new WireRowReader(page); row.next();)
         rows.entry(page, row.keyStart, row.keyEnd, page, row.keyEnd, row.valueEnd, epoch, operation, row.ttlMs);
       yield rows.take();
     }

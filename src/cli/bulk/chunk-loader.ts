@@ -69,7 +69,7 @@ export class ChunkLoader {
   async #retryLines(attempts: Attempts, lines: readonly Line[], why: KeyvalError | undefined): Promise<LoadFailure[]> {
     const rejected: LoadFailure[] = [];
     let left = lines;
-    for (let failure = why; left.length > 0; ) {
+    for (let failure = why; left.length > 0;) {
       if (failure !== undefined) await attempts.wait(numbersOf(left), failure);
       const failed: Line[] = [];
       for (let at = 0; at < left.length; at += LOAD_FAILURES_MAX) {

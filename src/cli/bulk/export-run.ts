@@ -101,7 +101,7 @@ export class ExportRun {
     const { pages, first } = this.#started.get(partition) as StartedExport;
     this.#started.delete(partition);
     try {
-      for (let page = await first; page.done !== true; ) {
+      for (let page = await first; page.done !== true;) {
         await rateLimiter.take(page.value.rows, interruption.signal);
         if (interruption.signal.aborted) throw new KeyvalError('KV_ABORTED', 'the export was interrupted');
         // The node prepares the next page while this one is written.

@@ -51,7 +51,7 @@ export class OrderedLoader {
   /** Writes all rows in batches. Returns false if the cluster rejects one of them. */
   async #writeBatches(rows: Uint8Array): Promise<boolean> {
     const batcher = this.#batches.createBatcher(BATCH_ROWS_MAX, rows.length);
-    for (const row = new WireRowReader(rows); row.next(); ) batcher.add(row, slotOf(row), lineOf(row));
+    for (const row = new WireRowReader(rows); row.next();) batcher.add(row, slotOf(row), lineOf(row));
     const attempts = new Attempts(this.#options);
     const queues = [...Map.groupBy(batcher.finish(), ({ partition }) => partition).values()];
     return (await settleAll(queues.map((batches) => this.#writePartition(batches, attempts)))).every(Boolean);

@@ -85,7 +85,7 @@ export async function forEachRow(rows: Uint8Array, options: LoaderOptions, task:
     slot?.resolve();
   };
   const text = Buffer.from(rows.buffer, rows.byteOffset, rows.length);
-  for (const row = new WireRowReader(rows); errors.length === 0 && row.next(); ) {
+  for (const row = new WireRowReader(rows); errors.length === 0 && row.next();) {
     const name = text.toString('latin1', row.keyStart, row.keyEnd);
     if (inFlight.has(name)) await inFlight.get(name);
     if (inFlight.size >= task.concurrency) {

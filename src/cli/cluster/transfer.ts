@@ -115,7 +115,7 @@ async function waitForTransfers(
   waitMs: number,
 ): Promise<readonly TransferAnswer[]> {
   const untilMs = systemClock.monotonicMs() + waitMs;
-  for (let waiting = started; ; ) {
+  for (let waiting = started; ;) {
     if (waiting.length === 0) return waiting;
     const primaries = new Map((await admin.partitions()).map(({ partition, primary }) => [partition, primary]));
     waiting = waiting.filter(({ partition, to }) => primaries.get(partition) !== to);

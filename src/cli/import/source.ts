@@ -128,7 +128,7 @@ export class ImportSource {
   }
 
   async #detect(): Promise<InputFormat> {
-    for (let examined = 0; ; ) {
+    for (let examined = 0; ;) {
       const isFinal = !(await this.#readChunk()) || this.#length > CONVERTED_BYTES_MAX;
       // A long first entry is examined again only when the text has doubled, which keeps the total time linear.
       if (!isFinal && (this.#length < 4 || (examined > SAMPLE_LENGTH && this.#length < 2 * examined))) continue;

@@ -252,7 +252,7 @@ export class LockAdmin {
   async #listNode(link: NodeLink, limit: number, what: Selection, budget: Budget): Promise<LocksAnswer[]> {
     const pages: LocksAnswer[] = [];
     let attempts = 1;
-    for (let from: LocksCursor | null = START; from !== null; ) {
+    for (let from: LocksCursor | null = START; from !== null;) {
       try {
         const answer: LocksAnswer = await this.#request({ command: 'locks', from, limit, ...what }, NO_PARTITION, link);
         if (answer.next !== null && !isAfter(answer.next, from)) throw protocolError();

@@ -51,7 +51,7 @@ async function readAll<T extends OwnerFacts>(
   if (listed >= count) return null;
   const entries: T[] = [];
   let request: LockPageRequest = { list };
-  for (let read = 0; read < LENGTHS_READ_MAX * count; ) {
+  for (let read = 0; read < LENGTHS_READ_MAX * count;) {
     const page = await source(request);
     if (!Array.isArray(page?.entries)) return null;
     if (page.isFirst) entries.length = 0;

@@ -66,7 +66,7 @@ export class UsageSurvey {
     const { partitions } = router;
     const only = partitionOfPrefix(this.#prefix, partitions);
     for (const partition of only < 0 ? allPartitions(router) : [only]) this.#cursors.set(partition, '');
-    for (let bounds = this.#bounds(); ; ) {
+    for (let bounds = this.#bounds(); ;) {
       const countedBefore = this.#root.keys;
       const { version } = router;
       await Promise.all(this.#groupByPrimary().map(([link, own]) => link && this.#queryNode(link, own)));

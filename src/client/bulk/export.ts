@@ -72,7 +72,7 @@ export async function* exportPartition(
     requestPage(dispatcher, partition, snapshot, flag, {}, deadlineOf(timeout));
   dispatcher.openExports += 1;
   try {
-    for (let last = false; !last; ) {
+    for (let last = false; !last;) {
       if (options.signal?.aborted === true) {
         throw new KeyvalError('KV_ABORTED', 'the export was aborted', { cause: options.signal.reason });
       }

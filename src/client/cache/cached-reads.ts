@@ -138,7 +138,7 @@ export class CachedReads {
     if (opcode === LOAD) return this.clear();
     this.#writes += 1;
     if (row.keys === null || payload === null) return this.#invalidateKey(key, written);
-    for (const named = row.keys.keysIn(payload, 0, payload.length); named.next(); )
+    for (const named = row.keys.keysIn(payload, 0, payload.length); named.next();)
       if (!named.isChannel) this.#invalidateKey(payload.subarray(named.keyStart, named.keyEnd), written);
   }
 

@@ -120,7 +120,7 @@ export class LockCall<V> {
     const { clock } = this.#core.dispatcher.ports;
     const untilMs = clock.monotonicMs() + (this.#options.waitMs ?? Number.POSITIVE_INFINITY);
     let reportedAtMs: number | undefined;
-    for (let options = this.#options; ; ) {
+    for (let options = this.#options; ;) {
       try {
         return await this.#core.take(this.#wanted, options, this);
       } catch (error) {

@@ -264,7 +264,7 @@ export class Locks<V> implements LockHost<V> {
     let suspicions = this.#breakSuspicions;
     let query: Promise<boolean> | null = null;
     try {
-      for (let isLastCheck = false; !isLastCheck; ) {
+      for (let isLastCheck = false; !isLastCheck;) {
         await delay(ports.timers, LEASE_POLL_MS, signal);
         if (suspicions !== this.#breakSuspicions) query = this.#requests.isHeld(held);
         suspicions = this.#breakSuspicions;

@@ -74,7 +74,7 @@ export class CallOrder {
     } else if (hasOrderedKeys(operation)) {
       // A deletion can run application code whose requests reset the shared cursor, so the keys are collected first.
       const keys: Uint8Array[] = [];
-      for (const step = keysOf(operation); step.next(); )
+      for (const step = keysOf(operation); step.next();)
         if (!step.isChannel) keys.push((payload as Uint8Array).subarray(step.keyStart, step.keyEnd));
       for (const key of keys) this.sweeps.beforeUseOfKey(key);
     }
@@ -137,7 +137,7 @@ export class CallOrder {
     const accesses = new Map<number, number>();
     const overtaken = new Set<number>();
     let publishes = false;
-    for (const step = keysOf(operation); step.next(); ) {
+    for (const step = keysOf(operation); step.next();) {
       publishes ||= step.isChannel === true;
       if (step.isChannel) continue;
       const hash = hashOfBytes(payload, step.keyStart, step.keyEnd);

@@ -125,7 +125,7 @@ export class PrefixSweeps extends Sweeps {
     for (const { row, key, payload } of writes) {
       if (row.keys === null || payload === null) yield key;
       else
-        for (const step = row.keys.keysIn(payload, 0, payload.length); step.next(); )
+        for (const step = row.keys.keysIn(payload, 0, payload.length); step.next();)
           yield payload.subarray(step.keyStart, step.keyEnd);
     }
   }

@@ -123,7 +123,7 @@ function isConfirmationOf(previous: Arrival, { count, ticket, confirmed }: Arriv
 /** Returns the index of the first of the sorted arrivals whose ticket is above `ticket`. */
 function indexAfter(arrivals: readonly Arrival[], ticket: bigint): number {
   let low = 0;
-  for (let high = arrivals.length; low < high; ) {
+  for (let high = arrivals.length; low < high;) {
     const middle = (low + high) >>> 1;
     if ((arrivals[middle] as Arrival).ticket > ticket) high = middle;
     else low = middle + 1;

@@ -293,7 +293,7 @@ class BarrierWatch {
     const unlisten = onAbort(signal, listener);
     this.#listeners.add(listener);
     try {
-      for (let seen = 0; ; ) {
+      for (let seen = 0; ;) {
         signal.throwIfAborted();
         if (this.#failure !== null) throw this.#failure.error;
         if (this.#state !== null && seen < this.#updates) {

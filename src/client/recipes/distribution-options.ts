@@ -36,9 +36,7 @@ export interface Ownership {
 type ItemList<I> = readonly I[] | ReadonlySet<I>;
 /** Up to 10,000 different strings or integers, or a source of such lists, each of which replaces the previous one. */
 export type DistributedItems<I> =
-  | ItemList<I>
-  | AsyncIterable<ItemList<I>>
-  | ((signal: AbortSignal) => ItemList<I> | PromiseLike<ItemList<I>>);
+  ItemList<I> | AsyncIterable<ItemList<I>> | ((signal: AbortSignal) => ItemList<I> | PromiseLike<ItemList<I>>);
 /** Works on one item until `ownership.signal` aborts. */
 export type ItemCallback<I> = (item: I, ownership: Ownership) => unknown;
 

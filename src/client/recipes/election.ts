@@ -112,7 +112,7 @@ export async function lead<V, T>(
     ({ message }) => `${subject} continues, but the cluster has no memory for it at present: ${message}`,
   );
   const campaignOptions = { ...lockOptions, label: lockOptions.label ?? 'election', waitMs, signal: call.signal };
-  for (let hasFailed = false; ; ) {
+  for (let hasFailed = false; ;) {
     if (hasFailed) await call.backOff();
     hasFailed = false;
     call.signal.throwIfAborted();

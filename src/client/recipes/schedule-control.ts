@@ -81,7 +81,7 @@ export class ControlReader implements Disposable, Polled {
     const { clock, timers } = this.#view.dispatcher.ports;
     // The clock of `testCluster` needs no checks.
     if (timers.pauses !== undefined) return this.sleep(dueMs - clock.unixMs());
-    for (let budgetMs = SLEEP_MS_MAX; ; ) {
+    for (let budgetMs = SLEEP_MS_MAX; ;) {
       const leftMs = dueMs - clock.unixMs();
       if (leftMs <= 0) return true;
       const sleepMs = Math.ceil(Math.min(leftMs, budgetMs, Math.max(MINUTE_MS, leftMs / 4)));

@@ -139,7 +139,7 @@ class Scheduler {
     const polls = new Backoff({ baseMs: POLL_MS_MIN, capMs: 10_000, growsFirstDelay: true }, this.#ports.random);
     using control = this.#control;
     call.endOnDrain(core, () => this.#isRunning);
-    for (let wasBusy = false; ; ) {
+    for (let wasBusy = false; ;) {
       const next: Next = await call.retry(() => this.#step(wasBusy), Infinity, this.#isTemporary);
       call.lastOutage = undefined; // An idle schedule must not retain an error with its stack.
       wasBusy = next === 'busy';

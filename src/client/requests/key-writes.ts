@@ -28,7 +28,7 @@ export function writesOf({ row, key, payload, flags }: KeyRequest): KeyWrite[] {
     const isKey = typeof key === 'string' || key instanceof Uint8Array;
     return isKey ? [{ key: Buffer.from(key).toString('latin1'), isTtlOnly: row.memory === 'deadline' }] : [];
   }
-  for (const step = row.keys.keysIn(payload, 0, payload.length); step.next(); ) {
+  for (const step = row.keys.keysIn(payload, 0, payload.length); step.next();) {
     const isTtlOnly = 'kind' in step && step.kind === AtomicKind.expire;
     if (changesKey(step)) writes.push({ key: keyText(payload.subarray(step.keyStart, step.keyEnd)), isTtlOnly });
   }

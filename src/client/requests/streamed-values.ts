@@ -182,7 +182,7 @@ class Source implements ValueSource {
   async send({ queue }: NodeLink, upload: Operation, givenUp: () => boolean): Promise<void> {
     this.isUsed = true;
     try {
-      for (let offset = 0; offset < this.length && !givenUp(); ) {
+      for (let offset = 0; offset < this.length && !givenUp();) {
         this.#setTimeout(upload, Number.POSITIVE_INFINITY);
         const chunk = await this.#chunks.next();
         const copyingMs = offset + chunk.length < this.length ? 0 : this.length / COPIED_BYTES_PER_MS;

@@ -107,15 +107,7 @@ interface Publish<V> extends Only<'publish'> {
  * @typeParam Output - The type of the values that are checked. It differs only if a schema transforms them.
  */
 export type AtomicOperation<V, Output = V> =
-  | RevisionCheck
-  | ValueCheck<Output>
-  | ExistenceCheck
-  | Get
-  | Put<V>
-  | Delete
-  | Expire
-  | Increment
-  | Publish<V>;
+  RevisionCheck | ValueCheck<Output> | ExistenceCheck | Get | Put<V> | Delete | Expire | Increment | Publish<V>;
 
 /** The result of an `atomic` call. */
 export interface AtomicResult<V> {

@@ -58,7 +58,7 @@ export class RemoteMap implements MapBackend<true> {
 
   async keys(): Promise<string[]> {
     const keys = new Set<string>();
-    for (let last = { feed: '', cursor: 0, hasMore: true }; last.hasMore; ) {
+    for (let last = { feed: '', cursor: 0, hasMore: true }; last.hasMore;) {
       const { feed, cursor } = last;
       const page = await this.#calls.call<ChangePage>(VineCommand.changes, '', { feed, cursor, keysOnly: true });
       if (page.feed !== feed) keys.clear();

@@ -36,7 +36,7 @@ export function readBatch<V>(
   const end = start + wire.BATCH_EVENTS + readU32(body, start + wire.BATCH_LENGTH);
   if (end > limit) throw malformedPoll();
   const revision = readBigU64(body, start);
-  for (let at = start + wire.BATCH_EVENTS; at < end; ) {
+  for (let at = start + wire.BATCH_EVENTS; at < end;) {
     const cause = CAUSES[body[at] as number];
     if (cause === undefined || at + wire.EVENT_KEY > end) throw malformedPoll();
     const keyStart = at + wire.EVENT_KEY;

@@ -172,7 +172,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
    */
   async *#completeUpdates(largeValues: LargeValues<V>): Updates<V, never> {
     let synced: WatchUpdate<V> | null = null;
-    for (const updates = this.#updates(); ; ) {
+    for (const updates = this.#updates(); ;) {
       const { hasStarted } = this;
       const { value: update } = await updates.next();
       if (update.type !== 'changes') {
@@ -215,7 +215,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   }
 
   async *#download(largeValues: LargeValues<V>, event: WatchEvent<V>): Updates<V, WatchEvent<V> | null> {
-    for (const sinceMs = this.nowMs; ; ) {
+    for (const sinceMs = this.nowMs; ;) {
       this.throwIfFailed();
       try {
         return largeValues.complete(event, await this.#readLargeValue(event), this.parts.codec as Codec<V>);
@@ -251,7 +251,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   async *#updates(): Updates<V, never> {
     const after = this.#after;
     let reason = after === null || after.count === 0 ? 'start' : yield* this.#follow(this.newPoller(after));
-    for (const startedAtMs = this.nowMs; ; ) {
+    for (const startedAtMs = this.nowMs; ;) {
       this.poller?.cancelAll();
       if (this.#resetCursor !== null) {
         if (reason === 'lagged') this.#onLagged(startedAtMs);
@@ -302,7 +302,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   async *#list(poller: Poller<V>, listing: Listing<V>): Updates<V, Interruption | null> {
     const heads = poller.cursor.clone();
     let polledAtMs = this.nowMs;
-    for (let failingSinceMs = this.nowMs; ; ) {
+    for (let failingSinceMs = this.nowMs; ;) {
       this.throwIfFailed();
       const page = await listing.next().catch((error: KeyvalError) => error);
       if (!poller.fitsCluster) return 'data-loss';

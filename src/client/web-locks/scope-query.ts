@@ -63,7 +63,7 @@ export class ScopeQuery {
   async #list(): Promise<LockFacts[] | null> {
     const partition = this.#partition;
     const locks: LockFacts[] = [];
-    for (let from: LocksCursor | null = { partition, slot: 0 }; from?.partition === partition; ) {
+    for (let from: LocksCursor | null = { partition, slot: 0 }; from?.partition === partition;) {
       const page: LocksAnswer | null = await this.#listPage(from);
       if (page === null) return null;
       if (!page.walked.some(([walked]) => walked === partition)) return null;

@@ -62,7 +62,7 @@ export class ChangeFeed {
   /** Returns up to `count` log entries that follow `cursor`, including superseded ones. */
   after(cursor: number, count: number): FeedEntry[] {
     let low = 0;
-    for (let high = this.#entries.length; low < high; ) {
+    for (let high = this.#entries.length; low < high;) {
       const middle = (low + high) >>> 1;
       if ((this.#entries[middle] as FeedEntry).cursor <= cursor) low = middle + 1;
       else high = middle;

@@ -127,7 +127,7 @@ export class GrowingFile {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
-    for (let at = 0; at < bytes.length; ) {
+    for (let at = 0; at < bytes.length;) {
       const written = this.#handle.write(bytes, at, bytes.length - at, this.length);
       const { bytesWritten } = await written.catch(failWrite(this.path));
       at += bytesWritten;

@@ -7,7 +7,7 @@ export const PRIVATE_FILE = 0o600;
 export const OVERWRITE: number = constants.O_RDWR | constants.O_CREAT;
 
 export async function writeAt(file: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
-  for (let at = 0; at < bytes.length; )
+  for (let at = 0; at < bytes.length;)
     at += (await file.write(bytes, at, bytes.length - at, position + at)).bytesWritten;
 }
 

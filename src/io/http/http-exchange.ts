@@ -162,7 +162,7 @@ export class HttpExchange {
   async stream(status: number, length: number, next: NextPart, mayContinue?: () => boolean): Promise<void> {
     if (!this.#writeHead(status, length)) return;
     try {
-      for (let left = this.method === 'HEAD' ? 0 : length; left > 0; ) {
+      for (let left = this.method === 'HEAD' ? 0 : length; left > 0;) {
         const part = await next();
         for (let at = 0; at < part.length; at += SMALL_BYTES) {
           if (mayContinue?.() === false) throw bodyAbortedError();
@@ -281,7 +281,7 @@ export class BodyReader {
    */
   async next(): Promise<Uint8Array> {
     const chunk = this.#chunk.subarray(0, this.#leftBytes);
-    for (let filled = 0; filled < chunk.length; ) {
+    for (let filled = 0; filled < chunk.length;) {
       while (this.#rest.length === 0) await this.#waitForData();
       const copied = this.#rest.copy(chunk, filled);
       this.#rest = this.#rest.subarray(copied);

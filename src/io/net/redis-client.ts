@@ -81,7 +81,7 @@ export class RedisClient implements Disposable {
     }
     this.#socket.setTimeout(this.#options.timeoutMs).write(text, 'latin1');
     const replies: RedisReply[] = [];
-    for (let left = bytesMax; replies.length < commands.length; ) {
+    for (let left = bytesMax; replies.length < commands.length;) {
       this.#bytesLeft = left;
       const parser = this.#parseReply(stringBytesMax, 0);
       let step = parser.next();

@@ -101,7 +101,7 @@ export class BatchWrite {
   }
 
   #addRows(rows: Uint8Array): void {
-    for (const row = new RowReader(rows); row.next(); ) {
+    for (const row = new RowReader(rows); row.next();) {
       if (this.#refused.size > 0) this.#refused.delete(rowName(row.partition, rows.subarray(row.keyStart, row.keyEnd)));
       if (row.isRemoval) this.#remove(rows.subarray(row.keyStart, row.keyEnd));
       else this.#changes.puts.push(putOf(row));
@@ -113,7 +113,7 @@ export class BatchWrite {
    * keys that are indexed by a hash can, has been deleted by then and is written again.
    */
   async #compareRows(rows: Uint8Array, stored: StoredCursor): Promise<void> {
-    for (const row = new RowReader(rows); row.next(); ) {
+    for (const row = new RowReader(rows); row.next();) {
       if (!stored.equals(row)) {
         while (stored.compare(row) < 0) await this.#removeStored(stored);
         if (!stored.equals(row)) this.#changes.puts.push(putOf(row));

@@ -126,7 +126,7 @@ export class ChangeLog {
   async offer(partition: number, pages: readonly Uint8Array[]): Promise<boolean> {
     const bytes = sizeOf(pages);
     let count = 0;
-    for (const rows of pages) for (const row = new RowReader(rows); row.next(); ) count += 1;
+    for (const rows of pages) for (const row = new RowReader(rows); row.next();) count += 1;
     this.#load.onRows(count);
     if (this.#direct.has(partition)) return false;
     const isWorthLogging = this.#policy.isDeferring && !hasLargeRows(pages);

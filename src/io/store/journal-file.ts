@@ -223,7 +223,7 @@ export class JournalFile {
     for (const [partition] of marks) {
       const chunks = changes.chunksOf(partition);
       if (chunks.length === 0 || (await this.#log.offer(partition, chunks))) continue;
-      for (const net = new NetChanges(chunks); !net.isDone; ) await this.#database.apply(net.next());
+      for (const net = new NetChanges(chunks); !net.isDone;) await this.#database.apply(net.next());
     }
     const rows = marks.map(([partition, mark]) => markRow(partition, mark));
     await this.#database.finish({ removals: [], puts: [] }, rows);

@@ -124,7 +124,7 @@ export function decodeRecords(file: Buffer, generation: Generation): { records: 
   writeTag(tag, 0, generation);
   const records: JournalRecord[] = [];
   let end = 0;
-  for (let tagAt = half.indexOf(tag, TAG); tagAt >= 0; ) {
+  for (let tagAt = half.indexOf(tag, TAG); tagAt >= 0;) {
     const at = tagAt - TAG;
     const record = intactRecordAt(half, at);
     if (record !== null) {

@@ -140,7 +140,7 @@ export function isWithin({ lowest, highest }: IndexedChunk, { from, to }: KeyRan
 export function selectRows(rows: Uint8Array, side: 'inside' | 'outside', range: KeyRange): Uint8Array {
   const [from, to] = [Buffer.from(range.from, 'latin1'), Buffer.from(range.to, 'latin1')];
   const selected = new RowWriter();
-  for (const row = new RowReader(rows); row.next(); ) {
+  for (const row = new RowReader(rows); row.next();) {
     const isInside = !isBefore(row, from) && (range.to === LOG_END || isBefore(row, to));
     if (isInside === (side === 'inside')) selected.copy(row);
   }

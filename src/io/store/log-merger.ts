@@ -89,7 +89,7 @@ export class LogMerger {
     this.#state = 'ended';
     clearTimeout(this.#timer);
     if (!this.isNeeded || this.#deferMs === MERGE_BY_SIZE) return null;
-    for (let failures = 0, untilMs = performance.now() + END_MS; performance.now() < untilMs; ) {
+    for (let failures = 0, untilMs = performance.now() + END_MS; performance.now() < untilMs;) {
       try {
         const progress = await withTimeout(this.#mergeSlice(0, false), { timers: systemTimers, ms: sliceMs });
         if (progress === undefined) break;

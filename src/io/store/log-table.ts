@@ -116,7 +116,7 @@ export class LogTable {
     const state = await this.#state();
     if (state !== 'present') return state === 'absent' ? null : MISSING_TEXT;
     const found = { bytes: 0, checksum: 0 };
-    for (let after: Value | undefined = Number.NEGATIVE_INFINITY; after !== undefined; ) {
+    for (let after: Value | undefined = Number.NEGATIVE_INFINITY; after !== undefined;) {
       const chunks = await this.#database.query(SELECT_NEXT, partition, after);
       for (const [id, checksum, rows] of chunks as [number, number, Value][]) {
         if (!isIntact(rows, checksum)) continue;

@@ -109,8 +109,7 @@ export type Call =
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 
 export type Flow =
-  | { readonly kind: 'page'; readonly page: Page | null }
-  | { readonly kind: 'taken'; readonly bytes: number };
+  { readonly kind: 'page'; readonly page: Page | null } | { readonly kind: 'taken'; readonly bytes: number };
 
 export type Outcome =
   | { readonly kind: 'done'; readonly result: unknown }

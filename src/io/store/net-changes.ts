@@ -52,7 +52,7 @@ export class NetChanges {
   /** Returns the next few changes to make to the tables. */
   next(): Changes {
     const changes: Changes = { removals: [], puts: [] };
-    for (let bytes = 0; bytes < GROUP_BYTES && !this.isDone; ) {
+    for (let bytes = 0; bytes < GROUP_BYTES && !this.isDone;) {
       const row = this.#nextRow();
       bytes += row.end - row.start;
       if (!row.isRemoval) changes.puts.push(putOf(row));
@@ -67,7 +67,7 @@ export class NetChanges {
 
   /** Yields the encoded changes in chunks of about `chunkBytes`. */
   *chunks(chunkBytes: number): Generator<Uint8Array> {
-    for (const chunk = new RowWriter(); !this.isDone; ) {
+    for (const chunk = new RowWriter(); !this.isDone;) {
       for (let bytes = 0; bytes < chunkBytes && !this.isDone; bytes += this.#row.end - this.#row.start)
         chunk.copy(this.#nextRow());
       yield chunk.take();
@@ -176,7 +176,7 @@ function sortLatest(rows: Uint8Array, offsets: Int32Array): Int32Array {
   const digits = new Uint16Array(offsets.length);
   const ends = new Int32Array(DIGITS);
   let count = 0;
-  for (const ranges = [0, offsets.length, 0]; ranges.length > 0; ) {
+  for (const ranges = [0, offsets.length, 0]; ranges.length > 0;) {
     const known = ranges.pop() as number;
     const end = ranges.pop() as number;
     const start = ranges.pop() as number;

@@ -29,7 +29,7 @@ const ROWS = `SELECT ${COLUMNS} FROM (
 export async function* scanPostgres(database: Pick<Database, 'query'>, partition: number): AsyncGenerator<ScanChunk> {
   let from: Uint8Array = new Uint8Array(0);
   let count = ROWS_MAX;
-  for (let next = database.query(PACKED, partition, from, count); ; ) {
+  for (let next = database.query(PACKED, partition, from, count); ;) {
     const packed = columnsOf((await next)[0] as Row);
     if (packed[0] === 0) return;
     const page = unpackRows(partition, packed);

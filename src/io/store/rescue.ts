@@ -38,7 +38,7 @@ export async function rescue(
     const writer = new BackupWriter(head, (bytes) => appendFileSync(part, bytes, { mode: 0o600 }));
     writer.partition(partition, mark, mark.unixMs);
     await scan(partition, (bytes) => {
-      for (const row = new RowReader(bytes); row.next(); ) {
+      for (const row = new RowReader(bytes); row.next();) {
         if (compareRevisions(row, above) <= 0) continue;
         const ttlMs = row.deadlineMs === 0 ? 0 : Math.max(1, row.deadlineMs - mark.logMs);
         writer.row(bytes.subarray(row.keyStart, row.keyEnd), bytes.subarray(row.keyEnd, row.end), row, ttlMs);

@@ -38,7 +38,7 @@ interface Range {
 export async function* scanSqlite(prepare: Prepare, partition: number): AsyncGenerator<ScanChunk> {
   let seen = 0;
   let count = FIRST_ROWS;
-  for (let from: Value = BEFORE_ALL_KEYS; from !== null; ) {
+  for (let from: Value = BEFORE_ALL_KEYS; from !== null;) {
     const range = readRange(prepare, partition, from, count);
     if (range === null) return yield* scanRows(prepare, partition, seen);
     seen += count;

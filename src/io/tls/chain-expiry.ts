@@ -26,7 +26,7 @@ function pathFrom(
   issuerOf: (subject: X509Certificate) => X509Certificate | undefined,
 ): X509Certificate[] {
   const path: X509Certificate[] = [];
-  for (let subject = leaf; !isIssuedBy(subject, subject); ) {
+  for (let subject = leaf; !isIssuedBy(subject, subject);) {
     const issuer = issuerOf(subject);
     if (issuer === undefined || path.includes(issuer)) break;
     path.push(issuer);

@@ -199,7 +199,7 @@ function findFolderEnd({ table, slots }: Run, first: number, to: number, length:
   const chunk = table.keyChunk(slots[first] as number);
   const start = table.keyOffset(slots[first] as number);
   let last = first;
-  for (let step = 1; step > 0; ) {
+  for (let step = 1; step > 0;) {
     const isInside =
       last + step < to && table.keyStartsWith(slots[last + step] as number, chunk, start, start + length);
     if (isInside) last += step;

@@ -73,7 +73,7 @@ function auditFrame(context: NodeContext, recent: RecentWrites, from: Connection
   const keyEnd = keyEndOf(buffer, bodyStart);
   if (keyEnd > bodyEnd || !writesKey(row, buffer, bodyStart) || isRedirected(context, from, keyStart, keyEnd)) return;
   if (row.keys === null) return auditKey(audit, recent, from, row, keyStart, keyEnd);
-  for (const key = row.keys.keysIn(buffer, keyEnd, bodyEnd); key.next(); )
+  for (const key = row.keys.keysIn(buffer, keyEnd, bodyEnd); key.next();)
     if (changesKey(key)) auditKey(audit, recent, from, row, key.keyStart, key.keyEnd);
 }
 

@@ -242,7 +242,7 @@ export class BulkRequests {
     if (batch.lines.length === 0) return;
     const { actor } = load.to;
     if (actor && this.#context.audit.hasPrefixes)
-      for (const row = new WireRowReader(batch.rows); row.next(); )
+      for (const row = new WireRowReader(batch.rows); row.next();)
         this.#context.audit.recordWrite(actor, 'import', row.bytes, row.keyStart, row.keyEnd);
     load.inFlight += 1;
     this.#inFlight += units;

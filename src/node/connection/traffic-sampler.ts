@@ -66,7 +66,7 @@ export class Sample {
     const end = row.payload === null ? start + readU16(buffer, start - 2) : keyEndOf(buffer, bodyStart);
     if (end > bodyEnd) return;
     if (row.keys === null) return this.countKey(kind, buffer, start, end);
-    for (const key = row.keys.keysIn(buffer, end, bodyEnd); key.next(); )
+    for (const key = row.keys.keysIn(buffer, end, bodyEnd); key.next();)
       if (!key.isChannel) this.countKey(key.isWrite ? 'writes' : 'reads', buffer, key.keyStart, key.keyEnd);
   }
 

@@ -159,7 +159,7 @@ export function* waitsReport(primaries: Primaries, afterMs: number, owners: Owne
   for (const step of walk.locks()) {
     if (step === null) yield takePage(false);
     const lock = step === null ? null : walk.read(step[0], step[1]);
-    for (let from = 0; lock !== null && from < entriesOf(lock); ) {
+    for (let from = 0; lock !== null && from < entriesOf(lock);) {
       if (capacity === 0) yield takePage(from > 0);
       const part = partOf(lock, from, from + capacity);
       locks.push(part);

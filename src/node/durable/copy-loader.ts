@@ -277,7 +277,7 @@ export class CopyLoader {
       memory.remeasure();
       if (!memory.admitReplica(bytes.length, memory.limits.emergency)) return false;
     }
-    for (const row = new RowReader(bytes); row.next(); ) {
+    for (const row = new RowReader(bytes); row.next();) {
       const { keyStart, keyEnd } = row;
       if (row.isRemoval) {
         const slot = keys.find(bytes, keyStart, keyEnd);

@@ -36,7 +36,7 @@ export function writtenHashesOf(kind: number, bytes: Uint8Array, start: number, 
   const { keys } = operationOfEntry(kind) as OperationRow;
   if (keys === null) return keyHashOf(bytes, start + WRITE_KEY, keyEnd);
   const hashes: number[] = [];
-  for (const key = keys.keysIn(bytes, keyEnd, end); key.next(); )
+  for (const key = keys.keysIn(bytes, keyEnd, end); key.next();)
     if (changesKey(key)) hashes.push(keyHashOf(bytes, key.keyStart, key.keyEnd));
   return hashes;
 }

@@ -34,7 +34,7 @@ export class Progress {
     const end = bytes.length < 2 ? 0 : 2 + readU16(bytes, 0) * ROW_BYTES;
     if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes.subarray(0, end))) return;
     this.stopRecord = decodeStopRecord(bytes.subarray(end + 4));
-    for (const rows = new ByteReader(bytes, 2, end); rows.remaining > 0; ) {
+    for (const rows = new ByteReader(bytes, 2, end); rows.remaining > 0;) {
       this.#reached.set(rows.u16(), {
         epoch: rows.u32(),
         operation: rows.u32(),

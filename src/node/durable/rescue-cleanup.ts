@@ -105,7 +105,7 @@ export class RescueCleanup {
       const { partition, mark } = section;
       writer.partition(partition, mark, mark.unixMs);
       for await (const page of this.#rescues.read(section)) {
-        for (const row = new RowReader(page); row.next(); ) {
+        for (const row = new RowReader(page); row.next();) {
           if (row.isRemoval || compareRevisions(row, included) <= 0) continue;
           const ttlMs = row.deadlineMs === 0 ? 0 : Math.max(1, row.deadlineMs - mark.logMs);
           writer.row(page.subarray(row.keyStart, row.keyEnd), page.subarray(row.keyEnd, row.end), row, ttlMs);

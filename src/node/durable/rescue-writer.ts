@@ -65,7 +65,7 @@ function* pagesOf({ partition, since, mark }: RescuePart, { replica }: DurablePa
   const part = { partition, writerEpoch: 0, from: null, to: mark, isWhole: since === null, rescueAbove: null };
   if (since === null) batch.addAll(part, replica.state.keys, () => mark);
   else batch.add(part, replica.state.keys, since);
-  for (let isLast = false; !isLast; ) {
+  for (let isLast = false; !isLast;) {
     const page = batch.next();
     assert(page !== null, 'rescue: the key table of a stopped node must not change');
     yield page.rows;

@@ -99,7 +99,7 @@ export class OrderTransfers {
     if (keys === undefined || clusterMap?.settings.eviction !== 'lru') return true;
     const order = this.#orderOf(keys);
     if (!order.acceptChunk(epoch, body[start] === 1)) return true;
-    for (let at = start + 1; at < end; ) {
+    for (let at = start + 1; at < end;) {
       const keyStart = at + KEY_HEADER_BYTES;
       const keyEnd = keyStart + (keyStart < end ? readU16(body, at + 4) : 0);
       if (keyEnd > end || keyEnd === keyStart) return false;

@@ -159,7 +159,7 @@ export function bytesAddedBy(row: OperationRow, keys: KeyTable, bytes: Uint8Arra
   const growth = keys.growthBytesPerKey;
   if (row.keys === null) return growth + bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
   let needed = 0;
-  for (const key = row.keys.keysIn(bytes, keyEndOf(bytes, start), end); key.next(); )
+  for (const key = row.keys.keysIn(bytes, keyEndOf(bytes, start), end); key.next();)
     if (key.valueBytes !== NO_VALUE && !key.neverGrows)
       needed += growth + bytesNeeded(key.keyEnd - key.keyStart, key.valueBytes);
   return needed;
@@ -187,7 +187,7 @@ export function addsDeadline(
     return span !== 0 && span !== TTL_UNCHANGED && lacksDeadline(keys, bytes, start + WRITE_KEY, keyEnd);
   }
   if (row.entryKind !== WriteKind.atomic) return false;
-  for (const operation = operationsIn(bytes, keyEnd, end); operation.next(); ) {
+  for (const operation = operationsIn(bytes, keyEnd, end); operation.next();) {
     const setsTtl = (operation.kind === AtomicKind.expire || operation.neverGrows) && operation.ttlMs !== 0;
     if (setsTtl && lacksDeadline(keys, bytes, operation.keyStart, operation.keyEnd)) return true;
   }
@@ -212,7 +212,7 @@ export function isSignalWrite(
  */
 export function addsOnlySignals(keys: KeyTable, bytes: Uint8Array, start: number, end: number): boolean {
   let releases = false;
-  for (const step = operationsIn(bytes, keyEndOf(bytes, start), end); step.next(); ) {
+  for (const step = operationsIn(bytes, keyEndOf(bytes, start), end); step.next();) {
     const isSignal = step.kind === AtomicKind.put && step.ttlMs > 0 && step.ttlMs <= SIGNAL_TTL_MS_MAX;
     if (step.neverGrows || step.kind === AtomicKind.remove)
       releases ||= keys.find(bytes, step.keyStart, step.keyEnd) >= 0;

@@ -87,7 +87,7 @@ export class KeyExpiry {
     const keys = this.#keys;
     let appended = 0;
     let keyBytes = 0;
-    for (let left = bytes; left > 0 && appended < EXPIRIES_IN_FLIGHT_MAX && keyBytes < BATCH_BYTES_MAX; ) {
+    for (let left = bytes; left > 0 && appended < EXPIRIES_IN_FLIGHT_MAX && keyBytes < BATCH_BYTES_MAX;) {
       const slot = this.#primary.exhausted ? -1 : victims.take();
       if (slot < 0) break;
       left -= keys.bytesOf(slot);

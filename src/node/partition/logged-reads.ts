@@ -129,7 +129,7 @@ export class LoggedReads {
   /** Returns an upper limit for the size of the reply to the operations in `bytes[start, end)`. */
   #largestReplyTo(bytes: Uint8Array, start: number, end: number): number {
     let replyBytes = FAILED_BYTES;
-    for (const get = operationsIn(bytes, start, end); get.next(); )
+    for (const get = operationsIn(bytes, start, end); get.next();)
       if (isGetKind(get.kind)) replyBytes += VALUE_HEAD_BYTES + this.#largestValueOf(bytes, get.keyStart, get.keyEnd);
     return replyBytes;
   }
@@ -166,7 +166,7 @@ export class LoggedReads {
       const valueBytes = isUploaded ? LOGGED_VALUE_BYTES_MAX + 1 : write.payloadExcess(row, data, request, end);
       this.#noteWrite(position, request + write.WRITE_KEY, keyEnd, valueBytes);
     } else
-      for (const key = row.keys.keysIn(data, keyEnd, end); key.next(); )
+      for (const key = row.keys.keysIn(data, keyEnd, end); key.next();)
         this.#noteWrite(position, key.keyStart, key.keyEnd, key.valueBytes);
   }
 
@@ -221,7 +221,7 @@ export class LoggedReads {
     if (!gate?.isUnsettled) return null;
     const keyEnd = write.keyEndOf(bytes, start);
     if (kind === WriteKind.read) return this.#isUnsettled(gate, bytes, start + write.WRITE_KEY, keyEnd) ? gate : null;
-    for (const key = operationsIn(bytes, keyEnd, end); key.next(); )
+    for (const key = operationsIn(bytes, keyEnd, end); key.next();)
       if (this.#isUnsettled(gate, bytes, key.keyStart, key.keyEnd)) return gate;
     return null;
   }

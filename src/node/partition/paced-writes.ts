@@ -62,7 +62,7 @@ export class PacedWrites {
 function followsWrites(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
   if (kind === WriteKind.release) return !write.hasFlag(bytes, start, write.WriteFlag.givenBack);
   if (kind !== WriteKind.atomic) return false;
-  for (const step = operationsIn(bytes, write.keyEndOf(bytes, start), end); step.next(); )
+  for (const step = operationsIn(bytes, write.keyEndOf(bytes, start), end); step.next();)
     if (step.isChannel) return true;
   return false;
 }

@@ -162,7 +162,7 @@ export class PartitionReads {
     let due = -1;
     let isUnsettled = false;
     if (state.keys.earliestDeadlineMs() <= arrivedAtMs || replica.gate?.isUnsettled) {
-      for (const named = operationsIn(bytes, multiGetOperationsAt(bytes, start), end); named.next(); ) {
+      for (const named = operationsIn(bytes, multiGetOperationsAt(bytes, start), end); named.next();) {
         const slot = state.keys.find(bytes, named.keyStart, named.keyEnd);
         const deadlineMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
         if (deadlineMs !== 0 && deadlineMs <= arrivedAtMs) due = slot;

@@ -63,7 +63,7 @@ class Report {
 
   decode(): HealthReport {
     const links: LinkFault[] = [];
-    for (const reader = new ByteReader(this.links, 0, this.count * codec.LINK_BYTES); reader.remaining > 0; ) {
+    for (const reader = new ByteReader(this.links, 0, this.count * codec.LINK_BYTES); reader.remaining > 0;) {
       const [slot, roundTripMs] = [reader.u16(), reader.u16()];
       links.push({ slot, roundTripMs, latency: reader.u32(), leases: reader.u32(), flapping: reader.u8() && ALWAYS });
       reader.u16(); // `read` has handled the silence.

@@ -166,7 +166,7 @@ export class Policies {
     const { keys } = partition.state;
     const usage = this.quotas?.usage;
     if (keys.usage === null) usage?.update();
-    for (const change = this.#changes.reset(row, bytes, start, end); change.next(); ) {
+    for (const change = this.#changes.reset(row, bytes, start, end); change.next();) {
       const quota = usage === undefined ? -1 : quotaOf(usage.prefixes, bytes, change.keyStart, change.keyEnd);
       const hasHistory = this.#histories?.policyOf(bytes, change.keyStart, change.keyEnd) != null;
       if (quota >= 0 || hasHistory) this.#measureKey(keys, change, bytes, quota, hasHistory);

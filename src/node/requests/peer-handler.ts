@@ -192,7 +192,7 @@ export class PeerHandler implements FrameHandler {
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     const { backups, nowMs } = this.#context;
     const view = sharedViewOf(buffer);
-    for (let at = bodyStart + codec.PEER_RECORDS; at < bodyEnd; ) {
+    for (let at = bodyStart + codec.PEER_RECORDS; at < bodyEnd;) {
       const length = at + 4 > bodyEnd ? 0 : view.getUint32(at + codec.RECORD_LENGTH);
       const end = at + 4 + length;
       if (length < codec.RECORD_BODY - 4 || end > bodyEnd) return this.#malformed(connection, 'APND');

@@ -155,7 +155,7 @@ function admitsRead(from: Connection, row: OperationRow, keyStart: number): bool
 function admitsKeys(from: Connection, row: OperationRow, keyStart: number, keyEnd: number): boolean {
   if (row.permission !== 'per-key' && !admitsKey(from, row, keyStart, keyEnd)) return false;
   if (row.keys === null) return true;
-  for (const key = row.keys.keysIn(from.decoder.buffer, keyEnd, from.decoder.bodyEnd); key.next(); ) {
+  for (const key = row.keys.keysIn(from.decoder.buffer, keyEnd, from.decoder.bodyEnd); key.next();) {
     if (key.isWrite && !requireRight(from, 'write', key.keyStart, key.keyEnd)) return false;
     if (key.isChannel && !admitsRelayed(from, 'write', key.keyStart, key.keyEnd, false)) return false;
     if (key.isRead && !requireRight(from, 'read', key.keyStart, key.keyEnd)) return false;
@@ -168,7 +168,7 @@ function rationTurn({ decoder, user }: Connection, start: number): void {
   const { buffer, bodyStart, bodyEnd } = decoder;
   const flags = buffer[bodyStart + codec.READ_FLAGS] as number;
   if ((flags & TurnFlag.named) === 0) return;
-  for (const operation = operationsIn(buffer, start, bodyEnd - TURN_BYTES); operation.next(); ) {
+  for (const operation = operationsIn(buffer, start, bodyEnd - TURN_BYTES); operation.next();) {
     const isCovered = (flags & TurnFlag.guards) !== 0 || isQueued(buffer, bodyEnd, operation.index);
     if (isCovered && !user?.may('write', buffer, operation.keyStart, operation.keyEnd))
       buffer[bodyStart + codec.READ_FLAGS] = flags | TurnFlag.rationed;
@@ -197,7 +197,7 @@ function admitsFence(from: Connection, keyEnd: number): boolean {
   const { buffer, bodyStart, bodyEnd } = from.decoder;
   if (!hasFlag(buffer, bodyStart, WriteFlag.fenced)) return true;
   if (fenceLength(buffer, keyEnd, bodyEnd) < 0) return rejectTruncated(from);
-  for (const lock = fenceLocksIn(buffer, bodyStart, bodyEnd); lock.next(); )
+  for (const lock = fenceLocksIn(buffer, bodyStart, bodyEnd); lock.next();)
     if (!requireRight(from, 'lock', lock.keyStart, lock.keyEnd)) return false;
   return true;
 }

@@ -90,7 +90,7 @@ export function rejectIfKeysElsewhere(
   const partition = slot >>> shift;
   let crossing: 'fence' | 'transaction' | null = null;
   if (row.payload !== null && hasFlag(bytes, start, WriteFlag.fenced)) {
-    for (const lock = fenceLocksIn(bytes, start, end); lock.next(); ) {
+    for (const lock = fenceLocksIn(bytes, start, end); lock.next();) {
       from.units += 1;
       const lockSlot = lock.keyEnd === keyEnd ? slot : hashSlot(bytes, lock.keyStart, lock.keyEnd);
       if (lockSlot !== slot) crossing = 'fence';
@@ -99,7 +99,7 @@ export function rejectIfKeysElsewhere(
       return true;
     }
   }
-  for (const key = row.keys?.keysIn(bytes, keyEnd, end); key?.next(); ) {
+  for (const key = row.keys?.keysIn(bytes, keyEnd, end); key?.next();) {
     from.units += 1;
     const keySlot = hashSlot(bytes, key.keyStart, key.keyEnd);
     if (keySlot !== slot && row.opcode !== PUTS) crossing = 'transaction';

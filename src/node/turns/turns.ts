@@ -275,7 +275,7 @@ function hasFlag(body: Uint8Array, flag: number): boolean {
 /** Returns the distinct hashes of the keys in an MGET body whose operation's index `isWanted` accepts. */
 function hashesOf(body: Uint8Array, isWanted: (index: number) => boolean = () => true): number[] {
   const hashes = new Set<number>();
-  for (const operation = operationsIn(body, multiGetOperationsAt(body, 0), body.length); operation.next(); )
+  for (const operation = operationsIn(body, multiGetOperationsAt(body, 0), body.length); operation.next();)
     if (isWanted(operation.index)) hashes.add(keyHashOf(body, operation.keyStart, operation.keyEnd));
   return [...hashes];
 }

@@ -251,7 +251,7 @@ function settledOf({ replica: { gate } }: PartitionPrimary): number {
 function writeWithoutValues(frames: FrameWriter, { bytes, start, end }: FeedReader): void {
   frames.bytes(bytes, start, start + codec.BATCH_EVENTS);
   const eventsAt = frames.length;
-  for (let at = start + codec.BATCH_EVENTS; at < end; ) {
+  for (let at = start + codec.BATCH_EVENTS; at < end;) {
     const keyEnd = at + codec.EVENT_KEY + readU16(bytes, at + codec.EVENT_KEY_LENGTH);
     frames.bytes(bytes, at, keyEnd);
     at = keyEnd + codec.includedBytes(bytes[at] as number, readU32(bytes, at + codec.EVENT_VALUE_LENGTH));

@@ -165,7 +165,7 @@ export class Run extends Overlay {
   updateTtlsIn(payload: Uint8Array): void {
     if (!this.changes.values().some(({ isAbsolute }) => isAbsolute)) return;
     const changes = this.changes.values();
-    for (const operation = operationsIn(payload, 0, payload.length); operation.next(); ) {
+    for (const operation = operationsIn(payload, 0, payload.length); operation.next();) {
       const change = operation.isWrite ? changes.next().value : undefined;
       if (change?.isAbsolute) writeU48(payload, operation.keyEnd, this.withCurrentTtl(change).ttlMs);
     }

@@ -330,7 +330,7 @@ export class Transactions {
     const key = call.keys[0] as string;
     const { client } = this.#keys;
     const { clock } = this.#context.ports;
-    for (const untilMs = clock.monotonicMs() + client.timeoutMs; clock.monotonicMs() < untilMs; ) {
+    for (const untilMs = clock.monotonicMs() + client.timeoutMs; clock.monotonicMs() < untilMs;) {
       const outline = await this.#keys.outline(key);
       const found = outline && (await this.#keys.getLarge(key, outline, call));
       const entry =

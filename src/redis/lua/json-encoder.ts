@@ -74,7 +74,7 @@ class Encoder {
       parts.push(this.popValue(depth));
     }
     if (length > 0) return `[${parts.join()}]`;
-    for (c.lua_pushnil(L); c.lua_next(L, -2) !== 0; ) {
+    for (c.lua_pushnil(L); c.lua_next(L, -2) !== 0;) {
       const type = lua.type(-2);
       if (type !== TYPE.string && type !== TYPE.number) this.#reject(type, 'table key must be a number or string');
       c.lua_pushvalue(L, -2);

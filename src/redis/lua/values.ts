@@ -170,7 +170,7 @@ function typedReplyOf(lua: Machine, attempt: Attempt, table: number, depth: numb
   const isMap = has('map', TYPE.table);
   if (!isMap && !has('set', TYPE.table)) return undefined;
   const entries: [Reply, Reply][] = [];
-  for (c.lua_pushnil(L); c.lua_next(L, table + 1) !== 0; ) {
+  for (c.lua_pushnil(L); c.lua_next(L, table + 1) !== 0;) {
     const value = isMap ? popReply(lua, attempt, depth) : null;
     if (!isMap) lua.pop();
     c.lua_pushvalue(L, -1);

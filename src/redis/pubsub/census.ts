@@ -84,7 +84,7 @@ export class Census {
       let heldBytes = 0;
       try {
         for (const query of this.#sources()) {
-          for (let cursor: string | null = '0'; cursor !== null && !connection.isClosed; ) {
+          for (let cursor: string | null = '0'; cursor !== null && !connection.isClosed;) {
             const page = (await query(`list-${kind}s`, cursor)) as Page | null;
             if (page === null) break;
             heldBytes += connection.hold(sizeOf(page.names));

@@ -159,7 +159,7 @@ export class FeedReader {
   seek(feed: Feed, epoch: number, operation: number): this {
     const chunks = feed.chunks as Chunk[];
     let low = 0;
-    for (let high = chunks.length - 1; low < high; ) {
+    for (let high = chunks.length - 1; low < high;) {
       const middle = (low + high) >>> 1;
       const { bytes, lastAt } = chunks[middle] as Chunk;
       if (isBatchLater(bytes, lastAt, epoch, operation)) high = middle;

@@ -105,7 +105,7 @@ export class PrefixIndex {
   #indexAfter(name: Uint8Array, start: number, end: number, includesLonger: boolean): number {
     const ranges = this.#ranges;
     let low = 0;
-    for (let high = this.#end; low < high; ) {
+    for (let high = this.#end; low < high;) {
       const middle = (low + high) >>> 1;
       const id = this.#idAt(middle);
       const common = ranges.commonLength(id, name, start, end);

@@ -26,7 +26,7 @@ const patched: Uint8Array = new Uint8Array(BLOCK_BYTES_MAX);
 export function applyAtomic(state: PartitionState): void {
   const { keys } = state;
   const { data, keyEnd: payload, end } = state.entry;
-  for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
+  for (const operation = cursor.reset(data, payload, end); operation.next();) {
     if (operation.kind === AtomicKind.publish) continue;
     // Only an ephemeral key can prevent a plain put or a delete.
     const isPlain = operation.kind === AtomicKind.put || operation.kind === AtomicKind.remove;
@@ -42,7 +42,7 @@ export function applyAtomic(state: PartitionState): void {
   const isDependent = state.fenceCount > 0 && hasDependentChanges(state);
   let firstSum: bigint | null = null;
   let reportsTime = false;
-  for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
+  for (const operation = cursor.reset(data, payload, end); operation.next();) {
     const sum = changesKey(operation) ? write(state, operation, isDependent) : null;
     firstSum ??= sum;
     reportsTime ||= operation.kind === AtomicKind.checkEntryOrExpired;
@@ -59,7 +59,7 @@ export function applyAtomic(state: PartitionState): void {
  */
 function publishMessages({ entry, feeds, keys }: PartitionState): void {
   const position = keys.notes === null ? 0 : revealedPosition(keys, keys.notes, entry);
-  for (const operation = cursor.reset(entry.data, entry.keyEnd, entry.end); operation.next(); )
+  for (const operation = cursor.reset(entry.data, entry.keyEnd, entry.end); operation.next();)
     if (operation.kind === AtomicKind.publish)
       feeds.publish(entry.data, operation.keyStart, operation.keyEnd, operation.end, position);
 }

@@ -30,7 +30,7 @@ export function selfContainedKey(
 ): { readonly start: number; readonly end: number } | null {
   soleKey.start = 0;
   soleKey.end = 0;
-  for (const operation = cursor.reset(bytes, start, end); operation.next(); ) {
+  for (const operation = cursor.reset(bytes, start, end); operation.next();) {
     const { kind, keyStart, keyEnd } = operation;
     if (kind === AtomicKind.publish) continue;
     if (operation.isWrite && kind !== AtomicKind.putEphemeral && kind !== AtomicKind.remove) return null;
@@ -93,7 +93,7 @@ function rejectionOfKey(state: PartitionState, kind: number): number | null {
 
 function rejectionOfKeys(state: PartitionState, keys: KeyList): number | null {
   const { data, keyEnd: payload, end } = state.entry;
-  for (const key = keys.keysIn(data, payload, end); key.next(); ) {
+  for (const key = keys.keysIn(data, payload, end); key.next();) {
     if (key.checksEphemeral || !changesKey(key) || !isEphemeral(state, key.keyStart, key.keyEnd)) continue;
     return isFencedByOwnLock(state, data, key.keyStart, key.keyEnd) ? RecordStatus.isEphemeral : RecordStatus.notHolder;
   }

@@ -39,7 +39,7 @@ export function writeMultiGot(
 ): AtomicReader | null {
   const { keys } = state;
   let mayHaveExpired = false;
-  for (const operation = cursor.reset(bytes, start, end); operation.next(); ) {
+  for (const operation = cursor.reset(bytes, start, end); operation.next();) {
     if (isGetKind(operation.kind)) continue;
     const slot = keys.access(bytes, operation.keyStart, operation.keyEnd);
     mayHaveExpired ||= allowsExpiry(operation.kind);
@@ -54,7 +54,7 @@ export function writeMultiGot(
   frames.u32(state.appliedEpoch);
   frames.u32(state.appliedOperation);
   if (mayHaveExpired) writeExpired(frames, keys, cursor.reset(bytes, start, end));
-  for (const get = cursor.reset(bytes, start, end); get.next(); ) {
+  for (const get = cursor.reset(bytes, start, end); get.next();) {
     if (!isGetKind(get.kind)) continue;
     const hasLimit = get.end > get.keyEnd;
     if (!hasLimit && frames.frameBytes >= SCAN_PAGE_BYTES_MAX) break;

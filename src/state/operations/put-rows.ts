@@ -14,7 +14,7 @@ export function applyPutRows(state: PartitionState): void {
   const mode = data[payload];
   let written = 0;
   let same = 0;
-  for (const row = cursor.reset(data, payload + PUT_ROWS, end); row.next(); ) {
+  for (const row = cursor.reset(data, payload + PUT_ROWS, end); row.next();) {
     const { keyStart, keyEnd, valueEnd, ttlMs } = row;
     const slot = mode === PutMode.overwrite ? -1 : findUnexpired(state, row);
     if (slot < 0) {

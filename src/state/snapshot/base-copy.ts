@@ -58,7 +58,7 @@ export class BaseCopy {
   add(bytes: Uint8Array): void {
     const { keys, digest, mark } = this;
     const page = viewOf(bytes);
-    for (const row = new RowReader(bytes); row.next(); ) {
+    for (const row = new RowReader(bytes); row.next();) {
       const { keyStart, keyEnd, end, epoch, operation, deadlineMs } = row;
       const slot = keys.put(bytes, keyStart, keyEnd, bytes, keyEnd, end, epoch, operation, deadlineMs);
       if (digest === null) continue;

@@ -76,7 +76,7 @@ export function readUnsettled(bytes: Uint8Array, start: number, end: number, pos
 export function readChangedKeys(changes: UnsettledChanges | null, bytes: Uint8Array, start: number, end: number): void {
   expect(changes !== null, 'changed keys precede the part for unsettled changes');
   expect((end - start) % CHANGED_KEY_BYTES === 0, 'a list of changed keys has the wrong length');
-  for (const reader = new ByteReader(bytes, start, end); reader.remaining > 0; ) {
+  for (const reader = new ByteReader(bytes, start, end); reader.remaining > 0;) {
     changes.hashes.push(reader.u32() | 0);
     const position = reader.u48();
     expect(

@@ -21,7 +21,7 @@ export interface SimRow extends Revision {
 
 /** Decodes the rows in one page of a batch. A row whose `operation` is 0 represents a deletion. */
 export function* rowsOf(page: Uint8Array): Generator<SimRow> {
-  for (const reader = new RowReader(page); reader.next(); ) {
+  for (const reader = new RowReader(page); reader.next();) {
     const { partition, epoch, operation, deadlineMs, keyStart, keyEnd, end } = reader;
     const bytes = page.slice(keyStart, end);
     const row = { partition, epoch, operation, deadlineMs, bytes, keyLength: keyEnd - keyStart, isRefused: false };

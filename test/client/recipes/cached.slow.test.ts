@@ -318,7 +318,7 @@ scenario(
     t.is((await kv.namespace('b', { codec: 'buffer' }).cached('ig', HOUR, () => huge)).length, huge.length);
     t.is(await kv.get('big'), null);
     for (const size of [30_000, 1000, 8])
-      for (let at = 0; await kv.put(`${size}/${at}`, 'x'.repeat(size)).catch(() => false); ) at += 1;
+      for (let at = 0; await kv.put(`${size}/${at}`, 'x'.repeat(size)).catch(() => false);) at += 1;
     const [db, key] = [source(c, 300), 'k'.repeat(2000)];
     const callAll = (): Promise<string[]> => Promise.all(times(3, () => kv.cached(key, HOUR, db.compute)));
     const early = callAll();

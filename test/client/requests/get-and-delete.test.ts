@@ -37,7 +37,7 @@ test('getAndDelete loses no value that is written concurrently', async (t) => {
   const taken: string[] = [];
   let writing = true;
   const takes = (async (): Promise<void> => {
-    for (let last = false; !last; ) {
+    for (let last = false; !last;) {
       last = !writing;
       const value = await kv.getAndDelete('queue');
       if (value !== null) taken.push(value);

@@ -55,9 +55,9 @@ function connectionOf(userId: number): Connection {
 
 /** Returns how many items a user gets, if it opens another connection whenever the current one is rejected. */
 function exhaust(take: Take, userId: number): number {
-  for (let count = 0; ; ) {
+  for (let count = 0; ;) {
     const before = count;
-    for (const connection = connectionOf(userId); take(connection); ) count += 1;
+    for (const connection = connectionOf(userId); take(connection);) count += 1;
     if (count === before) return count;
   }
 }

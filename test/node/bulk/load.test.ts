@@ -15,7 +15,7 @@ function createLoad(): Load {
 
 test('a load that is parsed in several steps yields one batch for each partition', (t) => {
   const batches: RowBatch[] = [];
-  for (const load = createLoad(); load.hasMore; ) {
+  for (const load = createLoad(); load.hasMore;) {
     const batch = load.next(LIMITS);
     if (batch !== null) batches.push(batch);
   }

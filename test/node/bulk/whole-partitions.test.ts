@@ -101,7 +101,7 @@ test('an export can use the packed row format, which includes revisions', (t) =>
   t.is(caller.export(0, 0, ExportFlag.packed | ExportFlag.close).error, 'KV_BAD_REQUEST');
   const second = caller.export(first.snapshot);
   const found: unknown[] = [];
-  for (const row = new WireRowReader(Buffer.concat([first.bytes, second.bytes])); row.next(); )
+  for (const row = new WireRowReader(Buffer.concat([first.bytes, second.bytes])); row.next();)
     found.push([`${row.key}`, `${row.value}`, row.ttlMs, row.operation]);
   t.deepEqual(found, [
     ['a', '1', 10_000, 3],

@@ -17,7 +17,7 @@ async function startRead(c: StoredCluster, isRelayed: boolean): Promise<(bytes: 
   await read.outline;
   await c.client.put('large', 'new');
   return async (bytes) => {
-    for (let left = bytes; left > 0; ) left -= (await read.next()).length;
+    for (let left = bytes; left > 0;) left -= (await read.next()).length;
   };
 }
 

@@ -281,7 +281,7 @@ test("a partition's records of which clients lost their locks, and why, survive 
   const bytes = writer.finish();
   const copy = new Losses();
   const loader = new LossLoader(copy);
-  for (let at = 0; at < bytes.length; ) {
+  for (let at = 0; at < bytes.length;) {
     const end = at + 5 + Buffer.from(bytes).readUInt32BE(at + 1);
     if (bytes[at] === Part.losses) loader.begin(bytes, at + 5, end);
     else loader.loss(bytes, at + 5, end);

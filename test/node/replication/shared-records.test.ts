@@ -50,9 +50,9 @@ function batchesIn(frames: FrameWriter): string[][] {
   const bytes = Buffer.from(frames.buffer.subarray(0, frames.length));
   const decoder = new FrameDecoder(FRAME_LENGTH_MAX);
   const batches: string[][] = [];
-  for (decoder.push(bytes); decoder.next() === DecodeStatus.frame; ) {
+  for (decoder.push(bytes); decoder.next() === DecodeStatus.frame;) {
     const records: string[] = [];
-    for (let rest = bytes.subarray(decoder.bodyStart + codec.PEER_RECORDS, decoder.bodyEnd); rest.length > 0; ) {
+    for (let rest = bytes.subarray(decoder.bodyStart + codec.PEER_RECORDS, decoder.bodyEnd); rest.length > 0;) {
       const end = 4 + rest.readUInt32BE(codec.RECORD_LENGTH);
       const entry = rest.subarray(codec.RECORD_KIND, end);
       records.push(

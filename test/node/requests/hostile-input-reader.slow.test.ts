@@ -45,7 +45,7 @@ test('a node pauses a client that does not read its replies, without losing any 
 
 /** Calls `meanwhile` repeatedly until `measure` has returned the same value 50 times. */
 async function untilSteady(measure: () => number, meanwhile: () => Promise<void>): Promise<void> {
-  for (let same = 0, last = -1; same < 50; ) {
+  for (let same = 0, last = -1; same < 50;) {
     await meanwhile();
     const now = measure();
     same = now === last ? same + 1 : 0;

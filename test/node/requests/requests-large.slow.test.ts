@@ -43,7 +43,7 @@ async function getLarge(client: RawClient, key: string): Promise<Buffer> {
   const head = await client.request('GETK', id, getk(key));
   if (head.body.readUInt8(0) !== 3) throw new Error(`flags ${head.body.readUInt8(0)}`);
   const value = Buffer.alloc(head.body.readUInt32BE(15));
-  for (let received = 0; received < value.length; ) {
+  for (let received = 0; received < value.length;) {
     const { opcode, body } = await client.reply(id);
     if (opcode !== 'FRAG' || body.readUInt32BE(0) !== received) throw new Error(`${opcode} at ${received}`);
     received += body.copy(value, received, 4);

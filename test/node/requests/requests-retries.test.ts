@@ -220,7 +220,7 @@ test('a session expires if its lease is not renewed', async (t) => {
   );
   const body = bodies.write({ attachment: revisionIn(attached), sequence: 1, key: 'lease', payload: 'x' });
   let stored = '';
-  for (let answer = ''; answer !== 'KV_NO_SESSION'; ) {
+  for (let answer = ''; answer !== 'KV_NO_SESSION';) {
     answer = codeIn(await client.request('PUTK', nextMessageId(), body));
     if (answer === 'DONE') stored = 'x'; // On a busy machine, the lease may expire before the first write.
   }

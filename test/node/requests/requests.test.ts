@@ -206,7 +206,7 @@ test('a paged scan returns every key of a partition exactly once', async (t) => 
   for (const key of keys) await session.write('PUTK', { key, payload: key.toUpperCase() });
   const partition = partitionOf('{same}', PARTITIONS);
   const found: [string, string][] = [];
-  for (let hasMore = true; hasMore; ) {
+  for (let hasMore = true; hasMore;) {
     const from = `${found.at(-1)?.[0] ?? ''}\0`;
     const page = await request('RNGE', bodies.range({ partitions: [partition], from, entriesMax: 7, prefix: 'scan:' }));
     t.is(page.opcode, 'RNGD');

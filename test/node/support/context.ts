@@ -10,13 +10,7 @@ import { ManualTurn } from '../../helpers/manual-turn.ts';
 /** The fields of an object that a test uses. */
 type Some<T> = { readonly [K in keyof T]?: T[K] extends Whole ? T[K] : Partial<T[K]> };
 type Whole =
-  | ((...given: never[]) => unknown)
-  | readonly unknown[]
-  | ReadonlySet<unknown>
-  | Uint8Array
-  | string
-  | number
-  | boolean;
+  ((...given: never[]) => unknown) | readonly unknown[] | ReadonlySet<unknown> | Uint8Array | string | number | boolean;
 
 /** Overrides for the context. A getter is evaluated on every access. */
 export type Given = Some<Omit<NodeContext, 'ports' | 'incarnation'>> & {

@@ -84,7 +84,7 @@ export interface Section {
 export function sectionsIn({ kind, body }: Reply): Section[] {
   if (kind !== 'PLLD') throw new Error(`expected PLLD, got ${kind}`);
   const sections: Section[] = [];
-  for (let at = 4; at < body.length; ) {
+  for (let at = 4; at < body.length;) {
     const [partition, status, head] = [body.readUInt16BE(at), body.readUInt8(at + 2), body.readBigUInt64BE(at + 3)];
     const end = at + 15 + body.readUInt32BE(at + 11);
     const batches: Section['batches'] = [];

@@ -109,8 +109,8 @@ scenario(
     const [redis, other] = [await gateway.connect(), await gateway.connect()];
     const large = 'x'.repeat(30_000);
     await redis.call('SET', 'k', 'initial');
-    for (let index = 0; (await redis.call('SET', `${index}`, large + large)) === '+OK'; ) index += 1;
-    for (let index = 0; (await redis.call('SET', `small:${index}`, large)) === '+OK'; ) index += 1;
+    for (let index = 0; (await redis.call('SET', `${index}`, large + large)) === '+OK';) index += 1;
+    for (let index = 0; (await redis.call('SET', `small:${index}`, large)) === '+OK';) index += 1;
     for (const { host } of c.backups) c.sim.network.cut(host, c.primary.host);
     const older = other.call('DEL', '0', '1', '2', '3');
     await c.sleep(5);
@@ -177,7 +177,7 @@ scenario(
     const redis = await new SimGateway(c).connect();
     await inTurn(redis, 'SET one me PX 600000', 'SET two me PX 600000');
     for (const bytes of [60_000, 2000, 50])
-      for (let index = 0; (await redis.call('SET', `${bytes}:${index}`, 'x'.repeat(bytes))) === '+OK'; ) index += 1;
+      for (let index = 0; (await redis.call('SET', `${bytes}:${index}`, 'x'.repeat(bytes))) === '+OK';) index += 1;
     const large = ['SET', 'large', 'x'.repeat(60_000)];
     t.is(await redis.call('EVAL', RELEASE, 1, 'one', 'me'), 1);
     const replies = await redis.pipeline(large, ['EVAL', RELEASE, 1, 'two', 'me'], large, [

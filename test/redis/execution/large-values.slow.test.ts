@@ -101,7 +101,7 @@ scenario(
 
 async function fillMemory(redis: RespClient): Promise<void> {
   for (const bytes of [60_000, 2000, 50])
-    for (let index = 0; (await redis.call('SET', `${bytes}:${index}`, 'x'.repeat(bytes))) === '+OK'; ) index += 1;
+    for (let index = 0; (await redis.call('SET', `${bytes}:${index}`, 'x'.repeat(bytes))) === '+OK';) index += 1;
 }
 
 scenario(

@@ -18,7 +18,7 @@ function sampleParts(): Buffer[] {
   const snapshot = new StateSnapshot(history.state, history.head);
   const parts: Buffer[] = [];
   for (let slice = snapshot.next(65_536); slice !== null; slice = snapshot.next(65_536)) {
-    for (let rest = Buffer.from(slice).subarray(SLICE_HEAD_BYTES); rest.length > 0; ) {
+    for (let rest = Buffer.from(slice).subarray(SLICE_HEAD_BYTES); rest.length > 0;) {
       const length = PART_HEAD_BYTES + rest.readUInt32BE(1);
       parts.push(rest.subarray(0, length));
       rest = rest.subarray(length);

@@ -261,7 +261,7 @@ async function untilSteady(site: Site, users: Users, sinceMs: number, stop?: Abo
       const fromMs = resumedMs(users.probes, name, feature, sinceMs);
       return Number.isFinite(resumedMs(users.probes, name, feature, fromMs + STEADY_MS));
     });
-  for (const untilMs = performance.now() + RECOVERY_MS_MAX; performance.now() < untilMs && !stop?.aborted; ) {
+  for (const untilMs = performance.now() + RECOVERY_MS_MAX; performance.now() < untilMs && !stop?.aborted;) {
     if (site.copies.every(isSteady)) return true;
     await Promise.all([delay(POLL_MS), ...site.copies.map((copy) => copy.start())]);
   }

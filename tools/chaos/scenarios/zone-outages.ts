@@ -124,7 +124,7 @@ async function untilNormal(
   withinMs: number,
 ): Promise<{ readonly problem: string | null; readonly view: ClusterView; readonly afterMs: number }> {
   const startMs = performance.now();
-  for (let previous = await viewOf(cluster, kv); ; ) {
+  for (let previous = await viewOf(cluster, kv); ;) {
     await setTimeout(QUIET_MS);
     const view = await viewOf(cluster, kv);
     const problem = abnormalityOf(view, previous, baseline ?? view) ?? (await load.probe());

@@ -47,7 +47,7 @@ function check(
 ): void {
   const decoder = new FrameDecoder(lengthMax);
   let seen = 0;
-  for (let at = 0; at < input.length; ) {
+  for (let at = 0; at < input.length;) {
     const chunk = input.slice(at, at + chunkBytes());
     at += chunk.length;
     decoder.push(chunk);

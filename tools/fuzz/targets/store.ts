@@ -111,11 +111,11 @@ async function checkJournalRecord(rest: Uint8Array): Promise<void> {
   const file = Buffer.from(bytes(number(4, crc32(checked)), checked));
   const changes = new JournalChanges([{ partition: 0, writerEpoch: 0, writer: '', mark: MARK }]);
   for (const record of decodeRecords(file, GENERATION).records) changes.add(record);
-  for (const net = new NetChanges(changes.chunksOf(0)); !net.isDone; ) net.next();
+  for (const net = new NetChanges(changes.chunksOf(0)); !net.isDone;) net.next();
   await new NetChanges(changes.chunksOf(0)).overlay(
     async () => undefined,
     (page) => {
-      for (const row = new RowReader(page); row.next(); )
+      for (const row = new RowReader(page); row.next();)
         mustHold(row.end <= page.length, 'the journal yields only complete rows');
     },
   );
@@ -153,7 +153,7 @@ function packedRowSeeds(): Uint8Array[] {
 function checkPackedRows(payload: Uint8Array): void {
   if (!isRowsPayload(payload, 0, payload.length)) return;
   const copy = new WireRowWriter();
-  for (const row = rowsIn(payload, 0, payload.length); row.next(); ) {
+  for (const row = rowsIn(payload, 0, payload.length); row.next();) {
     const at = copy.begin(row.key.length, row.value.length, row.ttlMs, row.epoch, row.operation);
     copy.bytes.set(bytes(row.key, row.value), at);
   }

@@ -101,7 +101,7 @@ function expectedValue(patch: Buffer): Buffer | null {
   const ttlMs = patch.readUIntBE(0, 6);
   if (ttlMs > 2 ** 47 && ttlMs !== PATCH_KEEPS_TTL) return null;
   const parts: Buffer[] = [];
-  for (let rest = patch.subarray(22); rest.length > 0; ) {
+  for (let rest = patch.subarray(22); rest.length > 0;) {
     if (rest.length < 8) return null;
     const [length, offset] = [rest.readUInt32BE(0), rest.readUInt32BE(4)];
     const [source, start] = offset === 0xffffffff ? [rest, 8] : [OLD, offset];

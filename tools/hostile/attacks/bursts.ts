@@ -65,7 +65,7 @@ function burstAttack(burst: Burst): Attack {
       longestMs = Math.max(longestMs, performance.now() - startMs);
       if (areWrites) nextSequences(bytes, all.length);
       // A busy partition rejects most of a burst, which alone would not show how much a commit delays others.
-      for (const lateMs = performance.now() + patience.hangMs; mustCommit && commits < wanted; ) {
+      for (const lateMs = performance.now() + patience.hangMs; mustCommit && commits < wanted;) {
         if (wire.closed || performance.now() > lateMs) {
           tally.failed(`${wanted - commits} of ${all.length} transactions did not commit`);
           break;
@@ -94,7 +94,7 @@ async function oneBurst({ tally }: AttackContext, wire: Wire, bytes: Buffer, ans
   tally.attempts += answers;
   const expected = wire.frames + answers;
   wire.send(bytes);
-  for (let before = -1; wire.frames < expected && !wire.closed; ) {
+  for (let before = -1; wire.frames < expected && !wire.closed;) {
     if (wire.frames === before) return tally.hung(`${expected - before} requests of a burst are not answered`);
     before = wire.frames;
     await wire.untilFrames(expected, patience.hangMs);

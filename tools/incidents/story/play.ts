@@ -174,7 +174,7 @@ class Performance {
     const startMs = world.nowMs;
     const recent = new Map<Problem['rule'], Problem>();
     let afterMs = 0;
-    for (let previous = this.#view(); ; ) {
+    for (let previous = this.#view(); ;) {
       await this.#stage.sleep(VIEW_INTERVAL_MS);
       const elapsedMs = world.nowMs - startMs;
       const view = this.#view();

@@ -64,7 +64,7 @@ export class MessageLog extends RunPart {
   #record(id: number, { entry: { data, keyEnd, end } }: PartitionState, revision: bigint): void {
     const messages: { channel: string; value: string }[] = [];
     let hasWrites = false;
-    for (const operation = new AtomicReader().reset(data, keyEnd, end); operation.next(); ) {
+    for (const operation = new AtomicReader().reset(data, keyEnd, end); operation.next();) {
       hasWrites ||= operation.kind === AtomicKind.put;
       if (operation.kind !== AtomicKind.publish) continue;
       const channel = decoder.decode(data.subarray(operation.keyStart, operation.keyEnd));

@@ -189,7 +189,7 @@ export class CoordinationProgress extends RunPart {
 
   /** Fills the memory with ever smaller values until all partitions reject writes, and then keeps the memory full. */
   async #fill(): Promise<void> {
-    for (let size = 0, rounds = 0; size < FILL_BYTES.length; ) {
+    for (let size = 0, rounds = 0; size < FILL_BYTES.length;) {
       if (!(await this.#putFillers(FILL_BYTES[size] as number))) [size, rounds] = [size + 1, 0];
       else if (++rounds > FILL_ROUNDS_MAX) [size, rounds] = [0, 0];
     }

@@ -86,7 +86,7 @@ class FaultRun {
       replays,
       garbage,
     });
-    for (const untilMs = sim.world.nowMs + PHASE_MS; sim.world.nowMs < untilMs; ) {
+    for (const untilMs = sim.world.nowMs + PHASE_MS; sim.world.nowMs < untilMs;) {
       await sim.run(this.#random.float() * pick(this.#random, [5, 100, 1000]));
       const available = sim.members.filter((member) => member.process.state === 'running' && !this.#ending.has(member));
       if (available.length === 0) continue;

@@ -217,7 +217,7 @@ function writeOf(
 ): Write {
   const keyEnd = keyEndOf(request, start);
   const keys = row?.keys ? [] : [request.subarray(start + WRITE_KEY, keyEnd)];
-  for (const key = row?.keys?.keysIn(request, keyEnd, end); key?.next(); )
+  for (const key = row?.keys?.keysIn(request, keyEnd, end); key?.next();)
     keys.push(request.subarray(key.keyStart, key.keyEnd));
   let bytes = end - start + uploadedBytes;
   for (const key of keys) {

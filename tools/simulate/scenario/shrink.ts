@@ -44,14 +44,14 @@ export async function shrink(failing: RunResult, options: RunOptions, runsMax: n
 
   // Remove groups of faults, halving the group size in each pass.
   for (let size = Math.ceil(faults.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
-    for (let from = 0; from < faults.length; ) {
+    for (let from = 0; from < faults.length;) {
       if (!(await stillFails(faults.toSpliced(from, size)))) from += size;
     }
   }
 
   // Halve the duration of each remaining fault as often as possible.
   for (const index of faults.keys()) {
-    for (let fault = faults[index] as Fault; fault.forMs >= 100; ) {
+    for (let fault = faults[index] as Fault; fault.forMs >= 100;) {
       fault = { ...fault, forMs: Math.round(fault.forMs / 2) };
       if (!(await stillFails(faults.with(index, fault)))) break;
     }

@@ -176,7 +176,7 @@ export class LayoutPromise extends RunPart {
     const cure = this.#inject(victim, sickness);
     if (sickness === 'none') return cure;
     const isAside = (): boolean => memberAt(this.#map, victim.address)?.aside !== undefined;
-    for (const untilMs = world.nowMs + SICK_MS; world.nowMs < untilMs && !isAside() && world.breach === null; )
+    for (const untilMs = world.nowMs + SICK_MS; world.nowMs < untilMs && !isAside() && world.breach === null;)
       await world.run(100);
     if (isAside()) this.counters.count('sickAtLoss');
     // A silent node is itself the failure, so it must be running again before the next one. It stays set aside.

@@ -119,7 +119,7 @@ export class RedisSource {
     let count = memory.isScarce ? 1 : countMax;
     // A server with a limit can fill up during the import.
     const probes = memory.isKnown && memory.stepBytes < Infinity ? [['INFO', 'memory']] : [];
-    for (let cursor: string | null = null; cursor !== '0'; ) {
+    for (let cursor: string | null = null; cursor !== '0';) {
       const commands: string[][] = [...probes, ['SCAN', cursor ?? '0', 'COUNT', `${count}`]];
       const replies = await redis.send(commands, BATCH_BYTES, KEY_BYTES_MAX + 1);
       const reply = replies.pop();

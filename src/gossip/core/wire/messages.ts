@@ -102,9 +102,7 @@ export type Purpose = 'requests' | 'exchange';
 export const PURPOSE: Layout<Purpose> = oneOf(['requests', 'exchange']);
 
 export type Request =
-  | Ping
-  | { readonly kind: 'read'; readonly key: string }
-  | { readonly kind: 'write'; readonly entry: Entry };
+  Ping | { readonly kind: 'read'; readonly key: string } | { readonly kind: 'write'; readonly entry: Entry };
 
 export type Reply =
   | Ack

@@ -130,7 +130,7 @@ export async function copyIn(
   const rows: Row[] = [];
   const { damage } = await store.read(partition, (page) => {
     const bytes = Buffer.from(page.buffer);
-    for (const row = new RowReader(page); row.next(); ) {
+    for (const row = new RowReader(page); row.next();) {
       const read = [
         bytes.toString('latin1', row.keyStart, row.keyEnd),
         bytes.toString('latin1', row.keyEnd, row.end),

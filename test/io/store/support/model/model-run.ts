@@ -226,7 +226,7 @@ class ModelRun {
   /** Ends the faults and the load with one successful write. */
   async #idle(): Promise<void> {
     this.#store.fault = null;
-    for (const before = this.#model; this.#model === before; ) await this.#write(1);
+    for (const before = this.#model; this.#model === before;) await this.#write(1);
     await this.#finishMerges();
   }
 
@@ -269,7 +269,7 @@ class ModelRun {
 /** Checks that `rows` are exactly the expected ones, in key order. It empties `expected`. */
 function compareRows(rows: Buffer, expected: Map<string, Uint8Array>): void {
   let previous = '';
-  for (const row = new RowReader(rows); row.next(); ) {
+  for (const row = new RowReader(rows); row.next();) {
     const key = rows.toString('latin1', row.keyStart, row.keyEnd);
     const own = expected.get(key);
     if (own === undefined || !rows.subarray(row.start, row.end).equals(own))
